@@ -62,11 +62,7 @@ pub(crate) enum Native<'a> {
         channel: String,
     },
     /// Releases a plain lock and publishes.
-    DeleteIfEqual {
-        key: &'a str,
-        value: &'a str,
-        channel: String,
-    },
+    DeleteIfEqual { name: &'a Name, value: &'a str },
 }
 
 impl Native<'_> {

@@ -97,9 +97,8 @@ impl Operation for Release {
 
     fn native(&self) -> Option<Native<'_>> {
         Some(Native::DeleteIfEqual {
-            key: self.name.as_str(),
+            name: &self.name,
             value: self.hold.as_str(),
-            channel: self.name.plain_channel(),
         })
     }
 

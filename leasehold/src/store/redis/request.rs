@@ -244,15 +244,23 @@ impl Request {
         if capabilities.lacks_getex {
             script::check_runs_before_6_2(call.script())?;
         }
-        let mode = self.topology.pubsub_mode();
-        let mut commands = Commands::default();
+        Commands::with_spare(|commands| self.enqueue(call, session, commands))
+    }
+
+    fn enqueue(
+        &self,
+        call: &dyn Call,
+        session: Arc<Session>,
+        commands: &mut Commands,
+    ) -> Result<Sent> {
+        let (capabilities, mode) = (session.connection.capabilities, self.topology.pubsub_mode());
         if let Some(native) = self.options.optimistic.then(|| call.native()).flatten() {
-            native::add(&native, mode, &session.delete_if_equal, &mut commands);
+            native::add(&native, mode, &session.delete_if_equal, commands);
         }
         let is_native = commands.count() > 0;
         if !is_native {
             session.load_once(call.script());
-            call.encode(capabilities.scripts, mode, &mut commands);
+            call.encode(capabilities.scripts, mode, commands);
         }
         let may_merge = self.options.optimistic
             && !is_native
@@ -268,7 +276,7 @@ impl Request {
             .session
             .connection
             .handle
-            .submit_mergeable(&commands, priority, merge);
+            .submit_mergeable(commands, priority, merge);
         self.track(call, &target.session);
         Ok(Sent {
             target,

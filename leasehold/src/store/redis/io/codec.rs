@@ -4,13 +4,13 @@ use std::collections::VecDeque;
 use std::io;
 
 use bytes::BytesMut;
-use smallvec::smallvec;
+use smallvec::{SmallVec, smallvec};
 use tokio::sync::mpsc;
 
 use super::merge::Merger;
 use super::queue::{Reply, Request, Ticket};
 use crate::model::Timestamp;
-use crate::store::redis::resp::Value;
+use crate::store::redis::resp::{Value, Words};
 
 /// Receives the items of each RESP3 push. It is closed with the connection.
 pub(crate) type Pushes = mpsc::UnboundedSender<Vec<Value>>;
@@ -61,7 +61,9 @@ impl Codec {
             *bytes = rest;
             let (requests, mut commands) = (run.len(), run[0].commands);
             if let Some(key) = run[0].merge.filter(|_| requests > 1) {
-                let merged = self.merger.merge(key.script, requests, encoded);
+                let call = |request: &Request| encoded.split_off(..request.bytes).map(Words::new);
+                let mut calls: SmallVec<[_; 32]> = run.iter().filter_map(call).collect();
+                let merged = self.merger.merge(key.script, &mut calls);
                 encoded = merged.as_bytes();
                 commands = merged.count();
             }

@@ -1,14 +1,18 @@
 //! Encodes commands.
 
-use smallvec::SmallVec;
+use std::cell::Cell;
 
-/// A lock request with a name of up to about 100 bytes needs no allocation.
-const INLINE_BYTES: usize = 384;
+/// A thread keeps no larger buffer than this for its next request.
+const MAX_SPARE_BYTES: usize = 4096;
+
+thread_local! {
+    static SPARE: Cell<Vec<u8>> = const { Cell::new(Vec::new()) };
+}
 
 /// Any number of encoded commands. It has no `Debug`, because an argument can be a password.
 #[derive(Clone, Default)]
 pub(crate) struct Commands {
-    bytes: SmallVec<[u8; INLINE_BYTES]>,
+    bytes: Vec<u8>,
     count: usize,
     /// The number of arguments of the last command, including its name.
     args: usize,
@@ -24,6 +28,22 @@ pub(crate) fn cmd(words: &[&str]) -> Commands {
 }
 
 impl Commands {
+    /// Calls `call` with no commands, in a buffer that the thread reuses.
+    pub(crate) fn with_spare<T>(call: impl FnOnce(&mut Self) -> T) -> T {
+        // A guard can be dropped while its thread exits.
+        let bytes = SPARE.try_with(Cell::take).unwrap_or_default();
+        let mut commands = Self {
+            bytes,
+            ..Self::default()
+        };
+        let result = call(&mut commands);
+        if commands.bytes.capacity() <= MAX_SPARE_BYTES {
+            commands.clear();
+            let _ = SPARE.try_with(|spare| spare.set(commands.bytes));
+        }
+        result
+    }
+
     /// Starts another command with these words.
     pub(crate) fn cmd(&mut self, words: &[impl AsRef<[u8]>]) -> &mut Self {
         self.count += 1;
@@ -36,17 +56,15 @@ impl Commands {
 
     /// Adds an argument to the last command.
     pub(crate) fn arg(&mut self, arg: impl AsRef<[u8]>) -> &mut Self {
-        self.args += 1;
-        let mut buffer = itoa::Buffer::new();
-        let digits = buffer.format(self.args).as_bytes();
-        let end = self.args_at + digits.len();
-        if self.bytes[end - 1] == b'\r' {
-            // The number has gained a digit.
-            self.bytes.insert(self.args_at, 0);
-        }
-        self.bytes[self.args_at..end].copy_from_slice(digits);
+        self.count_args(1);
         self.write(arg.as_ref());
         self
+    }
+
+    /// Adds arguments that are already encoded.
+    pub(crate) fn copy_args(&mut self, args: Words<'_>) {
+        self.count_args(args.count);
+        self.bytes.extend_from_slice(args.encoded);
     }
 
     pub(crate) fn args(&mut self, args: &[impl AsRef<[u8]>]) -> &mut Self {
@@ -75,33 +93,74 @@ impl Commands {
         &self.bytes
     }
 
+    fn count_args(&mut self, added: usize) {
+        let before = digit_count(self.args);
+        self.args += added;
+        let digits = digit_count(self.args);
+        for _ in before..digits {
+            self.bytes.insert(self.args_at, 0);
+        }
+        fill_digits(&mut self.bytes[self.args_at..][..digits], self.args);
+    }
+
     fn write(&mut self, word: &[u8]) {
         self.write_length(b'$', word.len());
-        self.write_line(word);
+        self.bytes.extend_from_slice(word);
+        self.bytes.extend_from_slice(b"\r\n");
     }
 
     fn write_length(&mut self, marker: u8, length: usize) {
-        self.bytes.push(marker);
-        self.write_line(itoa::Buffer::new().format(length).as_bytes());
+        // Copies of a constant size need no function call.
+        let (start, digits) = (self.bytes.len() + 1, digit_count(length));
+        self.bytes.extend_from_slice(&[marker; 24]);
+        self.bytes.truncate(start + digits);
+        fill_digits(&mut self.bytes[start..], length);
+        self.bytes.extend_from_slice(b"\r\n");
     }
+}
 
-    fn write_line(&mut self, line: &[u8]) {
-        self.bytes.extend_from_slice(line);
-        self.bytes.push(b'\r');
-        self.bytes.push(b'\n');
+fn digit_count(number: usize) -> usize {
+    number.max(1).ilog10() as usize + 1
+}
+
+fn fill_digits(digits: &mut [u8], mut number: usize) {
+    for digit in digits.iter_mut().rev() {
+        *digit = b"0123456789"[number % 10];
+        number /= 10;
+    }
+}
+
+/// The remaining words of a command that [`Commands`] has encoded.
+#[derive(Clone)]
+pub(crate) struct Words<'a> {
+    count: usize,
+    encoded: &'a [u8],
+}
+
+impl<'a> Words<'a> {
+    pub(crate) fn new(mut encoded: &'a [u8]) -> Self {
+        let count = take_length(&mut encoded).unwrap_or(0);
+        Self { count, encoded }
+    }
+}
+
+impl<'a> Iterator for Words<'a> {
+    type Item = &'a [u8];
+
+    fn next(&mut self) -> Option<&'a [u8]> {
+        self.count = self.count.checked_sub(1)?;
+        let length = take_length(&mut self.encoded)?;
+        Some(&self.encoded.split_off(..length + 2)?[..length])
     }
 }
 
 /// Returns the words of each command in `encoded`, which must come from [`Commands::as_bytes`].
-pub(crate) fn split(mut encoded: &[u8]) -> impl Iterator<Item = SmallVec<[&[u8]; 8]>> {
+pub(crate) fn split(mut encoded: &[u8]) -> impl Iterator<Item = Vec<&[u8]>> {
     std::iter::from_fn(move || {
-        let mut words = SmallVec::new();
-        for _ in 0..take_length(&mut encoded)? {
-            let length = take_length(&mut encoded)?;
-            words.push(&encoded[..length]);
-            encoded = &encoded[length + 2..];
-        }
-        Some(words)
+        let mut words = Words::new(encoded);
+        let command = (words.count > 0).then(|| words.by_ref().collect());
+        encoded = words.encoded;
+        command
     })
 }
 

@@ -33,13 +33,10 @@ pub(crate) fn add(
             commands.cmd(&["HDEL", key, field]);
             commands.cmd(&[mode.publish(), channel, Native::PAYLOAD]);
         }
-        Native::DeleteIfEqual {
-            key,
-            value,
-            channel,
-        } => {
+        Native::DeleteIfEqual { name, value } => {
             if let Some(delete) = server.supported() {
-                delete.add(key, value, commands);
+                delete.add(name.as_str(), value, commands);
+                let channel = &name.plain_channel();
                 commands.cmd(&[mode.publish(), channel, Native::PAYLOAD]);
             }
         }

@@ -9,7 +9,7 @@ use std::time::Duration;
 use crate::model::Timestamp;
 use crate::op::{Merge, Raw};
 use crate::store::Clock;
-use crate::store::redis::resp::{self, Commands, Value};
+use crate::store::redis::resp::{Commands, Value, Words};
 use crate::store::redis::script::{self, Source};
 
 /// By [`Merge`].
@@ -52,8 +52,8 @@ impl Merger {
         Some(now) < self.paused_until
     }
 
-    /// Returns the commands that replace `calls`, which are `count` `EVALSHA`s with one key each.
-    pub(super) fn merge(&mut self, script: Merge, count: usize, calls: &[u8]) -> &Commands {
+    /// Returns the commands that replace `calls`, which are `EVALSHA`s with one key each.
+    pub(super) fn merge(&mut self, script: Merge, calls: &mut [Words<'_>]) -> &Commands {
         const KEY: usize = 3;
         let index = script as usize;
         let (text, hash) = (SCRIPTS[index], &HASHES[index]);
@@ -61,12 +61,12 @@ impl Merger {
         if !std::mem::replace(&mut self.is_loaded[index], true) {
             self.merged.append(&Source { text, hash }.load());
         }
-        self.merged.cmd(&["EVALSHA", hash]).number(count);
-        for words in resp::split(calls) {
-            self.merged.arg(words[KEY]);
+        self.merged.cmd(&["EVALSHA", hash]).number(calls.len());
+        for words in &mut *calls {
+            self.merged.arg(words.nth(KEY).unwrap_or_default());
         }
-        for words in resp::split(calls) {
-            self.merged.args(&words[KEY + 1..]);
+        for args in calls {
+            self.merged.copy_args(args.clone());
         }
         &self.merged
     }
