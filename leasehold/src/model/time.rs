@@ -6,32 +6,38 @@ use std::time::Duration;
 ///
 /// Timestamps of different stores must not be compared.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub(crate) struct Timestamp(Duration);
+pub(crate) struct Timestamp(u64);
 
 impl Timestamp {
     /// Later than any time that a clock can return.
-    pub(crate) const NEVER: Self = Self(Duration::MAX);
+    pub(crate) const NEVER: Self = Self(u64::MAX);
 
     pub(crate) const fn from_origin(elapsed: Duration) -> Self {
-        Self(elapsed)
+        Self(nanos(elapsed))
     }
 
     pub(crate) const fn since_origin(self) -> Duration {
-        self.0
+        Duration::from_nanos(self.0)
     }
 
     pub(crate) const fn after(self, wait: Duration) -> Self {
-        Self(self.0.saturating_add(wait))
+        Self(self.0.saturating_add(nanos(wait)))
     }
 
     pub(crate) const fn before(self, wait: Duration) -> Self {
-        Self(self.0.saturating_sub(wait))
+        Self(self.0.saturating_sub(nanos(wait)))
     }
 
     /// Returns the time from `earlier` to `self`, or zero if `earlier` is later.
     pub(crate) const fn since(self, earlier: Self) -> Duration {
-        self.0.saturating_sub(earlier.0)
+        Duration::from_nanos(self.0.saturating_sub(earlier.0))
     }
+}
+
+/// Saturates after 584 years. Every call and hold has several timestamps, so their size matters.
+const fn nanos(duration: Duration) -> u64 {
+    let whole = duration.as_secs().saturating_mul(1_000_000_000);
+    whole.saturating_add(duration.subsec_nanos() as u64)
 }
 
 /// The current time, read once per operation.

@@ -134,22 +134,31 @@ impl<'a> Acquisition<'a> {
     }
 
     async fn run(&mut self) -> Result<Option<Grant>, AcquireError> {
-        let mut attempt = None;
+        let (mut attempt, mut now) = (None, self.call.started);
         loop {
             let reentry = self.reentry.as_deref();
             if reentry.is_some_and(|reentry| reentry.slot.is_held()) {
                 self.wait.leave_queue();
-            } else if self.wait.join_queue() && !Box::pin(self.wait.pass_queue(reentry)).await? {
-                break;
+            } else if self.wait.join_queue(now) {
+                if !Box::pin(self.wait.pass_queue(reentry)).await? {
+                    break;
+                }
+                now = self.now();
             }
-            let step = if let Some(until) = self.wait.inherited_busy_until() {
+            let busy_until = self.wait.inherited_busy_until();
+            if busy_until.is_none() && self.must_yield() {
+                let is_head = Box::pin(self.wait.yield_turn()).await;
+                now = self.now();
+                if !is_head {
+                    continue;
+                }
+            }
+            let step = if let Some(until) = busy_until {
                 NextStep::Wait(until)
-            } else if self.must_yield() && !Box::pin(self.wait.yield_turn()).await {
-                NextStep::Retry
             } else if self.reentry.is_some() {
-                Box::pin(self.send_for_owner(&mut attempt)).await?
+                Box::pin(self.send_for_owner(&mut attempt, now)).await?
             } else {
-                let (now, deadline) = self.begin_request()?;
+                let deadline = self.begin_request(now)?;
                 self.send_acquire(&mut attempt, now, deadline).await?
             };
             self.end_request(attempt.as_ref());
@@ -166,6 +175,7 @@ impl<'a> Acquisition<'a> {
                 NextStep::BackOff(sleep) => sleep.await,
                 NextStep::GiveUp => break,
             }
+            now = self.now();
         }
         if let Some(attempt) = &mut attempt {
             attempt.dequeue().await;
@@ -173,21 +183,24 @@ impl<'a> Acquisition<'a> {
         Ok(None)
     }
 
+    fn now(&self) -> Timestamp {
+        self.call.shared().clock.now()
+    }
+
     fn must_yield(&self) -> bool {
         // After a request without a reply, this call may already hold the lock.
         self.outage.is_none() && self.wait.must_yield()
     }
 
-    /// Returns the current time, and the deadline of a request that is sent now.
-    fn begin_request(&mut self) -> Result<(Timestamp, Timestamp)> {
+    /// Returns the deadline of a request that is sent `now`.
+    fn begin_request(&mut self, now: Timestamp) -> Result<Timestamp> {
         let shared = self.call.shared();
         if self.outage.is_none() {
             self.outage = self.wait.failing_since().map(Outage::new);
         }
         self.may_need_rollback = Some(shared.reaper.in_flight());
         shared.shutdown.check()?;
-        let now = shared.clock.now();
-        Ok((now, self.call.request_deadline(now, self.outage.as_ref())))
+        Ok(self.call.request_deadline(now, self.outage.as_ref()))
     }
 
     /// Lets `close` stop waiting if canceling the call now would need no rollback.
@@ -199,8 +212,12 @@ impl<'a> Acquisition<'a> {
     }
 
     /// Re-enters the owner's hold, or sends its first acquire.
-    async fn send_for_owner(&mut self, attempt: &mut Option<Attempt<'a>>) -> StepResult {
-        let (call, (began, deadline)) = (self.call, self.begin_request()?);
+    async fn send_for_owner(
+        &mut self,
+        attempt: &mut Option<Attempt<'a>>,
+        began: Timestamp,
+    ) -> StepResult {
+        let (call, deadline) = (self.call, self.begin_request(began)?);
         let Some(reentry) = &mut self.reentry else {
             unreachable!("the call has an owner");
         };

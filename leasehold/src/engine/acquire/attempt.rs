@@ -190,7 +190,7 @@ impl<'a> Attempt<'a> {
         // The grant has removed the intent.
         self.spec.records_intent = false;
         let own = |spec: &HoldSpec| {
-            let hold = Hold::new(&engine.shared, spec.clone(), lease.clone(), token);
+            let hold = Hold::new(&engine.shared, spec.clone(), lease.clone(), token, now);
             if spec.kind.has_lease() {
                 engine.watchdog.watch(&hold, now);
             }

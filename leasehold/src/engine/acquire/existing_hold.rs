@@ -30,7 +30,7 @@ pub(crate) async fn adopt(
     let mut spec = HoldSpec::new(request.kind, &request.name, id, request.term);
     spec.term = verify_adopted(shared, &spec).await?;
     let lease = Tracker::granted(spec.term, sent_at);
-    let hold = Hold::new(shared, spec, lease, None);
+    let hold = Hold::new(shared, spec, lease, None, shared.clock.now());
     hold.check_not_lost()?;
     if !engine.watchdog.watch_adopted(&hold) {
         return Err(Error::config(format!(

@@ -60,7 +60,7 @@ impl<'a> Wait<'a> {
     }
 
     /// Joins the local queue if necessary. Returns `true` if this call must wait in it.
-    pub(super) fn join_queue(&mut self) -> bool {
+    pub(super) fn join_queue(&mut self, now: Timestamp) -> bool {
         let (call, request) = (self.call, self.call.request);
         let join = || {
             let key = QueueKey {
@@ -70,7 +70,7 @@ impl<'a> Wait<'a> {
                 size: request.size,
                 records_intent: request.intent_ttl().is_some(),
             };
-            call.engine.wait_queues.join(key, call.shared().clock.now())
+            call.engine.wait_queues.join(key, now)
         };
         self.may_wait && self.waiter.get_or_insert_with(join).is_queued()
     }

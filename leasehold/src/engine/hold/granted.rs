@@ -59,6 +59,7 @@ impl Hold {
         spec: HoldSpec,
         lease: Tracker,
         token: Option<Token>,
+        now: Timestamp,
     ) -> Arc<Self> {
         shared.telemetry.hold_started();
         if let Some(file) = &spec.file {
@@ -75,7 +76,7 @@ impl Hold {
         });
         Arc::new(Self {
             spec,
-            created_at: shared.clock.now(),
+            created_at: now,
             token,
             clock: shared.clock,
             state,
@@ -280,13 +281,14 @@ impl Hold {
         self.update(|state, now| state.lease.finish(End::Lost(reason), now));
     }
 
-    /// Marks the hold as released, unless it has already ended or is detached.
-    pub(in crate::engine) fn mark_released(&self) {
+    /// Marks the hold as released, unless it has already ended or is detached. Returns its loss.
+    pub(in crate::engine) fn mark_released(&self) -> Option<LossReason> {
         self.update(|state, now| {
             if !state.detached {
                 state.lease.finish(End::Released, now);
             }
-        });
+            state.lease.end(now)?.loss()
+        })
     }
 
     /// Ends this client's responsibility for releasing the hold.

@@ -37,9 +37,13 @@ pub(super) fn release_after(engine: &Engine, hold: &Hold, outcome: Option<Outcom
     // Count the release before the hold ends: a closed client disconnects when its last hold has
     // ended and no release is pending.
     let mut release = BackgroundRelease::new(engine, hold.spec.clone(), hold.max_ttl());
-    stop_renewal(engine, hold);
-    release.is_held = hold.loss().is_none();
-    release.hand_off = HandOff::begin(engine, hold.spec.kind, hold.name());
+    release.is_held = stop_renewal(engine, hold).is_none();
+    release.hand_off = HandOff::begin(
+        engine,
+        hold.spec.kind,
+        hold.name(),
+        engine.shared.clock.now(),
+    );
     release.after = outcome;
     release.start(engine);
 }

@@ -20,10 +20,14 @@ pub(super) struct HandOff {
 
 impl HandOff {
     /// Returns `None` for a kind whose waiters do not queue locally, and so have no advantage.
-    pub(super) fn begin(engine: &Engine, kind: Kind, name: &Name) -> Option<Self> {
+    pub(super) fn begin(
+        engine: &Engine,
+        kind: Kind,
+        name: &Name,
+        sent_at: Timestamp,
+    ) -> Option<Self> {
         let shared = &engine.shared;
         kind.queues_locally().then(|| {
-            let sent_at = shared.clock.now();
             let has_turn = shared.turns.on_release(name, sent_at);
             let channel = || kind.channel(name, None);
             Self {
@@ -58,7 +62,7 @@ impl HandOff {
 /// Adds permits without a lease to a semaphore. Returns `false` if it does not exist.
 pub(crate) async fn add_permits(engine: &Engine, op: semaphore::Add) -> Result<bool> {
     let name = op.name.clone();
-    let hand_off = HandOff::begin(engine, Kind::Semaphore(1), &name);
+    let hand_off = HandOff::begin(engine, Kind::Semaphore(1), &name, engine.shared.clock.now());
     let reply = engine.execute_detached(op).await?;
     if let Some(hand_off) = hand_off {
         hand_off.on_reply(&engine.shared, &name, reply);

@@ -122,7 +122,7 @@ impl OwnedHold {
 
     async fn release_and_disarm(&mut self) -> Result<()> {
         if let Some(run) = &self.run {
-            self.record(run).await?;
+            Box::pin(self.record(run)).await?;
         }
         self.leave();
         let shared = &self.engine.shared;

@@ -18,10 +18,11 @@ use crate::store::{Outcome, Purpose, Response};
 use crate::telemetry::{ReleaseOutcome, ReleasedBy, in_span, log};
 
 /// Marks `hold` as released and stops renewing it. This must precede the release request, or a
-/// renewal that follows the request would report a loss.
-pub(crate) fn stop_renewal(engine: &Engine, hold: &Hold) {
-    hold.mark_released();
+/// renewal that follows the request would report a loss. Returns an earlier loss.
+pub(crate) fn stop_renewal(engine: &Engine, hold: &Hold) -> Option<LossReason> {
+    let loss = hold.mark_released();
     engine.watchdog.unwatch(hold);
+    loss
 }
 
 /// Releases `hold`, retrying until the call timeout. Fails with [`Error::Lost`] if it was lost.
@@ -30,9 +31,8 @@ pub(crate) fn stop_renewal(engine: &Engine, hold: &Hold) {
 /// caller must release it [in the background](super::background).
 pub(super) async fn release(engine: &Engine, hold: &Hold) -> (Result<()>, bool) {
     let (shared, spec) = (&*engine.shared, &hold.spec);
-    stop_renewal(engine, hold);
-    if let Err(lost) = hold.check_not_lost() {
-        return (Err(lost), false);
+    if let Some(loss) = stop_renewal(engine, hold) {
+        return (Err(loss.into()), false);
     }
     let span = shared.telemetry.release_span(&spec.name, &spec.id);
     let requests = pin!(send_release(engine, hold));
@@ -75,11 +75,12 @@ pub(super) fn submit_granted(
 
 async fn send_release(engine: &Engine, hold: &Hold) -> Result<()> {
     let shared = &*engine.shared;
-    let (spec, call_deadline) = (&hold.spec, shared.call_deadline());
+    let (spec, now) = (&hold.spec, shared.clock.now());
+    let call_deadline = now.after(shared.call_timeout);
     // If a request loses its reply, the retry finds the lock gone. That is not a loss, provided
     // that the first request was sent while the lease was valid.
     let may_have_freed = AtomicBool::new(false);
-    let hand_off = HandOff::begin(engine, spec.kind, &spec.name);
+    let hand_off = HandOff::begin(engine, spec.kind, &spec.name, now);
     let attempt = || async {
         let lease_deadline = Some(hold.deadline()).filter(|&end| shared.clock.is_before(end));
         let deadline = lease_deadline.map_or(call_deadline, |end| end.min(call_deadline));
