@@ -30,6 +30,7 @@ mod process;
 pub mod proxy;
 pub mod random;
 pub mod run;
+pub mod scripts;
 pub mod server;
 mod server_args;
 pub mod test_ca;

@@ -124,11 +124,8 @@ impl Trigger {
     /// If there is no such script.
     #[must_use]
     pub fn script(name: &str) -> Self {
-        let mut scripts = leasehold::testing::scripts();
-        let text = scripts.find_map(|(known, text)| (known == name).then_some(text));
-        let text = text.unwrap_or_else(|| panic!("there is no script {name:?}"));
-        let hash = redis::Script::new(text).get_hash().to_owned();
-        Self::matching(move |args| args[0] == "EVALSHA" && args[1] == hash)
+        let hashes = crate::scripts::hashes(name);
+        Self::matching(move |args| args[0] == "EVALSHA" && hashes.contains(&args[1]))
     }
 
     /// Matches only on one connection. Connections are numbered from 0.

@@ -88,7 +88,7 @@ async fn an_observer_that_may_not_subscribe_polls() {
     assert_eq!(observer.next().await.unwrap(), None);
     let _guard = client.election("x").campaign("a").await.unwrap();
     until_value(&mut observer, "a").await;
-    assert!(stats(&client).woken_to_look > 0);
+    assert_eq!(server.channels().await, [""; 0]);
 }
 
 #[tokio::test]

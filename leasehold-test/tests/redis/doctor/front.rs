@@ -112,11 +112,10 @@ pub(super) fn info_with(lines: &str) -> Request {
 
 /// Returns `true` if the request calls the library's script `name`.
 pub(super) fn calls(args: &[&str], name: &str) -> bool {
-    let mut scripts = leasehold::testing::scripts();
-    let (_, text) = scripts.find(|(known, _)| *known == name).unwrap();
+    let hashes = leasehold_test::scripts::hashes(name);
     match args {
-        ["EVALSHA", hash, ..] => *hash == redis::Script::new(text).get_hash(),
-        ["EVAL", script, ..] => *script == text,
+        ["EVALSHA", hash, ..] => hashes.iter().any(|known| known == hash),
+        ["EVAL", text, ..] => hashes.contains(&leasehold_test::scripts::hash(text)),
         _ => false,
     }
 }

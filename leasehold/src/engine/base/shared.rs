@@ -45,6 +45,7 @@ pub(crate) struct Shared {
 }
 
 impl Shared {
+    #[track_caller]
     pub(crate) fn new(
         store: Store,
         call_timeout: Duration,
