@@ -51,6 +51,9 @@ impl Clock {
     ///
     /// Tokio's timers stop during suspend, so [`Self::Boot`] rereads the clock periodically.
     pub(crate) async fn sleep_until(self, deadline: Timestamp) {
+        if deadline == Timestamp::NEVER {
+            return std::future::pending().await;
+        }
         loop {
             let remaining = deadline.since(self.now());
             if remaining.is_zero() {

@@ -1,7 +1,8 @@
 //! The I/O of one connection.
 //!
 //! Callers add requests to the `queue` through a `handle`. The `task` writes them, and passes the
-//! replies back through the queue. The `driver` decides which thread polls that task.
+//! replies back through the queue. The `driver` decides which thread polls that task: at first the
+//! runtime that connects, and the client's runtime once the connection has become a session.
 
 pub(super) mod codec;
 pub(super) mod dialect;

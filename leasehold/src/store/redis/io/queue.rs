@@ -76,7 +76,7 @@ struct State {
     lanes: [Requests; 3],
     slots: Slab<Slot>,
     task: Option<Waker>,
-    ticks: Vec<(runtime::Id, Tick)>,
+    ticks: Vec<(runtime::Id, Arc<Tick>)>,
     backlog_moved_at: Option<Timestamp>,
     closed: Option<Arc<io::Error>>,
 }
@@ -134,7 +134,8 @@ impl Queue {
         context: &Context<'_>,
         until_tick: bool,
     ) -> Poll<IoResult<Option<Reply>>> {
-        let state = &mut *self.0.lock();
+        let mut guard = self.0.lock();
+        let state = &mut *guard;
         let Slot::Waiting(waiting) = &mut state.slots[ticket] else {
             let Slot::Replied(reply) = state.free(ticket) else {
                 unreachable!("an abandoned request has no caller");
@@ -145,8 +146,11 @@ impl Queue {
             return Poll::Ready(Err(Arc::clone(cause)));
         }
         register(&mut waiting.caller, context);
-        if until_tick && (waiting.has_ticked || !self.expect_tick(state)) {
-            return Poll::Ready(Ok(None));
+        if until_tick {
+            if waiting.has_ticked {
+                return Poll::Ready(Ok(None));
+            }
+            self.expect_tick(guard);
         }
         Poll::Pending
     }
@@ -168,21 +172,22 @@ impl Queue {
         self.0.lock().backlog_moved_at
     }
 
-    /// Starts a tick on the current runtime unless it has one. Returns `true` if one is to come.
-    fn expect_tick(self: &Arc<Self>, state: &mut State) -> bool {
+    /// Starts a tick on the current runtime unless it has one.
+    fn expect_tick(self: &Arc<Self>, mut state: MutexGuard<'_, State>) {
         let current = runtime::Handle::current().id();
         if state.ticks.iter().any(|(runtime, _)| *runtime == current) {
-            return true;
+            return;
         }
-        let queue = Arc::downgrade(self);
-        let tick = Tick::start(move || {
+        let (queue, tick) = (Arc::downgrade(self), Arc::<Tick>::default());
+        state.ticks.push((current, Arc::clone(&tick)));
+        drop(state);
+        tick.start(move || {
             if let Some(queue) = queue.upgrade() {
                 let mut state = queue.0.lock();
                 state.ticks.retain(|(runtime, _)| *runtime != current);
                 wake_callers(state);
             }
         });
-        tick.map(|tick| state.ticks.push((current, tick))).is_some()
     }
 }
 

@@ -4,7 +4,7 @@
 //! own. The tick comes from the callers' runtime, so it needs no other thread and no task.
 
 use std::pin::Pin;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::task::{Context, Wake, Waker};
 use std::time::Duration;
 
@@ -16,17 +16,19 @@ use tokio::time::{Sleep, sleep};
 pub(crate) const TICK: Duration = Duration::from_millis(250);
 
 /// Dropping it cancels the tick.
-pub(super) struct Tick {
-    _timer: Pin<Box<Sleep>>,
-}
+#[derive(Default)]
+pub(super) struct Tick(OnceLock<Pin<Box<Sleep>>>);
 
 impl Tick {
-    /// Makes the current runtime call `on_tick`. Returns `None` if the time has already passed.
-    pub(super) fn start(on_tick: impl Fn() + Send + Sync + 'static) -> Option<Self> {
+    /// Makes the current runtime call `on_tick`, possibly before this returns.
+    pub(super) fn start(&self, on_tick: impl Fn() + Send + Sync + 'static) {
         let waker = Waker::from(Arc::new(Callback(on_tick)));
         let mut timer = Box::pin(sleep(TICK));
         let poll = coop::unconstrained(&mut timer).poll_unpin(&mut Context::from_waker(&waker));
-        poll.is_pending().then_some(Self { _timer: timer })
+        if poll.is_ready() {
+            waker.wake();
+        }
+        let _ = self.0.set(timer);
     }
 }
 
