@@ -130,6 +130,18 @@ async fn every_call_succeeds_if_the_server_keeps_rejecting_merged_scripts() {
 }
 
 #[tokio::test]
+async fn no_rejection_lets_an_acquire_pass_the_release_of_a_dropped_guard() {
+    let server = Server::start().await;
+    let proxy = Proxy::start(server.port()).await;
+    let client = connect(&proxy.url()).await;
+    let guards = lock_all(&client, NAMES, Wire::Plain).await;
+    proxy.reject(merged(), "CROSSSLOT no");
+    drop(guards);
+    let fenced = client.mutex("x1").wire(Wire::Plain).fenced();
+    assert!(fenced.try_lock().await.unwrap().is_some());
+}
+
+#[tokio::test]
 async fn every_call_succeeds_after_a_lost_request_or_reply() {
     let server = Server::start().await;
     for point in [Point::BeforeExecution, Point::AfterExecution] {

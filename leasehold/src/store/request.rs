@@ -57,6 +57,9 @@ pub(crate) struct RequestOptions {
     pub(crate) sets_deadline: bool,
     /// The caller expects the operation's common case, so the store may try a shortcut first.
     pub(crate) optimistic: bool,
+    /// The caller continues without the reply. The request must then not be merged with others,
+    /// whose rejection would let later requests pass it.
+    pub(crate) is_detached: bool,
     pub(crate) purpose: Purpose,
     /// Once connecting has failed, the request fails instead of waiting for the next attempt.
     pub(crate) fail_fast: bool,
@@ -69,7 +72,7 @@ pub(crate) struct RequestOptions {
 pub(crate) enum Purpose {
     /// Executes in the order of submission.
     Call,
-    /// Ends a granted hold. It may pass calls, unless one of the same hold is pending.
+    /// Ends a hold. It may pass calls, unless one of the same hold is pending.
     Release,
     /// Keeps a hold alive. It is not ordered with other requests.
     Renewal,
@@ -90,6 +93,7 @@ impl RequestOptions {
             in_flight: Arc::clone(in_flight),
             sets_deadline: false,
             optimistic: false,
+            is_detached: false,
             purpose: Purpose::Call,
             fail_fast: false,
             track: false,

@@ -97,14 +97,14 @@ impl<'a> Wait<'a> {
         if admitted.is_none() {
             self.leave_queue();
         }
-        Ok(admitted != Some(false) || !self.on_deadline())
+        Ok(admitted != Some(false) || self.on_deadline())
     }
 
-    /// Ends the wait. Returns `true` if the lock was seen busy during this call.
+    /// Ends the wait. Returns `false` if the call is over, because it has seen the lock busy.
     fn on_deadline(&mut self) -> bool {
         self.may_wait = false;
         let by_queue = |waiter: &Waiter<'_>| waiter.has_seen_busy_since(self.call.started);
-        self.has_seen_busy || self.waiter.as_ref().is_some_and(by_queue)
+        !self.has_seen_busy && !self.waiter.as_ref().is_some_and(by_queue)
     }
 
     /// Returns the end of the holder's lease, if the previous head has made a request pointless.
@@ -309,7 +309,7 @@ impl<'a> Wait<'a> {
                 return true;
             }
         }
-        if !self.on_deadline() {
+        if self.on_deadline() {
             return true;
         }
         // The next head continues this wait, and sees any later notification. If a poll is due, it

@@ -24,7 +24,7 @@ use crate::engine::state::Engine;
 use crate::error::{Error, Result};
 use crate::model::{Backoff, Timestamp, Ttl};
 use crate::op::reply::Released;
-use crate::store::{Outcome, Response};
+use crate::store::{Outcome, Purpose, Response};
 use crate::telemetry::{ReleaseOutcome, ReleasedBy, log};
 
 /// Submits the release of `hold`, and leaves the reply and any retries to the reaper.
@@ -154,10 +154,13 @@ impl BackgroundRelease {
     }
 
     fn submit(&self, hand_off: Option<&HandOff>, deadline: Timestamp) -> Response<Released> {
+        let mut options = self.spec.options(deadline);
+        options.purpose = Purpose::Release;
+        options.is_detached = true;
         if self.is_held {
-            submit_granted(&self.shared, &self.spec, hand_off, deadline)
+            submit_granted(&self.shared, &self.spec, hand_off, options)
         } else {
-            dispatch::release(&self.shared.store, &self.spec, self.spec.options(deadline))
+            dispatch::release(&self.shared.store, &self.spec, options)
         }
     }
 

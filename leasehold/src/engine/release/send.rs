@@ -11,10 +11,9 @@ use crate::engine::base::spec::HoldSpec;
 use crate::engine::hold::Hold;
 use crate::engine::state::Engine;
 use crate::error::{Error, Result};
-use crate::model::Timestamp;
 use crate::model::lease::LossReason;
 use crate::op::reply::Released;
-use crate::store::{Outcome, Purpose, Response};
+use crate::store::{Outcome, Purpose, RequestOptions, Response};
 use crate::telemetry::{ReleaseOutcome, ReleasedBy, in_span, log};
 
 /// Marks `hold` as released and stops renewing it. This must precede the release request, or a
@@ -61,9 +60,8 @@ pub(super) fn submit_granted(
     shared: &Shared,
     spec: &HoldSpec,
     hand_off: Option<&HandOff>,
-    deadline: Timestamp,
+    mut options: RequestOptions,
 ) -> Response<Released> {
-    let mut options = spec.options(deadline);
     options.optimistic = true;
     options.purpose = Purpose::Release;
     let response = dispatch::release(&shared.store, spec, options);
@@ -84,7 +82,7 @@ async fn send_release(engine: &Engine, hold: &Hold) -> Result<()> {
     let attempt = || async {
         let lease_deadline = Some(hold.deadline()).filter(|&end| shared.clock.is_before(end));
         let deadline = lease_deadline.map_or(call_deadline, |end| end.min(call_deadline));
-        let outcome = submit_granted(shared, spec, hand_off.as_ref(), deadline).await;
+        let outcome = submit_granted(shared, spec, hand_off.as_ref(), spec.options(deadline)).await;
         if lease_deadline.is_some() && matches!(outcome, Outcome::Unknown(_)) {
             may_have_freed.store(true, Ordering::Relaxed);
         }

@@ -143,6 +143,7 @@ struct Target {
     is_asking: bool,
     /// An earlier request of the same hold was pending when this call was sent.
     follows_pending: bool,
+    priority: Priority,
 }
 
 /// A command that is queued on a connection.
@@ -263,6 +264,7 @@ impl Request {
             call.encode(capabilities.scripts, mode, commands);
         }
         let may_merge = self.options.optimistic
+            && !self.options.is_detached
             && !is_native
             && capabilities.scripts == ScriptMode::Hash
             && !capabilities.may_misroute_keys();
@@ -270,13 +272,13 @@ impl Request {
             script,
             slot: self.topology.slot(call.keys()[0]),
         });
-        let priority = self.priority();
         let target = self.mark_in_flight(session, false)?;
-        let reply = target
-            .session
-            .connection
-            .handle
-            .submit_mergeable(commands, priority, merge);
+        let reply =
+            target
+                .session
+                .connection
+                .handle
+                .submit_mergeable(commands, target.priority, merge);
         self.track(call, &target.session);
         Ok(Sent {
             target,
@@ -299,7 +301,7 @@ impl Request {
         call.encode(scripts, self.topology.pubsub_mode(), &mut commands);
         let connection = &target.session.connection;
         connection
-            .send_pipeline(&commands, self.options.deadline)
+            .send_with_priority(&commands, target.priority, self.options.deadline)
             .await
     }
 
@@ -354,12 +356,14 @@ impl Request {
             let message = "timed out before the request could be sent";
             return Err(Error::unavailable(message));
         }
+        let priority = self.priority();
         let follows_pending = self.options.in_flight.is_pending();
         self.options.in_flight.sent(session.connection.id);
         Ok(Target {
             session,
             is_asking,
             follows_pending,
+            priority,
         })
     }
 
@@ -401,10 +405,16 @@ impl Request {
                 Some(raw) => return self.accept(call, target, Ok(raw)),
                 None => return self.send_own_script(call, &target),
             },
-            Value::ServerError(error) if error::classify(&error, "").no_effect => {
-                return self.send_own_script(call, &target);
+            Value::ServerError(error) => {
+                let rejection = error::classify(&error, "");
+                if rejection.cross_slot {
+                    self.topology.enforce_slots();
+                }
+                if rejection.no_effect {
+                    return self.send_own_script(call, &target);
+                }
+                error::server_message(&error)
             }
-            Value::ServerError(error) => error::server_message(&error),
             other => format!("a script returned {other:?}"),
         };
         // The cause may be another caller's entry, so a retry, which is not merged, can succeed.

@@ -110,11 +110,21 @@ impl Connection {
         commands: &Commands,
         deadline: Timestamp,
     ) -> Result<Vec<Value>> {
+        self.send_with_priority(commands, Priority::Normal, deadline)
+            .await
+    }
+
+    pub(crate) async fn send_with_priority(
+        &self,
+        commands: &Commands,
+        priority: Priority,
+        deadline: Timestamp,
+    ) -> Result<Vec<Value>> {
         // The reply that this follows may have been late, and a renewal must not outlast its lease.
         if !Clock::Boot.is_before(deadline) {
             return Err(Error::Timeout(Duration::ZERO));
         }
-        let mut pending = self.handle.submit(commands, Priority::Normal);
+        let mut pending = self.handle.submit(commands, priority);
         Ok(self
             .receive(&mut pending, deadline)
             .await?
