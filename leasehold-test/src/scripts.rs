@@ -4,7 +4,12 @@
 const MERGED: [(&str, &str); 2] = [
     (
         "mutex_acquire",
-        include_str!("../../leasehold/src/store/redis/io/merge/acquire_mutex.lua"),
+        concat!(
+            include_str!("../../leasehold/src/op/fragments/probe_hash.lua"),
+            include_str!("../../leasehold/src/op/fragments/hold_count.lua"),
+            include_str!("../../leasehold/src/op/fragments/hold.lua"),
+            include_str!("../../leasehold/src/store/redis/io/merge/acquire_mutex.lua")
+        ),
     ),
     (
         "plain_release",

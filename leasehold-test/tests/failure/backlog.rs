@@ -66,3 +66,16 @@ async fn only_the_canceled_acquires_that_were_written_are_rolled_back() {
     assert_eq!(locks().await, 0);
     assert!(server.calls("evalsha").await < 200);
 }
+
+#[tokio::test]
+async fn a_flushed_script_is_loaded_ahead_of_a_backlog() {
+    let server = Server::start().await;
+    let client = long_timeouts().connect(&server.url()).await.unwrap();
+    let counter = client.counter("calls");
+    counter.fetch_add(1).await.unwrap();
+    server.query::<()>(&["SCRIPT", "FLUSH"]).await;
+    try_join_all((0..5_000).map(|_| counter.fetch_add(1)))
+        .await
+        .unwrap();
+    assert!(server.calls("evalsha").await < 7_500);
+}

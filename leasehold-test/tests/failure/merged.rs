@@ -78,6 +78,24 @@ async fn a_repeated_name_or_a_mistyped_key_affects_only_its_caller() {
 }
 
 #[tokio::test]
+async fn a_busy_lock_needs_no_second_request_but_other_data_is_not_busy() {
+    let server = Server::start().await;
+    let proxy = Proxy::start(server.port()).await;
+    let client = connect(&proxy.url()).await;
+    let _guards = lock_all(&client, NAMES, Wire::Redisson).await;
+    server.query::<()>(&["HSET", "data", "a", "1"]).await;
+    server.query::<()>(&["EXPIRE", "data", "600"]).await;
+    let tried = try_all(&client, ["x1", "data"], Wire::Redisson).await;
+    assert!(
+        matches!(tried, [Ok(None), Err(Error::Protocol(_))]),
+        "{tried:?}"
+    );
+    proxy.reject(Trigger::script("mutex_acquire").nth(2), "ERR sent again");
+    let tried = try_all(&client, NAMES, Wire::Redisson).await;
+    assert!(matches!(tried, [Ok(None), Ok(None), Ok(None)]), "{tried:?}");
+}
+
+#[tokio::test]
 async fn a_release_spares_another_holder_and_publishes_for_the_rest() {
     let server = Server::start().await;
     let client = connect(&server.url()).await;

@@ -73,7 +73,7 @@ impl Native<'_> {
 /// A common case that one script can apply to the locks of several callers.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Merge {
-    /// Acquires a free mutex without a token.
+    /// Acquires a free mutex without a token, or finds it busy.
     AcquireMutex,
     /// Releases a held plain lock and publishes.
     ReleasePlain,

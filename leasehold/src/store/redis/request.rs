@@ -62,6 +62,7 @@ fn submit_to<O: Operation>(
         replicas,
         options,
         sent: None,
+        has_waited: false,
     };
     let mut call = TypedCall { op, reply: None };
     request.send_if_connected(&call);
@@ -134,6 +135,8 @@ struct Request {
     replicas: u32,
     options: RequestOptions,
     sent: Option<Sent>,
+    /// The request has been through the queue once, so it need not wait there again.
+    has_waited: bool,
 }
 
 /// The node that a script call goes to.
@@ -143,7 +146,6 @@ struct Target {
     is_asking: bool,
     /// An earlier request of the same hold was pending when this call was sent.
     follows_pending: bool,
-    priority: Priority,
 }
 
 /// A command that is queued on a connection.
@@ -221,16 +223,23 @@ impl Request {
         }
     }
 
-    fn priority(&self) -> Priority {
-        match self.options.purpose {
-            Purpose::Renewal | Purpose::Check(_) => Priority::Urgent,
-            Purpose::Release if !self.options.in_flight.is_pending() => Priority::High,
-            Purpose::Release | Purpose::Call => Priority::Normal,
+    fn is_urgent(&self) -> bool {
+        matches!(self.options.purpose, Purpose::Renewal | Purpose::Check(_))
+    }
+
+    fn priority(&self, target: &Target) -> Priority {
+        let may_pass = self.options.purpose == Purpose::Release || self.has_waited;
+        if self.is_urgent() {
+            Priority::Urgent
+        } else if may_pass && !target.follows_pending {
+            Priority::High
+        } else {
+            Priority::Normal
         }
     }
 
     fn open_session(&self, call: &dyn Call) -> Option<Arc<Session>> {
-        let key = (self.priority() == Priority::Urgent).then(|| call.keys().first().copied());
+        let key = self.is_urgent().then(|| call.keys().first().copied());
         let renewal = key
             .flatten()
             .and_then(|key| self.topology.renewal_session(self.slot, key));
@@ -273,13 +282,12 @@ impl Request {
             slot: self.topology.slot(call.keys()[0]),
         });
         let target = self.mark_in_flight(session, false)?;
-        let reply =
-            target
-                .session
-                .connection
-                .handle
-                .submit_mergeable(commands, target.priority, merge);
-        self.track(call, &target.session);
+        let reply = target.session.connection.handle.submit_mergeable(
+            commands,
+            self.priority(&target),
+            merge,
+        );
+        self.track(call, &target);
         Ok(Sent {
             target,
             reply,
@@ -301,7 +309,7 @@ impl Request {
         call.encode(scripts, self.topology.pubsub_mode(), &mut commands);
         let connection = &target.session.connection;
         connection
-            .send_with_priority(&commands, target.priority, self.options.deadline)
+            .send_with_priority(&commands, self.priority(target), self.options.deadline)
             .await
     }
 
@@ -321,9 +329,9 @@ impl Request {
         ))
     }
 
-    fn track(&self, call: &dyn Call, session: &Session) {
+    fn track(&self, call: &dyn Call, target: &Target) {
         if self.options.track {
-            session.track(&call.keys(), self.priority());
+            target.session.track(&call.keys(), self.priority(target));
         }
     }
 
@@ -356,14 +364,12 @@ impl Request {
             let message = "timed out before the request could be sent";
             return Err(Error::unavailable(message));
         }
-        let priority = self.priority();
         let follows_pending = self.options.in_flight.is_pending();
         self.options.in_flight.sent(session.connection.id);
         Ok(Target {
             session,
             is_asking,
             follows_pending,
-            priority,
         })
     }
 
@@ -374,6 +380,7 @@ impl Request {
         else {
             unreachable!("only a request that was sent has a reply");
         };
+        self.has_waited = true;
         let failure = match reply {
             Ok(reply) if reply.is_merged => {
                 return self.on_merged_reply(call, target, reply.into_last());
@@ -439,7 +446,7 @@ impl Request {
         for redirects in 0.. {
             let rejection = match self.load_if_missing(call, &target, reply).await {
                 Ok(Ok(reply)) => {
-                    self.track(call, &target.session);
+                    self.track(call, &target);
                     return self.accept(call, target, script::raw(reply)).run().await;
                 }
                 Ok(Err(rejection)) => rejection,
@@ -592,7 +599,7 @@ impl Request {
             let waited = replication.wait(&keys, target.is_asking, self.replicas, deadline);
             let waited = waited.await;
             // The write that precedes `WAIT` has ended the tracking of its key.
-            self.track(call, session);
+            self.track(call, target);
             waited?;
         }
         // The caller may read a reply long after it arrived. The watchdog revalidates holds after a

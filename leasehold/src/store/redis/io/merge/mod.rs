@@ -14,7 +14,12 @@ use crate::store::redis::script::{self, Source};
 
 /// By [`Merge`].
 const SCRIPTS: [&str; 2] = [
-    include_str!("acquire_mutex.lua"),
+    concat!(
+        include_str!("../../../../op/fragments/probe_hash.lua"),
+        include_str!("../../../../op/fragments/hold_count.lua"),
+        include_str!("../../../../op/fragments/hold.lua"),
+        include_str!("acquire_mutex.lua")
+    ),
     include_str!("release_plain.lua"),
 ];
 static HASHES: LazyLock<[String; 2]> = LazyLock::new(|| SCRIPTS.map(script::hash));
