@@ -245,14 +245,17 @@ fn two_services() -> Error {
 
 /// Decodes the path of a socket. As in any URL, `..` removes the segment before it.
 fn socket(host: &str, path: &str) -> Result<PathBuf> {
-    let mut segments = vec![];
+    let (mut segments, mut is_directory) = (vec![], false);
     for segment in path.trim_end_matches(|c| c <= ' ').split('/').skip(1) {
-        match &*Vec::from_iter(percent_encoding::percent_decode_str(segment)) {
-            b"." => {}
-            b".." => drop(segments.pop()),
-            name => segments.push([b"/", name].concat()),
+        let name = Vec::from_iter(percent_encoding::percent_decode_str(segment));
+        is_directory = name == b"." || name == b"..";
+        if name == b".." {
+            segments.pop();
+        } else if !is_directory {
+            segments.push([b"/", &name[..]].concat());
         }
     }
+    segments.extend(is_directory.then(|| b"/".to_vec()));
     let path = platform::socket_path(segments.concat()).ok_or_else(|| {
         invalid("Unix sockets are not supported on Windows; use redis://HOST:PORT")
     })?;
