@@ -194,15 +194,16 @@ async fn canceled_callers_are_rolled_back_and_the_other_keeps_its_lock() {
 
 #[tokio::test]
 async fn calls_follow_a_slot_that_is_migrating_or_has_moved() {
-    let cluster = Cluster::without_replicas(2, &[]).await;
     let names = ["{x}1", "{x}2", "{x}3"];
     for wire in WIRES {
+        let cluster = Cluster::without_replicas(3, &[]).await;
         let from = cluster.master_of("x", None).await;
+        let to = (from + 1) % 3;
         let (early, late) = (connect(&cluster.url()).await, connect(&cluster.url()).await);
         cycle(&early, NAMES, wire).await;
-        cluster.mark_migrating("x", from, 1 - from).await;
+        cluster.mark_migrating("x", from, to).await;
         cycle(&early, names, wire).await;
-        cluster.finish_migration("x", from, 1 - from).await;
+        cluster.finish_migration("x", from, to).await;
         cycle(&late, names, wire).await;
     }
 }
