@@ -1,19 +1,10 @@
 //! Writes to stderr, directly or through a queue.
 
 use std::io::{self, Write};
-use std::os::fd::AsFd;
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::mpsc::{SyncSender, sync_channel};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::thread::{self, JoinHandle};
 
-use nix::errno::Errno;
-use nix::poll::{PollFd, PollFlags, poll};
-
-use crate::signals::has_caught_terminating;
-
-/// How long stderr may stay full after a terminating signal before messages are discarded.
-const STALL_TIMEOUT_MS: u16 = 1_000;
 /// How many messages may be queued. Further ones are discarded.
 const CAPACITY: usize = 10_000;
 
@@ -80,34 +71,8 @@ impl Queue {
 
 fn write_all(texts: impl IntoIterator<Item = String>) {
     for text in texts {
-        if wait_for_room() {
-            let _ = io::stderr().write_all(text.as_bytes());
-        }
+        let _ = io::stderr().write_all(text.as_bytes());
     }
-}
-
-/// Waits until stderr is writable. Returns `false` if it stays full after a terminating signal,
-/// which would not interrupt a blocked write.
-fn wait_for_room() -> bool {
-    static IS_STALLED: AtomicBool = AtomicBool::new(false);
-    let stderr = io::stderr();
-    let timeout = if IS_STALLED.load(Relaxed) {
-        0
-    } else {
-        STALL_TIMEOUT_MS
-    };
-    let has_room = loop {
-        match poll(
-            &mut [PollFd::new(stderr.as_fd(), PollFlags::POLLOUT)],
-            timeout,
-        ) {
-            Ok(0) if has_caught_terminating() => break false,
-            Ok(0) | Err(Errno::EINTR) => {}
-            _ => break true,
-        }
-    };
-    IS_STALLED.store(!has_room, Relaxed);
-    has_room
 }
 
 fn queue() -> MutexGuard<'static, Option<Queue>> {
