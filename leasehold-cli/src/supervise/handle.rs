@@ -104,6 +104,8 @@ impl SupervisorHandle {
             instruction_reader,
             instruction_writer: &instructions,
         };
+        // The command can start, and this process be stopped, before the fork returns.
+        let started = clock::now();
         let monitor = without_signals(|| {
             sys::fork_keeping(MONITOR, &keep, |closed| {
                 let result = closed.and_then(|()| monitor::main(&context));
@@ -115,7 +117,7 @@ impl SupervisorHandle {
             state,
             reports,
             instructions,
-            synced: [0, clock::now()],
+            synced: [0, started],
             open: 2,
         })
     }

@@ -20,6 +20,12 @@ pub(super) async fn describe(
     store: &StoreConfig,
     clients: &[Client],
 ) -> String {
+    let paused = |pause| {
+        format!(
+            "leasehold was suspended or blocked for {}",
+            format_duration(pause)
+        )
+    };
     let cause = match (lease.loss(), mode, pause, lease.renewal_error()) {
         (Some(Loss::Removed), ..) => {
             return format!(
@@ -30,19 +36,18 @@ pub(super) async fn describe(
         (_, LeaseMode::Fixed(length), ..) => {
             format!("--lease is fixed at {}", format_duration(length))
         }
-        (.., Some(pause), None) => {
-            format!(
-                "leasehold was suspended or blocked for {}",
-                format_duration(pause)
-            )
-        }
+        (.., Some(pause), None) => paused(pause),
         (.., Some(error @ Error::Refused(_))) if clients.len() == 1 => {
             store.sources.describe(&error)
         }
         // A renewal that is still waiting for a connection has no error yet.
         (.., error) => match (check_servers(store, clients).await, error) {
             (failures, _) if !failures.is_empty() => failures.join("\n"),
-            (_, Some(error)) => store.sources.describe(&error),
+            (_, Some(error)) => match (pause, store.sources.describe(&error)) {
+                // A pause can leave the last renewal too little time.
+                (Some(pause), error) => format!("{error}; {}", paused(pause)),
+                (None, error) => error,
+            },
             (_, None) => "the store has not replied in time".to_owned(),
         },
     };
