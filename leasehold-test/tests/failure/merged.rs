@@ -160,6 +160,20 @@ async fn no_rejection_lets_an_acquire_pass_the_release_of_a_dropped_guard() {
 }
 
 #[tokio::test]
+async fn a_lock_is_not_busy_because_the_script_of_its_release_was_flushed() {
+    let server = Server::start().await;
+    let client = connect(&server.url()).await;
+    let lock = client.rw_lock("x");
+    lock.write().await.unwrap().release().await.unwrap();
+    let reader = lock.read().await.unwrap();
+    server.query::<()>(&["SCRIPT", "FLUSH"]).await;
+    // Loads the script of the acquire again, but not that of the release.
+    assert!(lock.try_write().await.unwrap().is_none());
+    drop(reader);
+    assert!(lock.try_write().await.unwrap().is_some());
+}
+
+#[tokio::test]
 async fn every_call_succeeds_after_a_lost_request_or_reply() {
     let server = Server::start().await;
     for point in [Point::BeforeExecution, Point::AfterExecution] {

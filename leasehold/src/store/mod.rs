@@ -98,7 +98,12 @@ impl Store {
         }
     }
 
-    /// Returns `true` if a request for `name` that is submitted now precedes all later ones.
+    /// Returns `true` if a request has been executed when [`Store::submit`] returns.
+    pub(crate) fn executes_at_once(&self) -> bool {
+        matches!(self, Self::Memory(_))
+    }
+
+    /// Returns `true` if a request for `name` that is submitted now is sent before later ones.
     pub(crate) fn queues_at_once(&self, name: &Name) -> bool {
         match self {
             Self::Memory(_) => true,

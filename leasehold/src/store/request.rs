@@ -57,9 +57,6 @@ pub(crate) struct RequestOptions {
     pub(crate) sets_deadline: bool,
     /// The caller expects the operation's common case, so the store may try a shortcut first.
     pub(crate) optimistic: bool,
-    /// The caller continues without the reply. The request must then not be merged with others,
-    /// whose rejection would let later requests pass it.
-    pub(crate) is_detached: bool,
     pub(crate) purpose: Purpose,
     /// Once connecting has failed, the request fails instead of waiting for the next attempt.
     pub(crate) fail_fast: bool,
@@ -93,7 +90,6 @@ impl RequestOptions {
             in_flight: Arc::clone(in_flight),
             sets_deadline: false,
             optimistic: false,
-            is_detached: false,
             purpose: Purpose::Call,
             fail_fast: false,
             track: false,

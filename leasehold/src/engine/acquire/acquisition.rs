@@ -23,6 +23,7 @@ use super::call::{Call, Outage};
 use super::reentry::Reentry;
 use super::trace::AcquireTrace;
 use super::wait::Wait;
+use crate::engine::base::delayed_releases::ReleaseNumber;
 use crate::engine::base::reaper::InFlightGuard;
 use crate::engine::base::request::{AcquireRequest, WaitLimit};
 use crate::engine::state::Engine;
@@ -285,8 +286,9 @@ impl<'a> Acquisition<'a> {
                 return self.on_failure(now, error);
             }
         };
-        if let (Some(released), Acquired::Busy(_) | Acquired::OtherBusy(_)) = (own_release, reply) {
+        if let (Some(last), Acquired::Busy(_) | Acquired::OtherBusy(_)) = (own_release, reply) {
             self.has_awaited_own_release = true;
+            let released = engine.shared.reaper.delayed.finished(request.names(), last);
             let released = Box::pin(engine.shared.clock.timeout_at(deadline, released));
             if released.await.is_some() {
                 return Ok(NextStep::Retry);
@@ -295,14 +297,14 @@ impl<'a> Acquisition<'a> {
         self.on_reply(slot, reply, now)
     }
 
-    /// Returns the end of this client's releases that a request sent now can overtake. The lock
+    /// Returns the last of this client's releases that a request sent now can overtake. The lock
     /// must not be reported as busy because of them.
-    fn overtaken_release(&self) -> Option<BoxFuture<'static, ()>> {
+    fn overtaken_release(&self) -> Option<ReleaseNumber> {
         if self.has_awaited_own_release || matches!(self.call.limit, WaitLimit::Unbounded { .. }) {
             return None;
         }
         let delayed = &self.call.shared().reaper.delayed;
-        delayed.finished(self.call.request.names())
+        delayed.last_if_any(self.call.request.names())
     }
 
     fn on_reply(

@@ -1,59 +1,75 @@
 //! The background releases that a later acquire of the same client can overtake.
 //!
-//! A store normally executes requests in order. That does not hold for a release that waits for a
-//! connection or a file lock, or that must be retried.
+//! A release can lose its place until its reply arrives: it may wait for a connection or a file
+//! lock, or be sent again after an error, a redirect or a missing script.
 
-use std::collections::HashMap;
-use std::sync::Arc;
+use std::collections::BTreeSet;
 
-use futures_util::future::{BoxFuture, FutureExt};
-use tokio::sync::watch;
+use tokio::sync::Notify;
 
 use crate::model::Name;
 use crate::sync::Mutex;
 
-/// The number of delayed releases of each lock.
+/// Rises with each background release of a client.
+pub(crate) type ReleaseNumber = u64;
+
+/// The background releases that have no reply yet.
 #[derive(Debug, Default)]
-pub(crate) struct DelayedReleases(Mutex<HashMap<Name, watch::Sender<usize>>>);
+pub(crate) struct DelayedReleases {
+    state: Mutex<State>,
+    removed: Notify,
+}
 
-/// Counts a release as delayed until it is dropped.
-#[derive(Debug)]
-pub(crate) struct DelayedRelease(Arc<DelayedReleases>, Name);
+#[derive(Debug, Default)]
+struct State {
+    releases: BTreeSet<(Name, ReleaseNumber)>,
+    last: ReleaseNumber,
+}
 
-impl DelayedReleases {
-    pub(crate) fn add(self: &Arc<Self>, name: &Name) -> DelayedRelease {
-        let mut counts = self.0.lock();
-        let count = counts.entry(name.clone()).or_default();
-        count.send_modify(|count| *count += 1);
-        DelayedRelease(Arc::clone(self), name.clone())
-    }
-
-    /// Returns a future that waits for the delayed releases of `names`, if there are any now.
-    pub(crate) fn finished<'a>(
-        &self,
-        names: impl Iterator<Item = &'a Name>,
-    ) -> Option<BoxFuture<'static, ()>> {
-        let counts = self.0.lock();
-        let delayed = names.filter_map(|name| Some(counts.get(name)?.subscribe()));
-        let delayed: Vec<_> = delayed.collect();
-        (!delayed.is_empty()).then(|| {
-            async move {
-                for mut count in delayed {
-                    let _ = count.wait_for(|count| *count == 0).await;
-                }
-            }
-            .boxed()
-        })
+impl State {
+    fn has_any(&self, name: &Name, last: ReleaseNumber) -> bool {
+        let range = || (name.clone(), 0)..=(name.clone(), last);
+        !self.releases.is_empty() && self.releases.range(range()).next().is_some()
     }
 }
 
-impl Drop for DelayedRelease {
-    fn drop(&mut self) {
-        let mut counts = self.0.0.lock();
-        if let Some(count) = counts.get(&self.1) {
-            count.send_modify(|count| *count -= 1);
-            if *count.borrow() == 0 {
-                counts.remove(&self.1);
+impl DelayedReleases {
+    pub(super) fn add(&self, name: &Name) -> ReleaseNumber {
+        let state = &mut *self.state.lock();
+        state.last += 1;
+        state.releases.insert((name.clone(), state.last));
+        state.last
+    }
+
+    pub(super) fn remove(&self, name: &Name, number: ReleaseNumber) {
+        self.state.lock().releases.remove(&(name.clone(), number));
+        self.removed.notify_waiters();
+    }
+
+    /// Returns the number of the client's last release, if any of `names` has a delayed one.
+    pub(crate) fn last_if_any<'a>(
+        &self,
+        mut names: impl Iterator<Item = &'a Name>,
+    ) -> Option<ReleaseNumber> {
+        let state = self.state.lock();
+        names
+            .any(|name| state.has_any(name, state.last))
+            .then_some(state.last)
+    }
+
+    /// Waits for the releases of `names` up to `last`. Later ones do not prolong the wait.
+    pub(crate) async fn finished<'a>(
+        &self,
+        names: impl Iterator<Item = &'a Name>,
+        last: ReleaseNumber,
+    ) {
+        for name in names {
+            loop {
+                let removed = self.removed.notified();
+                if !self.state.lock().has_any(name, last) {
+                    break;
+                }
+                removed.await;
             }
         }
     }

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use tokio::sync::Notify;
 
-use super::delayed_releases::{DelayedRelease, DelayedReleases};
+use super::delayed_releases::{DelayedReleases, ReleaseNumber};
 use super::exit::ExitFlush;
 use crate::model::{Name, Timestamp};
 use crate::sync::{Mutex, Runtime};
@@ -20,7 +20,7 @@ pub(crate) struct Reaper {
     in_flight: AtomicUsize,
     idle: Notify,
     stats: Mutex<ReleaseStats>,
-    pub(crate) delayed: Arc<DelayedReleases>,
+    pub(crate) delayed: DelayedReleases,
     pub(crate) exit: Arc<ExitFlush>,
 }
 
@@ -46,7 +46,7 @@ impl Reaper {
             in_flight: AtomicUsize::new(0),
             idle: Notify::new(),
             stats: Mutex::default(),
-            delayed: Arc::default(),
+            delayed: DelayedReleases::default(),
         })
     }
 
@@ -133,7 +133,7 @@ pub(crate) struct Cleanup {
     pub(crate) name: Name,
     pub(crate) started_at: Timestamp,
     is_confirmed: bool,
-    delayed: Option<DelayedRelease>,
+    delayed: Option<ReleaseNumber>,
     in_flight: InFlightGuard,
 }
 
@@ -144,12 +144,17 @@ impl Cleanup {
 
     /// Sets whether a later acquire of the lock can overtake this release.
     pub(crate) fn set_delayed(&mut self, is_delayed: bool) {
-        self.delayed = is_delayed.then(|| self.in_flight.0.delayed.add(&self.name));
+        let all = &self.in_flight.0.delayed;
+        let number = is_delayed.then(|| all.add(&self.name));
+        if let Some(previous) = std::mem::replace(&mut self.delayed, number) {
+            all.remove(&self.name, previous);
+        }
     }
 }
 
 impl Drop for Cleanup {
     fn drop(&mut self) {
+        self.set_delayed(false);
         let mut stats = self.in_flight.0.stats.lock();
         match self.work {
             Work::Release => {

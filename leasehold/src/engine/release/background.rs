@@ -88,14 +88,14 @@ impl BackgroundRelease {
         }
     }
 
-    /// Submits the first request or counts it as delayed, so that it precedes the next acquire.
+    /// Submits the first request and counts it as delayed, so that it precedes the next acquire.
     fn start(mut self, engine: &Engine) {
         let shared = &engine.shared;
         let deadline = shared.clock.now().after(self.ttl);
         let span = shared
             .telemetry
             .release_span(&self.spec.name, &self.spec.id);
-        self.set_delayed(self.after.is_some() || !shared.store.queues_at_once(&self.spec.name));
+        self.set_delayed(self.after.is_some() || !shared.store.executes_at_once());
         let submit = || self.submit(self.hand_off.as_ref(), deadline);
         let first = self.after.is_none().then(submit);
         let run = self.run(first, deadline, span.clone());
@@ -134,10 +134,7 @@ impl BackgroundRelease {
         let first = first.unwrap_or_else(|| self.submit(hand_off.as_ref(), deadline));
         let reply = match first.await {
             Outcome::Done(reply) => Some(reply),
-            failed => {
-                self.set_delayed(true);
-                Box::pin(self.retry(failed, deadline)).await
-            }
+            failed => Box::pin(self.retry(failed, deadline)).await,
         };
         self.set_delayed(false);
         if let Some((hand_off, reply)) = hand_off.zip(reply) {
@@ -156,7 +153,6 @@ impl BackgroundRelease {
     fn submit(&self, hand_off: Option<&HandOff>, deadline: Timestamp) -> Response<Released> {
         let mut options = self.spec.options(deadline);
         options.purpose = Purpose::Release;
-        options.is_detached = true;
         if self.is_held {
             submit_granted(&self.shared, &self.spec, hand_off, options)
         } else {

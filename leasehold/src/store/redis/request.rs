@@ -273,7 +273,6 @@ impl Request {
             call.encode(capabilities.scripts, mode, commands);
         }
         let may_merge = self.options.optimistic
-            && !self.options.is_detached
             && !is_native
             && capabilities.scripts == ScriptMode::Hash
             && !capabilities.may_misroute_keys();
