@@ -33,15 +33,19 @@ async fn a_release_passes_a_backlog_in_which_other_calls_keep_their_place() {
     let client = builder.connect(&proxy.url()).await.unwrap();
     let awaited = client.mutex("x").lock().await.unwrap();
     let dropped = client.mutex("y").lock().await.unwrap();
+    let mutex = client.mutex("z");
+    let mut canceled = Box::pin(mutex.lock());
+    assert!(futures_util::poll!(&mut canceled).is_pending());
+    eventually("the grant", async || server.query(&["EXISTS", "z"]).await).await;
     proxy.set_flow(Direction::Requests, Flow::Throttled(50_000));
     // A counter update is not retried, so it would fail if it lost its place.
     let counter = client.counter("calls");
     let backlog = join_all((0..2_500).map(|_| counter.fetch_add(1)));
     let backlog = tokio::task::coop::unconstrained(backlog);
     let release = async {
-        drop(dropped);
+        drop((dropped, canceled));
         awaited.release().await.unwrap();
-        assert_eq!(server.query::<u32>(&["EXISTS", "x", "y"]).await, 0);
+        assert_eq!(server.query::<u32>(&["EXISTS", "x", "y", "z"]).await, 0);
         server.query::<Option<u32>>(&["GET", "calls"]).await
     };
     let (updates, updates_before) = tokio::join!(biased; backlog, release);

@@ -2,7 +2,7 @@
 
 use std::pin::Pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 use std::task::{Context, Poll};
 
 use futures_util::future::{BoxFuture, FutureExt};
@@ -69,7 +69,7 @@ pub(crate) struct RequestOptions {
 pub(crate) enum Purpose {
     /// Executes in the order of submission.
     Call,
-    /// Ends a hold. It may pass calls, unless one of the same hold is pending.
+    /// Ends a hold. It may pass calls, unless one of the same hold may be among them.
     Release,
     /// Keeps a hold alive. It is not ordered with other requests.
     Renewal,
@@ -106,9 +106,24 @@ impl RequestOptions {
 pub(crate) struct InFlight {
     /// A connection ID, or 0 if no request is pending.
     oldest: AtomicU64,
+    /// The requests that can still be written, because their responses exist.
+    live: AtomicU32,
 }
 
 impl InFlight {
+    pub(super) fn add_live(&self) {
+        self.live.fetch_add(1, Ordering::SeqCst);
+    }
+
+    pub(super) fn remove_live(&self) {
+        self.live.fetch_sub(1, Ordering::SeqCst);
+    }
+
+    /// Returns `true` if the caller's request cannot overtake another one of its hold.
+    pub(super) fn has_one_live(&self) -> bool {
+        self.live.load(Ordering::SeqCst) == 1
+    }
+
     /// Records that a request is about to be sent on `connection`.
     pub(crate) fn sent(&self, connection: u64) {
         debug_assert_ne!(connection, 0, "connection IDs start at 1");

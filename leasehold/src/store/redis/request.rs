@@ -55,6 +55,7 @@ fn submit_to<O: Operation>(
     op: O,
     options: RequestOptions,
 ) -> BoxFuture<'static, Outcome<O::Reply>> {
+    options.in_flight.add_live();
     let mut request = Request {
         slot: topology.route(|| op.keys().first().copied()),
         topology: Arc::clone(topology),
@@ -173,6 +174,7 @@ impl Step<'_> {
 impl Drop for Request {
     fn drop(&mut self) {
         self.stop_waiting();
+        self.options.in_flight.remove_live();
     }
 }
 
@@ -228,10 +230,12 @@ impl Request {
     }
 
     fn priority(&self, target: &Target) -> Priority {
-        let may_pass = self.options.purpose == Purpose::Release || self.has_waited;
+        // An earlier request without a reply may have acquired a lock that nobody renews.
+        let may_pass =
+            self.options.purpose == Purpose::Release || self.has_waited || target.follows_pending;
         if self.is_urgent() {
             Priority::Urgent
-        } else if may_pass && !target.follows_pending {
+        } else if may_pass && self.options.in_flight.has_one_live() {
             Priority::High
         } else {
             Priority::Normal
