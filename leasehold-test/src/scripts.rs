@@ -1,30 +1,13 @@
 //! Recognizes the library's scripts in requests.
 
-/// The scripts that replace adjacent calls of another one.
-const MERGED: [(&str, &str); 2] = [
-    (
-        "mutex_acquire",
-        concat!(
-            include_str!("../../leasehold/src/op/fragments/probe_hash.lua"),
-            include_str!("../../leasehold/src/op/fragments/hold_count.lua"),
-            include_str!("../../leasehold/src/op/fragments/hold.lua"),
-            include_str!("../../leasehold/src/store/redis/io/merge/acquire_mutex.lua")
-        ),
-    ),
-    (
-        "plain_release",
-        include_str!("../../leasehold/src/store/redis/io/merge/release_plain.lua"),
-    ),
-];
-
-/// Returns the hashes of the script `name` and of its merged form.
+/// Returns the hashes of the script `name` and of its merged forms.
 ///
 /// # Panics
 ///
 /// If there is no such script.
 #[must_use]
 pub fn hashes(name: &str) -> Vec<String> {
-    let all = leasehold::testing::scripts().chain(MERGED);
+    let all = leasehold::testing::scripts().chain(leasehold::testing::merged_scripts());
     let hashes: Vec<_> = all
         .filter(|(known, _)| *known == name)
         .map(|(_, text)| hash(text))

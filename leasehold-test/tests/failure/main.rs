@@ -17,6 +17,7 @@ mod election;
 mod exit;
 mod failover;
 mod fault_points;
+mod hand_off;
 mod latency;
 mod leases;
 mod memory_growth;

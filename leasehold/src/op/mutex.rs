@@ -8,7 +8,7 @@ use super::number::parse_integer;
 use super::reply::{Acquired, GONE, Released, remaining};
 use super::{Args, KeyList, Keyspace, Merge, Native, Operation, Raw, Script, scripts};
 use crate::error::{Error, Result};
-use crate::model::{HoldId, Name, Now, Ttl};
+use crate::model::{HoldId, Name, Now, Ttl, Wire};
 
 /// The payload that is published when a lock is released.
 pub(super) const UNLOCKED: &str = Native::PAYLOAD;
@@ -55,7 +55,10 @@ impl Operation for Acquire {
         });
     }
 
-    fn merge(&self) -> Option<Merge> {
+    fn merge(&self, is_hand_off: bool) -> Option<Merge> {
+        if is_hand_off {
+            return Some(Merge::TakeOver(Wire::Redisson));
+        }
         (self.count == 1 && self.token_key.is_none()).then_some(Merge::AcquireMutex)
     }
 
@@ -121,6 +124,10 @@ impl Operation for Release {
             field: self.hold.as_str(),
             channel: self.name.mutex_channel(),
         })
+    }
+
+    fn merge(&self, is_hand_off: bool) -> Option<Merge> {
+        is_hand_off.then_some(Merge::HandOff(Wire::Redisson))
     }
 
     fn parse(raw: Raw) -> Result<Released> {

@@ -4,7 +4,7 @@ use super::keyspace::Keyspace;
 use super::reply::Raw;
 use super::scripts::Script;
 use crate::error::Result;
-use crate::model::{Name, Now, Ttl};
+use crate::model::{Name, Now, Ttl, Wire};
 
 /// The keys of one request.
 pub(crate) type KeyList<'a> = smallvec::SmallVec<[&'a str; 4]>;
@@ -29,9 +29,9 @@ pub(crate) trait Operation: Clone + Send + Sync + 'static {
     fn native(&self) -> Option<Native<'_>> {
         None
     }
-    /// Returns how this request, which must have one key, can share a script with others. As after
-    /// a native command, the store runs its own script if that does not apply.
-    fn merge(&self) -> Option<Merge> {
+    /// Returns how this request can share a script with others. As after a native command, the
+    /// store runs its own script if that does not apply.
+    fn merge(&self, _is_hand_off: bool) -> Option<Merge> {
         None
     }
     /// Returns `true` if this write must reach the configured replicas before success is reported.
@@ -77,6 +77,9 @@ pub(crate) enum Merge {
     AcquireMutex,
     /// Releases a held plain lock and publishes.
     ReleasePlain,
+    /// Releases a mutex for the [`Merge::TakeOver`] of the same lock, without publishing.
+    HandOff(Wire),
+    TakeOver(Wire),
 }
 
 /// Writes the arguments of a script call in order.

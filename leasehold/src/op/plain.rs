@@ -9,7 +9,7 @@ use super::renew::{Renewal, extends_any};
 use super::reply::{Acquired, Released, held, remaining};
 use super::{Args, KeyList, Keyspace, Merge, Native, Operation, Raw, Script, scripts};
 use crate::error::{Error, Result};
-use crate::model::{HoldId, Name, Now, Ttl};
+use crate::model::{HoldId, Name, Now, Ttl, Wire};
 
 /// A longer string is application data, not a lock.
 const MAX_VALUE_LEN: usize = 1024;
@@ -46,6 +46,10 @@ impl Operation for Acquire {
             value: self.hold.as_str(),
             ttl: self.ttl,
         })
+    }
+
+    fn merge(&self, is_hand_off: bool) -> Option<Merge> {
+        is_hand_off.then_some(Merge::TakeOver(Wire::Plain))
     }
 
     fn parse(raw: Raw) -> Result<Acquired> {
@@ -102,8 +106,12 @@ impl Operation for Release {
         })
     }
 
-    fn merge(&self) -> Option<Merge> {
-        Some(Merge::ReleasePlain)
+    fn merge(&self, is_hand_off: bool) -> Option<Merge> {
+        Some(if is_hand_off {
+            Merge::HandOff(Wire::Plain)
+        } else {
+            Merge::ReleasePlain
+        })
     }
 
     fn parse(raw: Raw) -> Result<Released> {

@@ -7,6 +7,7 @@ use crate::model::Token;
 
 /// The reply for a hold that does not exist, or does not have the expected count.
 pub(super) const GONE: i64 = -3;
+const HANDED_OFF: i64 = -4;
 
 /// The reply of a release whose publish the ACL denied.
 const UNPUBLISHED: i64 = 1;
@@ -76,6 +77,8 @@ pub(crate) enum Released {
     /// The hold has ended. Contains the number of clients that were notified, or `None` if the ACL
     /// denied the publish.
     Freed { subscribers: Option<u32> },
+    /// The same script has granted the lock to another hold of this client, and published nothing.
+    HandedOff,
     /// The hold count is still greater than zero.
     StillHeld,
     /// There was no such hold.
@@ -92,7 +95,7 @@ impl Released {
     pub(crate) fn subscribers(self) -> u32 {
         match self {
             Self::Freed { subscribers } => subscribers.unwrap_or(0),
-            Self::StillHeld | Self::Gone => 0,
+            Self::HandedOff | Self::StillHeld | Self::Gone => 0,
         }
     }
 
@@ -102,6 +105,7 @@ impl Released {
             Self::Freed { subscribers } => {
                 subscribers.map_or(UNPUBLISHED, |count| PUBLISHED + i64::from(count))
             }
+            Self::HandedOff => HANDED_OFF,
             Self::StillHeld => 0,
             Self::Gone => GONE,
         })
@@ -114,6 +118,7 @@ impl Released {
             reply @ PUBLISHED.. => Ok(Self::notified(
                 u32::try_from(reply - PUBLISHED).unwrap_or(u32::MAX),
             )),
+            HANDED_OFF => Ok(Self::HandedOff),
             GONE => Ok(Self::Gone),
             other => Err(Error::protocol(format!(
                 "the {script} script returned {other}"

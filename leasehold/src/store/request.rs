@@ -57,6 +57,9 @@ pub(crate) struct RequestOptions {
     pub(crate) sets_deadline: bool,
     /// The caller expects the operation's common case, so the store may try a shortcut first.
     pub(crate) optimistic: bool,
+    /// This is a final release for which a local waiter is woken, or that waiter's acquire. The
+    /// store may execute the two as one step, of which it notifies nobody.
+    pub(crate) is_hand_off: bool,
     pub(crate) purpose: Purpose,
     /// Once connecting has failed, the request fails instead of waiting for the next attempt.
     pub(crate) fail_fast: bool,
@@ -90,6 +93,7 @@ impl RequestOptions {
             in_flight: Arc::clone(in_flight),
             sets_deadline: false,
             optimistic: false,
+            is_hand_off: false,
             purpose: Purpose::Call,
             fail_fast: false,
             track: false,

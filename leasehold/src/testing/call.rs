@@ -256,6 +256,7 @@ pub(super) fn acquired(reply: &Acquired) -> Reply {
 /// Renders the result of a release. The strings are public API, so they do not use `Debug`.
 pub(super) fn released(reply: &Released) -> Reply {
     match reply {
+        Released::HandedOff => unreachable!("only a waiter takes over a lock"),
         Released::Freed { subscribers } => {
             let published = subscribers.is_some();
             debug_reply(&format_args!("Freed {{ announced: {published} }}"))

@@ -114,6 +114,11 @@ fn any_inspected(state: &Option<any::Inspected>) -> Reply {
     }
 }
 
+/// Returns the source of each merged script, with the name of a script that it replaces.
+pub fn merged_scripts() -> impl Iterator<Item = (&'static str, &'static str)> {
+    crate::store::redis::merged_scripts().into_iter()
+}
+
 /// Returns the name and source of every Lua script.
 pub fn scripts() -> impl Iterator<Item = (&'static str, &'static str)> {
     SCRIPTS.iter().map(|script| (script.name, script.text))

@@ -18,7 +18,7 @@ mod settings;
 
 pub use call::{Call, Count, PermitCall, Reply, RwCall};
 pub use client::{Stats, deadline, flavour, make_fair, make_side, set_slow_poll, stats};
-pub use dispatch::{call, scripts};
+pub use dispatch::{call, merged_scripts, scripts};
 pub use election::{read_leader, write_leader};
 pub use memory::{
     age, contents, delete, free, hold_back_subscriptions, keys, meanwhile, members, persist, plant,

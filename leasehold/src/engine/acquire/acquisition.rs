@@ -267,6 +267,7 @@ impl<'a> Acquisition<'a> {
                 enqueue,
             )?),
         };
+        attempt.is_hand_off = self.wait.has_hand_off();
         self.wait.on_request(now);
         attempt.track = self.wait.must_track();
         let own_release = self.overtaken_release();

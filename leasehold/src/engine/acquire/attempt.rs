@@ -49,6 +49,8 @@ pub(crate) struct Attempt<'a> {
     has_sent: bool,
     /// Makes the next request track the lock's key.
     pub(crate) track: bool,
+    /// The next request follows a release of this client.
+    pub(super) is_hand_off: bool,
     state: State,
 }
 
@@ -94,6 +96,7 @@ impl<'a> Attempt<'a> {
             upgrades: request.upgrades.clone(),
             has_sent: false,
             track: false,
+            is_hand_off: false,
             state: State::Open,
         };
         for name in request.names_except(first) {
@@ -148,7 +151,7 @@ impl<'a> Attempt<'a> {
         let mut options = self.spec.options(deadline);
         // Later requests follow a busy lock or a lost reply.
         options.optimistic = !std::mem::replace(&mut self.has_sent, true);
-        options.track = self.track;
+        (options.track, options.is_hand_off) = (self.track, self.is_hand_off);
         if self.extra.is_empty() {
             let args = AcquireArgs {
                 count: 1,

@@ -182,6 +182,12 @@ impl<'a> Wait<'a> {
         })
     }
 
+    /// Returns `true` if a release of this client is the reason for the next request.
+    pub(super) fn has_hand_off(&mut self) -> bool {
+        let subscription = self.waiter.as_mut().and_then(Waiter::current_subscription);
+        subscription.is_some_and(|subscription| subscription.has_hand_off())
+    }
+
     /// Records that a request is about to be sent.
     pub(super) fn on_request(&mut self, now: Timestamp) {
         if let Some(waiter) = &mut self.waiter {

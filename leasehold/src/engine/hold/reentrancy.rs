@@ -310,7 +310,7 @@ impl ReentrantHold {
                     *stored = Some(count - 1);
                     self.hold.confirm(sent_at, None);
                 }
-                Outcome::Done(Released::Gone | Released::Freed { .. }) => {
+                Outcome::Done(Released::Gone | Released::Freed { .. } | Released::HandedOff) => {
                     conflicts += 1;
                     if conflicts == MAX_CONFLICTS {
                         return Outcome::NotExecuted(count_conflict());

@@ -32,10 +32,15 @@ impl HandOff {
             let channel = || kind.channel(name, None);
             Self {
                 sent_at,
-                own_release: engine.subscriptions.expect_own_release(channel),
+                own_release: engine.subscriptions.expect_own_release(channel, sent_at),
                 wakes_local_waiters: has_turn && shared.store.preserves_order(),
             }
         })
+    }
+
+    /// Returns `true` if other clients need no notification, provided that a local waiter acquires.
+    pub(super) fn may_be_silent(&self) -> bool {
+        self.wakes_local_waiters && (self.own_release.as_ref()).is_some_and(|own| own.may_be_silent)
     }
 
     /// Wakes the local waiters, so that the next acquire shares the release's round trip.
@@ -50,6 +55,12 @@ impl HandOff {
     }
 
     pub(super) fn on_reply(self, shared: &Shared, name: &Name, reply: Released) {
+        if reply == Released::HandedOff {
+            return self
+                .own_release
+                .into_iter()
+                .for_each(OwnRelease::confirm_silent);
+        }
         let subscribers = reply.subscribers();
         let other_clients = subscribers.saturating_sub(self.own_release.is_some().into());
         (shared.turns).on_notified(name, other_clients, self.sent_at, || shared.clock.now());

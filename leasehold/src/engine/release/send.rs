@@ -63,6 +63,7 @@ pub(super) fn submit_granted(
     mut options: RequestOptions,
 ) -> Response<Released> {
     options.optimistic = true;
+    options.is_hand_off = hand_off.is_some_and(HandOff::may_be_silent);
     options.purpose = Purpose::Release;
     let response = dispatch::release(&shared.store, spec, options);
     if let Some(hand_off) = hand_off {
@@ -95,7 +96,8 @@ async fn send_release(engine: &Engine, hold: &Hold) -> Result<()> {
     match reply {
         Released::Freed {
             subscribers: Some(_),
-        } => Ok(()),
+        }
+        | Released::HandedOff => Ok(()),
         Released::Freed { subscribers: None } => {
             log!(
                 warn,

@@ -21,6 +21,7 @@ use tokio::sync::watch;
 use super::invalidations::Invalidations;
 use super::slow_poll::{Observation, PollTimer};
 use crate::engine::base::shared::Shared;
+use crate::engine::base::turns::MAX_SILENCE;
 use crate::model::{Name, Timestamp};
 use crate::store::{Event, EventHandler};
 use crate::sync::Mutex;
@@ -76,6 +77,8 @@ struct Channel {
     subscribers: usize,
     state: watch::Sender<ChannelState>,
     poll_timer: Arc<PollTimer>,
+    /// Until this time, a hand-off between this client's tasks need not be published.
+    silent_until: Option<Timestamp>,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -127,11 +130,19 @@ impl ChannelState {
 pub(crate) struct OwnRelease {
     state: watch::Sender<ChannelState>,
     is_published: bool,
+    /// Another release has notified the other clients less than [`MAX_SILENCE`] ago.
+    pub(crate) may_be_silent: bool,
 }
 
 impl OwnRelease {
     pub(crate) fn wake_waiters(&self) {
         self.state.send_modify(|state| state.hand_offs += 1);
+    }
+
+    /// Counts the expected notification, which will not arrive, as received.
+    pub(crate) fn confirm_silent(self) {
+        self.state.send_modify(ChannelState::add_message);
+        self.confirm_published();
     }
 
     pub(crate) fn confirm_published(mut self) {
@@ -165,12 +176,21 @@ impl Subscriptions {
     pub(in crate::engine) fn expect_own_release(
         &self,
         channel: impl FnOnce() -> String,
+        now: Timestamp,
     ) -> Option<OwnRelease> {
-        let channels = self.channels.lock();
+        let mut channels = self.channels.lock();
         if channels.is_empty() {
             return None;
         }
-        let state = &channels.get(&channel())?.state;
+        let Channel {
+            state,
+            silent_until,
+            ..
+        } = channels.get_mut(&channel())?;
+        let may_be_silent = Some(now) < *silent_until;
+        if !may_be_silent {
+            *silent_until = Some(now.after(MAX_SILENCE));
+        }
         let mut is_active = false;
         state.send_if_modified(|state| {
             is_active = state.active;
@@ -180,6 +200,7 @@ impl Subscriptions {
         is_active.then(|| OwnRelease {
             state: state.clone(),
             is_published: false,
+            may_be_silent,
         })
     }
 
@@ -384,6 +405,11 @@ impl Subscription {
     /// Returns `true` if a notification of another client has arrived since the last mark.
     pub(in crate::engine) fn has_message_from_other_client(&self) -> bool {
         self.state.borrow().messages > self.seen.messages
+    }
+
+    /// Returns `true` if this client has woken its waiters for a release since the last mark.
+    pub(in crate::engine) fn has_hand_off(&self) -> bool {
+        self.state.borrow().hand_offs > self.seen.hand_offs
     }
 
     /// Waits for the next notification of another client. Leaves the mark unchanged.

@@ -81,7 +81,7 @@ trait Call: Send + Sync {
     fn keys(&self) -> KeyList<'_>;
     fn encode(&self, scripts: ScriptMode, mode: PubSubMode, commands: &mut Commands);
     fn native(&self) -> Option<Native<'_>>;
-    fn merge(&self) -> Option<Merge>;
+    fn merge(&self, is_hand_off: bool) -> Option<Merge>;
     /// Parses and keeps the script's reply, and returns the checks that it needs.
     fn set_reply(&mut self, raw: Raw) -> Result<ReplyChecks>;
 }
@@ -108,8 +108,8 @@ impl<O: Operation> Call for TypedCall<O> {
         self.op.native()
     }
 
-    fn merge(&self) -> Option<Merge> {
-        self.op.merge()
+    fn merge(&self, is_hand_off: bool) -> Option<Merge> {
+        self.op.merge(is_hand_off)
     }
 
     fn set_reply(&mut self, raw: Raw) -> Result<ReplyChecks> {
@@ -154,6 +154,7 @@ struct Sent {
     target: Target,
     reply: PendingReply,
     is_native: bool,
+    needs_flush: bool,
 }
 
 /// What follows a reply.
@@ -184,6 +185,9 @@ impl Request {
         let Some(sent) = &mut self.sent else {
             return self.send_when_connected(call).await;
         };
+        if sent.needs_flush {
+            sent.reply.flush().await;
+        }
         let rest = {
             let connection = &sent.target.session.connection;
             let reply = connection
@@ -268,7 +272,15 @@ impl Request {
         commands: &mut Commands,
     ) -> Result<Sent> {
         let (capabilities, mode) = (session.connection.capabilities, self.topology.pubsub_mode());
-        if let Some(native) = self.options.optimistic.then(|| call.native()).flatten() {
+        let can_merge =
+            capabilities.scripts == ScriptMode::Hash && !capabilities.may_misroute_keys();
+        // A retry runs alone, and in its order.
+        let is_hand_off =
+            self.options.is_hand_off && can_merge && !self.options.in_flight.is_pending();
+        if self.options.optimistic
+            && !is_hand_off
+            && let Some(native) = call.native()
+        {
             native::add(&native, mode, &session.delete_if_equal, commands);
         }
         let is_native = commands.count() > 0;
@@ -276,14 +288,14 @@ impl Request {
             session.load_once(call.script());
             call.encode(capabilities.scripts, mode, commands);
         }
-        let may_merge = self.options.optimistic
-            && !is_native
-            && capabilities.scripts == ScriptMode::Hash
-            && !capabilities.may_misroute_keys();
-        let merge = call.merge().filter(|_| may_merge).map(|script| MergeKey {
-            script,
-            slot: self.topology.slot(call.keys()[0]),
-        });
+        let may_merge = is_hand_off || (self.options.optimistic && can_merge && !is_native);
+        let merge = call
+            .merge(is_hand_off)
+            .filter(|_| may_merge)
+            .map(|script| MergeKey {
+                script,
+                slot: self.topology.slot(call.keys()[0]),
+            });
         let target = self.mark_in_flight(session, false)?;
         let reply = target.session.connection.handle.submit_mergeable(
             commands,
@@ -295,6 +307,7 @@ impl Request {
             target,
             reply,
             is_native,
+            needs_flush: merge.is_some_and(MergeKey::is_hand_off),
         })
     }
 
@@ -415,6 +428,7 @@ impl Request {
                 Some(raw) => return self.accept(call, target, Ok(raw)),
                 None => return self.send_own_script(call, &target),
             },
+            Value::Bytes(token) => return self.accept(call, target, Ok(Raw::Bytes(token))),
             Value::ServerError(error) => {
                 let rejection = error::classify(&error, "");
                 if rejection.cross_slot {
@@ -435,7 +449,7 @@ impl Request {
     /// reports why a request is rejected.
     fn send_own_script<'a>(&'a mut self, call: &'a mut dyn Call, target: &Target) -> Step<'a> {
         self.on_not_executed(target);
-        self.options.optimistic = false;
+        (self.options.optimistic, self.options.is_hand_off) = (false, false);
         Step::Await(self.send_when_connected(call))
     }
 

@@ -7,7 +7,7 @@ use bytes::BytesMut;
 use smallvec::{SmallVec, smallvec};
 use tokio::sync::mpsc;
 
-use super::merge::Merger;
+use super::merge::{Entry, MergeKey, Merger};
 use super::queue::{Reply, Request, Ticket};
 use crate::model::Timestamp;
 use crate::store::redis::resp::{Value, Words};
@@ -53,16 +53,21 @@ impl Codec {
         now: Timestamp,
         output: &mut BytesMut,
     ) {
-        self.tickets
-            .extend(batch.iter().map(|request| request.ticket));
         let may_merge = !self.merger.is_paused(now);
-        for run in batch.chunk_by(|a, b| may_merge && a.merge.is_some() && a.merge == b.merge) {
-            let (mut encoded, rest) = bytes.split_at(run.iter().map(|request| request.bytes).sum());
-            *bytes = rest;
-            let (requests, mut commands) = (run.len(), run[0].commands);
-            if let Some(key) = run[0].merge.filter(|_| requests > 1) {
-                let call = |request: &Request| encoded.split_off(..request.bytes).map(Words::new);
-                let mut calls: SmallVec<[_; 32]> = run.iter().filter_map(call).collect();
+        let entry = |request: &Request| Entry {
+            key: request.merge.filter(|_| may_merge),
+            encoded: bytes.split_off(..request.bytes).unwrap_or_default(),
+        };
+        let mut batch: SmallVec<[_; 32]> = batch.iter().map(entry).zip(batch).collect();
+        pair_hand_offs(&mut batch);
+        self.tickets
+            .extend(batch.iter().map(|(_, request)| request.ticket));
+        for run in batch.chunk_by(|(entry, _), (next, _)| entry.merges_with(*next)) {
+            let (Entry { key, mut encoded }, first) = run[0];
+            let (requests, mut commands) = (run.len(), first.commands);
+            if let Some(key) = key.filter(|_| requests > 1) {
+                let calls = run.iter().map(|(entry, _)| Words::new(entry.encoded));
+                let mut calls: SmallVec<[_; 32]> = calls.collect();
                 let merged = self.merger.merge(key.script, &mut calls);
                 encoded = merged.as_bytes();
                 commands = merged.count();
@@ -109,6 +114,17 @@ impl Codec {
             self.complete.push((ticket, reply));
         }
         self.answered += 1;
+    }
+}
+
+/// Moves each acquire that takes over a lock forward to its release.
+fn pair_hand_offs(mut batch: &mut [(Entry<'_>, &Request)]) {
+    while let Some((entry, _)) = batch.split_off_first_mut() {
+        if entry.key.is_some_and(MergeKey::is_hand_off)
+            && let Some(acquire) = batch.iter().position(|(next, _)| entry.merges_with(*next))
+        {
+            batch[..=acquire].rotate_right(1);
+        }
     }
 }
 

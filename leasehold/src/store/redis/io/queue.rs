@@ -98,6 +98,9 @@ struct Waiting {
 /// The callers' side.
 impl Queue {
     /// Adds a request. Returns a ticket if it `is_awaited`.
+    ///
+    /// A hand-off does not wake the task, so that it is written together with its acquire. The
+    /// caller must [flush](Queue::flush) it in case none follows.
     pub(super) fn push(
         &self,
         commands: &Commands,
@@ -120,11 +123,22 @@ impl Queue {
                 commands: commands.count(),
                 merge,
             });
-            let task = state.task.take();
+            let task = state
+                .task
+                .take_if(|_| !merge.is_some_and(MergeKey::is_hand_off));
             drop(state);
             task.into_iter().for_each(Waker::wake);
         }
         ticket
+    }
+
+    /// Wakes the task unless it has written the request.
+    pub(super) fn flush(&self, ticket: Ticket) {
+        let mut state = self.0.lock();
+        let is_queued = matches!(&state.slots[ticket], Slot::Waiting(slot) if !slot.is_written);
+        let task = state.task.take_if(|_| is_queued);
+        drop(state);
+        task.into_iter().for_each(Waker::wake);
     }
 
     /// Waits for a reply, which uses up the ticket. With `until_tick`, returns `None` at a tick.

@@ -93,6 +93,7 @@ impl Task {
     }
 
     /// Moves as many requests as may be in flight to the write buffer, and returns their number.
+    /// A hand-off and its acquire count as one.
     fn take_requests(&mut self) -> usize {
         let now = Clock::Boot.now();
         self.window.advance(now);
@@ -106,9 +107,13 @@ impl Task {
             self.codec
                 .encode(batch, &mut bytes, now, &mut self.unwritten);
         }
-        self.taken.list.clear();
         self.taken.bytes.clear();
-        count
+        let keys = self
+            .taken
+            .list
+            .drain(..)
+            .filter_map(|request| request.merge);
+        count - keys.filter(|key| key.is_hand_off()).count()
     }
 
     /// Writes and reads as much as the stream allows.

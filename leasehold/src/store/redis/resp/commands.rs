@@ -166,9 +166,14 @@ pub(crate) fn split(mut encoded: &[u8]) -> impl Iterator<Item = Vec<&[u8]>> {
 
 fn take_length(encoded: &mut &[u8]) -> Option<usize> {
     let end = encoded.iter().position(|&byte| byte == b'\r')?;
-    let digits = encoded[1..end].iter();
+    let length = parse_digits(&encoded[1..end]);
     *encoded = &encoded[end + 2..];
-    Some(digits.fold(0, |length, digit| length * 10 + usize::from(digit - b'0')))
+    Some(length)
+}
+
+/// Parses a number that [`Commands`] has encoded.
+pub(crate) fn parse_digits(digits: &[u8]) -> usize {
+    (digits.iter()).fold(0, |number, digit| number * 10 + usize::from(digit - b'0'))
 }
 
 #[cfg(test)]

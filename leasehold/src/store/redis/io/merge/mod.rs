@@ -3,36 +3,104 @@
 //! A merged script takes the keys of the calls that it replaces, and then their arguments. It only
 //! handles the common case. The caller of an entry that it skips sends its own script.
 
-use std::sync::LazyLock;
+use std::sync::OnceLock;
 use std::time::Duration;
 
-use crate::model::Timestamp;
-use crate::op::{Merge, Raw};
+use smallvec::SmallVec;
+
+use crate::model::{Timestamp, Wire};
+use crate::op::{Merge, Operation, Raw, mutex, plain};
 use crate::store::Clock;
-use crate::store::redis::resp::{Commands, Value, Words};
+use crate::store::redis::resp::{Commands, Value, Words, parse_digits};
 use crate::store::redis::script::{self, Source};
 
-/// By [`Merge`].
-const SCRIPTS: [&str; 2] = [
-    concat!(
-        include_str!("../../../../op/fragments/probe_hash.lua"),
-        include_str!("../../../../op/fragments/hold_count.lua"),
-        include_str!("../../../../op/fragments/hold.lua"),
-        include_str!("acquire_mutex.lua")
-    ),
-    include_str!("release_plain.lua"),
-];
-static HASHES: LazyLock<[String; 2]> = LazyLock::new(|| SCRIPTS.map(script::hash));
+/// The number of merged scripts.
+const SCRIPT_COUNT: usize = 4;
 
 /// How long nothing is merged after the server has rejected a merged script. Whatever the reason,
 /// such as one denied key, the other callers then lose a round trip only once.
 const PAUSE: Duration = Duration::from_secs(10);
 
-/// Equal for the requests that can be merged.
+/// Tells which requests can be merged.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) struct MergeKey {
     pub(crate) script: Merge,
     pub(crate) slot: u16,
+}
+
+impl MergeKey {
+    pub(crate) fn is_hand_off(self) -> bool {
+        matches!(self.script, Merge::HandOff(_))
+    }
+}
+
+/// The encoded commands of a request. With a key, they are one `EVALSHA`.
+#[derive(Clone, Copy)]
+pub(super) struct Entry<'a> {
+    pub(super) key: Option<MergeKey>,
+    pub(super) encoded: &'a [u8],
+}
+
+impl Entry<'_> {
+    /// Returns `true` if `next` can follow this request in one script.
+    pub(super) fn merges_with(self, next: Self) -> bool {
+        let lock = |entry: Self| Words::new(entry.encoded).nth(3);
+        self.key.is_some_and(|key| match key.script {
+            Merge::AcquireMutex | Merge::ReleasePlain => next.key == self.key,
+            Merge::HandOff(wire) => {
+                next.key
+                    .is_some_and(|key| key.script == Merge::TakeOver(wire))
+                    && lock(next) == lock(self)
+            }
+            Merge::TakeOver(_) => false,
+        })
+    }
+}
+
+/// Returns the index and source of the script that replaces calls of this kind.
+fn source(kind: Merge) -> (usize, Source<'static>) {
+    static SCRIPTS: [OnceLock<(String, String)>; SCRIPT_COUNT] =
+        [const { OnceLock::new() }; SCRIPT_COUNT];
+    let (index, parts): (usize, &[&str]) = match kind {
+        Merge::AcquireMutex => (
+            0,
+            &[
+                include_str!("../../../../op/fragments/probe_hash.lua"),
+                include_str!("../../../../op/fragments/hold_count.lua"),
+                include_str!("../../../../op/fragments/hold.lua"),
+                include_str!("acquire_mutex.lua"),
+            ],
+        ),
+        Merge::ReleasePlain => (1, &[include_str!("release_plain.lua")]),
+        Merge::HandOff(wire) | Merge::TakeOver(wire) => {
+            let (index, format, acquire) = match wire {
+                Wire::Redisson => (2, "local is_plain = false\n", mutex::Acquire::SCRIPT),
+                Wire::Plain => (3, "local is_plain = true\n", plain::Acquire::SCRIPT),
+            };
+            let (start, rest) = (
+                "local function acquire(KEYS, ARGV)\n",
+                include_str!("hand_off.lua"),
+            );
+            (index, &[format, start, acquire.text, "end\n", rest])
+        }
+    };
+    let (hash, text) = SCRIPTS[index].get_or_init(|| {
+        let text = parts.concat();
+        (script::hash(&text), text)
+    });
+    (index, Source { text, hash })
+}
+
+/// Returns the name of each script that can be merged, and the text of a merged form.
+#[cfg(feature = "test-util")]
+pub(crate) fn merged_scripts() -> [(&'static str, &'static str); SCRIPT_COUNT] {
+    let kinds = [
+        ("mutex_acquire", Merge::AcquireMutex),
+        ("plain_release", Merge::ReleasePlain),
+        ("mutex_acquire", Merge::TakeOver(Wire::Redisson)),
+        ("plain_acquire", Merge::TakeOver(Wire::Plain)),
+    ];
+    kinds.map(|(name, kind)| (name, source(kind).1.text))
 }
 
 /// Converts an entry's reply into that of its own script. Returns `None` if it was skipped.
@@ -47,7 +115,7 @@ pub(crate) fn script_reply(entry: i64) -> Option<Raw> {
 /// The state of one connection.
 #[derive(Default)]
 pub(super) struct Merger {
-    is_loaded: [bool; 2],
+    is_loaded: [bool; SCRIPT_COUNT],
     paused_until: Option<Timestamp>,
     merged: Commands,
 }
@@ -57,19 +125,22 @@ impl Merger {
         Some(now) < self.paused_until
     }
 
-    /// Returns the commands that replace `calls`, which are `EVALSHA`s with one key each.
-    pub(super) fn merge(&mut self, script: Merge, calls: &mut [Words<'_>]) -> &Commands {
-        const KEY: usize = 3;
-        let index = script as usize;
-        let (text, hash) = (SCRIPTS[index], &HASHES[index]);
+    /// Returns the commands that replace `calls`, which are `EVALSHA`s.
+    pub(super) fn merge(&mut self, kind: Merge, calls: &mut [Words<'_>]) -> &Commands {
+        let (index, source) = source(kind);
         self.merged.clear();
         if !std::mem::replace(&mut self.is_loaded[index], true) {
-            self.merged.append(&Source { text, hash }.load());
+            self.merged.append(&source.load());
         }
-        self.merged.cmd(&["EVALSHA", hash]).number(calls.len());
+        let mut keys = SmallVec::<[&[u8]; 32]>::new();
         for words in &mut *calls {
-            self.merged.arg(words.nth(KEY).unwrap_or_default());
+            let count = words.nth(2).map_or(0, parse_digits);
+            keys.extend(words.take(count));
         }
+        self.merged
+            .cmd(&["EVALSHA", source.hash])
+            .number(keys.len())
+            .args(&keys);
         for args in calls {
             self.merged.copy_args(args.clone());
         }
