@@ -4,6 +4,7 @@ use std::cell::Cell;
 
 /// A thread keeps no larger buffer than this for its next request.
 const MAX_SPARE_BYTES: usize = 4096;
+const DIGITS: &[u8; 10] = b"0123456789";
 
 thread_local! {
     static SPARE: Cell<Vec<u8>> = const { Cell::new(Vec::new()) };
@@ -68,7 +69,9 @@ impl Commands {
     }
 
     pub(crate) fn args(&mut self, args: &[impl AsRef<[u8]>]) -> &mut Self {
-        args.iter().fold(self, Self::arg)
+        self.count_args(args.len());
+        args.iter().for_each(|arg| self.write(arg.as_ref()));
+        self
     }
 
     pub(crate) fn number(&mut self, number: impl itoa::Integer) -> &mut Self {
@@ -111,11 +114,21 @@ impl Commands {
 
     fn write_length(&mut self, marker: u8, length: usize) {
         // Copies of a constant size need no function call.
-        let (start, digits) = (self.bytes.len() + 1, digit_count(length));
-        self.bytes.extend_from_slice(&[marker; 24]);
-        self.bytes.truncate(start + digits);
-        fill_digits(&mut self.bytes[start..], length);
-        self.bytes.extend_from_slice(b"\r\n");
+        let digit = |place: usize| DIGITS[length / place % 10];
+        match length {
+            0..10 => self
+                .bytes
+                .extend_from_slice(&[marker, digit(1), b'\r', b'\n']),
+            10..100 => self
+                .bytes
+                .extend_from_slice(&[marker, digit(10), digit(1), b'\r', b'\n']),
+            _ => {
+                self.bytes.push(marker);
+                self.bytes
+                    .extend_from_slice(itoa::Buffer::new().format(length).as_bytes());
+                self.bytes.extend_from_slice(b"\r\n");
+            }
+        }
     }
 }
 
@@ -125,7 +138,7 @@ fn digit_count(number: usize) -> usize {
 
 fn fill_digits(digits: &mut [u8], mut number: usize) {
     for digit in digits.iter_mut().rev() {
-        *digit = b"0123456789"[number % 10];
+        *digit = DIGITS[number % 10];
         number /= 10;
     }
 }
