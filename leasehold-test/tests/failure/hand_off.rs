@@ -109,8 +109,8 @@ async fn a_hand_off_publishes_if_the_acquire_fails() {
             .query::<()>(&["RPUSH", "redisson_lock_token:{x}", "data"])
             .await;
         let mutex = connect(&server.url()).await.mutex("x").wire(wire);
-        let handles = vec![[mutex.clone(), mutex.fenced()]; 10].concat();
-        assert_eq!(serve(&server, channel, &handles).await, (10, 11));
+        let handles = [mutex.clone(), mutex.fenced()];
+        assert_eq!(serve(&server, channel, &handles).await, (1, 2));
     }
 }
 

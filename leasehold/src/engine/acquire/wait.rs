@@ -110,7 +110,11 @@ impl<'a> Wait<'a> {
     /// Returns the end of the holder's lease, if the previous head has made a request pointless.
     pub(super) fn inherited_busy_until(&mut self) -> Option<Timestamp> {
         let waiter = self.waiter.as_mut().filter(|_| self.may_wait)?;
-        waiter.take_busy_until(self.call.shared().clock)
+        let until = waiter.take_busy_until()?;
+        // Unless the subscription was already active, a release could have been missed. A new one
+        // serves the later heads.
+        let is_informed = self.subscribe(None)?.was_active();
+        (is_informed && self.call.shared().clock.is_before(until)).then_some(until)
     }
 
     /// Returns for how long of this call the requests of the previous heads have been failing.

@@ -379,13 +379,9 @@ impl Waiter<'_> {
         }
     }
 
-    /// Takes what the previous head left with [`set_busy_until`](Self::set_busy_until). It only
-    /// applies if the subscription was already active then, or a release could have been missed.
-    pub(crate) fn take_busy_until(&mut self, clock: Clock) -> Option<Timestamp> {
-        let state = self.head_state()?;
-        let until = state.busy_until.take()?;
-        let subscribed = state.subscription.as_ref()?.was_active();
-        (subscribed && clock.now() < until).then_some(until)
+    /// Takes what the previous head left with [`set_busy_until`](Self::set_busy_until).
+    pub(crate) fn take_busy_until(&mut self) -> Option<Timestamp> {
+        self.head_state()?.busy_until.take()
     }
 
     /// Returns when the head's requests started failing, if they are.
