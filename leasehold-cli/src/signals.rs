@@ -57,6 +57,11 @@ pub(crate) fn is_terminating(number: i32) -> bool {
     TERMINATING.contains(&number)
 }
 
+/// Returns `true` if this process has caught a terminating signal.
+pub(crate) fn has_caught_terminating() -> bool {
+    TERMINATING.into_iter().any(sys::was_reported)
+}
+
 /// Receives the signals that are delivered to this process after [`Signals::listen`], in order.
 #[derive(Debug)]
 pub(crate) struct Signals {

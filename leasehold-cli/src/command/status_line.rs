@@ -1,9 +1,11 @@
 //! A status line on the terminal.
 
-use std::io::{self, Write};
+use std::io;
 
 use rustix::process::getpgrp;
 use rustix::termios::{tcgetpgrp, tcgetwinsize};
+
+use crate::stderr;
 
 /// Moves the cursor to the start of the line and erases the line.
 const CLEAR_LINE: &str = "\r\x1b[K";
@@ -20,7 +22,7 @@ impl StatusLine {
             let width = if width == 0 { 80 } else { width };
             // A line that wraps could not be erased.
             let text: String = text.chars().take(width - 1).collect();
-            write_stderr(&format!("{CLEAR_LINE}{text}"));
+            stderr::write(format!("{CLEAR_LINE}{text}"));
         }
     }
 }
@@ -28,11 +30,7 @@ impl StatusLine {
 impl Drop for StatusLine {
     fn drop(&mut self) {
         if tcgetpgrp(io::stderr()).is_ok_and(|group| group == getpgrp()) {
-            write_stderr(CLEAR_LINE);
+            stderr::write(CLEAR_LINE.to_owned());
         }
     }
-}
-
-fn write_stderr(text: &str) {
-    let _ = io::stderr().write_all(text.as_bytes());
 }

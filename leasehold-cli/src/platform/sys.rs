@@ -20,6 +20,7 @@ use rustix::fs::{Mode, OFlags};
 use rustix::process::Pid;
 
 static IGNORED_AT_START: AtomicU64 = AtomicU64::new(0);
+static REPORTED: AtomicU64 = AtomicU64::new(0);
 static SIGNAL_SOCKET: AtomicI32 = AtomicI32::new(-1);
 
 // SAFETY: The function needs nothing from Rust's runtime.
@@ -67,6 +68,11 @@ pub(crate) fn ignored_at_start(number: i32) -> bool {
     IGNORED_AT_START.load(SeqCst) & (1 << (number - 1)) != 0
 }
 
+/// Returns `true` if [`Action::Report`] has ever handled the signal.
+pub(crate) fn was_reported(number: i32) -> bool {
+    REPORTED.load(SeqCst) & (1 << (number - 1)) != 0
+}
+
 /// What a process does when it receives a signal.
 #[derive(Clone, Copy)]
 pub(crate) enum Action {
@@ -96,6 +102,7 @@ impl Received {
 
 pub(crate) fn set_action(number: i32, action: Action) {
     extern "C" fn report(number: c_int, info: &libc::siginfo_t, _: *mut c_void) {
+        REPORTED.fetch_or(1 << (number - 1), SeqCst);
         // SAFETY: The kernel initializes the whole structure.
         let sender = unsafe { info.si_pid() };
         let (errno, bytes) = (Errno::last_raw(), (sender << 8 | number).to_le_bytes());
@@ -134,6 +141,11 @@ pub(crate) fn signal_socket() -> io::Result<UnixStream> {
     writer.set_nonblocking(true)?;
     SIGNAL_SOCKET.store(writer.into_raw_fd(), SeqCst);
     Ok(reader)
+}
+
+/// Returns `true` once this process has a [`signal_socket`].
+pub(crate) fn has_signal_socket() -> bool {
+    SIGNAL_SOCKET.load(SeqCst) >= 0
 }
 
 /// Calls kill(2), also for a real-time signal. Returns `false` if there is no such target.

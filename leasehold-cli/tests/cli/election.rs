@@ -1,6 +1,7 @@
 //! `leasehold elect` and `leasehold leader`.
 
 use std::fs::{self, File};
+use std::io::{Read, Write};
 
 use leasehold_test::{Port, Server};
 use serde_json::{Value, json};
@@ -224,4 +225,24 @@ fn invalid_input_and_an_unreachable_server_fail_at_startup() {
         assert!(result.stderr.contains(message), "{line}: {result:?}");
     }
     assert!(!fixture.file("locks").exists());
+}
+
+#[test]
+fn term_ends_the_campaign_after_a_loss_despite_a_full_stderr() {
+    let fixture = Fixture::redis();
+    let (mut reader, mut writer) = std::io::pipe().unwrap();
+    let script = "echo $$ > pid; exec sleep 600";
+    let mut command = fixture.leasehold(&["elect", "job", "--", "sh", "-c", script]);
+    let mut elect = Process::spawn(command.stderr(writer.try_clone().unwrap()));
+    let pid = fixture.wait_for_file("pid");
+    // Replace the message about the election with as much as the pipe holds.
+    let mut buffer = vec![0; 65_536];
+    assert!(reader.read(&mut buffer).unwrap() > 0);
+    writer.write_all(&buffer).unwrap();
+    fixture.exec(&["unlock", "job", "--force"]);
+    eventually("the command to exit", || !alive(&pid));
+    elect.signal("TERM");
+    // The signal arrives during the cleanup of the lost term, or after it.
+    assert!(matches!(elect.wait().code, 76 | 143));
+    assert!(fixture.is_free("job"));
 }

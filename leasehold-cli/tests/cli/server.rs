@@ -202,3 +202,46 @@ fn a_failed_renewal_is_reported_with_the_servers_reason() {
         "{result:?}"
     );
 }
+
+#[test]
+fn term_ends_a_subcommand_that_is_blocked_on_stderr() {
+    use std::io::Write;
+    let fixture = Fixture::redis();
+    assert_eq!(fixture.exec(&["acquire", "job", "--lease=1h"]).code, 0);
+    let (_reader, mut writer) = std::io::pipe().unwrap();
+    writer.write_all(&[0; 65_536]).unwrap();
+    for line in [
+        "run job -- true",
+        "elect job -- true",
+        "acquire job --lease=1h",
+    ] {
+        let mut command = fixture.leasehold(&["--log=debug"]);
+        command.args(line.split(' '));
+        let mut process =
+            crate::support::Process::spawn(command.stderr(writer.try_clone().unwrap()));
+        let threads = format!("/proc/{}/task", process.pid());
+        eventually("a blocked write", || {
+            std::fs::read_dir(&threads)
+                .unwrap()
+                .flatten()
+                .any(|thread| {
+                    let function = std::fs::read_to_string(thread.path().join("wchan"));
+                    function.is_ok_and(|name| name.contains("pipe_w"))
+                })
+        });
+        process.signal("TERM");
+        assert_eq!(process.wait().code, 143, "{line}");
+    }
+}
+
+#[test]
+fn a_message_fits_into_the_last_page_of_a_pipe() {
+    use std::io::Write;
+    let fixture = Fixture::redis();
+    let (reader, mut writer) = std::io::pipe().unwrap();
+    writer.write_all(&[0; 63_000]).unwrap();
+    let arguments = ["elect", "job", "--", "true"];
+    let elect = crate::support::Process::spawn(fixture.leasehold(&arguments).stderr(writer));
+    assert_eq!(elect.wait().code, 0);
+    assert!(std::io::read_to_string(reader).unwrap().contains("elected"));
+}
