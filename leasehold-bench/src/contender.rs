@@ -16,6 +16,8 @@ pub(crate) enum Contender {
     /// A client, the name of a mutex and its key format. Each op creates a new handle.
     Mutex(Client, String, Wire),
     Fair(FairMutex),
+    /// A read-write lock in read mode.
+    Read(RwLock),
     /// A read-write lock in write mode.
     Write(RwLock),
     /// One permit of a semaphore.
@@ -48,6 +50,7 @@ impl Contender {
         match self {
             Self::Mutex(client, name, wire) => hold!(client.mutex(name).wire(*wire).lock())?,
             Self::Fair(mutex) => hold!(mutex.lock())?,
+            Self::Read(lock) => hold!(lock.read())?,
             Self::Write(lock) => hold!(lock.write())?,
             Self::Permit(semaphore) => hold!(semaphore.acquire())?,
             Self::RedLock(lock) => hold!(lock.lock())?,

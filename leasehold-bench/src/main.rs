@@ -98,6 +98,13 @@ enum What {
         #[arg(long, default_value = "target/interop")]
         drivers: PathBuf,
     },
+    /// Check only the targets for contended mutexes, readers and renewal CPU time.
+    #[cfg(feature = "rivals")]
+    Contended {
+        /// Directory of the drivers built by `./check interop`.
+        #[arg(long, default_value = "target/interop")]
+        drivers: PathBuf,
+    },
     /// Measure the cost of 10,000 tasks waiting for one lock.
     Waiters,
     /// Measure uncontended locks on each store, with one task and with 256.
@@ -219,6 +226,12 @@ async fn run_scenarios(what: &What, run: &Run, report: &mut Report) -> Result<()
             hand_over::measure(run, report).await?;
             queue::measure(run, report).await?;
             readers::measure(run, report).await
+        }
+        #[cfg(feature = "rivals")]
+        What::Contended { drivers } => {
+            targets::contention::measure(run, report, "mutex").await?;
+            readers::measure(run, report).await?;
+            beside::measure_targets(run, report, drivers).await
         }
         What::Waiters => waiters::measure(run, report).await,
         What::Stores => stores::measure(run, report).await,

@@ -7,8 +7,8 @@ use leasehold::Client;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
-use crate::figures::spread_cell;
-use crate::report::Report;
+use crate::figures::{ratios, spread_cell};
+use crate::report::{Report, Target};
 use crate::run::{BoxError, Run};
 
 const PROCESSES: usize = 4;
@@ -27,6 +27,11 @@ pub(crate) async fn measure(run: &Run, report: &mut Report) -> Result<(), BoxErr
         &[spread_cell(&figures[0])],
     );
     report.row("One `Mutex` per task", &[spread_cell(&figures[1])]);
+    report.target(
+        "64 readers of one lock: ops/s / independent mutexes",
+        Target::AtLeast(0.4),
+        &ratios(&figures[0], &figures[1]),
+    );
     Ok(())
 }
 

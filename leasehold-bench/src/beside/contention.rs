@@ -2,9 +2,12 @@
 
 use std::time::Duration;
 
+use serde::{Deserialize, Serialize};
+
+use super::library::LEASEHOLD;
 use super::peer::{Bench, Peer};
-use crate::figures::{column, smallest_share, spread_cell};
-use crate::report::Report;
+use crate::figures::{Spread, column, ratios, smallest_share, spread_cell};
+use crate::report::{Report, Target};
 use crate::run::BoxError;
 
 pub(super) const PROCESSES: usize = 3;
@@ -13,6 +16,16 @@ pub(super) const WORKERS: u32 = 4;
 /// The length of a run as a multiple of `--seconds`. It must span many poll intervals.
 pub(super) const DURATION_FACTOR: u32 = 4;
 const MAX_ROUNDS: u32 = 3;
+
+/// The `kind` of a driver request.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
+#[serde(rename_all = "lowercase")]
+pub(super) enum Kind {
+    #[default]
+    Mutex,
+    Fair,
+    Read,
+}
 
 /// The start and end of a hold, in nanoseconds on the system-wide monotonic clock.
 type Hold = (u64, u64);
@@ -30,13 +43,14 @@ impl Contention {
     /// Only the interval in which all processes ran counts. A starved worker still acquires the
     /// lock once after the other workers stop.
     pub(super) fn of(
+        kind: Kind,
         starts: &[u64],
         duration: Duration,
         holds: &[Vec<Hold>],
     ) -> Result<Self, BoxError> {
         let mut all = holds.concat();
         all.sort_unstable();
-        if all.windows(2).any(|pair| pair[1].0 < pair[0].1) {
+        if kind != Kind::Read && all.windows(2).any(|pair| pair[1].0 < pair[0].1) {
             return Err("mutual exclusion violated: two holds overlap".into());
         }
         let (first, last) = starts
@@ -66,12 +80,16 @@ impl Contention {
 pub(super) async fn measure(
     bench: &Bench<'_>,
     peers: &mut [Peer],
+    kind: Kind,
     report: &mut Report,
 ) -> Result<Vec<Vec<Contention>>, BoxError> {
     let mut results = column(peers, |_| vec![]);
     for _ in 0..bench.run.rounds.min(MAX_ROUNDS) {
         for (peer, rounds) in peers.iter_mut().zip(&mut results) {
-            rounds.push(peer.turn(bench, Peer::contend).await?);
+            let contend = async |peer: &mut Peer, bench: &Bench<'_>, name: &str| {
+                peer.contend(bench, name, kind).await
+            };
+            rounds.push(peer.turn(bench, contend).await?);
         }
     }
     let caption = format!(
@@ -81,7 +99,12 @@ pub(super) async fn measure(
         bench.run.duration * DURATION_FACTOR
     );
     let columns = ["ops/s (min–max)", "Smallest share (min–max)"];
-    report.table("One contended lock", &caption, "Library", &columns);
+    let title = match kind {
+        Kind::Mutex => "One contended lock",
+        Kind::Fair => "One contended fair lock",
+        Kind::Read => "One shared read lock",
+    };
+    report.table(title, &caption, "Library", &columns);
     for (peer, rounds) in peers.iter().zip(&results) {
         let cells = [
             spread_cell(&column(rounds, |round| round.ops_per_second)),
@@ -89,27 +112,46 @@ pub(super) async fn measure(
         ];
         report.row(&peer.library.title(), &cells);
     }
+    if kind == Kind::Mutex {
+        add_target(report, &results);
+    }
     Ok(results)
+}
+
+/// Compares Leasehold with the other library that has the highest median.
+fn add_target(report: &mut Report, results: &[Vec<Contention>]) {
+    let mut rates = column(results, |rounds| {
+        column(rounds, |round| round.ops_per_second)
+    });
+    let ours = rates.remove(LEASEHOLD);
+    let median = |rounds: &[f64]| Spread::of(rounds).map_or(0.0, |spread| spread.median);
+    let best = rates.iter().max_by(|a, b| median(a).total_cmp(&median(b)));
+    report.target(
+        "One contended lock: ops/s / the best other library",
+        Target::AtLeast(1.0),
+        &best.map_or(vec![], |best| ratios(&ours, best)),
+    );
 }
 
 #[cfg(test)]
 mod tests {
     use std::time::Duration;
 
-    use super::Contention;
+    use super::{Contention, Kind};
 
     const DURATION: Duration = Duration::from_nanos(110);
 
     #[test]
     fn only_holds_while_all_processes_run_are_counted() {
         let holds = [vec![(5, 6), (20, 21), (30, 31)], vec![(115, 116)]];
-        let result = Contention::of(&[0, 10], DURATION, &holds).unwrap();
+        let result = Contention::of(Kind::Mutex, &[0, 10], DURATION, &holds).unwrap();
         assert_eq!((result.ops_per_second, result.smallest_share), (2e7, 0.0));
     }
 
     #[test]
-    fn overlapping_holds_are_an_error() {
+    fn only_read_holds_may_overlap() {
         let holds = [vec![(20, 25)], vec![(24, 26)]];
-        assert!(Contention::of(&[0, 0], DURATION, &holds).is_err());
+        assert!(Contention::of(Kind::Mutex, &[0, 0], DURATION, &holds).is_err());
+        assert!(Contention::of(Kind::Read, &[0, 0], DURATION, &holds).is_ok());
     }
 }

@@ -28,6 +28,10 @@ const PYTHON: &str = include_str!("../../../leasehold-test/interop/python/requir
 const NODE: &str = include_str!("../../../leasehold-test/interop/node/package.json");
 const RUST: &str = include_str!("../../../Cargo.lock");
 
+/// Positions in [`LIBRARIES`]. Only these two have a fair lock and a read lock.
+pub(crate) const LEASEHOLD: usize = 0;
+pub(crate) const REDISSON: usize = 1;
+
 /// The chart highlights the first library.
 pub(crate) const LIBRARIES: [Library; 9] = [
     Library {

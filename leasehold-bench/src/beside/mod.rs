@@ -5,33 +5,27 @@ mod driver;
 mod library;
 mod ours;
 mod peer;
+mod renewal;
 
 use std::path::Path;
 
 use crate::chart::{self, Panel};
 use crate::figures::{Latency, Spread, column, median_cell, pooled_cells, spread_cell};
 use crate::report::Report;
-use crate::run::{BoxError, Run, interleave};
-use contention::Contention;
-use library::LIBRARIES;
+use crate::run::{BoxError, Run};
+use contention::{Contention, Kind};
+use library::{LIBRARIES, REDISSON};
 use peer::{Bench, Load, Peer};
 
 pub(crate) use ours::drive;
 
 /// The number of threads or tasks in the concurrent scenario.
 const MANY: u32 = 64;
-/// The maximum number of renewal rounds, because each takes longer than a TTL.
-const ROUNDS_OF_KEEPING: u32 = 2;
 
 /// Runs the same workloads on every library. `folder` contains the non-Rust drivers.
 pub(crate) async fn measure(run: &Run, report: &mut Report, folder: &Path) -> Result<(), BoxError> {
     let bench = Bench { run, folder };
-    let mut peers = vec![];
-    for library in &LIBRARIES {
-        if library.word != "rslock" || cfg!(feature = "rivals") {
-            peers.push(Peer::start(&bench, library).await?);
-        }
-    }
+    let mut peers = start_peers(&bench).await?;
 
     let alone = loads(&bench, &mut peers, 1).await?;
     let caption = "One thread or spawned task. The drivers count ops but report no percentiles.";
@@ -51,30 +45,46 @@ pub(crate) async fn measure(run: &Run, report: &mut Report, folder: &Path) -> Re
         report.row(&peer.library.title(), &pooled_cells(rounds));
     }
 
-    let contended = contention::measure(&bench, &mut peers, report).await?;
+    let contended = contention::measure(&bench, &mut peers, Kind::Mutex, report).await?;
     add_chart(report, &peers, [&alone, &many], &hand_overs, &contended);
 
-    let turn = async |peer: &mut Peer| match peer.library.renews {
-        true => peer.turn(&bench, Peer::keep).await.map(Some),
-        false => Ok(None),
-    };
-    let rounds = run.rounds.min(ROUNDS_OF_KEEPING);
-    let kept = interleave(rounds, &mut peers, turn).await?;
-    let caption = "1,000 locks held with a 6 s TTL, for the libraries that renew automatically.";
-    let columns = ["Client CPU (ms/s)", "Server CPU (ms/s)"];
-    report.table("Renewal CPU time", caption, "Library", &columns);
-    for (peer, rounds) in peers.iter().zip(&kept) {
-        if peer.library.renews {
-            let client = median_cell(rounds.iter().flatten().map(|load| load.client / 1e3));
-            let server = median_cell(rounds.iter().flatten().map(|load| load.server / 1e3));
-            report.row(&peer.library.title(), &[client, server]);
+    for kind in [Kind::Fair, Kind::Read] {
+        contention::measure(&bench, &mut peers[..=REDISSON], kind, report).await?;
+    }
+    renewal::measure(&bench, &mut peers, report).await?;
+    add_retries(report, &peers);
+    Ok(())
+}
+
+/// Runs only the comparisons that have a target.
+#[cfg(feature = "rivals")]
+pub(crate) async fn measure_targets(
+    run: &Run,
+    report: &mut Report,
+    folder: &Path,
+) -> Result<(), BoxError> {
+    let bench = Bench { run, folder };
+    let mut peers = start_peers(&bench).await?;
+    contention::measure(&bench, &mut peers, Kind::Mutex, report).await?;
+    renewal::measure(&bench, &mut peers[..=REDISSON], report).await?;
+    add_retries(report, &peers);
+    Ok(())
+}
+
+async fn start_peers(bench: &Bench<'_>) -> Result<Vec<Peer>, BoxError> {
+    let mut peers = vec![];
+    for library in &LIBRARIES {
+        if library.word != "rslock" || cfg!(feature = "rivals") {
+            peers.push(Peer::start(bench, library).await?);
         }
     }
+    Ok(peers)
+}
 
+fn add_retries(report: &mut Report, peers: &[Peer]) {
     for trouble in peers.iter().flat_map(|peer| &peer.troubles) {
         report.note(&format!("A measurement was retried: {trouble}."));
     }
-    Ok(())
 }
 
 /// Adds a table of throughput and CPU time with one row per library.

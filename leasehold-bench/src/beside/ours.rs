@@ -14,6 +14,7 @@ use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep};
 
+use super::contention::Kind;
 use super::driver::Answer;
 use crate::contender::{Contender, join_all, run_tasks};
 use crate::run::BoxError;
@@ -29,6 +30,9 @@ struct Request {
     name: String,
     #[serde(default)]
     url: String,
+    #[serde(default)]
+    kind: Kind,
+    key_tracking: Option<bool>,
     /// The TTL of renewed leases in milliseconds.
     ttl: Option<u64>,
     #[serde(default)]
@@ -132,7 +136,11 @@ impl Driver {
     fn contender(&self, request: &Request, name: &str) -> Result<Contender, BoxError> {
         let connection = self.connections.get(&request.client);
         Ok(match connection.ok_or("not connected")? {
-            Connection::Leasehold(client, _) => Contender::mutex(client, name),
+            Connection::Leasehold(client, _) => match request.kind {
+                Kind::Mutex => Contender::mutex(client, name),
+                Kind::Fair => Contender::Fair(client.fair_mutex(name)),
+                Kind::Read => Contender::Read(client.rw_lock(name)),
+            },
             #[cfg(feature = "rivals")]
             Connection::Rslock(manager) => Contender::Rslock(manager.clone(), name.to_owned()),
         })
@@ -212,7 +220,8 @@ impl Connection {
     async fn new(request: &Request) -> Result<Self, BoxError> {
         match request.library.as_str() {
             "leasehold" => {
-                let client = Client::connect(&request.url).await?;
+                let builder = Client::builder().key_tracking(request.key_tracking.unwrap_or(true));
+                let client = builder.connect(&request.url).await?;
                 Ok(Self::Leasehold(
                     client,
                     request.ttl.map(Duration::from_millis),

@@ -6,7 +6,7 @@ use std::time::Duration;
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 
-use super::contention::{self, Contention};
+use super::contention::{self, Contention, Kind};
 use super::driver::Driver;
 use super::library::Library;
 use crate::run::{BoxError, Run};
@@ -134,14 +134,19 @@ impl Peer {
     }
 
     /// Runs workers in all driver processes on one lock.
-    pub(crate) async fn contend(
+    pub(super) async fn contend(
         &mut self,
         bench: &Bench<'_>,
         name: &str,
+        kind: Kind,
     ) -> Result<Contention, BoxError> {
         let duration = bench.run.duration * contention::DURATION_FACTOR;
+        let mut request = load(name, contention::WORKERS, duration, false);
+        if kind != Kind::Mutex {
+            request["kind"] = json!(kind);
+        }
         for driver in &mut self.drivers {
-            driver.send(load(name, contention::WORKERS, duration, false))?;
+            driver.send(request.clone())?;
         }
         let (mut starts, mut holds) = (vec![], vec![]);
         for driver in &mut self.drivers {
@@ -149,17 +154,24 @@ impl Peer {
             starts.push(reply.began);
             holds.push(serde_json::from_value(reply.value["holds"].take())?);
         }
-        Contention::of(&starts, duration, &holds)
+        Contention::of(kind, &starts, duration, &holds)
     }
 
     /// Holds many locks for one TTL and returns the CPU time per second.
-    pub(crate) async fn keep(&mut self, bench: &Bench<'_>, name: &str) -> Result<Load, BoxError> {
+    pub(crate) async fn keep(
+        &mut self,
+        bench: &Bench<'_>,
+        name: &str,
+        key_tracking: bool,
+    ) -> Result<Load, BoxError> {
         let [driver, ..] = &mut self.drivers;
         let server = &bench.run.server;
         let ttl = u64::try_from(TTL.as_millis())?;
-        driver
-            .ask(json!({ "do": "connect", "client": 1, "url": server.url(), "ttl": ttl }))
-            .await?;
+        let mut connect = json!({ "do": "connect", "client": 1, "url": server.url(), "ttl": ttl });
+        if !key_tracking {
+            connect["key_tracking"] = false.into();
+        }
+        driver.ask(connect).await?;
         let time = TTL + Duration::from_millis(500);
         let mut keep = json!({ "do": "keep", "client": 1, "name": name, "count": KEPT });
         keep["seconds"] = time.as_secs_f64().into();

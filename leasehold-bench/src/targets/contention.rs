@@ -17,7 +17,9 @@ use crate::run::{BoxError, Run, select};
 use crate::server::Server;
 
 /// The delay added to each client's round trips, in milliseconds.
-const DELAYS: [u64; 4] = [1, 1, 1, 2];
+type Delays = [u64; 4];
+const EQUAL: Delays = [1; 4];
+const UNEQUAL: Delays = [1, 1, 1, 2];
 /// Tasks per client.
 const TASKS: usize = 8;
 const MAX_ROUNDS: u32 = 3;
@@ -31,16 +33,20 @@ const REDLOCK_SERVERS: usize = 3;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Lock {
     Mutex,
+    Fair,
     Write,
     Permit,
     Quorum,
 }
 
-const LOCKS: [(&str, Lock); 4] = [
-    ("`Mutex`", Lock::Mutex),
-    ("`RwLock`, write mode", Lock::Write),
-    ("`PermitSemaphore`, 1 permit", Lock::Permit),
-    ("`RedLock`, 3 servers", Lock::Quorum),
+const LOCKS: [(&str, Lock, Delays); 7] = [
+    ("`Mutex`, equal delays", Lock::Mutex, EQUAL),
+    ("`FairMutex`, equal delays", Lock::Fair, EQUAL),
+    ("`Mutex`", Lock::Mutex, UNEQUAL),
+    ("`FairMutex`", Lock::Fair, UNEQUAL),
+    ("`RwLock`, write mode", Lock::Write, UNEQUAL),
+    ("`PermitSemaphore`, 1 permit", Lock::Permit, UNEQUAL),
+    ("`RedLock`, 3 servers", Lock::Quorum, UNEQUAL),
 ];
 
 /// The results of one task or client.
@@ -53,7 +59,7 @@ struct Progress {
 /// The results of one lock in one round. Times are in milliseconds.
 #[derive(Debug)]
 struct Sample {
-    /// By client, in the order of [`DELAYS`].
+    /// By client, in the order of the delays.
     holds: Vec<f64>,
     longest_wait: f64,
     round_trip: f64,
@@ -62,7 +68,7 @@ struct Sample {
 
 /// Measures the locks whose label contains `filter`.
 pub(crate) async fn measure(run: &Run, report: &mut Report, filter: &str) -> Result<(), BoxError> {
-    let locks = select(LOCKS, |(label, _)| label, filter)?;
+    let locks = select(LOCKS, |(label, ..)| label, filter)?;
     let duration = (run.duration * DURATION_FACTOR).max(MIN_DURATION);
     let mut quorum = vec![];
     for _ in 0..REDLOCK_SERVERS {
@@ -70,20 +76,20 @@ pub(crate) async fn measure(run: &Run, report: &mut Report, filter: &str) -> Res
     }
     let mut results: Vec<_> = locks.iter().map(|_| vec![]).collect();
     for _ in 0..run.rounds.min(MAX_ROUNDS) {
-        for ((_, lock), rounds) in locks.iter().zip(&mut results) {
+        for ((_, lock, delays), rounds) in locks.iter().zip(&mut results) {
             let servers = match lock {
                 Lock::Quorum => &quorum,
                 _ => std::slice::from_ref(&run.server),
             };
-            rounds.push(sample(*lock, servers, &run.unique_name(), duration).await?);
+            rounds.push(sample(*lock, *delays, servers, &run.unique_name(), duration).await?);
         }
     }
 
     let caption = format!(
         "Four clients with {TASKS} tasks each contend for one lock for {duration:?}. A proxy adds \
-         1 ms to the round\ntrips of three clients and 2 ms to those of the last. An equal share \
-         of the holds is 1.\nRound trips per hold is the elapsed time per hold, divided by the \
-         round trip of a nearby client."
+         1 ms to the round\ntrips of three clients and 2 ms to those of the last, unless the \
+         delays are equal. An equal\nshare of the holds is 1. Round trips per hold is the elapsed \
+         time per hold, divided by the round\ntrip of a nearby client."
     );
     let columns = [
         "Holds per client",
@@ -93,13 +99,13 @@ pub(crate) async fn measure(run: &Run, report: &mut Report, filter: &str) -> Res
         "Round trip (ms)",
     ];
     report.table("Contention between clients", &caption, "Lock", &columns);
-    for ((label, lock), rounds) in locks.iter().zip(&results) {
+    for ((label, lock, delays), rounds) in locks.iter().zip(&results) {
         let holds = |client: usize| median_cell(rounds.iter().map(|round| round.holds[client]));
         let shares = column(rounds, |round| smallest_share(&round.holds));
         let waits = column(rounds, |round| round.longest_wait);
         let costs = column(rounds, |round| round.round_trips_per_hold);
         let cells = [
-            (0..DELAYS.len()).map(holds).collect::<Vec<_>>().join(" / "),
+            (0..delays.len()).map(holds).collect::<Vec<_>>().join(" / "),
             spread_cell(&shares),
             spread_cell(&waits),
             spread_cell(&costs),
@@ -107,12 +113,17 @@ pub(crate) async fn measure(run: &Run, report: &mut Report, filter: &str) -> Res
         ];
         report.row(label, &cells);
         let metric = |name| format!("Contended {label}: {name}");
-        let share = Target::AtLeast(1.0 / 3.0);
-        report.target(&metric("smallest share / equal share"), share, &shares);
-        report.target(&metric("longest wait (ms)"), Target::AtMost(1e3), &waits);
-        if *lock == Lock::Mutex {
-            report.target(&metric("round trips per hold"), Target::AtMost(1.4), &costs);
+        if *delays == EQUAL {
+            let cost = Target::AtMost(if *lock == Lock::Fair { 2.2 } else { 1.25 });
+            report.target(&metric("round trips per hold"), cost, &costs);
+            continue;
         }
+        let (share, wait) = match lock {
+            Lock::Mutex | Lock::Fair => (Target::AtLeast(0.55), Target::AtMost(500.0)),
+            _ => (Target::AtLeast(1.0 / 3.0), Target::AtMost(1e3)),
+        };
+        report.target(&metric("smallest share / equal share"), share, &shares);
+        report.target(&metric("longest wait (ms)"), wait, &waits);
     }
     Ok(())
 }
@@ -120,17 +131,18 @@ pub(crate) async fn measure(run: &Run, report: &mut Report, filter: &str) -> Res
 /// Runs all clients once, each on its own runtime and behind its own proxies.
 async fn sample(
     lock: Lock,
+    delays: Delays,
     servers: &[Server],
     name: &str,
     duration: Duration,
 ) -> Result<Sample, BoxError> {
     let mut proxies = vec![];
-    for delay in DELAYS {
+    for delay in delays {
         let start = |server| Proxy::start(server, Duration::from_millis(delay));
         proxies.push(servers.iter().map(start).collect::<Result<Vec<_>, _>>()?);
     }
     let round_trip = proxies[0][0].round_trip().await?;
-    let barrier = Arc::new(Barrier::new(DELAYS.len()));
+    let barrier = Arc::new(Barrier::new(delays.len()));
     let mut threads = vec![];
     for proxies in proxies {
         let (name, barrier, runtime) = (name.to_owned(), Arc::clone(&barrier), Runtime::new()?);
@@ -175,6 +187,7 @@ async fn connect(
     }
     let contender = match lock {
         Lock::Mutex => Contender::mutex(&clients[0], name),
+        Lock::Fair => Contender::Fair(clients[0].fair_mutex(name)),
         Lock::Write => Contender::Write(clients[0].rw_lock(name)),
         Lock::Permit => {
             let semaphore = clients[0].permit_semaphore(name);
