@@ -33,7 +33,12 @@ async fn inspect_node<T>(
     read: impl Future<Output = Result<Option<T>>>,
 ) -> (Answer, Option<T>) {
     let reply = async {
-        match read.await {
+        let found = tokio::select! {
+            biased;
+            never = node.prefetch_epoch() => match never {},
+            found = read => found,
+        };
+        match found {
             Ok(found) => (node.classify_grant().await, found),
             Err(error) => (Answer::Failed(error), None),
         }

@@ -1,5 +1,6 @@
 //! The servers of a RedLock, and their votes.
 
+use std::convert::Infallible;
 use std::future::pending;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
@@ -16,7 +17,7 @@ use crate::engine::base::retry::Retry;
 use crate::engine::release::owned_hold::OwnedHold;
 use crate::engine::state::Engine;
 use crate::error::{Answer, Error, Result};
-use crate::model::{LeaseTerm, Timestamp, Token, Ttl, majority};
+use crate::model::{LeaseTerm, ServerEpoch, Timestamp, Token, Ttl, majority};
 use crate::op::fence::{Raise, TokenKey};
 use crate::op::reply::Acquired;
 use crate::store::{Clock, Outcome, RequestOptions};
@@ -132,7 +133,11 @@ impl Node {
         let node = Arc::clone(self);
         Box::pin(async move {
             let trace = AcquireTrace::start(&node.engine.shared, &node.request.name);
-            let result = node.try_acquire().instrument(trace.span.clone()).await;
+            let result = tokio::select! {
+                biased;
+                never = node.prefetch_epoch() => match never {},
+                result = node.try_acquire().instrument(trace.span.clone()) => result,
+            };
             trace.finish(&result);
             node.classify(result).await
         })
@@ -217,16 +222,28 @@ impl Node {
         Vote { answer, hold }
     }
 
+    /// Makes a new connection cache its epoch. Poll this ahead of a request, so that the request
+    /// and [`Self::classify_grant`] take one round trip of the per-node timeout instead of two.
+    pub(super) async fn prefetch_epoch(&self) -> Infallible {
+        self.epoch().await;
+        pending().await
+    }
+
+    async fn epoch(&self) -> ServerEpoch {
+        let shared = &self.engine.shared;
+        let (store, name) = (&shared.store, &self.request.name);
+        match store.cached_epoch() {
+            Some(epoch) => epoch,
+            // Boxed, because most votes do not need this large future.
+            None => Box::pin(store.epoch(name, shared.call_deadline())).await,
+        }
+    }
+
     /// Checks whether the server is quarantined. This follows the grant, so that a restart just
     /// before the grant is not missed.
     pub(super) async fn classify_grant(&self) -> Answer {
         let shared = &self.engine.shared;
-        let (store, name) = (&shared.store, &self.request.name);
-        let epoch = match store.cached_epoch() {
-            Some(epoch) => epoch,
-            // Boxed, because most votes do not need this large future.
-            None => Box::pin(store.epoch(name, shared.call_deadline())).await,
-        };
+        let epoch = self.epoch().await;
         if epoch.hides_restarts {
             return Answer::Failed(Error::config(
                 "the server may be behind a proxy, which could hide a restart from a RedLock; \
