@@ -2,6 +2,7 @@
 
 use std::fs::{self, File};
 use std::process::Command;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 
 use crate::pty::{INTERRUPT, Terminal};
@@ -433,4 +434,39 @@ async fn connecting_does_not_count_toward_the_per_node_timeout() {
         let result = Process::spawn(&mut run).wait();
         assert_eq!(result.code, 0, "{result:?}");
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_check_for_a_restart_adds_no_round_trip_to_a_vote() {
+    let (fixture, servers) = (Fixture::local(), start_three_servers().await);
+    let (mut run, mut proxies) = (fixture.leasehold(&["run", "-n", "x", "-c", "true"]), vec![]);
+    for server in &servers {
+        let proxy = Proxy::start(server.port()).await;
+        let has = |request: &[String], word| request.iter().any(|each| each == word);
+        // As on a distant server, the check for duplicate servers does not wait for this reply.
+        let first = Trigger::matching(move |request| has(request, "appendfsync"));
+        let delay = Action::Delay(Duration::from_millis(200));
+        proxy.inject(first, Point::AfterExecution, delay);
+        let has_requested = AtomicBool::new(false);
+        let late = Trigger::matching(move |request| {
+            has_requested.fetch_or(has(request, "x"), Relaxed) && has(request, "appendfsync")
+        });
+        proxy.inject(late, Point::AfterExecution, Action::Stall);
+        run.args(["--url", &proxy.url()]);
+        proxies.push(proxy);
+    }
+    let result = Process::spawn(&mut run).wait();
+    assert_eq!((result.code, result.stderr.as_str()), (0, ""));
+}
+
+#[tokio::test]
+async fn a_wait_for_a_frozen_majority_ends_before_the_connect_timeout() {
+    let servers = start_three_servers().await;
+    servers[..2].iter().for_each(Server::pause);
+    let result = expect(
+        &servers,
+        &["run", "-w", "0.1", "--ttl=2s", "x", "-c", "true"],
+        69,
+    );
+    assert!(!result.stderr.contains("within 3s"), "{result:?}");
 }
