@@ -101,6 +101,7 @@ async fn dispatch(config: Config) -> Result<Exit, CommandError> {
         }
     };
     let result = hints::add_hints(&client, &names, expected, result).await;
+    tracing::debug!("closing the client");
     if client.close().await.unreleased > 0
         && let Some(warning) = rollback_warning
     {

@@ -224,6 +224,7 @@ impl Cleanup {
         close: impl Future<Output = bool>,
     ) {
         self.set_deadline(lease);
+        tracing::debug!("closing the client");
         if self.run(signals, close).await != Some(true) && self.is_rollback {
             warn(&format!(
                 "the store did not confirm the cleanup of the request for {}; if the request was \

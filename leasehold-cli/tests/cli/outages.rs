@@ -1,5 +1,6 @@
 //! An outage during a wait is an error, and `--wait` cancels neither requests nor rollbacks.
 
+use std::fs::File;
 use std::time::Duration;
 
 use leasehold_test::proxy::{Action, Point, Trigger};
@@ -195,23 +196,26 @@ fn a_connection_attempt_gets_its_own_timeout_whatever_the_wait() {
 }
 
 /// Runs `line`, whose grant loses its reply as an outage begins. The outage ends after the wait
-/// if the server `recovers`. If connecting has used up the wait, the command then succeeds.
+/// if the server `recovers`.
 async fn lose_grant(fixture: &Fixture, line: &str, recovers: bool) -> ProcessOutput {
     let proxy = proxy(fixture).await;
     let grant = Trigger::matching(|request| request.iter().any(|word| word == "k"));
     let grant = proxy.inject(grant, Point::AfterExecution, Action::Stall);
-    let line = format!("--url {} {line} -q -w 1", proxy.url());
-    let process = start(fixture, &line);
+    let line = format!("--url {} {line} -q -w 1 --log debug", proxy.url());
+    let mut command = fixture.leasehold(&Vec::from_iter(line.split(' ')));
+    let log = File::create(fixture.file("log")).expect("cannot create a file");
+    let process = Process::spawn(command.stderr(log));
     grant.fired().await;
     let closed = leasehold_test::Port::reserve();
     proxy.set_upstream(closed.number());
     proxy.disconnect_all();
     if recovers {
-        // The process has no output between the end of its wait and the end of the rollback.
-        tokio::time::sleep(Duration::from_millis(1500)).await;
+        fixture.wait_for_text("log", "closing the client");
         proxy.set_upstream(fixture.server().port().parse().unwrap());
     }
-    process.wait()
+    let mut result = process.wait();
+    result.stderr = fixture.wait_for_file("log");
+    result
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -220,9 +224,9 @@ async fn the_rollback_of_a_permit_outlasts_the_wait_or_is_reported() {
     for setup in ["semaphore k set 5", "semaphore k acquire"] {
         assert_eq!(start(&fixture, setup).wait().code, 0);
     }
-    let granted = lose_grant(&fixture, "semaphore k acquire", true).await.code == 0;
+    let result = lose_grant(&fixture, "semaphore k acquire", true).await;
     let left = start(&fixture, "semaphore k").wait().stdout;
-    assert_eq!(left, if granted { "3\n" } else { "4\n" });
+    assert_eq!((result.code, left.as_str()), (69, "4\n"), "{result:?}");
     let result = lose_grant(&fixture, "semaphore k acquire 2", false).await;
     assert!(result.stderr.contains("NAME release 2"), "{result:?}");
 }
@@ -232,7 +236,7 @@ async fn the_rollback_of_a_fixed_lease_outlasts_the_wait_or_is_reported() {
     let fixture = Fixture::redis();
     assert_eq!(start(&fixture, "run k -- true").wait().code, 0);
     let result = lose_grant(&fixture, "acquire k --lease 1h", true).await;
-    assert_eq!(fixture.is_free("k"), result.code != 0, "{result:?}");
+    assert!(result.code == 69 && fixture.is_free("k"), "{result:?}");
     let result = lose_grant(&fixture, "run k --lease 1h -c true", false).await;
     assert!(
         result.stderr.contains("may stay locked for 1h"),

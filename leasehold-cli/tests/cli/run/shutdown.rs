@@ -250,8 +250,9 @@ fn children_that_start_while_a_signal_is_forwarded_get_it() {
 
 #[test]
 fn a_termination_reaches_a_late_orphan_but_spares_a_cleanup_command() {
+    // `cat` is the cleanup command. It runs until the supervisor has terminated the first orphan.
     let job = Job::new(
-        "trap 'sleep 0.3; echo $? > cleaned; sleep 600 & exit' TERM
+        "trap '(sleep 600 &) | cat; echo $? > cleaned; sleep 600 & exit' TERM
         echo > worker; while :; do sleep 0.02; done",
     );
     let run = job.start(&["--ttl", "1h", "--grace", "10m", "--max-hold", "2s"]);
@@ -292,14 +293,15 @@ fn a_full_stderr_does_not_end_a_shutdown() {
     // This outlasts the notice by more than one TTL.
     assert_eq!(job.fixture.run(&["--wait", "6s"], "true").wait().code, 75);
     job.finish_under_lock();
-    drop(reader);
     assert_eq!(run.wait().code, 143);
+    drop(reader);
 }
 
 #[test]
 fn a_short_cleanup_in_the_background_finishes() {
+    // The cleanup lasts until the supervisor has terminated an orphan in another group.
     let job = Job::new(
-        "trap '(sleep 0.3; echo yes > cleaned) & exit 0' TERM
+        "trap '(setsid -f sleep 600 | cat && echo yes > cleaned) & exit 0' TERM
         echo > worker; while :; do sleep 0.02; done",
     );
     let mut run = job.start(&[]);
@@ -310,10 +312,13 @@ fn a_short_cleanup_in_the_background_finishes() {
 
 #[test]
 fn a_worker_gets_term_after_a_signal_to_the_supervisor_alone() {
-    let job =
-        Job::new("kill $PPID; sleep 2.5; sleep 600 & echo $! > worker; sleep 0.2; kill $PPID");
-    assert_eq!(job.start(&[]).wait().code, 0);
-    assert!(!alive(&job.fixture.wait_for_file("worker")));
+    let job = Job::new(
+        "kill $PPID; dash worker.sh & until [ -s worker ]; do sleep 0.02; done; kill $PPID",
+    );
+    let run = job.start(&[]);
+    job.finish_under_lock();
+    assert_eq!(run.wait().code, 0);
+    assert_eq!(job.fixture.wait_for_file("signals"), "TERM");
 }
 
 #[test]
