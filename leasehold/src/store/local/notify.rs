@@ -1,44 +1,58 @@
 //! Release notifications between processes.
 //!
-//! Each store binds one Unix datagram socket. A datagram contains only the name of a channel.
+//! Each store binds one Unix datagram socket when it first waits. A datagram contains only the name
+//! of a channel.
 
 use std::fs;
 use std::io;
 use std::os::unix::net::UnixDatagram as StdDatagram;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
+use socket2::{SockAddr, SockRef};
 use tokio::net::UnixDatagram;
 
 use super::{dir, reserve};
 use crate::op::keyspace::Notification;
+use crate::sync::Mutex;
 
 /// The size of the receive buffer. Waiters on a channel with a longer name rely on polling.
 const MAX_DATAGRAM_LEN: usize = 1 << 16;
-/// The maximum number of socket names to try.
-const MAX_BIND_ATTEMPTS: usize = 10;
 
 /// The address at which a store receives notifications. Dropping it removes the socket file.
 #[derive(Debug)]
 pub(super) struct WakeReceiver {
     pub(super) name: String,
     path: PathBuf,
+    unbound: Mutex<Option<Arc<UnixDatagram>>>,
 }
 
 impl WakeReceiver {
-    /// Binds a socket with a unique name in `dir`.
-    pub(super) fn bind(dir: &Path) -> io::Result<(Self, UnixDatagram)> {
-        let mut last_error = io::Error::other("cannot bind a socket");
-        for _ in 0..MAX_BIND_ATTEMPTS {
-            // Add a random part, because processes in different containers can have the same PID.
-            let random = getrandom::u32().map_err(|error| io::Error::other(error.to_string()))?;
-            let name = format!("{}-{random:08x}.sock", std::process::id());
-            let path = dir.join(&name);
-            match bind_socket(&path) {
-                Ok(socket) => return Ok((Self { name, path }, socket)),
-                Err(error) => last_error = error,
-            }
+    /// Creates an unbound socket, and chooses a unique name in `dir` for it.
+    pub(super) fn new(dir: &Path) -> io::Result<(Self, Arc<UnixDatagram>)> {
+        // Add a random part, because processes in different containers can have the same PID.
+        let random = getrandom::u32().map_err(|error| io::Error::other(error.to_string()))?;
+        let name = format!("{}-{random:08x}.sock", std::process::id());
+        let socket = Arc::new(reserve::open_unreserved(UnixDatagram::unbound)?);
+        let (path, unbound) = (dir.join(&name), Mutex::new(Some(Arc::clone(&socket))));
+        Ok((
+            Self {
+                name,
+                path,
+                unbound,
+            },
+            socket,
+        ))
+    }
+
+    /// Creates the socket file on the first call, if `may_bind`. This needs no new descriptor.
+    pub(super) fn bind_once(&self, may_bind: impl FnOnce() -> bool) -> io::Result<()> {
+        // A concurrent caller must not return before the file exists.
+        let mut unbound = self.unbound.lock();
+        match unbound.take() {
+            Some(socket) if may_bind() => self.bind(&socket),
+            _ => Ok(()),
         }
-        Err(last_error)
     }
 
     /// Returns `true` if the socket file was removed, so that no sender can reach it.
@@ -48,24 +62,26 @@ impl WakeReceiver {
 
     /// Binds a new socket under the same name, which the lock files already list.
     pub(super) fn rebind(&self) -> io::Result<UnixDatagram> {
-        self.path.parent().map_or(Ok(()), dir::create)?;
-        bind_socket(&self.path)
+        let socket = reserve::open_unreserved(UnixDatagram::unbound)?;
+        self.bind(&socket)?;
+        Ok(socket)
     }
-}
 
-/// Binds under a temporary name first, so that a sweep cannot mistake the socket for a dead one.
-fn bind_socket(path: &Path) -> io::Result<UnixDatagram> {
-    let temp_path = path.with_extension("new");
-    let socket = reserve::open_unreserved(|| StdDatagram::bind(&temp_path))?;
-    socket.set_nonblocking(true)?;
-    let socket = UnixDatagram::from_std(socket)?;
-    fs::rename(&temp_path, path)?;
-    Ok(socket)
+    /// Binds under a temporary name first, so that a sweep cannot mistake the socket for a dead
+    /// one.
+    fn bind(&self, socket: &UnixDatagram) -> io::Result<()> {
+        self.path.parent().map_or(Ok(()), dir::create)?;
+        let temp_path = self.path.with_extension("new");
+        SockRef::from(socket).bind(&SockAddr::unix(&temp_path)?)?;
+        fs::rename(&temp_path, &self.path)
+    }
 }
 
 impl Drop for WakeReceiver {
     fn drop(&mut self) {
-        let _ = fs::remove_file(&self.path);
+        if self.unbound.lock().is_none() {
+            let _ = fs::remove_file(&self.path);
+        }
     }
 }
 
@@ -139,7 +155,9 @@ mod tests {
     async fn sender_reaches_a_socket_until_it_is_closed() {
         let dir = tempfile::tempdir().unwrap();
         let sender = WakeSender::new(dir.path().to_owned()).unwrap();
-        let (receiver, socket) = WakeReceiver::bind(dir.path()).unwrap();
+        let (receiver, socket) = WakeReceiver::new(dir.path()).unwrap();
+        assert!(receiver.is_unlinked());
+        receiver.bind_once(|| true).unwrap();
         let notification = Notification {
             channel: "channel".to_owned(),
             payload: "0".into(),

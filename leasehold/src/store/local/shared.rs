@@ -53,11 +53,11 @@ pub(super) struct Shared {
 }
 
 impl Shared {
-    /// Opens the directory and binds the socket to pass to [`Self::receive_notifications`].
+    /// Opens the directory and creates the socket to pass to [`Self::receive_notifications`].
     pub(super) fn open(
         dir: Option<&Path>,
         events: Arc<dyn EventHandler>,
-    ) -> Result<(Arc<Self>, UnixDatagram)> {
+    ) -> Result<(Arc<Self>, Arc<UnixDatagram>)> {
         let runtime = Handle::try_current()
             .map_err(|_| Error::config("the local store must be opened within a tokio runtime"))?;
         let dir = Directory::open(dir)?;
@@ -69,7 +69,7 @@ impl Shared {
         let sockets = || {
             Ok((
                 WakeSender::new(sockets_dir.clone())?,
-                WakeReceiver::bind(&sockets_dir)?,
+                WakeReceiver::new(&sockets_dir)?,
             ))
         };
         let (sender, (receiver, socket)) = sockets().map_err(|error| {
@@ -167,6 +167,10 @@ impl Shared {
     }
 
     pub(super) fn subscribe(self: &Arc<Self>, name: &Name, channel: &str) {
+        // While the socket file is missing, each periodic poll tries to create it.
+        if let Err(error) = self.receiver.bind_once(|| self.dir.is_current()) {
+            log!(warn, "failed to bind the notification socket", error);
+        }
         let file = file::lock_file_name(name.tag());
         self.subscriptions.lock().add(channel, &file, name.as_str());
         self.subscribed.notify_one();
@@ -298,7 +302,7 @@ impl Shared {
     }
 
     /// Forwards notifications from `socket` to the event handler.
-    pub(super) async fn receive_notifications(self: Arc<Self>, mut socket: UnixDatagram) {
+    pub(super) async fn receive_notifications(self: Arc<Self>, mut socket: Arc<UnixDatagram>) {
         let mut buffer = vec![];
         loop {
             let received = tokio::select! {
@@ -307,7 +311,7 @@ impl Shared {
                 () = self.rebind_needed.notified() => {
                     // Until this succeeds, waiters notice releases by polling.
                     if self.receiver.is_unlinked() && self.dir.is_current() {
-                        socket = self.receiver.rebind().unwrap_or(socket);
+                        socket = self.receiver.rebind().map_or(socket, Arc::new);
                     }
                     continue;
                 }
