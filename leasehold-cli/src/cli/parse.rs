@@ -12,7 +12,7 @@ use leasehold::StoreUrl;
 use super::redact::{may_contain_password, redacted};
 use super::sources::Sources;
 use super::values::{duration, log_level_from_env, with_cleaning};
-use super::{Cli, Global, names};
+use super::{Cli, Global, Run, names};
 use crate::input::clean;
 use crate::output::{abbreviated, escaped};
 
@@ -20,10 +20,10 @@ impl Cli {
     /// Replaces [`clap::Parser::try_parse`], adding the checks of this module.
     pub(crate) fn try_parse() -> Result<Self, Error> {
         let args = &Vec::from_iter(std::env::args_os());
-        let mut command = with_cleaning(Self::command());
-        let matches = match_first_subcommand(&command, args)
-            .map_or_else(|| command.try_get_matches_from_mut(args), Ok)
-            .map_err(|error| redact(name_variable(error, args)))?;
+        let (command, matches) = match match_run(args) {
+            Some(matched) => matched,
+            None => match_any(args).map_err(|error| redact(name_variable(error, args)))?,
+        };
         if let Some(("run" | "elect", subcommand)) = matches.subcommand() {
             names::check_limits(subcommand).map_err(|message| usage(&message))?;
         }
@@ -43,17 +43,22 @@ impl Cli {
     }
 }
 
-/// Parses a valid command line that starts with its subcommand.
+fn match_any(args: &[OsString]) -> Result<(Command, ArgMatches), Error> {
+    let mut command = with_cleaning(Cli::command());
+    let matches = command.try_get_matches_from_mut(args)?;
+    Ok((command, matches))
+}
+
+/// Parses a valid command line that starts with `run`.
 ///
 /// This omits the other subcommands, because clap copies every global option into each of them.
-fn match_first_subcommand(command: &Command, args: &[OsString]) -> Option<ArgMatches> {
-    let subcommand = command.find_subcommand(args.get(1)?)?.clone();
-    Command::new("leasehold")
-        .args(command.get_arguments())
-        .subcommand(subcommand)
-        .disable_help_subcommand(true)
-        .try_get_matches_from(args)
-        .ok()
+fn match_run(args: &[OsString]) -> Option<(Command, ArgMatches)> {
+    args.get(1).filter(|first| *first == "run")?;
+    let mut command = with_cleaning(Global::augment_args(Command::new("leasehold")))
+        .subcommand(Run::augment_args(Command::new("run")))
+        .disable_help_subcommand(true);
+    let matches = command.try_get_matches_from_mut(args).ok()?;
+    Some((command, matches))
 }
 
 /// Removes secrets and control characters from the values that `error` quotes.
