@@ -17,8 +17,7 @@ if is_error(head) then
     return head
 end
 local reply = NOT_FIRST
-local is_free = redis.pcall('exists', lock) == 0
-if not is_free or not head or head == hold or target ~= '1' then
+if not head or head == hold or target ~= '1' or redis.pcall('exists', lock) ~= 0 then
     reply = acquire_mutex({lock, token_key}, {hold, target, ttl, '', ARGV[5]})
     local acquired = not reply or type(reply) == 'string'
     if acquired and head == hold then
@@ -53,7 +52,8 @@ if score then
     score = heartbeat and score - heartbeat + expiry or score
     redis.call('zadd', scores_key, format_integer(score), hold)
 else
-    score = expiry + initial_margin(waiter_ttl)
+    local last = head and redis.call('lindex', queue, '-1')
+    score = expiry + initial_margin(waiter_ttl, last)
     local is_queued = false
     if heartbeat then
         -- Either only the score is missing, or a Redisson client has evicted the waiter.
@@ -72,4 +72,4 @@ else
     end
 end
 redis.call('zadd', heartbeats_key, format_integer(expiry), hold)
-return redis.call('lindex', queue, 0) == hold and reply or NOT_FIRST
+return (not head or head == hold) and reply or NOT_FIRST

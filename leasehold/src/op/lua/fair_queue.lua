@@ -13,7 +13,7 @@ local MAX_SCAN = 5000
 
 local initial = {
     redis.pcall('time'),
-    redis.pcall('lindex', queue, 0),
+    redis.pcall('lindex', queue, '0'),
     redis.pcall('zcard', scores_key),
     redis.pcall('zcard', heartbeats_key),
 }
@@ -22,7 +22,7 @@ for index, reply in ipairs(initial) do
         return blame(KEYS[index], reply)
     end
 end
-local now, had_scores = to_millis(initial[1]), initial[3] + initial[4] > 0
+local now, first, had_scores = to_millis(initial[1]), initial[2], initial[3] + initial[4] > 0
 
 -- A score that no client can have written counts as expired. This also keeps all sums finite.
 local function deadline(score)
@@ -60,8 +60,9 @@ end
 
 -- Evicts expired waiters from the head of the queue and returns the first live one, or an error.
 -- If pruning stops at the scan limit, it returns the next entry, dead or alive, and true.
+-- A caller that has changed the queue must update `first`.
 local function prune_head()
-    local head = redis.call('lindex', queue, 0)
+    local head = first
     if head and is_alive(head) or not head and not had_scores then
         return head
     end
@@ -118,17 +119,19 @@ local function margin_of(waiter)
     return heartbeat and score and score - heartbeat or 0
 end
 
--- Estimates the margin of a waiter that joins the queue. Its next heartbeat corrects it.
-local function initial_margin(waiter_ttl)
+-- Estimates the margin of a waiter that joins behind `last`. Its next heartbeat corrects it.
+local function initial_margin(waiter_ttl, last)
     local min = skew_margin(waiter_ttl)
-    local max = min + foreign_waiters() * REDISSON_WAIT
-    local last = redis.call('lindex', queue, -1)
     local score = last and score_of(last)
+    local heartbeat = score and heartbeat_of(last)
+    if heartbeat and score - heartbeat <= min then
+        return min
+    end
+    local max = min + foreign_waiters() * REDISSON_WAIT
     if not score then
         return max
-    end
-    if heartbeat_of(last) then
-        return math.min(math.max(margin_of(last), min), max)
+    elseif heartbeat then
+        return math.min(score - heartbeat, max)
     end
     return math.min(math.max(score - now - waiter_ttl, min) + REDISSON_WAIT, max)
 end
@@ -141,7 +144,7 @@ local function dequeue(hold, index, predecessor)
     local next_score = is_foreign and score_of(waiter)
     local score = next_score and score_of(hold)
     local excess = score and margin_of(hold) or 0
-    redis.call('lrem', queue, 1, hold)
+    redis.call('lrem', queue, '1', hold)
     remove_scores(hold)
     if not score then
         return

@@ -44,6 +44,9 @@ elseif is_waiter then
         remove_scores(hold)
     end
 end
+if is_waiter then
+    first = redis.call('lindex', queue, '0')
+end
 local head = prune_head()
 local channel = channel_of(lock_channel, head)
 local reply = release_mutex({lock}, {hold, target, ttl, channel, publish_command})
