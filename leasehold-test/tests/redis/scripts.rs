@@ -172,7 +172,9 @@ fn computed_commands(body: &str) -> Vec<&str> {
         after.is_some_and(|after| after.starts_with("',") || after.starts_with("')"))
     };
     let uses = body.split("redis.").skip(1);
-    uses.filter(|rest| !is_literal_call(rest) && !rest.starts_with("error_reply("))
+    let runs_nothing =
+        |rest: &str| rest.starts_with("error_reply(") || rest.starts_with("acl_check_cmd ~= nil");
+    uses.filter(|rest| !is_literal_call(rest) && !runs_nothing(rest))
         .filter_map(|rest| rest.lines().next())
         .collect()
 }
@@ -205,8 +207,8 @@ fn every_command_name_is_a_literal() {
 fn the_first_call_of_every_script_is_guarded() {
     for (name, text) in testing::scripts() {
         let (_, body) = parts(text);
-        let first = body.find("redis.").map(|at| &body[at..]).unwrap();
-        let guarded = first.starts_with("redis.pcall(");
+        let first = body.find("call('").unwrap();
+        let guarded = body[..first].ends_with("redis.p");
         assert!(guarded, "{name}: a key of another type raises an error");
     }
 }
@@ -413,5 +415,50 @@ async fn a_missing_permission_changes_no_count() {
             );
             assert_eq!(server.keys().await, ["count"], "{case}");
         }
+    }
+}
+
+#[tokio::test]
+async fn a_renewal_extends_or_adds_a_ttl_but_never_shortens_one_or_causes_an_error() {
+    let server = Server::start().await;
+    for (script, write) in [
+        ("renew", &["HSET", "id", "1"][..]),
+        ("plain_renew", &["SET", "id"]),
+    ] {
+        server.query::<()>(&["FLUSHALL"]).await;
+        let keys = ["long", "endless", "short"];
+        for key in keys {
+            server
+                .query::<()>(&[&[write[0], key], &write[1..]].concat())
+                .await;
+        }
+        server.query::<()>(&["EXPIRE", "long", "9000"]).await;
+        server.query::<()>(&["EXPIRE", "short", "1000"]).await;
+        let (_, text) = testing::scripts()
+            .find(|(name, _)| *name == script)
+            .unwrap();
+        let eval = [
+            &[text, "4", "missing"][..],
+            &keys,
+            &["id", "5000000"].repeat(4),
+        ];
+        // The handshake of another connection could count errors too.
+        let mut pipeline = redis::pipe();
+        pipeline.cmd("CONFIG").arg("RESETSTAT").ignore();
+        pipeline.cmd("EVAL").arg(eval.concat());
+        pipeline.cmd("INFO").arg("errorstats");
+        let mut connection = server.connection().await;
+        let (held, errors): (Vec<i64>, String) =
+            pipeline.query_async(&mut connection).await.unwrap();
+        assert_eq!(held, [0, 1, 1, 1]);
+        for (key, expected) in keys.into_iter().zip([9000, 5000, 5000]) {
+            let ttl: i64 = server.query(&["TTL", key]).await;
+            assert!(
+                (expected - 600..=expected).contains(&ttl),
+                "{script} {key}: {ttl}"
+            );
+        }
+        assert!(server.calls("hdel").await <= 1);
+        assert!(!errors.contains("errorstat_ERR"), "{errors}");
     }
 }

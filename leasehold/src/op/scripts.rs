@@ -111,7 +111,10 @@ scripts! {
         fragments!(damaged, probe_hash, hold_count, hold),
         include_str!("lua/mutex_inspect.lua"),
     ];
-    RENEW = "renew": [fragments!(errors, probe_hash, hold_count), include_str!("lua/renew.lua")];
+    RENEW = "renew": [
+        fragments!(errors, probe_hash, hold_count, extend),
+        include_str!("lua/renew.lua"),
+    ];
     MULTI_ACQUIRE = "multi_acquire": [
         fragments!(errors, damaged, blame, probe_hash, hold_count, hold),
         include_str!("lua/multi_acquire.lua"),
@@ -130,7 +133,7 @@ scripts! {
         fragments!(errors, publish),
         include_str!("lua/plain_min_hold.lua"),
     ];
-    PLAIN_RENEW = "plain_renew": [fragments!(errors), include_str!("lua/plain_renew.lua")];
+    PLAIN_RENEW = "plain_renew": [fragments!(errors, extend), include_str!("lua/plain_renew.lua")];
     PLAIN_FORCE_UNLOCK = "plain_force_unlock": [
         fragments!(errors, damaged, publish),
         include_str!("lua/plain_force_unlock.lua"),
