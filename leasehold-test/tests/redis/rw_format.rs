@@ -17,7 +17,7 @@ use std::time::Duration;
 use leasehold::testing::{self, Call, RwCall};
 use leasehold::{Client, Error, Memory};
 use leasehold_test::proxy::{Action, Point, Trigger};
-use leasehold_test::{HANG, PAST_TTL, Proxy, Server, TTL, waiters_parked};
+use leasehold_test::{HANG, PAST_TTL, Proxy, Server, TTL, eventually, waiters_parked};
 use tokio::time::{Instant, sleep};
 
 const A: &str = "71b96ce8-2746-4f0c-9d6e-0d0000000000:1";
@@ -26,6 +26,7 @@ const B: &str = "71b96ce8-2746-4f0c-9d6e-0d0000000000:2";
 const JAVA: &str = "0a0f2f5c-93c1-4c53-8a5e-5a4b7a1f6c02:1";
 const CHANNEL: &str = "redisson_rwlock:{rw}";
 const LEASE_KEY_PREFIX: &str = "{rw}:";
+const NEWEST: &str = "{rw}:leasehold_newest";
 const FREED: &str = "Freed { announced: true }";
 
 /// Redisson's read acquire: increments the field, sets a lease key per count and extends the TTL.
@@ -122,6 +123,18 @@ impl Fixture {
             under: under.map(|hold| hold.parse().unwrap()),
         })
         .await
+    }
+
+    /// Adds ten readers, and keeps the scan interval from ending during the test.
+    async fn crowd(&self, ttl: u64) -> Vec<String> {
+        let holds: Vec<_> = (0..10).map(|index| format!("{B}{index}")).collect();
+        for hold in &holds {
+            assert_eq!(self.read(hold, ttl, None).await.0, "Held");
+        }
+        self.server
+            .query::<()>(&["SET", NEWEST, &key(&holds[9], 1), "EX", "600"])
+            .await;
+        holds
     }
 
     /// Re-enters the read lock.
@@ -567,4 +580,89 @@ async fn a_reader_that_renews_only_the_lock_is_not_removed() {
     fixture
         .assert_lock(&[("mode", "read"), (JAVA, "1")], 90_000)
         .await;
+}
+
+#[tokio::test]
+async fn the_readers_of_a_crowded_lock_do_not_scan_each_other() {
+    let fixture = Fixture::new().await;
+    let crowd = fixture.crowd(60_000).await;
+    let scans = fixture.server.calls("hgetall").await;
+    assert_eq!(fixture.read(A, 60_000, None).await.0, "Held");
+    fixture
+        .server
+        .query::<()>(&["DEL", &key(&crowd[0], 1)])
+        .await;
+    assert_eq!(fixture.release(&crowd[0], 0, false).await, "Gone");
+    for hold in &crowd[1..] {
+        assert_eq!(fixture.release(hold, 0, false).await, FREED);
+        assert_eq!(fixture.release(hold, 0, false).await, "Gone");
+    }
+    assert_eq!(fixture.server.calls("hgetall").await, scans);
+    assert_eq!(fixture.read(A, 9_000, None).await.0, "Held");
+    fixture.assert_ttl(&key(A, 1), 60_000).await;
+    fixture
+        .assert_lock(&[("mode", "read"), (A, "1")], 60_000)
+        .await;
+    assert_eq!(fixture.release(A, 0, false).await, FREED);
+    assert_eq!(fixture.server.keys().await, Vec::<String>::new());
+}
+
+#[tokio::test]
+async fn a_crowded_lock_expires_with_its_longest_lease() {
+    let fixture = Fixture::new().await;
+    fixture.crowd(60_000).await;
+    for is_newest in [true, false] {
+        fixture.read(A, 900_000, None).await;
+        if !is_newest {
+            fixture.read(B, 60_000, None).await;
+        }
+        fixture.assert_ttl("rw", 900_000).await;
+        fixture.release(A, 0, false).await;
+        fixture.assert_ttl("rw", 60_000).await;
+    }
+}
+
+#[tokio::test]
+async fn a_crowded_lock_admits_no_reader_past_a_writer_or_its_intent() {
+    let fixture = Fixture::new().await;
+    fixture.crowd(60_000).await;
+    let intents = "{rw}:leasehold_writers";
+    fixture.server.query::<()>(&["ZADD", intents, "1", B]).await;
+    fixture
+        .server
+        .query::<()>(&["EXPIRE", intents, "600"])
+        .await;
+    assert_eq!(fixture.read(A, 60_000, None).await.0, "Busy");
+    fixture.server.query::<()>(&["DEL", "rw", intents]).await;
+    assert_eq!(fixture.write(B, 1, 60_000).await.0, "Held");
+    assert_eq!(fixture.read(A, 60_000, None).await.0, "Busy");
+}
+
+#[tokio::test]
+async fn a_writer_without_an_intent_acquires_after_a_crowd_has_crashed() {
+    let fixture = Fixture::new().await;
+    let (server, crowd) = (&fixture.server, fixture.crowd(60_000).await);
+    server.query::<()>(&["DEL", NEWEST]).await;
+    let mut holds = vec![];
+    let mut join = async || {
+        holds.push(format!("{A}{}", holds.len()));
+        fixture.read(holds.last().unwrap(), 60_000, None).await;
+    };
+    eventually("a reader starts the scan interval", async || {
+        join().await;
+        server.query(&["EXISTS", NEWEST]).await
+    })
+    .await;
+    fixture.java(JAVA_READ, JAVA, "60000").await;
+    eventually("a later reader records the Java client", async || {
+        join().await;
+        server.query(&["EXISTS", "{rw}:leasehold_clients"]).await
+    })
+    .await;
+    for hold in crowd.iter().chain(&holds).map(String::as_str).chain([JAVA]) {
+        server.query::<()>(&["DEL", &key(hold, 1)]).await;
+    }
+    fixture.read(A, 60_000, None).await;
+    assert_eq!(fixture.release(A, 0, false).await, FREED);
+    assert_eq!(fixture.write(A, 1, 60_000).await.0, "Held");
 }

@@ -40,9 +40,11 @@ macro_rules! shared {
     };
     // These scripts derive other readers' keys from the lock's fields, so no caller can declare
     // them. Dragonfly allows that only with this comment, which must be the script's first line.
-    (rw_fragments) => {
+    (rw_fragments $(after $start:ident)?) => {
         concat!(
             "--!df flags=allow-undeclared-keys\n",
+            fragments!(rw_tolerance),
+            $(fragments!($start),)?
             fragments!(
                 errors, damaged, probe_hash, hold_count, hold, format, rw_leases
             )
@@ -247,7 +249,7 @@ scripts! {
         shared!(permit_fragments),
         include_str!("lua/permit_delete.lua"),
     ];
-    RW_READ = "rw_read": [shared!(rw_fragments), include_str!("lua/rw_read.lua")];
+    RW_READ = "rw_read": [shared!(rw_fragments after rw_join), include_str!("lua/rw_read.lua")];
     RW_WRITE = "rw_write": [
         fragments!(errors, damaged, blame, probe_hash, hold_count, hold, time, format),
         shared!(fencing_token),
@@ -264,7 +266,7 @@ scripts! {
         include_str!("lua/rw_upgrade.lua"),
     ];
     RW_RELEASE = "rw_release": [
-        shared!(rw_fragments),
+        shared!(rw_fragments after rw_leave),
         fragments!(publish),
         include_str!("lua/rw_release.lua"),
     ];

@@ -2,8 +2,6 @@
 -- Their lease keys are not declared, and a missing one is no proof that the lease has expired: it
 -- may be on another cluster node, or the reader may be an old Redisson that does not maintain it.
 local NO_TTL, EXPIRED, UNKNOWN = -1, -2, -3
--- How much longer than its longest lease a lock may live, in ms.
-local TOLERANCE = 100
 -- Limits on the work of one script: lease keys per hold, fields of a lock that is read in one
 -- page, and fields per page of a larger lock.
 local MAX_LEASES, SMALL_LOCK, PAGE = 1024, 128, 32
@@ -16,10 +14,16 @@ local function clients_key(prefix)
     return string.format('%sleasehold_clients', prefix)
 end
 
+-- Returns the key that exists for a short time after a scan of a crowded lock. Its value is a hint:
+-- the first lease key of the newest reader.
+local function newest_key(prefix)
+    return string.format('%sleasehold_newest', prefix)
+end
+
 -- Returns the client id of a hold, or nil for Leasehold's own ids, which end in ten zeros.
 local function foreign_client(field)
-    local client = string.match(field, '^([^:]*):')
-    return client and string.sub(client, -10) ~= '0000000000' and client or nil
+    return not string.find(field, '0000000000:', 1, true) and string.match(field, '^([^:]*):')
+        or nil
 end
 
 -- Returns an error if `key` may be on another node. While a slot migrates, a node rejects a

@@ -27,13 +27,18 @@ local function required_ttl(lock_ttl)
     local longest, expired, cursor, fields = EXPIRED, {}, '0', nil
     for _ = 1, MAX_PAGES do
         cursor, fields = read_page(lock, cursor)
-        for i = 1, fields and #fields or 0, 2 do
+        -- A small hash lists its newest fields last.
+        for i = fields and #fields - 1 or 0, 1, -2 do
             if fields[i] ~= 'mode' then
                 local lease = maintains_lease_keys(prefix, fields[i])
                     and stored_lease(lock, prefix, fields[i], fields[i + 1]) or UNKNOWN
                 if lease == EXPIRED then
                     table.insert(expired, fields[i])
                 elseif lease == UNKNOWN or lease == NO_TTL or lock_ttl - lease <= TOLERANCE then
+                    if newest then
+                        local key = lease_key(prefix, fields[i], 1)
+                        redis.pcall('set', newest_key(prefix), key, 'xx', 'keepttl')
+                    end
                     return lock_ttl
                 end
                 longest = math.max(longest, lease)
@@ -106,6 +111,7 @@ end
 if longest == EXPIRED then
     redis.call('del', lock)
     redis.pcall('del', clients_key(prefix))
+    redis.pcall('del', newest_key(prefix))
 elseif longest ~= lock_ttl then
     -- Without this permission the lock only expires later.
     redis.pcall('pexpire', lock, longest)

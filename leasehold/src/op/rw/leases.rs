@@ -1,4 +1,6 @@
 //! How long the readers of a lock may hold it: the in-memory specification of `rw_leases.lua`.
+//!
+//! The scripts skip most scans of a crowded lock. Here a scan is cheap, so none is skipped.
 
 use std::collections::BTreeSet;
 use std::iter::successors;
