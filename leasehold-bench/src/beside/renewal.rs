@@ -7,7 +7,7 @@ use crate::report::{Report, Target};
 use crate::run::{BoxError, interleave};
 
 /// Each round takes longer than a TTL per library.
-const MAX_ROUNDS: u32 = 3;
+const MAX_ROUNDS: u32 = 5;
 
 /// Measures the libraries that renew, and Leasehold again without key tracking.
 pub(super) async fn measure(
