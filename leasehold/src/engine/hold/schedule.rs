@@ -168,7 +168,10 @@ impl Schedule {
         if self.next_tracking() > now {
             return vec![];
         }
-        let until = now.after(MAX_EARLY_TRACKING).before(TRACKING_AGE);
+        let until = match (self.tracked_until, self.untracked().next()) {
+            (None, Some(oldest)) => oldest.created_at,
+            _ => now.after(MAX_EARLY_TRACKING).before(TRACKING_AGE),
+        };
         let aged = self.untracked().take_while(|hold| hold.created_at <= until);
         let aged: Vec<_> = aged.cloned().collect();
         self.tracked_until = Some(until);
@@ -197,9 +200,15 @@ impl Schedule {
         (self.watched.range((start, Bound::Unbounded))).map(|(_, (hold, _))| hold)
     }
 
+    /// A client's first hold is checked early and alone. That opens the renewal connection, which
+    /// would have to repeat the checks of all others.
     fn next_tracking(&self) -> Timestamp {
+        let age = match self.tracked_until {
+            None => TRACKING_AGE.saturating_sub(MAX_EARLY_TRACKING),
+            Some(_) => TRACKING_AGE,
+        };
         let oldest = self.untracked().next().filter(|_| self.key_tracking);
-        oldest.map_or(Timestamp::NEVER, |hold| hold.created_at.after(TRACKING_AGE))
+        oldest.map_or(Timestamp::NEVER, |hold| hold.created_at.after(age))
     }
 }
 
