@@ -208,3 +208,43 @@ async fn a_script_is_loaded_once_and_only_if_it_is_used() {
     let memory: String = server.query(&["INFO", "memory"]).await;
     assert!(memory.contains("number_of_cached_scripts:4\r"), "{memory}");
 }
+
+#[tokio::test]
+async fn a_fair_lock_passes_to_the_next_waiter_of_its_client_without_waiting_for_a_reply() {
+    for is_dropped in [false, true] {
+        let (server, proxy, client) = start().await;
+        let mutex = client.fair_mutex("f").keep_place(LONG);
+        let holder = mutex.lock().await.unwrap();
+        let mut waiters = JoinSet::new();
+        for count in [1, 2] {
+            let mutex = mutex.clone();
+            waiters.spawn(async move { mutex.lock().await.unwrap() });
+            // Each waiter writes two scores when it joins, and again once it has subscribed.
+            let has_joined = async || server.calls("zadd").await >= 4 * count;
+            eventually("the waiter has joined", has_joined).await;
+        }
+        holder.release().await.unwrap();
+        let first = waiters.join_next().await.unwrap().unwrap();
+        proxy.set_flow(Direction::Replies, Flow::Stopped);
+        if is_dropped {
+            drop(first);
+        } else {
+            tokio::spawn(first.release());
+        }
+        eventually("the second waiter has the lock", async || {
+            !server
+                .query::<bool>(&["EXISTS", "redisson_lock_queue:{f}"])
+                .await
+        })
+        .await;
+        proxy.set_flow(Direction::Replies, Flow::Immediate);
+        waiters
+            .join_next()
+            .await
+            .unwrap()
+            .unwrap()
+            .release()
+            .await
+            .unwrap();
+    }
+}

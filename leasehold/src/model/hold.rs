@@ -102,6 +102,11 @@ impl HoldId {
         Self(field.into())
     }
 
+    /// Returns the number that distinguishes this hold from the others of its client.
+    pub(crate) fn serial(&self) -> Option<u64> {
+        self.0.split_once(':')?.1.parse().ok()
+    }
+
     /// Returns the ID that a lock has after this hold's release, until its minimum hold time ends:
     /// the same client with the number negated, which none of its holds uses.
     pub(crate) fn released(&self) -> Self {

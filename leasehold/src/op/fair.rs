@@ -10,12 +10,12 @@ use super::queue::{Keys, Queue};
 use super::reply::{Acquired, Released, unexpected};
 use super::{Args, KeyList, Keyspace, Operation, Raw, Script, scripts};
 use crate::error::Result;
-use crate::model::{HoldId, Name, Now};
+use crate::model::{ClientId, HoldId, Name, Now};
 
 /// The script's reply to a waiter that is not first in the queue.
 const NOT_FIRST: i64 = -6;
 /// How long such a waiter sleeps. It is notified when it becomes first.
-const NOT_FIRST_WAIT: Duration = Duration::from_secs(3600);
+pub(crate) const NOT_FIRST_WAIT: Duration = Duration::from_secs(3600);
 
 /// Returns the channel of one waiter.
 pub(crate) fn channel(name: &Name, waiter: &str) -> String {
@@ -25,6 +25,12 @@ pub(crate) fn channel(name: &Name, waiter: &str) -> String {
 /// Returns the channel of the first waiter, or the mutex's channel if the queue is empty.
 fn next_channel(name: &Name, first: Option<&str>) -> String {
     first.map_or_else(|| name.mutex_channel(), |first| channel(name, first))
+}
+
+/// Returns the reply to a waiter that is not first, given its predecessor of the same client.
+fn not_first(predecessor: Option<HoldId>) -> Acquired {
+    let serial = predecessor.and_then(|id| id.serial());
+    serial.map_or(Acquired::Busy(Some(NOT_FIRST_WAIT)), Acquired::Behind)
 }
 
 /// Raises the hold count, or joins the queue.
@@ -55,7 +61,8 @@ impl Operation for Acquire {
 
     fn parse(raw: Raw) -> Result<Acquired> {
         match raw {
-            Raw::Int(NOT_FIRST) => Ok(Acquired::Busy(Some(NOT_FIRST_WAIT))),
+            Raw::Int(NOT_FIRST) => Ok(not_first(None)),
+            Raw::List(ids) if ids.len() == 1 => Ok(not_first(Some(HoldId::found(&ids[0].text()?)))),
             other => mutex::Acquire::parse(other),
         }
     }
@@ -72,7 +79,7 @@ impl Operation for Acquire {
         let is_behind = first.is_some() && !is_first;
         let is_free = state.value(self.keys.lock.as_str()).is_none();
         let mut reply = if is_free && is_behind && self.mutex.count == 1 {
-            Ok(Acquired::Busy(Some(NOT_FIRST_WAIT)))
+            Ok(not_first(None))
         } else {
             self.mutex.apply(state, now)
         };
@@ -81,9 +88,10 @@ impl Operation for Acquire {
                 queue.dequeue_head(self.mutex.ttl.as_millis());
             }
             (Ok(Acquired::Busy(_)), Some(waiter_ttl)) => {
-                queue.enqueue(hold, millis(waiter_ttl));
+                let predecessor = queue.enqueue(hold, millis(waiter_ttl));
                 if queue.waiters().next() != Some(hold.as_str()) {
-                    reply = Ok(Acquired::Busy(Some(NOT_FIRST_WAIT)));
+                    let is_own = |id: &HoldId| ClientId::of(id) == ClientId::of(hold);
+                    reply = Ok(not_first(predecessor.filter(is_own)));
                 }
             }
             _ => {}

@@ -161,7 +161,8 @@ impl<'a> Queue<'a> {
     }
 
     /// Refreshes a waiter's heartbeat, and appends the waiter if it is not queued.
-    pub(crate) fn enqueue(&mut self, hold: &HoldId, waiter_ttl_ms: u64) {
+    /// Returns the predecessor of a waiter that it has appended.
+    pub(crate) fn enqueue(&mut self, hold: &HoldId, waiter_ttl_ms: u64) -> Option<HoldId> {
         let (hold, waiter_ttl) = (hold.as_str(), millis(waiter_ttl_ms));
         let expiry = self.now + waiter_ttl;
         let heartbeat = self.heartbeats.get(hold);
@@ -174,11 +175,14 @@ impl<'a> Queue<'a> {
             (None, _) => expiry + self.initial_margin(waiter_ttl),
         };
         let is_queued = || heartbeat.is_some() && self.waiters().any(|waiter| waiter == hold);
+        let mut predecessor = None;
         if !self.scores.contains_key(hold) && !is_queued() {
+            predecessor = self.waiters.back().map(|last| HoldId::found(last));
             self.waiters.push_back(hold.to_owned());
         }
         self.scores.insert(hold.to_owned(), score);
         self.heartbeats.insert(hold.to_owned(), expiry);
+        predecessor
     }
 
     /// Removes a waiter from the queue.
@@ -388,7 +392,7 @@ mod tests {
         };
         let mut queue = Queue::take(&mut state, &keys, now).unwrap();
         let last = MAX_SCAN as u64;
-        (0..=last).for_each(|serial| queue.enqueue(&client.hold(serial), 1_000));
+        (0..=last).for_each(|serial| _ = queue.enqueue(&client.hold(serial), 1_000));
         let holds = [0, last, last + 1].map(|serial| client.hold(serial));
         assert_eq!(queue.refresh(&holds, 2_000, None), [true, true, false]);
         assert_eq!(queue.heartbeats[holds[1].as_str()], 2_000);

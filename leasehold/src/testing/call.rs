@@ -240,6 +240,7 @@ pub(super) fn acquired(reply: &Acquired) -> Reply {
     let (text, time, token) = match reply {
         Acquired::Held(token) => ("Held", None, *token),
         Acquired::Busy(left) => ("Busy", *left, None),
+        Acquired::Behind(_) => ("Busy", Some(crate::op::fair::NOT_FIRST_WAIT), None),
         Acquired::Missing => ("Busy", None, None),
         Acquired::OtherBusy(_) => ("Elsewhere", None, None),
         Acquired::Gone => ("Gone", None, None),

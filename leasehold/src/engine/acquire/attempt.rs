@@ -16,6 +16,7 @@ use crate::engine::wait::heartbeat::QueueEntry;
 use crate::error::{Error, Refusal, Result};
 use crate::model::lease::Tracker;
 use crate::model::{HoldId, Name, Timestamp, Token, WaiterTtl};
+use crate::op::fair::NOT_FIRST_WAIT;
 use crate::op::reply::Acquired;
 use crate::store::{Outcome, Response};
 
@@ -132,7 +133,11 @@ impl<'a> Attempt<'a> {
             Outcome::Done(Acquired::Busy(_)) if self.spec.records_intent => {
                 self.intent = Some(self.engine.shared.reaper.in_flight());
             }
-            Outcome::Done(Acquired::Busy(_)) => self.start_heartbeats(),
+            Outcome::Done(Acquired::Busy(_)) => self.start_heartbeats(None),
+            Outcome::Done(Acquired::Behind(predecessor)) => {
+                self.start_heartbeats(Some(predecessor));
+                return Outcome::Done(Acquired::Busy(Some(NOT_FIRST_WAIT)));
+            }
             _ => {}
         }
         outcome
@@ -166,13 +171,14 @@ impl<'a> Attempt<'a> {
         }
     }
 
-    fn start_heartbeats(&mut self) {
+    fn start_heartbeats(&mut self, predecessor: Option<u64>) {
         if let (Some(ttl), None) = (self.enqueue, &self.queue_entry) {
             let (heartbeats, in_flight) = (
                 &self.engine.heartbeats,
                 self.engine.shared.reaper.in_flight(),
             );
-            self.queue_entry = Some(Box::new(heartbeats.register(&self.spec, ttl, in_flight)));
+            let entry = heartbeats.register(&self.spec, ttl, predecessor, in_flight);
+            self.queue_entry = Some(Box::new(entry));
         }
     }
 

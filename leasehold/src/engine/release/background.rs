@@ -98,6 +98,9 @@ impl BackgroundRelease {
         self.set_delayed(self.after.is_some() || !shared.store.executes_at_once());
         let submit = || self.submit(self.hand_off.as_ref(), deadline);
         let first = self.after.is_none().then(submit);
+        if self.is_held && first.is_some() {
+            engine.heartbeats.wake_successor(&self.spec);
+        }
         let run = self.run(first, deadline, span.clone());
         shared.reaper.spawn(run.instrument(span));
     }

@@ -83,7 +83,9 @@ async fn send_release(engine: &Engine, hold: &Hold) -> Result<()> {
     let attempt = || async {
         let lease_deadline = Some(hold.deadline()).filter(|&end| shared.clock.is_before(end));
         let deadline = lease_deadline.map_or(call_deadline, |end| end.min(call_deadline));
-        let outcome = submit_granted(shared, spec, hand_off.as_ref(), spec.options(deadline)).await;
+        let response = submit_granted(shared, spec, hand_off.as_ref(), spec.options(deadline));
+        engine.heartbeats.wake_successor(spec);
+        let outcome = response.await;
         if lease_deadline.is_some() && matches!(outcome, Outcome::Unknown(_)) {
             may_have_freed.store(true, Ordering::Relaxed);
         }

@@ -12,6 +12,7 @@ use tokio::sync::Notify;
 
 use super::slow_poll::{self, Observation};
 use super::subscriptions::Subscriptions;
+use crate::engine::base::kind::Kind;
 use crate::engine::base::reaper::InFlightGuard;
 use crate::engine::base::shared::Shared;
 use crate::engine::base::spec::HoldSpec;
@@ -34,6 +35,8 @@ pub(crate) struct Heartbeats {
     shared: Arc<Shared>,
     subscriptions: Arc<Subscriptions>,
     queues: Mutex<HashMap<Key, Waiters>>,
+    /// The waiters that joined directly behind another one of this client, by the latter's serial.
+    successors: Mutex<HashMap<u64, HoldId>>,
     queue_added: Notify,
 }
 
@@ -52,12 +55,16 @@ pub(crate) struct QueueEntry {
     heartbeats: Arc<Heartbeats>,
     key: Key,
     id: HoldId,
+    predecessor: Option<u64>,
     /// Makes `close` wait until the waiter has left the queue.
     _in_flight: InFlightGuard,
 }
 
 impl Drop for QueueEntry {
     fn drop(&mut self) {
+        if let Some(predecessor) = self.predecessor {
+            self.heartbeats.successors.lock().remove(&predecessor);
+        }
         let mut queues = self.heartbeats.queues.lock();
         if let Some(waiters) = queues.get_mut(&self.key) {
             waiters.ids.remove(&self.id);
@@ -79,6 +86,7 @@ impl Heartbeats {
             shared: Arc::clone(shared),
             subscriptions: Arc::clone(subscriptions),
             queues: Mutex::default(),
+            successors: Mutex::default(),
             queue_added: Notify::new(),
         });
         task::spawn(Arc::clone(&heartbeats).run());
@@ -90,8 +98,12 @@ impl Heartbeats {
         self: &Arc<Self>,
         spec: &HoldSpec,
         ttl: WaiterTtl,
+        predecessor: Option<u64>,
         in_flight: InFlightGuard,
     ) -> QueueEntry {
+        if let Some(predecessor) = predecessor {
+            self.successors.lock().insert(predecessor, spec.id.clone());
+        }
         let key = (spec.name.clone(), ttl.as_duration());
         let next_heartbeat = self.shared.clock.now().after(self.interval(key.1));
         let mut queues = self.queues.lock();
@@ -107,7 +119,23 @@ impl Heartbeats {
             heartbeats: Arc::clone(self),
             key,
             id: spec.id.clone(),
+            predecessor,
             _in_flight: in_flight,
+        }
+    }
+
+    /// Wakes this client's waiter directly behind a hold whose release has been submitted, so that
+    /// its acquire shares the release's round trip. The store still decides whose turn it is.
+    pub(crate) fn wake_successor(&self, released: &HoldSpec) {
+        if released.kind == Kind::Fair
+            && self.shared.store.preserves_order()
+            && let Some(serial) = released.id.serial()
+        {
+            let successor = self.successors.lock().remove(&serial);
+            if let Some(id) = successor {
+                let channel = fair::channel(&released.name, id.as_str());
+                self.subscriptions.wake_waiters(&channel);
+            }
         }
     }
 

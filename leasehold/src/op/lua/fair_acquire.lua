@@ -8,6 +8,7 @@
 -- ARGV[4]  waiter TTL in ms, or 0 to not join the queue
 -- ARGV[5]  the counter's TTL in ms, if it expires
 -- reply    as for a mutex, or -6: another waiter is first
+--          | an array with a hold ID: queued directly behind this waiter of the same client
 local token_key = KEYS[5]
 local hold, target, ttl, waiter_ttl = ARGV[1], ARGV[2], ARGV[3], tonumber(ARGV[4])
 local NOT_FIRST = -6
@@ -47,6 +48,7 @@ if waiter_ttl == 0 then
 end
 local expiry = now + waiter_ttl
 local heartbeat, score = heartbeat_of(hold), score_of(hold)
+local predecessor = nil
 if score then
     -- Advance the score with the heartbeat, which keeps the margin.
     score = heartbeat and score - heartbeat + expiry or score
@@ -70,6 +72,11 @@ else
         redis.call('lrem', queue, -1, hold)
         return scored
     end
+    predecessor = not is_queued and last
 end
 redis.call('zadd', heartbeats_key, format_integer(expiry), hold)
+-- A hold ID starts with its client's UUID.
+if predecessor and head ~= hold and string.sub(predecessor, 1, 36) == string.sub(hold, 1, 36) then
+    return {predecessor}
+end
 return (not head or head == hold) and reply or NOT_FIRST

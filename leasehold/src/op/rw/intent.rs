@@ -91,7 +91,11 @@ impl Operation for WriteOrWait {
                 state.replace(key, Value::SortedSet(intents));
                 state.set_ttl(key, self.intent_ttl_ms, now.mono_ms);
             }
-            Acquired::Busy(_) | Acquired::OtherBusy(_) | Acquired::Gone | Acquired::Missing => {}
+            Acquired::Busy(_)
+            | Acquired::OtherBusy(_)
+            | Acquired::Behind(_)
+            | Acquired::Gone
+            | Acquired::Missing => {}
         }
         Ok(acquired)
     }
