@@ -8,6 +8,7 @@ mod fixture;
 mod min_hold;
 mod multi_lock;
 mod mutex;
+mod old_leasehold;
 mod old_redisson;
 mod plain;
 mod quorum;
