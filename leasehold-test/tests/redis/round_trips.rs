@@ -127,7 +127,6 @@ async fn a_local_waiter_acquires_in_the_round_trip_of_the_release() {
     let [second, third] = [client.mutex("m"), client.mutex("m")]
         .map(|mutex| tokio::spawn(async move { mutex.lock().await.unwrap() }));
     waiters_parked(&client).await;
-    let scripts = server.calls("evalsha").await;
 
     proxy.set_flow(Direction::Replies, Flow::Stopped);
     let first_id = first.hold_id().to_string();
@@ -137,11 +136,15 @@ async fn a_local_waiter_acquires_in_the_round_trip_of_the_release() {
         holders.len() == 1 && holders[0] != first_id
     })
     .await;
+    let retry = proxy.reject(Trigger::script("mutex_acquire"), "ERR needless");
     proxy.set_flow(Direction::Replies, Flow::Immediate);
-    second.await.unwrap().release().await.unwrap();
-    let _third = third.await.unwrap();
+    let second = second.await.unwrap();
+    waiters_parked(&client).await;
     // The notification of the first release did not make the third caller retry in vain.
-    assert_eq!(server.calls("evalsha").await - scripts, 2);
+    assert!(!retry.has_fired());
+    proxy.clear_faults();
+    second.release().await.unwrap();
+    third.await.unwrap().release().await.unwrap();
 }
 
 #[tokio::test]
