@@ -163,7 +163,7 @@ impl Driver {
 
 impl Drop for Driver {
     fn drop(&mut self) {
-        engine::flush_releases(self.client.engine(), engine::warn_unreleased);
+        engine::flush_releases(self.client.engine(), true);
         self.request_close(false);
     }
 }

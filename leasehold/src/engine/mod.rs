@@ -37,11 +37,11 @@ pub(crate) use hold::Hold;
 pub(crate) use hold::client_record::client_info;
 pub(crate) use hold::lease_set::LeaseSet;
 pub(crate) use hold::succession;
+#[cfg(feature = "blocking")]
+pub(crate) use release::close::flush_releases;
 pub(crate) use release::close::{LiveHolds, close};
 pub(crate) use release::hand_off::add_permits;
 pub(crate) use release::job_run::Recorder;
 pub(crate) use release::owned_hold::OwnedHold;
 pub(crate) use state::{Engine, EngineConfig};
 pub(crate) use wait::subscriptions::Subscriptions;
-#[cfg(feature = "blocking")]
-pub(crate) use {base::exit::warn_unreleased, release::close::flush_releases};

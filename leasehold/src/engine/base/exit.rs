@@ -33,8 +33,18 @@ struct State {
     budget: Duration,
 }
 
-/// A lock, and the result of its release.
-type Moved = (Name, Receiver<Result<()>>);
+/// What the exit waits for, and its result.
+type Moved = (Awaited, Receiver<Result<()>>);
+
+#[derive(Debug)]
+pub(crate) enum Awaited {
+    Release(Name),
+    /// All releases of a client whose runtime has a thread of its own.
+    #[cfg(feature = "blocking")]
+    All {
+        may_log: bool,
+    },
+}
 
 impl ExitFlush {
     pub(super) fn new(runtime: Runtime) -> Arc<Self> {
@@ -64,11 +74,15 @@ impl ExitFlush {
         });
     }
 
-    /// Calls `start`, which must send the result of releasing `name`, and makes the exit wait.
-    pub(crate) fn wait_for(self: &Arc<Self>, name: Name, start: impl FnOnce(Sender<Result<()>>)) {
+    /// Calls `start`, which must send the result of `work`, and makes the exit wait.
+    pub(crate) fn wait_for(
+        self: &Arc<Self>,
+        work: Awaited,
+        start: impl FnOnce(Sender<Result<()>>),
+    ) {
         let (sender, result) = mpsc::channel();
         start(sender);
-        let release = (name, result);
+        let release = (work, result);
         if self.runtime.is_current()
             && let Some(moved) = &mut self.state.lock().moved
         {
@@ -81,13 +95,11 @@ impl ExitFlush {
 
     fn wait(&self, releases: Vec<Moved>) {
         let deadline = Clock::Boot.now().after(self.state.lock().budget);
-        for (name, result) in releases {
+        for (work, result) in releases {
             match result.recv_timeout(deadline.since(Clock::Boot.now())) {
                 Ok(Ok(())) | Err(RecvTimeoutError::Disconnected) => {}
-                Ok(Err(error)) => warn_unreleased_lock(&name, &error),
-                Err(RecvTimeoutError::Timeout) => {
-                    warn_unreleased_lock(&name, &Error::Timeout(EXIT_TIMEOUT));
-                }
+                Ok(Err(error)) => work.warn(&error),
+                Err(RecvTimeoutError::Timeout) => work.warn(&Error::Timeout(EXIT_TIMEOUT)),
             }
         }
         let mut state = self.state.lock();
@@ -104,11 +116,18 @@ pub(crate) fn warn_unreleased_lock(lock: &Name, error: &Error) {
     );
 }
 
-#[cfg(feature = "blocking")]
-pub(crate) fn warn_unreleased() {
-    log!(
-        warn,
-        "the store did not confirm every release before shutdown; those locks may stay held until \
-         their leases expire"
-    );
+impl Awaited {
+    fn warn(&self, error: &Error) {
+        match self {
+            Self::Release(name) => warn_unreleased_lock(name, error),
+            #[cfg(feature = "blocking")]
+            Self::All { may_log: false } => {}
+            #[cfg(feature = "blocking")]
+            Self::All { may_log: true } => log!(
+                warn,
+                "the store did not confirm every release before shutdown; those locks may stay \
+                 held until their leases expire"
+            ),
+        }
+    }
 }

@@ -8,7 +8,7 @@ use std::time::Duration;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 
-use super::exit::EXIT_TIMEOUT;
+use super::exit::{Awaited, EXIT_TIMEOUT};
 use super::reaper::{Cleanup, Reaper};
 use super::retry::retry;
 use super::shutdown::Shutdown;
@@ -113,7 +113,8 @@ impl Shared {
             return Err(Error::Timeout(self.call_timeout));
         }
         let runtime = self.store.renewal_runtime().ok_or_else(closed)?;
-        self.reaper.exit.wait_for(cleanup.name.clone(), |exit| {
+        let release = Awaited::Release(cleanup.name.clone());
+        self.reaper.exit.wait_for(release, |exit| {
             runtime.spawn(async move {
                 let result = work.await.map(|()| cleanup.confirm());
                 let _ = exit.send(result);

@@ -53,27 +53,20 @@ pub(crate) async fn close(engine: &Engine, live: LiveHolds) -> (ReleaseStats, us
     (engine.shared.reaper.stats(), outstanding)
 }
 
-/// Blocks for a bounded time until no background release is pending, and then calls `on_timeout` if
-/// one still is. The client's runtime must have its own thread.
+/// Blocks for a bounded time until no background release is pending. The client's runtime must have
+/// its own thread.
 #[cfg(feature = "blocking")]
-pub(crate) fn flush_releases(engine: &Engine, on_timeout: fn()) {
-    use std::sync::Arc;
-    use std::sync::mpsc::{self, RecvTimeoutError};
-
-    let stats = engine.shared.reaper.stats();
+pub(crate) fn flush_releases(engine: &Engine, may_log: bool) {
+    let (reaper, stats) = (&engine.shared.reaper, engine.shared.reaper.stats());
     if stats.pending + stats.outcomes == 0 {
         return;
     }
-    let (reaper, (sender, drained)) = (Arc::clone(&engine.shared.reaper), mpsc::channel());
-    engine.shared.reaper.spawn(async move {
-        reaper.drained().await;
-        let _ = sender.send(());
-    });
-    engine.shared.reaper.runtime().block_exit(move || {
-        if drained.recv_timeout(crate::engine::base::exit::EXIT_TIMEOUT)
-            == Err(RecvTimeoutError::Timeout)
-        {
-            on_timeout();
-        }
+    let all = crate::engine::base::exit::Awaited::All { may_log };
+    reaper.exit.wait_for(all, |exit| {
+        let pending = std::sync::Arc::clone(reaper);
+        reaper.spawn(async move {
+            pending.drained().await;
+            let _ = exit.send(Ok(()));
+        });
     });
 }
