@@ -29,10 +29,7 @@ const SHORT_TTL: Duration = Duration::from_secs(30);
 const SHORT_ROLLBACK: Duration = Duration::from_millis(250);
 
 pub(super) async fn run(store: &StoreConfig, mut task: Run) -> Result<Exit, CommandError> {
-    // Connecting validates the client's own settings first.
-    if !task.has_default_lock(store) {
-        validate(store, &task).await?;
-    }
+    validate(store, &task).await?;
     if let Err(cause) = platform().check_process_table() {
         print_stderr(&format!("cannot track the command's processes: {cause}"));
         return Ok(Exit::Internal);

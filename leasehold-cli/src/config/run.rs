@@ -138,16 +138,6 @@ impl TryFrom<cli::Elect> for Run {
 }
 
 impl Run {
-    /// Returns `true` for the usual request, which has no lock setting that could be invalid.
-    pub(crate) fn has_default_lock(&self, store: &StoreConfig) -> bool {
-        let is_untagged = |name: &str| !name.is_empty() && !name.contains(['{', '}']);
-        matches!(self.mode, Mode::Flock { .. })
-            && matches!(&self.locks.names[..], [name] if is_untagged(name))
-            && self.lease == LeaseMode::Renewed(DEFAULT_TTL)
-            && store.prefix.is_empty()
-            && store.urls.len() < 2
-    }
-
     /// Rejects several URLs for a job or an election, which a RedLock cannot provide.
     pub(super) fn check_store(&self, store: &StoreConfig) -> Result<(), UsageError> {
         let feature = match self.mode {
