@@ -1,10 +1,12 @@
 //! Exit codes. Errors are grouped by what a script should do next, not by their cause.
 
+use std::process::ExitCode;
+
 use leasehold::{Answer, Error, Refusal};
 use rustix::process::Signal;
 use signal_hook::low_level::emulate_default_handler;
 
-use crate::platform::{platform, sys};
+use crate::platform::platform;
 use crate::signals::is_init;
 
 /// The exit code section of `--help`.
@@ -103,11 +105,11 @@ impl Exit {
         }
     }
 
-    /// Re-raises `SIGINT` or `SIGQUIT`, or exits with the code of any other status.
+    /// Re-raises `SIGINT` or `SIGQUIT`, or returns the exit code for any other status.
     ///
     /// A shell continues its script after a command exits with 130, because the command may have
     /// handled Ctrl-C itself. It aborts the script only if the signal killed the command.
-    pub(crate) fn finish(self) -> ! {
+    pub(crate) fn finish(self) -> ExitCode {
         if let Self::Signal(number) = self
             && [Signal::INT, Signal::QUIT]
                 .map(Signal::as_raw)
@@ -119,7 +121,7 @@ impl Exit {
             platform().disable_core_dump();
             let _ = emulate_default_handler(number);
         }
-        sys::exit(self.code())
+        self.code().into()
     }
 }
 

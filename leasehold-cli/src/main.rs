@@ -1,7 +1,5 @@
 //! `leasehold`: flock(1) across hosts.
 
-#![cfg_attr(all(target_env = "gnu", not(test)), no_main)]
-
 #[cfg(not(unix))]
 compile_error!("the leasehold CLI requires Linux or macOS; build the library with `-p leasehold`");
 
@@ -20,15 +18,14 @@ mod supervise;
 mod view;
 
 use std::io::{self, IsTerminal};
+use std::process::ExitCode;
 
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 
 use crate::cli::{Cli, Command};
 use crate::exit::Exit;
 
-platform::sys::entry_point!(main);
-
-fn main() {
+fn main() -> ExitCode {
     signals::emulate_defaults_if_init();
     Cli::try_parse()
         .map_or_else(report_parse_error, run)

@@ -1,5 +1,5 @@
 //! The only `unsafe` code: system calls for which no crate has a safe interface, a hook that runs
-//! before `main`, the entry point, and a write to the memory of `argv`.
+//! before `main`, and a write to the memory of `argv`.
 //!
 //! The fork functions have preconditions that the compiler cannot check. They are not marked
 //! `unsafe` only so that the keyword stays in this file.
@@ -48,30 +48,6 @@ extern "C" fn preserve_inherited_state() {
         let file = rustix::fs::open(c"/dev/null", OFlags::RDWR | OFlags::CLOEXEC, Mode::empty());
         let _ = file.map(IntoRawFd::into_raw_fd);
     }
-}
-
-/// Replaces Rust's entry point, which makes glibc parse `/proc/self/maps` only so that a stack
-/// overflow gets a message. With another C library, `std::env::args` may need that entry point.
-macro_rules! entry_point {
-    ($main:ident) => {
-        #[cfg(all(target_env = "gnu", not(test)))]
-        #[expect(unsafe_code, reason = "defines the C entry point")]
-        // SAFETY: The crate is `no_main` under the same condition, so nothing else has this name.
-        #[unsafe(export_name = "main")]
-        extern "C" fn entry_point() -> std::ffi::c_int {
-            use $crate::platform::sys::{Action, exit, set_action};
-            set_action(libc::SIGPIPE, Action::Ignore);
-            exit(std::panic::catch_unwind($main).map_or(101, |()| 0))
-        }
-    };
-}
-pub(crate) use entry_point;
-
-/// Flushes stdout, and exits without running the C library's exit handlers.
-pub(crate) fn exit(code: u8) -> ! {
-    let _ = io::Write::flush(&mut io::stdout());
-    // SAFETY: The call has no precondition.
-    unsafe { libc::_exit(code.into()) }
 }
 
 fn descriptor_flags(descriptor: RawFd) -> Option<c_int> {
@@ -178,62 +154,20 @@ pub(crate) fn kill(target: i32, number: i32) -> bool {
     Errno::result(unsafe { libc::kill(target, number) }) != Err(Errno::ESRCH)
 }
 
-/// The arguments or the environment of a program, ready for [`execve`].
-pub(crate) struct StringArray {
-    _bytes: Vec<u8>,
-    pointers: Vec<*const c_char>,
-}
-
-impl StringArray {
-    /// Concatenates the parts of each string. Fails if one contains a zero byte.
-    pub(crate) fn new<'a, const N: usize>(
-        strings: impl Iterator<Item = [&'a [u8]; N]>,
-    ) -> io::Result<Self> {
-        let (mut bytes, mut starts) = (vec![], vec![]);
-        for parts in strings {
-            if parts.iter().any(|part| part.contains(&0)) {
-                return Err(Errno::EINVAL.into());
-            }
-            starts.push(bytes.len());
-            parts.iter().for_each(|part| bytes.extend_from_slice(part));
-            bytes.push(0);
-        }
-        let pointers = starts.iter().map(|&start| bytes[start..].as_ptr().cast());
-        Ok(Self {
-            pointers: pointers.chain([ptr::null()]).collect(),
-            _bytes: bytes,
-        })
-    }
-}
-
-/// Calls execve(2) without allocating, which would cost a new process several page faults.
-pub(crate) fn execve(file: &CStr, argv: &StringArray, environment: &StringArray) -> Errno {
-    // SAFETY: Each array ends with a null pointer, and owns the terminated strings before it.
-    unsafe {
-        libc::execve(
-            file.as_ptr(),
-            argv.pointers.as_ptr(),
-            environment.pointers.as_ptr(),
-        )
-    };
-    Errno::last()
-}
-
 /// Runs `main` in a child process, which then exits with 0, or with 1 after a panic. `title`
 /// replaces its command line.
 ///
 /// The child has no other thread. So `main` may allocate, but must use no lock that another thread
 /// takes, such as those of tokio and of stderr.
 pub(crate) fn fork(title: Option<&CStr>, main: impl FnOnce()) -> io::Result<Pid> {
-    let title = title.map(|title| (title, command_line_length()));
     // SAFETY: glibc, musl and macOS keep their allocators usable in the child. Any other lock that
     // was held stays held, so the child cannot see the data behind it.
     if let Some(child) = Pid::from_raw(Errno::result(unsafe { libc::fork() })?) {
         return Ok(child);
     }
     let main = || {
-        if let Some((title, length)) = title {
-            set_command_line(title, length);
+        if let Some(title) = title {
+            set_command_line(title);
         }
         main();
     };
@@ -263,7 +197,7 @@ pub(crate) fn fork_keeping(
     })
 }
 
-/// Returns numbers that include every open descriptor, except those opened with `O_PATH`.
+/// Returns numbers that include every open descriptor.
 #[cfg(target_os = "linux")]
 fn possible_descriptors() -> io::Result<impl Iterator<Item = RawFd>> {
     // Listing `/proc/self/fd` would be slower, because the kernel creates an inode per entry.
@@ -276,24 +210,7 @@ fn possible_descriptors() -> io::Result<impl Iterator<Item = RawFd>> {
             .parse()
             .ok()
     });
-    let starts = (0..size.unwrap_or(1024)).step_by(64);
-    Ok(starts.flat_map(|start| {
-        let mut batch = [libc::pollfd {
-            fd: 0,
-            events: 0,
-            revents: 0,
-        }; 64];
-        batch
-            .iter_mut()
-            .zip(start..)
-            .for_each(|(entry, fd)| entry.fd = fd);
-        // SAFETY: The call writes only to the array. If it fails, it marks no number as closed.
-        unsafe { libc::poll(batch.as_mut_ptr(), batch.len() as _, 0) };
-        let open = batch
-            .into_iter()
-            .filter(|entry| entry.revents != libc::POLLNVAL);
-        open.map(|entry| entry.fd)
-    }))
+    Ok(0..size.unwrap_or(1024))
 }
 
 #[cfg(not(target_os = "linux"))]
@@ -306,11 +223,11 @@ fn possible_descriptors() -> io::Result<impl Iterator<Item = RawFd>> {
         .filter_map(|name| name.to_str()?.parse().ok()))
 }
 
-/// Returns the size of the memory that holds the arguments.
-fn command_line_length() -> usize {
+/// Overwrites the command line that ps(1) shows. The process must have only one thread.
+fn set_command_line(title: &CStr) {
     static LENGTH: OnceLock<usize> = OnceLock::new();
     let start = first_argument();
-    *LENGTH.get_or_init(|| {
+    let length = *LENGTH.get_or_init(|| {
         let mut length = 0;
         for argument in std::env::args_os() {
             // SAFETY: The kernel stores the arguments as consecutive C strings. A loader may skip
@@ -321,12 +238,7 @@ fn command_line_length() -> usize {
             length += argument.len() + 1;
         }
         length
-    })
-}
-
-/// Overwrites the command line that ps(1) shows. The process must have only one thread.
-fn set_command_line(title: &CStr, length: usize) {
-    let start = first_argument();
+    });
     // SAFETY: These bytes are writable, no other thread exists, and every string stays terminated.
     unsafe {
         start.write_bytes(0, length);

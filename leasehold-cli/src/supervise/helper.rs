@@ -24,7 +24,7 @@ const MAX_SLEEP_MS: u16 = 500;
 
 /// What both processes inherit from `run`.
 pub(super) struct Context<'a> {
-    pub(super) program: Program<'a>,
+    pub(super) program: Program,
     /// The lock names, for use in a message.
     pub(super) names: &'a str,
     pub(super) state: &'a State,

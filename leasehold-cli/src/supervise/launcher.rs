@@ -11,11 +11,12 @@ use std::path::{Path, PathBuf};
 
 use nix::errno::Errno;
 use nix::sys::signal::SigSet;
+use nix::unistd::execve;
 use rustix::process::{Pid, getpid, getppid};
 
 use super::protocol::{Report, Role, State};
 use crate::platform::platform;
-use crate::platform::sys::{self, Action, StringArray, execve};
+use crate::platform::sys::{self, Action};
 
 /// How much of a file is read to distinguish a script from a binary for another architecture.
 const TEXT_PROBE_BYTES: u64 = 512;
@@ -23,19 +24,18 @@ const TEXT_PROBE_BYTES: u64 = 512;
 const DEFAULT_PATH: &str = "/bin:/usr/bin";
 
 /// What the command starts with.
-pub(super) struct Program<'a> {
+pub(super) struct Program {
     /// The files to try, in order.
-    paths: Vec<CString>,
-    command: &'a [OsString],
-    argv: StringArray,
-    environment: StringArray,
+    paths: Vec<PathBuf>,
+    argv: Vec<CString>,
+    environment: Vec<CString>,
     signal_mask: SigSet,
 }
 
-impl<'a> Program<'a> {
+impl Program {
     /// The command gets the environment of this process with `changes`.
     pub(super) fn new(
-        argv: &'a [OsString],
+        argv: &[OsString],
         changes: Vec<(&str, Option<OsString>)>,
         signal_mask: SigSet,
     ) -> io::Result<Self> {
@@ -44,18 +44,15 @@ impl<'a> Program<'a> {
             variables.retain(|(existing, _)| existing != name);
             variables.extend(value.map(|value| (name.into(), value)));
         }
-        let pairs = variables
-            .iter()
-            .map(|(name, value)| [name.as_bytes(), b"=", value.as_bytes()]);
+        let pair = |(name, value): (OsString, OsString)| {
+            CString::new([name.as_bytes(), b"=", value.as_bytes()].concat())
+        };
         let paths = candidates(argv.first().ok_or(Errno::EINVAL)?);
-        let paths = paths
-            .iter()
-            .map(|path| CString::new(path.as_os_str().as_bytes()));
+        let argv = argv.iter().map(|arg| CString::new(arg.as_bytes()));
         Ok(Self {
-            paths: paths.collect::<Result<_, _>>()?,
-            command: argv,
-            argv: StringArray::new(argv.iter().map(|arg| [arg.as_bytes()]))?,
-            environment: StringArray::new(pairs)?,
+            paths,
+            argv: argv.collect::<Result<_, _>>()?,
+            environment: variables.into_iter().map(pair).collect::<Result<_, _>>()?,
             signal_mask,
         })
     }
@@ -76,7 +73,7 @@ impl Gate {
 
 /// Forks the process that becomes the command.
 pub(super) fn fork(
-    program: &Program<'_>,
+    program: &Program,
     state: &State,
     reports: &UnixStream,
     gate: &mut Gate,
@@ -89,7 +86,7 @@ pub(super) fn fork(
     })
 }
 
-fn launch(program: &Program<'_>, supervisor: Pid, gate: &mut Gate) -> io::Result<Infallible> {
+fn launch(program: &Program, supervisor: Pid, gate: &mut Gate) -> io::Result<Infallible> {
     platform().die_with_parent()?;
     for number in sys::signal_numbers() {
         // flock(1) resets `SIGCHLD` too.
@@ -114,17 +111,20 @@ fn launch(program: &Program<'_>, supervisor: Pid, gate: &mut Gate) -> io::Result
 }
 
 /// Like execvp(3), except that it never passes a binary file to the shell.
-fn exec(program: &Program<'_>) -> io::Result<Infallible> {
+fn exec(program: &Program) -> io::Result<Infallible> {
     let (argv, environment) = (&program.argv, &program.environment);
     let mut failure = Errno::ENOENT;
-    for file in &program.paths {
-        let errno = execve(file, argv, environment);
+    for path in &program.paths {
+        let file = CString::new(path.as_os_str().as_bytes())?;
+        let Err(errno) = execve(&file, argv, environment);
         match errno {
-            Errno::ENOEXEC if is_text(OsStr::from_bytes(file.as_bytes()).as_ref()) => {
-                let shell: [&[u8]; 3] = [b"/bin/sh", b"--", file.as_bytes()];
-                let rest = program.command[1..].iter().map(|arg| arg.as_bytes());
-                let argv = StringArray::new(shell.into_iter().chain(rest).map(|arg| [arg]))?;
-                return Err(execve(c"/bin/sh", &argv, environment).into());
+            Errno::ENOEXEC if is_text(path) => {
+                let shell = [c"/bin/sh".into(), c"--".into(), file];
+                return Ok(execve(
+                    c"/bin/sh",
+                    &[&shell[..], &argv[1..]].concat(),
+                    environment,
+                )?);
             }
             Errno::EACCES => failure = errno,
             Errno::ENOENT | Errno::ENOTDIR | Errno::ESTALE | Errno::ENODEV | Errno::ETIMEDOUT => {
