@@ -38,12 +38,7 @@ pub(super) fn release_after(engine: &Engine, hold: &Hold, outcome: Option<Outcom
     // ended and no release is pending.
     let mut release = BackgroundRelease::new(engine, hold.spec.clone(), hold.max_ttl());
     release.is_held = stop_renewal(engine, hold).is_none();
-    release.hand_off = HandOff::begin(
-        engine,
-        hold.spec.kind,
-        hold.name(),
-        engine.shared.clock.now(),
-    );
+    release.hand_off = HandOff::begin(engine, &hold.spec, engine.shared.clock.now());
     release.after = outcome;
     release.start(engine);
 }
@@ -88,7 +83,7 @@ impl BackgroundRelease {
         }
     }
 
-    /// Submits the first request and counts it as delayed, so that it precedes the next acquire.
+    /// Submits the first request. Until its reply, an acquire that finds the lock busy retries.
     fn start(mut self, engine: &Engine) {
         let shared = &engine.shared;
         let deadline = shared.clock.now().after(self.ttl);
@@ -98,9 +93,6 @@ impl BackgroundRelease {
         self.set_delayed(self.after.is_some() || !shared.store.executes_at_once());
         let submit = || self.submit(self.hand_off.as_ref(), deadline);
         let first = self.after.is_none().then(submit);
-        if self.is_held && first.is_some() {
-            engine.heartbeats.wake_successor(&self.spec);
-        }
         let run = self.run(first, deadline, span.clone());
         shared.reaper.spawn(run.instrument(span));
     }

@@ -2,10 +2,11 @@
 
 use crate::engine::base::kind::Kind;
 use crate::engine::base::shared::Shared;
+use crate::engine::base::spec::HoldSpec;
 use crate::engine::state::Engine;
 use crate::engine::wait::subscriptions::OwnRelease;
 use crate::error::Result;
-use crate::model::{Name, Timestamp};
+use crate::model::{HoldId, Name, Timestamp};
 use crate::op::reply::Released;
 use crate::op::semaphore;
 
@@ -13,29 +14,46 @@ use crate::op::semaphore;
 #[derive(Debug)]
 pub(super) struct HandOff {
     sent_at: Timestamp,
+    takes_turns: bool,
     /// Exists if local waiters are subscribed to the lock's channel.
     own_release: Option<OwnRelease>,
     wakes_local_waiters: bool,
 }
 
 impl HandOff {
-    /// Returns `None` for a kind whose waiters do not queue locally, and so have no advantage.
-    pub(super) fn begin(
+    /// Returns `None` if no local waiter can go next without a notification.
+    pub(super) fn begin(engine: &Engine, spec: &HoldSpec, now: Timestamp) -> Option<Self> {
+        let successor = match spec.kind {
+            Kind::Fair => Some(engine.heartbeats.take_successor(&spec.id)?),
+            kind if kind.queues_locally() => None,
+            _ => return None,
+        };
+        Some(Self::to(
+            engine,
+            spec.kind,
+            &spec.name,
+            successor.as_ref(),
+            now,
+        ))
+    }
+
+    /// Prepares to wake `successor`, or else the local queue if the client's turn is not over.
+    fn to(
         engine: &Engine,
         kind: Kind,
         name: &Name,
+        successor: Option<&HoldId>,
         sent_at: Timestamp,
-    ) -> Option<Self> {
-        let shared = &engine.shared;
-        kind.queues_locally().then(|| {
-            let has_turn = shared.turns.on_release(name, sent_at);
-            let channel = || kind.channel(name, None);
-            Self {
-                sent_at,
-                own_release: engine.subscriptions.expect_own_release(channel, sent_at),
-                wakes_local_waiters: has_turn && shared.store.preserves_order(),
-            }
-        })
+    ) -> Self {
+        let (shared, takes_turns) = (&engine.shared, successor.is_none());
+        let is_next = !takes_turns || shared.turns.on_release(name, sent_at);
+        let channel = || kind.channel(name, successor);
+        Self {
+            sent_at,
+            takes_turns,
+            own_release: engine.subscriptions.expect_own_release(channel, sent_at),
+            wakes_local_waiters: is_next && shared.store.preserves_order(),
+        }
     }
 
     /// Returns `true` if other clients need no notification, provided that a local waiter acquires.
@@ -63,7 +81,9 @@ impl HandOff {
         }
         let subscribers = reply.subscribers();
         let other_clients = subscribers.saturating_sub(self.own_release.is_some().into());
-        (shared.turns).on_notified(name, other_clients, self.sent_at, || shared.clock.now());
+        if self.takes_turns {
+            (shared.turns).on_notified(name, other_clients, self.sent_at, || shared.clock.now());
+        }
         if let Some(release) = self.own_release.filter(|_| subscribers > 0) {
             release.confirm_published();
         }
@@ -72,11 +92,9 @@ impl HandOff {
 
 /// Adds permits without a lease to a semaphore. Returns `false` if it does not exist.
 pub(crate) async fn add_permits(engine: &Engine, op: semaphore::Add) -> Result<bool> {
-    let name = op.name.clone();
-    let hand_off = HandOff::begin(engine, Kind::Semaphore(1), &name, engine.shared.clock.now());
+    let (name, now) = (op.name.clone(), engine.shared.clock.now());
+    let hand_off = HandOff::to(engine, Kind::Semaphore(1), &name, None, now);
     let reply = engine.execute_detached(op).await?;
-    if let Some(hand_off) = hand_off {
-        hand_off.on_reply(&engine.shared, &name, reply);
-    }
+    hand_off.on_reply(&engine.shared, &name, reply);
     Ok(reply != Released::Gone)
 }

@@ -79,13 +79,11 @@ async fn send_release(engine: &Engine, hold: &Hold) -> Result<()> {
     // If a request loses its reply, the retry finds the lock gone. That is not a loss, provided
     // that the first request was sent while the lease was valid.
     let may_have_freed = AtomicBool::new(false);
-    let hand_off = HandOff::begin(engine, spec.kind, &spec.name, now);
+    let hand_off = HandOff::begin(engine, spec, now);
     let attempt = || async {
         let lease_deadline = Some(hold.deadline()).filter(|&end| shared.clock.is_before(end));
         let deadline = lease_deadline.map_or(call_deadline, |end| end.min(call_deadline));
-        let response = submit_granted(shared, spec, hand_off.as_ref(), spec.options(deadline));
-        engine.heartbeats.wake_successor(spec);
-        let outcome = response.await;
+        let outcome = submit_granted(shared, spec, hand_off.as_ref(), spec.options(deadline)).await;
         if lease_deadline.is_some() && matches!(outcome, Outcome::Unknown(_)) {
             may_have_freed.store(true, Ordering::Relaxed);
         }

@@ -12,7 +12,6 @@ use tokio::sync::Notify;
 
 use super::slow_poll::{self, Observation};
 use super::subscriptions::Subscriptions;
-use crate::engine::base::kind::Kind;
 use crate::engine::base::reaper::InFlightGuard;
 use crate::engine::base::shared::Shared;
 use crate::engine::base::spec::HoldSpec;
@@ -124,19 +123,10 @@ impl Heartbeats {
         }
     }
 
-    /// Wakes this client's waiter directly behind a hold whose release has been submitted, so that
-    /// its acquire shares the release's round trip. The store still decides whose turn it is.
-    pub(crate) fn wake_successor(&self, released: &HoldSpec) {
-        if released.kind == Kind::Fair
-            && self.shared.store.preserves_order()
-            && let Some(serial) = released.id.serial()
-        {
-            let successor = self.successors.lock().remove(&serial);
-            if let Some(id) = successor {
-                let channel = fair::channel(&released.name, id.as_str());
-                self.subscriptions.wake_waiters(&channel);
-            }
-        }
+    /// Returns this client's waiter that joined directly behind `hold`. This is only a hint: the
+    /// store decides whose turn it is.
+    pub(crate) fn take_successor(&self, hold: &HoldId) -> Option<HoldId> {
+        self.successors.lock().remove(&hold.serial()?)
     }
 
     #[cfg(feature = "test-util")]
