@@ -33,12 +33,7 @@ async fn inspect_node<T>(
     read: impl Future<Output = Result<Option<T>>>,
 ) -> (Answer, Option<T>) {
     let reply = async {
-        let found = tokio::select! {
-            biased;
-            never = node.prefetch_epoch() => match never {},
-            found = read => found,
-        };
-        match found {
+        match node.with_epoch(std::pin::pin!(read)).await {
             Ok(found) => (node.classify_grant().await, found),
             Err(error) => (Answer::Failed(error), None),
         }

@@ -1,7 +1,7 @@
 //! The servers of a RedLock, and their votes.
 
-use std::convert::Infallible;
 use std::future::pending;
+use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
@@ -133,11 +133,8 @@ impl Node {
         let node = Arc::clone(self);
         Box::pin(async move {
             let trace = AcquireTrace::start(&node.engine.shared, &node.request.name);
-            let result = tokio::select! {
-                biased;
-                never = node.prefetch_epoch() => match never {},
-                result = node.try_acquire().instrument(trace.span.clone()) => result,
-            };
+            let acquire = pin!(node.try_acquire().instrument(trace.span.clone()));
+            let result = node.with_epoch(acquire).await;
             trace.finish(&result);
             node.classify(result).await
         })
@@ -222,11 +219,14 @@ impl Node {
         Vote { answer, hold }
     }
 
-    /// Makes a new connection cache its epoch. Poll this ahead of a request, so that the request
-    /// and [`Self::classify_grant`] take one round trip of the per-node timeout instead of two.
-    pub(super) async fn prefetch_epoch(&self) -> Infallible {
-        self.epoch().await;
-        pending().await
+    /// Makes a new connection cache its epoch during `request`, so that the request and
+    /// [`Self::classify_grant`] take one round trip of the per-node timeout instead of two.
+    pub(super) async fn with_epoch<T>(&self, mut request: impl Future<Output = T> + Unpin) -> T {
+        tokio::select! {
+            biased;
+            _ = self.epoch() => request.await,
+            reply = &mut request => reply,
+        }
     }
 
     async fn epoch(&self) -> ServerEpoch {
