@@ -56,7 +56,7 @@ impl Operation for Acquire {
     }
 
     fn merge(&self, is_hand_off: bool) -> Option<Merge> {
-        if is_hand_off {
+        if is_hand_off && self.count == 1 {
             return Some(Merge::TakeOver(Wire::Redisson));
         }
         (self.count == 1 && self.token_key.is_none()).then_some(Merge::AcquireMutex)
@@ -127,7 +127,7 @@ impl Operation for Release {
     }
 
     fn merge(&self, is_hand_off: bool) -> Option<Merge> {
-        is_hand_off.then_some(Merge::HandOff(Wire::Redisson))
+        (is_hand_off && self.target == 0).then_some(Merge::HandOff(Wire::Redisson))
     }
 
     fn parse(raw: Raw) -> Result<Released> {

@@ -70,7 +70,8 @@ impl Native<'_> {
     pub(crate) const PAYLOAD: &'static str = "0";
 }
 
-/// A common case that one script can apply to the locks of several callers.
+/// A common case that one script can apply to the locks of several callers. That script depends
+/// on the order of each operation's [arguments](Operation::args).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Merge {
     /// Acquires a free mutex without a token, or finds it busy.
@@ -79,6 +80,7 @@ pub(crate) enum Merge {
     ReleasePlain,
     /// Releases a mutex for the [`Merge::TakeOver`] of the same lock, without publishing.
     HandOff(Wire),
+    /// Acquires a mutex for the local waiter that a release has woken.
     TakeOver(Wire),
 }
 

@@ -70,7 +70,7 @@ pub(crate) struct RequestOptions {
 /// Why a request is sent, which decides what it may wait for.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Purpose {
-    /// Executes in the order of submission.
+    /// Executes in the order of submission. The acquire of a hand-off may move up to its release.
     Call,
     /// Ends a hold. It may pass calls, unless one of the same hold may be among them.
     Release,

@@ -146,7 +146,7 @@ impl<'a> Acquisition<'a> {
                 }
                 now = self.now();
             }
-            let busy_until = self.wait.inherited_busy_until();
+            let busy_until = self.wait.follow_previous_head();
             if busy_until.is_none() && self.must_yield() {
                 let is_head = Box::pin(self.wait.yield_turn()).await;
                 now = self.now();
@@ -267,8 +267,7 @@ impl<'a> Acquisition<'a> {
                 enqueue,
             )?),
         };
-        attempt.is_hand_off = self.wait.has_hand_off();
-        self.wait.on_request(now);
+        attempt.is_hand_off = self.wait.on_request(now);
         attempt.track = self.wait.must_track();
         let own_release = self.overtaken_release();
         let parent = match &self.reentry {

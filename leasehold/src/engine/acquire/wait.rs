@@ -107,8 +107,9 @@ impl<'a> Wait<'a> {
         !self.has_seen_busy && !self.waiter.as_ref().is_some_and(by_queue)
     }
 
-    /// Returns the end of the holder's lease, if the previous head has made a request pointless.
-    pub(super) fn inherited_busy_until(&mut self) -> Option<Timestamp> {
+    /// Subscribes if the previous head has left the lock busy. Returns the end of the holder's
+    /// lease if a request is pointless.
+    pub(super) fn follow_previous_head(&mut self) -> Option<Timestamp> {
         let waiter = self.waiter.as_mut().filter(|_| self.may_wait)?;
         let until = waiter.take_busy_until()?;
         // Unless the subscription was already active, a release could have been missed. A new one
@@ -186,20 +187,18 @@ impl<'a> Wait<'a> {
         })
     }
 
-    /// Returns `true` if a release of this client is the reason for the next request.
-    pub(super) fn has_hand_off(&mut self) -> bool {
-        let subscription = self.waiter.as_mut().and_then(Waiter::current_subscription);
-        subscription.is_some_and(|subscription| subscription.has_hand_off())
-    }
-
-    /// Records that a request is about to be sent.
-    pub(super) fn on_request(&mut self, now: Timestamp) {
+    /// Records that a request is about to be sent. Returns `true` if a release of this client is
+    /// the reason for it.
+    pub(super) fn on_request(&mut self, now: Timestamp) -> bool {
+        let mut is_hand_off = false;
         if let Some(waiter) = &mut self.waiter {
             if let Some(subscription) = waiter.current_subscription() {
                 self.history.has_seen_other_client |= subscription.has_message_from_other_client();
+                is_hand_off = subscription.has_hand_off();
             }
             waiter.on_request(now);
         }
+        is_hand_off
     }
 
     /// Returns `true` if the lock's holder has not been publishing, so that the next request should

@@ -16,8 +16,8 @@ use crate::sync::Mutex;
 
 /// The normal length of a turn, and the unit in which a client counts the turns of the others.
 const TURN: Duration = Duration::from_millis(50);
-/// How long a client hands a lock between its tasks without publishing. Only a notification tells
-/// it of other waiters, and lets those count turns.
+/// How long a client hands a lock between its tasks without publishing. It learns of other waiters
+/// only from `PUBLISH`, and they count turns by its notifications.
 pub(crate) const MAX_SILENCE: Duration = Duration::from_millis(20);
 /// The time that a yielding client gives the others, beyond two of its own round trips.
 const MIN_ALLOWANCE: Duration = Duration::from_millis(2);

@@ -14,6 +14,8 @@ use crate::store::Clock;
 use crate::store::redis::resp::{Commands, Value, Words, parse_digits};
 use crate::store::redis::script::{self, Source};
 
+/// The position of the number of keys in an `EVALSHA`. The keys follow it.
+const KEY_COUNT: usize = 2;
 /// The number of merged scripts.
 const SCRIPT_COUNT: usize = 4;
 
@@ -44,7 +46,7 @@ pub(super) struct Entry<'a> {
 impl Entry<'_> {
     /// Returns `true` if `next` can follow this request in one script.
     pub(super) fn merges_with(self, next: Self) -> bool {
-        let lock = |entry: Self| Words::new(entry.encoded).nth(3);
+        let lock = |entry: Self| Words::new(entry.encoded).nth(KEY_COUNT + 1);
         self.key.is_some_and(|key| match key.script {
             Merge::AcquireMutex | Merge::ReleasePlain => next.key == self.key,
             Merge::HandOff(wire) => {
@@ -134,7 +136,7 @@ impl Merger {
         }
         let mut keys = SmallVec::<[&[u8]; 32]>::new();
         for words in &mut *calls {
-            let count = words.nth(2).map_or(0, parse_digits);
+            let count = words.nth(KEY_COUNT).map_or(0, parse_digits);
             keys.extend(words.take(count));
         }
         self.merged
