@@ -17,7 +17,7 @@ use std::time::Duration;
 use leasehold::testing::{self, Call, RwCall};
 use leasehold::{Client, Error, Memory};
 use leasehold_test::proxy::{Action, Point, Trigger};
-use leasehold_test::{HANG, PAST_TTL, Proxy, Server, TTL, eventually, waiters_parked};
+use leasehold_test::{HANG, PAST_TTL, Proxy, Server, TTL, waiters_parked};
 use tokio::time::{Instant, sleep};
 
 const A: &str = "71b96ce8-2746-4f0c-9d6e-0d0000000000:1";
@@ -131,8 +131,9 @@ impl Fixture {
         for hold in &holds {
             assert_eq!(self.read(hold, ttl, None).await.0, "Held");
         }
+        let hint = format!("11 {}", key(&holds[9], 1));
         self.server
-            .query::<()>(&["SET", NEWEST, &key(&holds[9], 1), "EX", "600"])
+            .query::<()>(&["SET", NEWEST, &hint, "EX", "600"])
             .await;
         holds
     }
@@ -640,29 +641,36 @@ async fn a_crowded_lock_admits_no_reader_past_a_writer_or_its_intent() {
 
 #[tokio::test]
 async fn a_writer_without_an_intent_acquires_after_a_crowd_has_crashed() {
+    for joins in [true, false] {
+        let fixture = Fixture::new().await;
+        let (server, crowd) = (&fixture.server, fixture.crowd(60_000).await);
+        fixture.read(B, 600_000, None).await;
+        fixture.java(JAVA_READ, JAVA, "500000").await;
+        // Only one request comes between the Java reader's acquire and its crash.
+        if joins {
+            fixture.read(A, 600_000, None).await;
+        } else {
+            fixture.release(B, 0, false).await;
+        }
+        for hold in crowd.iter().map(String::as_str).chain([JAVA, A, B]) {
+            server.query::<()>(&["DEL", &key(hold, 1)]).await;
+        }
+        fixture.read(A, 600_000, None).await;
+        assert_eq!(fixture.release(A, 0, false).await, FREED);
+        assert_eq!(fixture.write(A, 1, 60_000).await.0, "Held");
+    }
+}
+
+#[tokio::test]
+async fn a_new_reader_of_a_crowded_lock_replaces_a_damaged_hint() {
     let fixture = Fixture::new().await;
     let (server, crowd) = (&fixture.server, fixture.crowd(60_000).await);
-    server.query::<()>(&["DEL", NEWEST]).await;
-    let mut holds = vec![];
-    let mut join = async || {
-        holds.push(format!("{A}{}", holds.len()));
-        fixture.read(holds.last().unwrap(), 60_000, None).await;
-    };
-    eventually("a reader starts the scan interval", async || {
-        join().await;
-        server.query(&["EXISTS", NEWEST]).await
-    })
-    .await;
-    fixture.java(JAVA_READ, JAVA, "60000").await;
-    eventually("a later reader records the Java client", async || {
-        join().await;
-        server.query(&["EXISTS", "{rw}:leasehold_clients"]).await
-    })
-    .await;
-    for hold in crowd.iter().chain(&holds).map(String::as_str).chain([JAVA]) {
-        server.query::<()>(&["DEL", &key(hold, 1)]).await;
+    for (hold, damage) in crowd.iter().zip(["SET", "RPUSH"]) {
+        server.query::<()>(&["DEL", NEWEST]).await;
+        server.query::<()>(&[damage, NEWEST, "data"]).await;
+        assert_eq!(fixture.read(A, 900_000, None).await.0, "Held");
+        assert_ne!(server.query::<i64>(&["PTTL", NEWEST]).await, -1);
+        assert_eq!(fixture.release(A, 0, false).await, FREED);
+        assert_eq!(fixture.release(hold, 0, false).await, FREED);
     }
-    fixture.read(A, 60_000, None).await;
-    assert_eq!(fixture.release(A, 0, false).await, FREED);
-    assert_eq!(fixture.write(A, 1, 60_000).await.0, "Held");
 }

@@ -44,7 +44,7 @@ macro_rules! shared {
         concat!(
             "--!df flags=allow-undeclared-keys\n",
             fragments!(rw_tolerance),
-            $(fragments!($start),)?
+            $(fragments!(rw_hint, $start),)?
             fragments!(
                 errors, damaged, probe_hash, hold_count, hold, format, rw_leases
             )
@@ -273,7 +273,7 @@ scripts! {
     RW_RENEW = "rw_renew": [shared!(rw_fragments), include_str!("lua/rw_renew.lua")];
     RW_FORCE_UNLOCK = "rw_force_unlock": [
         shared!(rw_fragments),
-        fragments!(rw_fields, publish),
+        fragments!(rw_fields, rw_hint, publish),
         include_str!("lua/rw_force_unlock.lua"),
     ];
     RW_INSPECT = "rw_inspect": [

@@ -1,11 +1,10 @@
--- The start of rw_read: adds a new reader to a crowded lock whose last scan is recent.
+-- The start of rw_read: adds a new reader to a crowded lock whose last scan is still valid.
 -- It precedes the helpers, because Lua defines them anew on each call. In any other case, and
 -- after an error, it leaves no hold and the script continues.
 if KEYS[4] then
     local lock, first_key, ttl, prefix = KEYS[1], KEYS[2], ARGV[3], ARGV[5]
-    local hint = string.format('%sleasehold_newest', prefix)
-    local updated = redis.pcall('set', hint, first_key, 'xx', 'keepttl')
-    if updated and updated['ok'] and redis.pcall('hget', lock, 'mode') == 'read'
+    local size = read_hint(lock, prefix)
+    if size and redis.pcall('hget', lock, 'mode') == 'read'
         and redis.pcall('pttl', KEYS[4]) == -2 then
         local created = redis.pcall('set', first_key, '1', 'nx', 'px', ttl)
         if created and created['ok'] then
@@ -15,6 +14,7 @@ if KEYS[4] then
                 redis.pcall('pexpire', string.format('%sleasehold_clients', prefix), ttl)
             end
             if is_covered and type(redis.pcall('hset', lock, ARGV[1], '1')) == 'number' then
+                write_hint(prefix, size + 1, first_key)
                 return nil
             end
             redis.pcall('del', first_key)

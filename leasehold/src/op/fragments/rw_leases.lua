@@ -14,12 +14,6 @@ local function clients_key(prefix)
     return string.format('%sleasehold_clients', prefix)
 end
 
--- Returns the key that exists for a short time after a scan of a crowded lock. Its value is a hint:
--- the first lease key of the newest reader.
-local function newest_key(prefix)
-    return string.format('%sleasehold_newest', prefix)
-end
-
 -- Returns the client id of a hold, or nil for Leasehold's own ids, which end in ten zeros.
 local function foreign_client(field)
     return not string.find(field, '0000000000:', 1, true) and string.match(field, '^([^:]*):')

@@ -14,8 +14,6 @@
 local lock, first_key, target_key, intents = KEYS[1], KEYS[2], KEYS[3], KEYS[4]
 local hold, target, ttl, write_field, prefix = ARGV[1], ARGV[2], ARGV[3], ARGV[4], ARGV[5]
 local wanted, ttl_ms = tonumber(target), tonumber(ttl)
--- New readers scan a lock with more fields than this only once per interval, in ms.
-local CROWDED, SCAN_INTERVAL = 8, '100'
 
 local mode = redis.pcall('hget', lock, 'mode')
 local lock_ttl = redis.pcall('pttl', lock)
@@ -65,9 +63,9 @@ if is_new or (is_valid and count > 0 and (count == wanted or count == wanted - 1
     if wanted > 1 and lease < ttl_ms then
         redis.call('pexpire', first_key, ttl)
     end
-    if is_new and not is_free and (tonumber(redis.pcall('hlen', lock)) or 0) > CROWDED
-        and not locality_error(lock, newest_key(prefix)) then
-        redis.pcall('set', newest_key(prefix), first_key, 'px', SCAN_INTERVAL)
+    local size = is_new and not is_free and tonumber(redis.pcall('hlen', lock)) or 0
+    if size >= CROWDED and not locality_error(lock, string.format(HINT_KEY, prefix)) then
+        write_hint(prefix, size, first_key, HINT_TTL)
     end
     return nil
 end

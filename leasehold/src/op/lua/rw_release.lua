@@ -35,10 +35,7 @@ local function required_ttl(lock_ttl)
                 if lease == EXPIRED then
                     table.insert(expired, fields[i])
                 elseif lease == UNKNOWN or lease == NO_TTL or lock_ttl - lease <= TOLERANCE then
-                    if newest then
-                        local key = lease_key(prefix, fields[i], 1)
-                        redis.pcall('set', newest_key(prefix), key, 'xx', 'keepttl')
-                    end
+                    write_hint(prefix, redis.call('hlen', lock), lease_key(prefix, fields[i], 1))
                     return lock_ttl
                 end
                 longest = math.max(longest, lease)
@@ -111,7 +108,7 @@ end
 if longest == EXPIRED then
     redis.call('del', lock)
     redis.pcall('del', clients_key(prefix))
-    redis.pcall('del', newest_key(prefix))
+    redis.pcall('del', string.format(HINT_KEY, prefix))
 elseif longest ~= lock_ttl then
     -- Without this permission the lock only expires later.
     redis.pcall('pexpire', lock, longest)
