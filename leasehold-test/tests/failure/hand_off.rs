@@ -115,7 +115,7 @@ async fn a_hand_off_publishes_if_the_acquire_fails() {
 }
 
 #[tokio::test]
-async fn a_release_is_sent_although_the_next_waiter_is_not_polled() {
+async fn a_release_is_sent_although_neither_it_nor_the_next_waiter_is_polled() {
     let server = Server::start().await;
     let client = connect(&server.url()).await;
     let (mutex, (_, channel)) = (client.mutex("x"), FORMATS[0]);
@@ -126,7 +126,13 @@ async fn a_release_is_sent_although_the_next_waiter_is_not_polled() {
         () = eventually("a waiter", async || server.subscribers(channel).await > 0) => {}
     }
     for _ in 0..20 {
-        guard.release().await.unwrap();
+        let mut release = Box::pin(guard.release());
+        assert!(futures_util::poll!(&mut release).is_pending());
+        eventually("the release", async || {
+            !server.query::<bool>(&["EXISTS", "x"]).await
+        })
+        .await;
+        release.await.unwrap();
         guard = mutex.try_lock().await.unwrap().unwrap();
     }
     assert_eq!(server.calls("publish").await, 20);

@@ -154,7 +154,6 @@ struct Sent {
     target: Target,
     reply: PendingReply,
     is_native: bool,
-    needs_flush: bool,
 }
 
 /// What follows a reply.
@@ -185,9 +184,6 @@ impl Request {
         let Some(sent) = &mut self.sent else {
             return self.send_when_connected(call).await;
         };
-        if sent.needs_flush {
-            sent.reply.flush().await;
-        }
         let rest = {
             let connection = &sent.target.session.connection;
             let reply = connection
@@ -307,7 +303,6 @@ impl Request {
             target,
             reply,
             is_native,
-            needs_flush: merge.is_some_and(MergeKey::is_hand_off),
         })
     }
 

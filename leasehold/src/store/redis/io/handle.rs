@@ -39,8 +39,7 @@ impl Handle {
         self.submit_mergeable(commands, priority, None)
     }
 
-    /// Like [`Handle::submit`], but lets the task merge the request with its neighbors. A
-    /// hand-off also needs [`PendingReply::flush`].
+    /// Like [`Handle::submit`], but lets the task merge the request with its neighbors.
     pub(crate) fn submit_mergeable(
         &self,
         commands: &Commands,
@@ -134,14 +133,6 @@ impl PendingReply {
     /// Returns `None` if the next [tick](super::tick) precedes the reply.
     pub(crate) fn receive_until_tick(&mut self) -> impl Future<Output = IoResult<Option<Reply>>> {
         poll_fn(|context| self.poll(context, true))
-    }
-
-    /// Lets the other ready tasks submit their requests, and then has this one written.
-    pub(crate) async fn flush(&self) {
-        tokio::task::yield_now().await;
-        if let Some(ticket) = self.ticket {
-            self.queue.flush(ticket);
-        }
     }
 
     /// Gives up on the reply. Returns `true` if the request will never be written.

@@ -76,6 +76,8 @@ struct State {
     lanes: [Requests; 3],
     slots: Slab<Slot>,
     task: Option<Waker>,
+    /// The last request is a release whose local waiter is about to submit its acquire.
+    ends_with_hand_off: bool,
     ticks: Vec<(runtime::Id, Arc<Tick>)>,
     backlog_moved_at: Option<Timestamp>,
     closed: Option<Arc<io::Error>>,
@@ -97,10 +99,7 @@ struct Waiting {
 
 /// The callers' side.
 impl Queue {
-    /// Adds a request. Returns a ticket if it `is_awaited`.
-    ///
-    /// A hand-off does not wake the task, so that it is written together with its acquire. The
-    /// caller must [flush](Queue::flush) it in case none follows.
+    /// Adds a request, and wakes `Task::serve`. Returns a ticket if it `is_awaited`.
     pub(super) fn push(
         &self,
         commands: &Commands,
@@ -123,22 +122,12 @@ impl Queue {
                 commands: commands.count(),
                 merge,
             });
-            let task = state
-                .task
-                .take_if(|_| !merge.is_some_and(MergeKey::is_hand_off));
+            state.ends_with_hand_off = merge.is_some_and(MergeKey::is_hand_off);
+            let task = state.task.take();
             drop(state);
             task.into_iter().for_each(Waker::wake);
         }
         ticket
-    }
-
-    /// Wakes the task unless it has written the request.
-    pub(super) fn flush(&self, ticket: Ticket) {
-        let mut state = self.0.lock();
-        let is_queued = matches!(&state.slots[ticket], Slot::Waiting(slot) if !slot.is_written);
-        let task = state.task.take_if(|_| is_queued);
-        drop(state);
-        task.into_iter().for_each(Waker::wake);
     }
 
     /// Waits for a reply, which uses up the ticket. With `until_tick`, returns `None` at a tick.
@@ -207,12 +196,16 @@ impl Queue {
 
 /// The task's side.
 impl Queue {
-    /// Returns how many requests [`Queue::take`] can find. The next request wakes the task.
-    pub(super) fn ready(&self, room: usize, context: &Context<'_>) -> usize {
+    /// Returns how many requests [`Queue::take`] can find, and whether another is expected. The
+    /// next request wakes the task.
+    pub(super) fn ready(&self, room: usize, context: &Context<'_>) -> (usize, bool) {
         let mut state = self.0.lock();
         register(&mut state.task, context);
         let [urgent, others @ ..] = state.lanes.each_ref().map(|lane| lane.list.len());
-        urgent + room.min(others.iter().sum())
+        (
+            urgent + room.min(others.iter().sum()),
+            state.ends_with_hand_off,
+        )
     }
 
     /// Moves the urgent requests to `batch`, and then others until it has `room` of them. They can
