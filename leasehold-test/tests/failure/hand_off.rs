@@ -1,11 +1,14 @@
 //! One script passes a hot lock between the tasks of a client, and notifies nobody.
 
 use std::cell::Cell;
+use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::Relaxed;
 
 use futures_util::future::join_all;
 use leasehold::{Client, Mutex, Wire};
 use leasehold_test::proxy::{Action, Point, Trigger};
-use leasehold_test::{LONG, NO_SYNC_DELAY, Proxy, Server, eventually, long_timeouts};
+use leasehold_test::{HANG, LONG, NO_SYNC_DELAY, Proxy, Server, eventually, long_timeouts};
 
 const FORMATS: [(Wire, &str); 2] = [
     (Wire::Redisson, "redisson_lock__channel:{x}"),
@@ -13,10 +16,27 @@ const FORMATS: [(Wire, &str); 2] = [
 ];
 
 /// Matches the script, whose keys name the lock twice.
+fn is_hand_off(words: &[String]) -> bool {
+    words[0] == "EVALSHA" && words.get(3..5).is_some_and(|keys| keys == ["x"; 2])
+}
+
 fn hand_off() -> Trigger {
-    Trigger::matching(|words| {
-        words[0] == "EVALSHA" && words.get(3..5).is_some_and(|keys| keys == ["x"; 2])
-    })
+    Trigger::matching(is_hand_off)
+}
+
+/// Returns a proxy, and a function that returns how often the script has passed it.
+async fn count_hand_offs(server: &Server) -> (Proxy, impl Fn() -> u64) {
+    let (proxy, count) = (
+        Proxy::start(server.port()).await,
+        Arc::new(AtomicU64::new(0)),
+    );
+    let seen = Arc::clone(&count);
+    let never = Trigger::matching(move |words| {
+        seen.fetch_add(is_hand_off(words).into(), Relaxed);
+        false
+    });
+    proxy.reject(never, "ERR");
+    (proxy, move || count.load(Relaxed))
 }
 
 async fn connect(url: &str) -> Client {
@@ -24,12 +44,12 @@ async fn connect(url: &str) -> Client {
     builder.connect(url).await.unwrap()
 }
 
-/// Lets four tasks take turns until `is_done` returns `true` for the number of holds. Checks that
+/// Lets four tasks take turns until `is_done`, and returns the number of holds. Checks that
 /// no two holds overlap, and that their tokens rise.
-async fn contend(mutex: &Mutex, is_done: impl Fn(u64) -> bool) -> u64 {
+async fn contend(mutex: &Mutex, is_done: impl Fn() -> bool) -> u64 {
     let (holds, is_held, token) = (Cell::new(0), Cell::new(false), Cell::new(None));
     let task = async |()| {
-        while !is_done(holds.get()) {
+        while !is_done() {
             let guard = mutex.lock().await.unwrap();
             assert!(!is_held.replace(true));
             assert!(guard.token().is_none() || token.replace(guard.token()) < guard.token());
@@ -40,7 +60,7 @@ async fn contend(mutex: &Mutex, is_done: impl Fn(u64) -> bool) -> u64 {
             guard.release().await.unwrap();
         }
     };
-    let tasks = tokio::time::timeout(LONG, join_all([(); 4].map(task)));
+    let tasks = tokio::time::timeout(HANG, join_all([(); 4].map(task)));
     tasks.await.unwrap();
     holds.get()
 }
@@ -50,17 +70,18 @@ async fn assert_free(server: &Server) {
 }
 
 #[tokio::test]
-async fn most_hand_offs_publish_nothing_and_another_client_still_gets_the_lock() {
+async fn hand_offs_publish_nothing_and_another_client_still_gets_the_lock() {
     for (wire, _) in FORMATS {
         let server = Server::start().await;
-        let mutex = connect(&server.url()).await.mutex("x").wire(wire);
-        let mut holds = contend(&mutex, |holds| holds > 200).await;
-        holds += contend(&mutex.clone().fenced(), |holds| holds > 200).await;
-        assert!(server.calls("publish").await < holds / 2);
+        let (proxy, hand_offs) = count_hand_offs(&server).await;
+        let mutex = connect(&proxy.url()).await.mutex("x").wire(wire);
+        let mut holds = contend(&mutex, || hand_offs() >= 10).await;
+        holds += contend(&mutex.clone().fenced(), || hand_offs() >= 20).await;
+        assert_eq!(server.calls("publish").await, holds - hand_offs());
 
         let other = connect(&server.url()).await.mutex("x").wire(wire);
         let is_served = Cell::new(false);
-        tokio::join!(contend(&mutex, |_| is_served.get()), async {
+        tokio::join!(contend(&mutex, || is_served.get()), async {
             for _ in 0..5 {
                 other.lock().await.unwrap().release().await.unwrap();
             }
@@ -73,6 +94,7 @@ async fn most_hand_offs_publish_nothing_and_another_client_still_gets_the_lock()
 /// Queues a call of each handle behind a holder, and returns the number of grants and the number
 /// of notifications.
 async fn serve(server: &Server, channel: &str, handles: &[Mutex]) -> (usize, u64) {
+    server.query::<()>(&["CONFIG", "RESETSTAT"]).await;
     let holder = handles[0].lock().await.unwrap();
     let cycle = async |mutex: &Mutex| mutex.lock().await?.release().await;
     let (results, ()) = tokio::join!(join_all(handles.iter().map(cycle)), async {
@@ -90,14 +112,14 @@ async fn serve(server: &Server, channel: &str, handles: &[Mutex]) -> (usize, u64
 async fn a_hand_off_publishes_if_the_ttl_falls() {
     for (wire, channel) in FORMATS {
         let server = Server::start().await;
-        let mutex = connect(&server.url()).await.mutex("x").wire(wire);
-        let handles = (1..=20)
-            .rev()
-            .map(|factor| mutex.clone().ttl(LONG * factor));
-        assert_eq!(
-            serve(&server, channel, &handles.collect::<Vec<_>>()).await,
-            (20, 21)
-        );
+        let (proxy, hand_offs) = count_hand_offs(&server).await;
+        let mutex = connect(&proxy.url()).await.mutex("x").wire(wire);
+        let handles = [4, 3, 2, 1].map(|factor| mutex.clone().ttl(LONG * factor));
+        eventually("a hand-off", async || {
+            assert_eq!(serve(&server, channel, &handles).await, (4, 5));
+            hand_offs() > 0
+        })
+        .await;
     }
 }
 
@@ -108,9 +130,14 @@ async fn a_hand_off_publishes_if_the_acquire_fails() {
         server
             .query::<()>(&["RPUSH", "redisson_lock_token:{x}", "data"])
             .await;
-        let mutex = connect(&server.url()).await.mutex("x").wire(wire);
+        let (proxy, hand_offs) = count_hand_offs(&server).await;
+        let mutex = connect(&proxy.url()).await.mutex("x").wire(wire);
         let handles = [mutex.clone(), mutex.fenced()];
-        assert_eq!(serve(&server, channel, &handles).await, (1, 2));
+        eventually("a hand-off", async || {
+            assert_eq!(serve(&server, channel, &handles).await, (1, 2));
+            hand_offs() > 0
+        })
+        .await;
     }
 }
 
@@ -153,7 +180,7 @@ async fn every_call_succeeds_after_a_rejection_or_a_lost_request_or_reply() {
                 None => proxy.reject(hand_off(), "NOSCRIPT flushed"),
             };
             let mutex = connect(&proxy.url()).await.mutex("x").wire(wire).fenced();
-            contend(&mutex, |_| fault.has_fired()).await;
+            contend(&mutex, || fault.has_fired()).await;
             assert_free(&server).await;
         }
     }
@@ -169,7 +196,7 @@ async fn canceling_both_calls_frees_the_lock() {
             let client = connect(&proxy.url()).await;
             let mutex = client.mutex("x").wire(wire);
             tokio::select! {
-                _ = contend(&mutex, |_| false) => {}
+                _ = contend(&mutex, || false) => {}
                 () = fault.fired() => {}
             }
             fault.resume();
@@ -189,7 +216,7 @@ async fn every_call_succeeds_on_a_new_master_with_or_without_the_hand_off() {
         let proxy = Proxy::start(master.port()).await;
         let fault = proxy.inject(hand_off(), point, Action::Stall);
         let mutex = connect(&proxy.url()).await.mutex("x").fenced();
-        tokio::join!(contend(&mutex, |_| fault.has_fired()), async {
+        tokio::join!(contend(&mutex, || fault.has_fired()), async {
             fault.fired().await;
             let holder = async |server: &Server| server.query::<Vec<String>>(&["HKEYS", "x"]).await;
             eventually("replication", async || {
