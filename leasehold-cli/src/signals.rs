@@ -115,6 +115,12 @@ impl Signals {
         Some(Received::decode(bytes))
     }
 
+    /// Returns the number of a signal that has arrived and would have canceled a wait.
+    pub(crate) fn try_interrupted(&self) -> Option<i32> {
+        let mut numbers = std::iter::from_fn(|| self.try_receive()).map(|signal| signal.number);
+        numbers.find(|number| *number != SIGCONT && !self.harmless.contains(number))
+    }
+
     /// Waits for a signal that cancels a wait, and returns its number. Cancel safe.
     pub(crate) async fn interrupted(&mut self) -> i32 {
         loop {

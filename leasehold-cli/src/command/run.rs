@@ -124,6 +124,11 @@ async fn run_under_lock(
             Err(exit) => return Ok(exit),
         };
         report_acquired(task, &guard, start.elapsed());
+        // A full stderr can delay that report until a signal arrives.
+        if let Some(number) = signals.try_interrupted() {
+            cleanup.signalled = true;
+            return Ok(Exit::Signal(number));
+        }
         let finished = execute(task, store, clients, guard, signals, cleanup).await?;
         if !(finished.may_restart && matches!(task.mode, Mode::Elect(_))) {
             return Ok(finished.exit);

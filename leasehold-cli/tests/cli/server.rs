@@ -211,11 +211,14 @@ fn term_ends_a_subcommand_that_is_blocked_on_stderr() {
     let (_reader, mut writer) = std::io::pipe().unwrap();
     writer.write_all(&[0; 65_536]).unwrap();
     for line in [
-        "run job -- true",
-        "elect job -- true",
-        "acquire job --lease=1h",
+        "--log=debug run job -- true",
+        "--log=debug elect job -- true",
+        "--log=debug acquire job --lease=1h",
+        // An attempt to start this command would end with 127.
+        "run --verbose free -- /missing",
+        "elect free -- /missing",
     ] {
-        let mut command = fixture.leasehold(&["--log=debug"]);
+        let mut command = fixture.leasehold(&[]);
         command.args(line.split(' '));
         let mut process =
             crate::support::Process::spawn(command.stderr(writer.try_clone().unwrap()));
@@ -225,8 +228,8 @@ fn term_ends_a_subcommand_that_is_blocked_on_stderr() {
                 .unwrap()
                 .flatten()
                 .any(|thread| {
-                    let function = std::fs::read_to_string(thread.path().join("wchan"));
-                    function.is_ok_and(|name| name.contains("pipe_w"))
+                    let call = std::fs::read_to_string(thread.path().join("syscall"));
+                    call.is_ok_and(|call| call.starts_with(&format!("{} 0x2 ", libc::SYS_write)))
                 })
         });
         process.signal("TERM");
