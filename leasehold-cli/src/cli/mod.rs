@@ -472,7 +472,7 @@ pub(crate) struct Wait {
     /// TIME is a duration such as 500ms, 10s or 1h30m, or a number of seconds. It includes retries
     /// of the initial connection. Without --wait, leasehold fails immediately if it cannot connect,
     /// and after 30s if the server becomes unreachable later. With it, leasehold exits with 69
-    /// at most 2s after TIME if the server does not reply.
+    /// a few seconds after TIME if the server does not reply.
     ///
     /// As in flock(1), --timeout is an alias.
     #[arg(short, long, alias = "timeout", value_name = "TIME", value_parser = duration)]
