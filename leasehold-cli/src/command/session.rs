@@ -22,8 +22,6 @@ use crate::signals::Signals;
 /// The delay between connection attempts. A refused connection fails immediately, so retries would
 /// otherwise spin.
 const CONNECT_RETRY_DELAY: Duration = Duration::from_millis(250);
-/// How long the servers of a RedLock may take to connect, even if the wait is shorter.
-const MIN_CONNECT_TIME: Duration = Duration::from_secs(1);
 /// How long cleanup may continue after the lease has expired.
 const CLEANUP_MARGIN: Duration = Duration::from_secs(1);
 /// How long the search for the holders may delay a busy message.
@@ -48,12 +46,7 @@ pub(super) async fn connect_all(
         let (builder, url) = follow_url_file(builder(store, label)?, store, index);
         clients.push(builder.lazy().connect(url).await?);
     }
-    let limit = match wait_limit {
-        WaitLimit::Timeout(wait) => wait.max(MIN_CONNECT_TIME),
-        // The connect timeout applies.
-        WaitLimit::NoWait | WaitLimit::Unbounded => Duration::MAX,
-    };
-    let _ = timeout(limit, wait_for_majority(&clients)).await;
+    wait_for_majority(&clients).await;
     Ok((clients, wait_limit.after(start.elapsed())))
 }
 
