@@ -127,11 +127,14 @@ fn exec(program: &Program) -> io::Result<Infallible> {
                 )?);
             }
             Errno::EACCES => failure = errno,
-            Errno::ENOENT | Errno::ENOTDIR | Errno::ESTALE | Errno::ENODEV | Errno::ETIMEDOUT => {
-                if failure != Errno::EACCES {
-                    failure = errno;
-                }
-            }
+            // The search continues after an entry of `PATH` that is no usable directory.
+            Errno::ENOENT
+            | Errno::ENOTDIR
+            | Errno::ENAMETOOLONG
+            | Errno::ESTALE
+            | Errno::ENODEV
+            | Errno::ETIMEDOUT
+                if !argv[0].as_bytes().contains(&b'/') => {}
             _ => return Err(errno.into()),
         }
     }
@@ -148,8 +151,9 @@ fn candidates(program: &OsStr) -> Vec<PathBuf> {
         .collect()
 }
 
+/// Checks only the first line, because a script may contain an archive.
 fn is_text(path: &Path) -> bool {
-    head(path).is_some_and(|head| !head.contains(&0))
+    head(path).is_some_and(|head| head.into_iter().find(|byte| b"\0\n".contains(byte)) != Some(0))
 }
 
 fn head(path: &Path) -> Option<Vec<u8>> {

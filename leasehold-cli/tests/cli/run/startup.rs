@@ -76,3 +76,21 @@ fn a_short_run_removes_its_wake_up_socket() {
     assert_eq!(fixture.run(&[], "true").wait().code, 0);
     assert_eq!(fs::read_dir(fixture.file("locks/w")).unwrap().count(), 0);
 }
+
+#[test]
+fn the_command_is_found_and_started_as_by_a_shell() {
+    let fixture = Fixture::local();
+    for (code, script) in [
+        (
+            4,
+            r"printf 'exit 4\n\0' >s; chmod +x s; $LEASEHOLD run a -- ./s",
+        ),
+        (
+            0,
+            "PATH=/$(printf %05000d 0):$PATH $LEASEHOLD run a -- true",
+        ),
+        (127, "PATH=/dev/null $LEASEHOLD run a -- true"),
+    ] {
+        assert_eq!(shell(&fixture, script).code, code, "{script}");
+    }
+}
