@@ -38,9 +38,11 @@ fn report_parse_error(error: clap::Error) -> Exit {
     if error.use_stderr() && !io::stderr().is_terminal() {
         // When clap removes the colors, it writes each piece separately.
         stderr::write(error.to_string());
-    } else {
-        // A closed pipe does not change the exit code.
-        let _ = error.print();
+    } else if let Err(cause) = error.print()
+        && !error.use_stderr()
+        && cause.kind() != io::ErrorKind::BrokenPipe
+    {
+        return error::exit_after_print(Err(cause));
     }
     if error.use_stderr() {
         Exit::Usage

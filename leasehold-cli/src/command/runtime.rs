@@ -17,7 +17,7 @@ const SHUTDOWN_TIMEOUT: Duration = Duration::from_millis(250);
 
 /// Runs `command` on this thread, and its tasks too unless it `needs_worker`.
 pub(super) fn block_on(needs_worker: bool, command: impl Future<Output = Exit>) -> Exit {
-    exit_if_tokio_lacks_a_thread();
+    exit_if_tokio_lacks_a_resource();
     let runtime = match Builder::new_current_thread().enable_all().build() {
         Ok(runtime) => runtime,
         Err(error) => {
@@ -59,16 +59,19 @@ fn block_on_with_worker(runtime: Arc<Runtime>, command: impl Future<Output = Exi
     exit
 }
 
-/// Tokio panics if it cannot start a thread for blocking work, such as resolving a host name.
-fn exit_if_tokio_lacks_a_thread() {
+/// Tokio panics if it cannot start a thread, as for a DNS lookup, or create its socket for signals.
+fn exit_if_tokio_lacks_a_resource() {
     let previous = panic::take_hook();
     panic::set_hook(Box::new(move |panic| {
         let message = panic.payload().downcast_ref::<String>();
-        let cause = message.and_then(|text| text.strip_prefix("OS can't spawn worker thread: "));
-        let Some(cause) = cause else {
+        let after = |prefix| message.and_then(|text| text.strip_prefix(prefix));
+        if let Some(cause) = after("OS can't spawn worker thread: ") {
+            print_stderr(&format!("cannot start a thread: {cause}"));
+        } else if let Some(cause) = after("failed to create UnixStream: ") {
+            print_stderr(&format!("cannot start the async runtime: {cause}"));
+        } else {
             return previous(panic);
-        };
-        print_stderr(&format!("cannot start a thread: {cause}"));
+        }
         crate::stderr::flush();
         std::process::exit(Exit::Internal.code().into());
     }));

@@ -94,3 +94,19 @@ fn the_command_is_found_and_started_as_by_a_shell() {
         assert_eq!(shell(&fixture, script).code, code, "{script}");
     }
 }
+
+#[test]
+fn a_full_disk_or_too_few_descriptors_cause_one_line_and_70() {
+    let fixture = Fixture::local();
+    for script in [
+        "$LEASEHOLD --help >/dev/full",
+        "prlimit --nofile=6 $LEASEHOLD run a -- true",
+    ] {
+        let result = shell(&fixture, script);
+        assert_eq!(
+            (result.code, result.stderr.lines().count()),
+            (70, 1),
+            "{result:?}"
+        );
+    }
+}
