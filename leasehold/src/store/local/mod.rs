@@ -61,6 +61,8 @@ pub(crate) struct LocalStore {
 impl Drop for LocalStore {
     fn drop(&mut self) {
         self.tasks.iter().for_each(AbortHandle::abort);
+        // A task that waits for a file may keep `shared` until the process exits.
+        self.shared.receiver.unlink();
     }
 }
 

@@ -19,7 +19,7 @@ use crate::sync::Mutex;
 /// The size of the receive buffer. Waiters on a channel with a longer name rely on polling.
 const MAX_DATAGRAM_LEN: usize = 1 << 16;
 
-/// The address at which a store receives notifications. Dropping it removes the socket file.
+/// The address at which a store receives notifications.
 #[derive(Debug)]
 pub(super) struct WakeReceiver {
     pub(super) name: String,
@@ -75,11 +75,9 @@ impl WakeReceiver {
         SockRef::from(socket).bind(&SockAddr::unix(&temp_path)?)?;
         fs::rename(&temp_path, &self.path)
     }
-}
 
-impl Drop for WakeReceiver {
-    fn drop(&mut self) {
-        if self.unbound.lock().is_none() {
+    pub(super) fn unlink(&self) {
+        if self.unbound.lock().take().is_none() {
             let _ = fs::remove_file(&self.path);
         }
     }

@@ -38,7 +38,7 @@ pub(super) struct Shared {
     pub(super) boot_id: String,
     pub(super) holds: HoldFiles,
     pub(super) floor: TokenFloor,
-    receiver: WakeReceiver,
+    pub(super) receiver: WakeReceiver,
     pub(super) sender: WakeSender,
     events: Arc<dyn EventHandler>,
     subscriptions: Mutex<Subscriptions>,
