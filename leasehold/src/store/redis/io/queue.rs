@@ -4,13 +4,15 @@
 
 use std::collections::VecDeque;
 use std::io;
+use std::pin::pin;
 use std::sync::Arc;
-use std::task::{Context, Poll, Waker};
+use std::task::{Context, Poll, Wake, Waker};
 
 use bytes::{Buf, BytesMut};
 use slab::Slab;
 use smallvec::SmallVec;
 use tokio::runtime;
+use tokio::task::yield_now;
 
 use super::merge::MergeKey;
 use super::tick::Tick;
@@ -76,8 +78,6 @@ struct State {
     lanes: [Requests; 3],
     slots: Slab<Slot>,
     task: Option<Waker>,
-    /// The last request is a release whose local waiter is about to submit its acquire.
-    ends_with_hand_off: bool,
     ticks: Vec<(runtime::Id, Arc<Tick>)>,
     backlog_moved_at: Option<Timestamp>,
     closed: Option<Arc<io::Error>>,
@@ -93,13 +93,44 @@ enum Slot {
 #[derive(Default)]
 struct Waiting {
     caller: Option<Waker>,
+    needs_flush: bool,
     is_written: bool,
     has_ticked: bool,
+}
+
+/// Wakes the task when it is dropped, unless every request is written.
+struct Flush(Arc<Queue>);
+
+impl Flush {
+    /// Makes the runtime drop this after its other ready tasks have run, whatever the caller does.
+    fn schedule(self) {
+        let waker = Waker::from(Arc::new(self));
+        let _ = pin!(yield_now()).poll(&mut Context::from_waker(&waker));
+    }
+}
+
+impl Wake for Flush {
+    fn wake(self: Arc<Self>) {
+        drop(self);
+    }
+}
+
+impl Drop for Flush {
+    fn drop(&mut self) {
+        let mut state = self.0.0.lock();
+        let is_queued = state.lanes.iter().any(|lane| !lane.list.is_empty());
+        let task = state.task.take_if(|_| is_queued);
+        drop(state);
+        task.into_iter().for_each(Waker::wake);
+    }
 }
 
 /// The callers' side.
 impl Queue {
     /// Adds a request, and wakes `Task::serve`. Returns a ticket if it `is_awaited`.
+    ///
+    /// A hand-off leaves the waking to its acquire, so that the two are written together. In case
+    /// none follows, the first poll of its reply schedules a [`Flush`].
     pub(super) fn push(
         &self,
         commands: &Commands,
@@ -108,9 +139,13 @@ impl Queue {
         is_awaited: bool,
     ) -> Option<Ticket> {
         let mut state = self.0.lock();
+        let needs_flush = merge.is_some_and(MergeKey::is_hand_off);
         let slot = || match commands.count() {
             0 => Slot::Replied(Reply::default()),
-            _ => Slot::Waiting(Waiting::default()),
+            _ => Slot::Waiting(Waiting {
+                needs_flush,
+                ..Waiting::default()
+            }),
         };
         let ticket = is_awaited.then(|| state.slots.insert(slot()));
         if commands.count() > 0 && state.closed.is_none() {
@@ -122,8 +157,7 @@ impl Queue {
                 commands: commands.count(),
                 merge,
             });
-            state.ends_with_hand_off = merge.is_some_and(MergeKey::is_hand_off);
-            let task = state.task.take();
+            let task = state.task.take_if(|_| !needs_flush);
             drop(state);
             task.into_iter().for_each(Waker::wake);
         }
@@ -149,11 +183,17 @@ impl Queue {
             return Poll::Ready(Err(Arc::clone(cause)));
         }
         register(&mut waiting.caller, context);
+        if until_tick && waiting.has_ticked {
+            return Poll::Ready(Ok(None));
+        }
+        let needs_flush = std::mem::take(&mut waiting.needs_flush);
         if until_tick {
-            if waiting.has_ticked {
-                return Poll::Ready(Ok(None));
-            }
             self.expect_tick(guard);
+        } else {
+            drop(guard);
+        }
+        if needs_flush {
+            Flush(Arc::clone(self)).schedule();
         }
         Poll::Pending
     }
@@ -196,16 +236,12 @@ impl Queue {
 
 /// The task's side.
 impl Queue {
-    /// Returns how many requests [`Queue::take`] can find, and whether another is expected. The
-    /// next request wakes the task.
-    pub(super) fn ready(&self, room: usize, context: &Context<'_>) -> (usize, bool) {
+    /// Returns how many requests [`Queue::take`] can find. The next request wakes the task.
+    pub(super) fn ready(&self, room: usize, context: &Context<'_>) -> usize {
         let mut state = self.0.lock();
         register(&mut state.task, context);
         let [urgent, others @ ..] = state.lanes.each_ref().map(|lane| lane.list.len());
-        (
-            urgent + room.min(others.iter().sum()),
-            state.ends_with_hand_off,
-        )
+        urgent + room.min(others.iter().sum())
     }
 
     /// Moves the urgent requests to `batch`, and then others until it has `room` of them. They can

@@ -71,9 +71,8 @@ impl Task {
         let (mut before, mut last_write) = (0, 0);
         loop {
             let room = self.window.room();
-            let (ready, expects_more) =
-                with_context(|context| self.queue.ready(room, context)).await;
-            let has_other_callers = expects_more || last_write > 1 || !self.batches.is_empty();
+            let ready = with_context(|context| self.queue.ready(room, context)).await;
+            let has_other_callers = last_write > 1 || !self.batches.is_empty();
             if has_other_callers && (before + 1..MAX_BATCH).contains(&ready) {
                 before = ready;
                 // Resumes at the next submission, or after the other ready tasks have run.
