@@ -13,3 +13,4 @@ mod quorum_model;
 mod rw_writers;
 mod stores;
 mod urls;
+mod values;

@@ -98,6 +98,8 @@ pub(crate) enum Step {
     /// A call of a handle with a size or a token TTL.
     Configured(settings::Configured),
     Writer(WriterCall),
+    /// A call on the value of `m`.
+    Value(testing::ValueCall),
     /// A hold writes the leader record of `m`, with this version and value.
     WriteLeader(HoldId, u64, &'static str),
     /// A foreign client sets a field of that record.
@@ -139,6 +141,7 @@ impl Step {
             Self::Call(_)
             | Self::Configured(_)
             | Self::Writer(_)
+            | Self::Value(_)
             | Self::RunOnce(_)
             | Self::Overwrite(..)
             | Self::Tamper(..) => false,
@@ -579,6 +582,10 @@ impl Pair {
                 let other = testing::write_leader(&self.other, "m", leader, value).await;
                 compare_replies(&expected.unwrap(), &other.unwrap())?;
             }
+            Step::Value(call) => {
+                let send = async |client| testing::call_value(client, "m", call).await.unwrap();
+                compare_replies(&send(&self.memory).await, &send(&self.other).await)?;
+            }
             Step::SetLeaderField(field, text) => {
                 let write = ["HSET", "{m}:leasehold_leader", field, text];
                 if testing::write(&self.memory, &write).is_ok() {
@@ -770,10 +777,10 @@ fn compare_replies(memory: &Reply, other: &Reply) -> Result<(), String> {
 /// Runs the steps on empty stores. On a mismatch, returns the step's index and a description.
 async fn run(store: &Backend, steps: &[Step]) -> Result<(), (usize, String)> {
     let mut pair = Pair::new(store).await;
-    let is_election = steps
+    let has_one_name = steps
         .iter()
-        .any(|step| matches!(step, Step::WriteLeader(..)));
-    if is_election || steps.iter().all(Step::affects_queue) {
+        .any(|step| matches!(step, Step::WriteLeader(..) | Step::Value(_)));
+    if has_one_name || steps.iter().all(Step::affects_queue) {
         pair.names = vec!["m"];
     } else if steps.iter().any(|step| matches!(step, Step::RunOnce(_))) {
         pair.names = vec!["m", "{m}:leasehold_job", "{m}:leasehold_runs"];

@@ -355,7 +355,7 @@ fn no_script_writes_after_publishing() {
         }
         publishing += 1;
     }
-    assert_eq!(publishing, 19);
+    assert_eq!(publishing, 21);
 }
 
 #[tokio::test]

@@ -10,6 +10,9 @@ use crate::error::{Error, Result};
 const PERMITS_SUFFIX: &str = "timeout";
 /// The suffix of the key of a job's run record.
 const RUNS_SUFFIX: &str = "leasehold_runs";
+/// The suffixes of the keys of a mutex's value and holder record.
+const VALUE_SUFFIX: &str = "leasehold_value";
+const HOLDER_SUFFIX: &str = "leasehold_holder";
 /// The prefix of a key that stores the result of a request.
 const IDEMPOTENCY_PREFIX: &str = "leasehold_once";
 /// The prefix of a latch's channel.
@@ -107,16 +110,31 @@ impl Name {
         self.suffixed("leasehold_job")
     }
 
-    /// Returns the key that records a job's recent runs. Unlike the older keys, it differs for `x`
-    /// and `{x}`.
+    /// Returns the key that records a job's recent runs.
     pub(crate) fn runs_key(&self) -> String {
-        let mark = if self.0.contains('{') { "tagged_" } else { "" };
-        self.suffixed(mark) + RUNS_SUFFIX
+        self.record_key(RUNS_SUFFIX)
     }
 
-    /// Returns `true` if `key` has the form of a [`runs_key`](Self::runs_key).
-    pub(crate) fn is_runs_key(key: &str) -> bool {
-        let start = key.strip_suffix(RUNS_SUFFIX);
+    /// Returns the key of a mutex's value.
+    pub(crate) fn value_key(&self) -> String {
+        self.record_key(VALUE_SUFFIX)
+    }
+
+    /// Returns the key that names the holder of a mutex until its orderly release.
+    pub(crate) fn holder_key(&self) -> String {
+        self.record_key(HOLDER_SUFFIX)
+    }
+
+    /// Unlike the older keys, the result differs for `x` and `{x}`.
+    fn record_key(&self, suffix: &str) -> String {
+        let mark = if self.0.contains('{') { "tagged_" } else { "" };
+        self.suffixed(mark) + suffix
+    }
+
+    /// Returns `true` if `key` has the form of a run record, a value or a holder record.
+    pub(crate) fn is_record_key(key: &str) -> bool {
+        let suffixes = [RUNS_SUFFIX, VALUE_SUFFIX, HOLDER_SUFFIX];
+        let start = suffixes.iter().find_map(|suffix| key.strip_suffix(suffix));
         start.is_some_and(|start| start.ends_with("}:") || start.ends_with(":tagged_"))
     }
 

@@ -35,6 +35,11 @@ impl Ttl {
         Self::within("`token_ttl`", duration, Self::MIN_TOKEN)
     }
 
+    /// Validates the TTL of a mutex's value.
+    pub(crate) fn of_value(duration: Duration) -> Result<Self> {
+        Self::within("`value_ttl`", duration, Duration::from_millis(1))
+    }
+
     fn within(what: &str, duration: Duration, shortest: Duration) -> Result<Self> {
         if !(shortest..=Self::MAX).contains(&duration) {
             return Err(Error::config(format!(

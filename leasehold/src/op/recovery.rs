@@ -28,8 +28,8 @@ impl Keyspace {
         }
     }
 
-    /// Returns what survives a reboot: numbers without a TTL, with all permits released, and the
-    /// run records of jobs.
+    /// Returns what survives a reboot: numbers, run records, values and holder records that have no
+    /// TTL. All permits are released.
     pub(crate) fn after_reboot(mut self) -> Self {
         let keys: Vec<_> = self.names().map(str::to_owned).collect();
         for key in &keys {
@@ -38,7 +38,7 @@ impl Keyspace {
         for key in &keys {
             let is_number =
                 matches!(self.value(key), Some(Value::String(text)) if parse_float(text).is_ok());
-            if !(is_number || Name::is_runs_key(key)) || self.pttl(key, 0) != -1 {
+            if !(is_number || Name::is_record_key(key)) || self.pttl(key, 0) != -1 {
                 self.remove(key);
             }
         }

@@ -152,6 +152,24 @@ scripts! {
         fragments!(errors, damaged, blame, probe_hash, hold_count, hold, integer),
         include_str!("lua/election_read.lua"),
     ];
+    VALUE_ACQUIRE = "value_acquire": [
+        fragments!(errors, damaged, blame, probe_hash, hold_count, hold, read_value),
+        shared!(fencing_token),
+        function!("acquire_mutex(KEYS)", shared!(mutex_acquire)),
+        include_str!("lua/value_acquire.lua"),
+    ];
+    VALUE_READ = "value_read": [
+        fragments!(errors, damaged, blame, probe_hash, read_value),
+        include_str!("lua/value_read.lua"),
+    ];
+    VALUE_WRITE = "value_write": [
+        fragments!(errors, damaged, blame, probe_hash, hold_count, publish),
+        include_str!("lua/value_write.lua"),
+    ];
+    VALUE_RELEASE = "value_release": [
+        fragments!(errors, damaged, blame, probe_hash, hold_count, publish),
+        include_str!("lua/value_release.lua"),
+    ];
     RECORD_WRITE = "record_write": [
         fragments!(errors, probe_hash, time, format),
         include_str!("lua/record_write.lua"),

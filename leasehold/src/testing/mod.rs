@@ -15,6 +15,7 @@ mod run_once;
 mod rw;
 mod rw_writer;
 mod settings;
+mod value;
 
 pub use call::{Call, Count, PermitCall, Reply, RwCall};
 pub use client::{Stats, deadline, flavour, make_fair, make_side, set_slow_poll, stats};
@@ -27,3 +28,4 @@ pub use memory::{
 pub use run_once::{RunOnceCall, call_run_once};
 pub use rw_writer::{WriterCall, call_writer};
 pub use settings::{call_sized, call_with_token_ttl, raise_token};
+pub use value::{ValueCall, call_value};

@@ -125,6 +125,33 @@ pub(super) fn election() -> Cases {
     }
 }
 
+pub(super) fn values() -> Cases {
+    const VALUE: &str = "{t}a:tagged_leasehold_value";
+    const HOLDER: &str = "{t}a:tagged_leasehold_holder";
+    let records = format!("HSET {VALUE} request {CLIENT}:5 value v; HSET {HOLDER} hold {OWN}");
+    let (keys, notify) = (format!("{LOCK} {VALUE}"), "channel PUBLISH");
+    Cases {
+        keys: vec![
+            (LOCK, Format::Holds),
+            (VALUE, Format::Record),
+            (HOLDER, Format::Record),
+        ],
+        states: vec![format!("HSET {LOCK} {OWN} 1; {records}"), records],
+        requests: vec![
+            Request::Eval("value_acquire", format!("3 {keys} {HOLDER} {OWN} 1 60000")),
+            Request::Eval("value_read", format!("2 {keys}")),
+            Request::Eval(
+                "value_write",
+                format!("2 {keys} {OWN} {CLIENT}:6 0 {notify} w"),
+            ),
+            Request::Eval(
+                "value_release",
+                format!("2 {LOCK} {HOLDER} {OWN} 0 {notify}"),
+            ),
+        ],
+    }
+}
+
 pub(super) fn multi() -> Cases {
     let wanted = [LOCK, SECOND].map(|name| (name.to_owned(), own())).into();
     Cases {

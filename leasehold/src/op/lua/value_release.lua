@@ -1,0 +1,31 @@
+-- Releases a mutex, and deletes its holder record. Idempotent.
+-- KEYS[1]  the lock
+-- KEYS[2]  the holder record
+-- ARGV[1]  hold ID
+-- ARGV[2]  1 to keep a record that says that the previous holder abandoned the lock
+-- ARGV[3]  channel
+-- ARGV[4]  PUBLISH or SPUBLISH
+-- reply    2 + subscribers: released | 1: released, but the ACL denied the publish
+--          | -3: no such hold
+local lock, holder_key = KEYS[1], KEYS[2]
+local hold, is_undo, channel, publish_command = ARGV[1], ARGV[2] == '1', ARGV[3], ARGV[4]
+
+local failure = probe_hash(lock)
+if failure then
+    return failure
+end
+local count = hold_count(redis.call('hget', lock, hold))
+local recorded = redis.pcall('hget', holder_key, 'hold')
+if not count then
+    return damaged(lock, 'count')
+elseif is_error(recorded) then
+    return blame(holder_key, recorded)
+end
+if recorded == hold and not (is_undo and redis.call('hget', holder_key, 'abandoned') == '1') then
+    redis.call('del', holder_key)
+end
+if count == 0 then
+    return -3
+end
+redis.call('del', lock)
+return publish(publish_command, channel, '0')

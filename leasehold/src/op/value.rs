@@ -1,0 +1,333 @@
+//! The value of a mutex, which only its holder can write, and the record of that holder.
+//!
+//! An acquire writes the holder record, and an orderly release deletes it. An acquire that finds
+//! one therefore knows that the lock was abandoned.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use percent_encoding::{AsciiSet, CONTROLS, percent_decode_str, percent_encode};
+
+use super::count::result_ttl_ms;
+use super::mutex::{self, UNLOCKED};
+use super::reply::{Acquired, Released, remaining, unexpected};
+use super::{Args, KeyList, Keyspace, Operation, Raw, Script, scripts};
+use crate::error::{Error, Result};
+use crate::model::{ClientId, HoldId, Name, Now, Ttl};
+
+/// The size limit of a value, as in `read_value.lua`.
+pub(crate) const MAX_LEN: usize = 1 << 20;
+/// A [`Keyspace`] stores text, so it gets a value in percent-encoding. Part of the local format.
+const ESCAPED: &AsciiSet = &CONTROLS.add(b'%');
+
+/// The keys of a mutex with a value.
+#[derive(Clone, Debug)]
+pub(crate) struct Keys {
+    lock: Name,
+    value: Arc<str>,
+    holder: Arc<str>,
+}
+
+impl Keys {
+    pub(crate) fn new(lock: &Name) -> Self {
+        Self {
+            lock: lock.clone(),
+            value: lock.value_key().into(),
+            holder: lock.holder_key().into(),
+        }
+    }
+
+    fn all(&self) -> [&str; 3] {
+        [self.lock.as_str(), &self.value, &self.holder]
+    }
+
+    fn read(&self, state: &Keyspace) -> Result<Option<Vec<u8>>> {
+        let text = field(state, &self.value, "value")?;
+        Ok(text.map(|text| percent_decode_str(text).take(MAX_LEN + 1).collect()))
+    }
+}
+
+fn field<'a>(state: &'a Keyspace, key: &str, name: &str) -> Result<Option<&'a str>> {
+    Ok(state.hash(key)?.get(name).map(String::as_str))
+}
+
+fn optional_bytes(raw: Raw) -> Result<Option<Vec<u8>>> {
+    match raw {
+        Raw::Nil => Ok(None),
+        Raw::Bytes(bytes) => Ok(Some(bytes)),
+        other => Err(unexpected(&other)),
+    }
+}
+
+fn array<const N: usize>(raw: Raw) -> Result<[Raw; N]> {
+    let wrong_length = |_| Error::protocol("a script returned an array of the wrong length");
+    raw.list()?.try_into().map_err(wrong_length)
+}
+
+/// What a new holder finds. It has no `Debug`, because the value may be a secret.
+#[derive(Default)]
+pub(crate) struct Found {
+    pub(crate) value: Option<Vec<u8>>,
+    pub(crate) was_abandoned: bool,
+}
+
+/// Acquires the mutex, records the holder and reads the value.
+#[derive(Clone)]
+pub(crate) struct Acquire {
+    pub(crate) keys: Keys,
+    pub(crate) mutex: mutex::Acquire,
+}
+
+impl Operation for Acquire {
+    const SCRIPT: Script = scripts::VALUE_ACQUIRE;
+    type Reply = (Acquired, Found);
+
+    fn keys(&self) -> KeyList<'_> {
+        let token_key = self.mutex.keys().get(1).copied();
+        self.keys.all().into_iter().chain(token_key).collect()
+    }
+
+    fn args(&self, out: &mut Args<'_>) {
+        self.mutex.args(out);
+    }
+
+    fn parse(raw: Raw) -> Result<Self::Reply> {
+        if let Raw::Int(_) = raw {
+            return Ok((mutex::Acquire::parse(raw)?, Found::default()));
+        }
+        let [token, value, abandoned] = array(raw)?;
+        let (value, was_abandoned) = (optional_bytes(value)?, abandoned.int()? == 1);
+        Ok((
+            mutex::Acquire::parse(token)?,
+            Found {
+                value,
+                was_abandoned,
+            },
+        ))
+    }
+
+    fn needs_replication(&self, (acquired, _): &Self::Reply) -> bool {
+        acquired.is_held()
+    }
+
+    fn apply(&self, state: &mut Keyspace, now: Now) -> Result<Self::Reply> {
+        let (holder, hold) = (&*self.keys.holder, self.mutex.hold.as_str());
+        state.hash(&self.keys.value)?;
+        let is_own = field(state, holder, "hold")?.map(|previous| previous == hold);
+        let acquired = self.mutex.apply(state, now)?;
+        if !acquired.is_held() {
+            return Ok((acquired, Found::default()));
+        }
+        if is_own != Some(true) {
+            state.set_field(holder, "hold", hold)?;
+            state.set_field(holder, "abandoned", u8::from(is_own.is_some()))?;
+        }
+        let found = Found {
+            value: self.keys.read(state)?,
+            was_abandoned: field(state, holder, "abandoned")? == Some("1"),
+        };
+        Ok((acquired, found))
+    }
+}
+
+/// Reads the value without acquiring the lock.
+#[derive(Clone)]
+pub(crate) struct Read {
+    pub(crate) keys: Keys,
+    /// A value must have reached the configured replicas.
+    pub(crate) is_relied_on: bool,
+}
+
+/// The reply to a [`Read`].
+pub(crate) struct Current {
+    pub(crate) value: Option<Vec<u8>>,
+    /// How long the lock is held unless it is renewed, or `None` if it is free.
+    pub(crate) busy_for: Option<Duration>,
+}
+
+impl Current {
+    fn new(value: Option<Vec<u8>>, pttl: i64) -> Self {
+        let busy_for = remaining(pttl).or_else(|| (pttl == -1).then_some(Ttl::MAX));
+        Self { value, busy_for }
+    }
+}
+
+impl Operation for Read {
+    const SCRIPT: Script = scripts::VALUE_READ;
+    type Reply = Current;
+
+    fn keys(&self) -> KeyList<'_> {
+        KeyList::from_slice(&self.keys.all()[..2])
+    }
+
+    fn args(&self, _out: &mut Args<'_>) {}
+
+    fn parse(raw: Raw) -> Result<Current> {
+        let [value, pttl] = array(raw)?;
+        Ok(Current::new(optional_bytes(value)?, pttl.int()?))
+    }
+
+    fn needs_replication(&self, current: &Current) -> bool {
+        self.is_relied_on && current.value.is_some()
+    }
+
+    fn apply(&self, state: &mut Keyspace, now: Now) -> Result<Current> {
+        let lock = self.keys.lock.as_str();
+        state.hash(lock)?;
+        Ok(Current::new(
+            self.keys.read(state)?,
+            state.pttl(lock, now.mono_ms),
+        ))
+    }
+}
+
+/// Releases the mutex, and deletes the holder record.
+#[derive(Clone)]
+pub(crate) struct Release {
+    pub(crate) keys: Keys,
+    pub(crate) hold: HoldId,
+    /// A lock that was abandoned before this hold stays so.
+    pub(crate) is_undo: bool,
+}
+
+impl Operation for Release {
+    const SCRIPT: Script = scripts::VALUE_RELEASE;
+    type Reply = Released;
+
+    fn keys(&self) -> KeyList<'_> {
+        KeyList::from_slice(&[self.keys.lock.as_str(), &self.keys.holder])
+    }
+
+    fn args(&self, out: &mut Args<'_>) {
+        out.text(self.hold.as_str()).number(self.is_undo.into());
+        out.text(self.keys.lock.mutex_channel()).publish();
+    }
+
+    fn parse(raw: Raw) -> Result<Released> {
+        Released::parse(&raw, "release")
+    }
+
+    fn reports_loss(&self, released: &Released) -> bool {
+        *released == Released::Gone
+    }
+
+    fn apply(&self, state: &mut Keyspace, _now: Now) -> Result<Released> {
+        let (Keys { lock, holder, .. }, hold) = (&self.keys, self.hold.as_str());
+        let count = state.count(lock.as_str(), hold)?;
+        let stays_abandoned = self.is_undo && field(state, holder, "abandoned")? == Some("1");
+        if field(state, holder, "hold")? == Some(hold) && !stays_abandoned {
+            state.remove(holder);
+        }
+        Ok(if count == 0 {
+            Released::Gone
+        } else {
+            free(state, lock)
+        })
+    }
+}
+
+fn free(state: &mut Keyspace, lock: &Name) -> Released {
+    state.remove(lock.as_str());
+    Released::notified(state.publish(lock.mutex_channel(), UNLOCKED))
+}
+
+/// A new value, or `None` to remove it.
+#[derive(Clone)]
+pub(crate) struct Update {
+    pub(crate) value: Option<Arc<[u8]>>,
+    pub(crate) ttl: Option<Ttl>,
+}
+
+impl Update {
+    /// The key of a removed value stays for a while, so that a delayed write cannot restore one.
+    fn key_ttl_ms(&self) -> u64 {
+        match self.value {
+            Some(_) => self.ttl.map_or(0, Ttl::as_millis),
+            None => result_ttl_ms(),
+        }
+    }
+}
+
+/// Changes the value if `hold` has the lock exclusively.
+#[derive(Clone)]
+pub(crate) struct Write {
+    pub(crate) keys: Keys,
+    pub(crate) hold: HoldId,
+    /// Is stored with the value. It identifies a retry, and orders the writes of one client.
+    pub(crate) request: HoldId,
+    pub(crate) update: Update,
+    pub(crate) releases: bool,
+}
+
+impl Operation for Write {
+    const SCRIPT: Script = scripts::VALUE_WRITE;
+    type Reply = Released;
+
+    fn keys(&self) -> KeyList<'_> {
+        KeyList::from_slice(&self.keys.all()[..2 + usize::from(self.releases)])
+    }
+
+    fn args(&self, out: &mut Args<'_>) {
+        out.text(self.hold.as_str()).text(self.request.as_str());
+        out.number(self.update.key_ttl_ms());
+        out.text(self.keys.lock.mutex_channel()).publish();
+        if let Some(value) = &self.update.value {
+            out.bytes(value);
+        }
+    }
+
+    fn parse(raw: Raw) -> Result<Released> {
+        mutex::Release::parse(raw)
+    }
+
+    fn needs_replication(&self, reply: &Released) -> bool {
+        *reply != Released::Gone
+    }
+
+    fn reports_loss(&self, reply: &Released) -> bool {
+        *reply == Released::Gone
+    }
+
+    fn apply(&self, state: &mut Keyspace, now: Now) -> Result<Released> {
+        let Keys {
+            lock,
+            value: key,
+            holder,
+        } = &self.keys;
+        let suffix = field(state, lock.as_str(), "mode")?.map_or("", |_| ":write");
+        let last = field(state, key, "request")?.map(HoldId::found);
+        if state.count(lock.as_str(), &format!("{}{suffix}", self.hold))? == 0 {
+            return Ok(
+                match (last.as_ref() == Some(&self.request), self.releases) {
+                    (false, _) => Released::Gone,
+                    (true, true) => Released::notified(0),
+                    (true, false) => Released::StillHeld,
+                },
+            );
+        }
+        let own = last.filter(|last| ClientId::of(last) == ClientId::of(&self.request));
+        if !self.releases && own.is_some_and(|last| last.serial() >= self.request.serial()) {
+            return Ok(Released::StillHeld);
+        }
+        let ttl_ms = self.update.key_ttl_ms();
+        if self.update.value.is_none() || (ttl_ms == 0 && state.pttl(key, now.mono_ms) >= 0) {
+            state.remove(key);
+        }
+        let is_new = self.update.value.is_some() && field(state, key, "value")?.is_none();
+        state.set_field(key, "request", &self.request)?;
+        if let Some(value) = &self.update.value {
+            state.set_field(key, "value", percent_encode(value, ESCAPED))?;
+        }
+        if ttl_ms > 0 {
+            state.set_ttl(key, ttl_ms, now.mono_ms);
+        }
+        if self.releases {
+            state.remove(holder);
+            return Ok(free(state, lock));
+        }
+        if is_new {
+            state.publish(lock.mutex_channel(), UNLOCKED);
+        }
+        Ok(Released::StillHeld)
+    }
+}

@@ -1,0 +1,97 @@
+//! Raw operations on the value of a mutex.
+
+use std::time::Duration;
+
+use super::call::{Reply, acquired, debug_reply, released, run};
+use crate::client::Client;
+use crate::error::Result;
+use crate::model::{HoldId, Name, Ttl};
+use crate::op::mutex;
+use crate::op::value::{Acquire, Current, Found, Keys, Read, Release, Update, Write};
+
+/// A raw operation on a mutex with a value.
+#[derive(Clone, Debug)]
+#[expect(missing_docs, reason = "these are the operations and their arguments")]
+#[expect(clippy::exhaustive_enums, reason = "tests construct every variant")]
+pub enum ValueCall {
+    Acquire {
+        hold: HoldId,
+        ttl: Duration,
+    },
+    Read,
+    Release {
+        hold: HoldId,
+        is_undo: bool,
+    },
+    Write {
+        hold: HoldId,
+        request: HoldId,
+        value: Option<&'static [u8]>,
+        ttl: Option<Duration>,
+        releases: bool,
+    },
+}
+
+/// Runs `call` on the lock `name`.
+///
+/// # Errors
+///
+/// Returns the same errors as [`call`](fn@super::call).
+pub async fn call_value(client: &Client, name: &str, call: &ValueCall) -> Result<Reply> {
+    let name = Name::new(name)?;
+    let keys = Keys::new(&name);
+    match call.clone() {
+        ValueCall::Acquire { hold, ttl } => {
+            let mutex = mutex::Acquire {
+                name,
+                hold,
+                count: 1,
+                ttl: Ttl::fixed(ttl)?,
+                token_key: None,
+            };
+            let render = |(reply, found): &(_, Found)| {
+                let reply = acquired(reply);
+                let text = format!("{} {:?} {}", reply.text, found.value, found.was_abandoned);
+                Reply { text, ..reply }
+            };
+            run(client, &Acquire { keys, mutex }, render).await
+        }
+        ValueCall::Read => {
+            let render = |current: &Current| Reply {
+                time: current.busy_for,
+                ..debug_reply(&current.value)
+            };
+            let is_relied_on = false;
+            run(client, &Read { keys, is_relied_on }, render).await
+        }
+        ValueCall::Release { hold, is_undo } => {
+            run(
+                client,
+                &Release {
+                    keys,
+                    hold,
+                    is_undo,
+                },
+                released,
+            )
+            .await
+        }
+        ValueCall::Write {
+            hold,
+            request,
+            value,
+            ttl,
+            releases,
+        } => {
+            let (value, ttl) = (value.map(Into::into), ttl.map(Ttl::of_value).transpose()?);
+            let op = Write {
+                keys,
+                hold,
+                request,
+                update: Update { value, ttl },
+                releases,
+            };
+            run(client, &op, released).await
+        }
+    }
+}
