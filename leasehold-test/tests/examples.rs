@@ -239,3 +239,13 @@ async fn rotating_credentials_keeps_its_lock_after_a_rotation() {
     assert_eq!(next_line().await.as_deref(), Some("released"));
     assert_eq!(server.keys().await, [""; 0]);
 }
+
+#[tokio::test]
+async fn single_flight_renders_once_for_ten_requests() {
+    for output in run_on_both_stores("single_flight").await {
+        assert_eq!(
+            output,
+            format!("rendering\n{}", "got 42 orders\n".repeat(10))
+        );
+    }
+}

@@ -32,7 +32,7 @@ pub use lock::{ActiveRun, WorkOutcome, WorkResult, fair, guard};
 pub use lock::{
     Counter, FairMutex, FloatCounter, Holder, Latch, Lease, Member, MultiGuard, MultiHold,
     MultiLock, Mutex, MutexGuard, Permit, PermitSemaphore, ReadGuard, RedLock, RedLockGuard,
-    RwLock, Scan, Semaphore, Status, WriteGuard,
+    RwLock, Scan, Semaphore, Status, ValueGuard, ValueMutex, WriteGuard,
 };
 pub use lock::{Election, Job, JobOutcome, LeaderGuard, LeaderObserver, Leadership};
 #[cfg(feature = "calendar")]

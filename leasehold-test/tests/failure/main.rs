@@ -35,3 +35,5 @@ mod sentinel;
 mod support;
 mod suspend;
 mod unpolled;
+mod value;
+mod value_processes;

@@ -433,6 +433,27 @@ async fn the_documented_acl_allows_writer_preference_and_upgrades() {
 }
 
 #[tokio::test]
+async fn the_documented_acl_supports_values() {
+    let server = Server::start().await;
+    let mut raw = server.connection().await;
+    let user = manual_user(&mut raw).await;
+    query::<()>(&mut raw, &user).await;
+    let mutex = client(&server).await.unwrap().value_mutex("v").json();
+    let expiring = mutex.clone().value_ttl(LONG);
+    assert_eq!(
+        expiring
+            .get_or_compute(async |_| Ok::<_, ()>(1))
+            .await
+            .unwrap(),
+        Ok(1)
+    );
+    let mut guard = mutex.lock().await.unwrap();
+    guard.store(&2).await.unwrap();
+    guard.clear().await.unwrap();
+    guard.release().await.unwrap();
+}
+
+#[tokio::test]
 async fn the_documented_acl_supports_jobs_and_minimum_hold_times() {
     let server = Server::start().await;
     let mut raw = server.connection().await;

@@ -9,7 +9,7 @@ use std::time::Duration;
 use super::driver::{Driver, RuntimeThread};
 use super::{
     Counter, Election, FairMutex, FloatCounter, Job, Latch, MultiLock, Mutex, PermitSemaphore,
-    RwLock, Scan, Semaphore,
+    RwLock, Scan, Semaphore, ValueMutex,
 };
 use crate::client::CloseReport;
 use crate::error::Result;
@@ -109,6 +109,14 @@ impl Client {
     #[must_use]
     pub fn fair_mutex(&self, name: &str) -> FairMutex {
         FairMutex::new(self.driver.client.fair_mutex(name), &self.driver)
+    }
+
+    /// Returns a handle to the mutex named `name` and to the value that only its holder can write.
+    ///
+    /// This sends no request. The name is a Redis key; see [`mutex`](Self::mutex).
+    #[must_use]
+    pub fn value_mutex(&self, name: &str) -> ValueMutex {
+        ValueMutex::new(self.driver.client.value_mutex(name), &self.driver)
     }
 
     /// Returns a handle to the [`RwLock`] named `name`, which allows many readers or one writer.

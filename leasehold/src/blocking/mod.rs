@@ -24,6 +24,8 @@ mod semaphore;
 #[cfg(feature = "tls")]
 mod tls;
 mod try_with;
+mod value_guard;
+mod value_mutex;
 
 pub use active_run::ActiveRun;
 pub use client::{Client, ClientBuilder};
@@ -43,3 +45,5 @@ pub use red_lock::{RedLock, RedLockGuard};
 pub use rw_lock::RwLock;
 pub use scan::Scan;
 pub use semaphore::Semaphore;
+pub use value_guard::ValueGuard;
+pub use value_mutex::ValueMutex;

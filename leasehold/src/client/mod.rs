@@ -20,7 +20,7 @@ use crate::engine::{self, Engine, LiveHolds};
 use crate::error::Error;
 use crate::lock::{
     Counter, Election, FairMutex, FloatCounter, Job, Latch, MultiLock, Mutex, PermitSemaphore,
-    RedLock, RwLock, Semaphore,
+    RedLock, RwLock, Semaphore, ValueMutex,
 };
 use crate::model::Owner;
 use crate::model::schedule::Periods;
@@ -96,6 +96,14 @@ impl Client {
     #[must_use]
     pub fn fair_mutex(&self, name: &str) -> FairMutex {
         FairMutex::fair(Arc::clone(&self.engine), name)
+    }
+
+    /// Returns a handle to the mutex named `name` and to the value that only its holder can write.
+    ///
+    /// This sends no request. The name is a Redis key; see [`mutex`](Self::mutex).
+    #[must_use]
+    pub fn value_mutex(&self, name: &str) -> ValueMutex {
+        ValueMutex::new(Arc::clone(&self.engine), name)
     }
 
     /// Returns a handle to the [`RwLock`] named `name`, which allows many readers or one writer.

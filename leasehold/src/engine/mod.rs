@@ -7,7 +7,7 @@
 //! Each module uses only those to its right:
 //!
 //! ```text
-//! admin → election, job, multi, redlock → acquire → release → state → hold → wait → base
+//! admin → election, job, multi, redlock, value → acquire → release → state → hold → wait → base
 //! ```
 
 mod acquire;
@@ -22,6 +22,7 @@ pub(crate) mod multi;
 pub(crate) mod redlock;
 mod release;
 mod state;
+pub(crate) mod value;
 mod wait;
 
 pub(crate) use acquire::acquisition::acquire;
@@ -31,6 +32,7 @@ pub(crate) use admin::live_check;
 pub(crate) use base::dispatch::MutexHolder;
 pub(crate) use base::kind::Kind;
 pub(crate) use base::request::{AcquireRequest, MIN_REQUEST_TIME, WaitLimit};
+pub(crate) use base::value_state::Ending;
 pub(crate) use base::warnings::{report_failure, warn_of_alias};
 pub(crate) use election::observer::Observer;
 pub(crate) use hold::Hold;

@@ -29,6 +29,9 @@ mod serialize;
 mod setters;
 mod status;
 mod try_with;
+mod value_codec;
+mod value_guard;
+mod value_mutex;
 
 pub use active_run::ActiveRun;
 pub use counter::{Counter, FloatCounter};
@@ -53,5 +56,7 @@ pub use scan::Scan;
 pub use semaphore::Semaphore;
 pub(crate) use status::add_client_details;
 pub use status::{Holder, Status};
+pub use value_guard::ValueGuard;
+pub use value_mutex::ValueMutex;
 #[cfg(feature = "blocking")]
 pub(crate) use {options::LockOptions, outcome::Scoped, setters::setters};

@@ -9,6 +9,7 @@
 //! | [`leases_and_loss`] | Lease renewal, and detecting a lost lock |
 //! | [`cancelling`] | Cancel safety and graceful shutdown |
 //! | [`fencing`] | Rejecting stale writes with fencing tokens |
+//! | [`values`] | Values that only the holder can write, single flight and abandoned locks |
 //! | [`leader_election`] | Electing one process as the leader, and following it |
 //! | [`reentrancy`] | Reentrant locking, owners, and transferring a lock |
 //! | [`jobs`] | Running scheduled work once across replicas |
@@ -75,6 +76,9 @@ pub mod testing {}
 
 #[doc = include_str!("the_command.md")]
 pub mod the_command {}
+
+#[doc = include_str!("values.md")]
+pub mod values {}
 
 // Compile the README's examples as doctests. Its path differs in the packaged crate.
 #[cfg(doctest)]

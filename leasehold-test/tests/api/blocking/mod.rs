@@ -14,6 +14,7 @@ mod scoped;
 mod support;
 mod thread_owners;
 mod token_expiry;
+mod value;
 
 /// Generates a test per function and store, in a module named after the store. `name in wrapper`
 /// passes the test to `wrapper` as a closure.

@@ -16,3 +16,4 @@ mod rw;
 mod scoped;
 mod semaphore;
 mod tokens;
+mod value;

@@ -249,7 +249,9 @@ fn every_test_file_is_declared_as_a_module() {
 
 #[test]
 fn public_signatures_name_no_foreign_type() {
-    let foreign = dependencies(&read("leasehold/Cargo.toml"));
+    let mut foreign = dependencies(&read("leasehold/Cargo.toml"));
+    // The `serde` feature makes its traits part of the API.
+    foreign.remove("serde");
     assert!(foreign.contains("bytes") && foreign.contains("tokio"));
     each("leasehold/src", "rs", |_, text| {
         foreign_types(&clean(text), &foreign)
@@ -285,6 +287,8 @@ fn every_public_method_has_a_blocking_equivalent() {
         "Lease",
         "MultiLock",
         "MultiGuard",
+        "ValueMutex",
+        "ValueGuard",
     ] {
         let (all, blocking_methods) = (methods(of, false), methods(of, true));
         assert!(all.len() > 3, "found too few methods of {of}");

@@ -79,6 +79,7 @@ impl<'a> Attempt<'a> {
             spec.fenced = request.fenced;
             spec.token_ttl = request.token_ttl;
             spec.size = request.size;
+            spec.value = request.has_value.then(Arc::default);
             spec.records_intent = enqueue.is_some() && request.intent_ttl().is_some();
             spec.min_hold = request.min_hold;
             // With a hold file, the local store would free the lock as soon as this process exits.

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use super::kind::Kind;
 use super::spec::HoldSpec;
+use super::value_state::Ending;
 use crate::model::{HoldId, Name, Ttl, WaiterTtl};
 use crate::op::count::IdempotencyKey;
 use crate::op::fence::TokenKey;
@@ -13,7 +14,7 @@ use crate::op::renew::{self, Renewal};
 use crate::op::reply::{Acquired, Released};
 use crate::op::rw::intent::{Withdraw, WriteOrWait};
 use crate::op::rw::upgrade::Upgrade;
-use crate::op::{fair, latch, min_hold, multi, mutex, permit, plain, queue, rw, semaphore};
+use crate::op::{fair, latch, min_hold, multi, mutex, permit, plain, queue, rw, semaphore, value};
 use crate::store::{RequestOptions, Response, Store};
 
 /// The arguments of an acquire request that are not part of the hold's identity.
@@ -48,7 +49,7 @@ pub(crate) fn acquire(
         token_key: token_key(),
     };
     match spec.kind {
-        Kind::Mutex => store.submit(exclusive(name, hold), options),
+        Kind::Mutex => acquire_mutex(store, spec, exclusive(name, hold), options),
         Kind::Plain => {
             let op = plain::Acquire {
                 name,
@@ -88,6 +89,23 @@ pub(crate) fn acquire(
     }
 }
 
+fn acquire_mutex(
+    store: &Store,
+    spec: &HoldSpec,
+    mutex: mutex::Acquire,
+    options: RequestOptions,
+) -> Response<Acquired> {
+    let Some(state) = spec.value.clone() else {
+        return store.submit(mutex, options);
+    };
+    let keys = value::Keys::new(&spec.name);
+    let response = store.submit(value::Acquire { keys, mutex }, options);
+    response.and_then(move |(acquired, found)| {
+        *state.found.lock() = found;
+        Ok(acquired)
+    })
+}
+
 fn acquire_write(
     store: &Store,
     write: mutex::Acquire,
@@ -122,6 +140,16 @@ pub(crate) fn release(
     spec: &HoldSpec,
     options: RequestOptions,
 ) -> Response<Released> {
+    // An ordinary release leaves the holder record, so the lock counts as abandoned.
+    let ending = spec.value.as_ref().map(|state| *state.ending.lock());
+    if let Some(Ending::Orderly | Ending::Unchanged) = ending {
+        let op = value::Release {
+            keys: value::Keys::new(&spec.name),
+            hold: spec.id.clone(),
+            is_undo: ending == Some(Ending::Unchanged),
+        };
+        return store.submit(op, options);
+    }
     match min_hold_remainder(store, spec) {
         None => release_to(store, spec, 0, spec.term.ttl(), options),
         Some(rest) if spec.kind == Kind::Plain => {

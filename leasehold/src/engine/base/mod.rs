@@ -12,4 +12,5 @@ pub(super) mod shared;
 pub(super) mod shutdown;
 pub(super) mod spec;
 pub(super) mod turns;
+pub(super) mod value_state;
 pub(super) mod warnings;

@@ -29,6 +29,8 @@ pub(crate) struct AcquireRequest {
     pub(crate) waiter_ttl: Option<WaiterTtl>,
     /// For a permit semaphore, the total with which to create it if it is missing.
     pub(crate) size: Option<NonZeroU64>,
+    /// For a mutex, whether to read its value and record its holder.
+    pub(crate) has_value: bool,
     /// Makes the lock reentrant for this owner.
     pub(crate) owner: Option<Owner>,
     /// Further mutexes in the same slot, which are acquired atomically with `name`.
@@ -51,6 +53,7 @@ impl AcquireRequest {
             polling: None,
             waiter_ttl: None,
             size: None,
+            has_value: false,
             owner: None,
             extra_locks: vec![],
             downgrades: None,

@@ -4,6 +4,7 @@ use std::num::NonZeroU64;
 use std::sync::{Arc, OnceLock};
 
 use super::kind::Kind;
+use super::value_state::ValueState;
 use crate::model::{HoldId, LeaseTerm, Name, Timestamp, Ttl};
 use crate::store::{HoldFile, InFlight, RequestOptions};
 
@@ -22,6 +23,8 @@ pub(crate) struct HoldSpec {
     pub(crate) size: Option<NonZeroU64>,
     /// The store may have a writer's intent under this ID, which a rollback must remove.
     pub(crate) records_intent: bool,
+    /// Exists for a mutex with a value.
+    pub(crate) value: Option<Arc<ValueState>>,
     pub(crate) in_flight: Arc<InFlight>,
     /// On the local store, the file that ties the hold to this process.
     pub(crate) file: Option<Arc<HoldFile>>,
@@ -40,6 +43,7 @@ impl HoldSpec {
             token_ttl: None,
             size: None,
             records_intent: false,
+            value: None,
             in_flight: Arc::default(),
             file: None,
         }

@@ -12,7 +12,7 @@ use crate::op::semaphore;
 
 /// Accompanies the release of a granted lock, from before its first request until the reply.
 #[derive(Debug)]
-pub(super) struct HandOff {
+pub(in crate::engine) struct HandOff {
     sent_at: Timestamp,
     takes_turns: bool,
     /// Exists if local waiters are subscribed to the lock's channel.
@@ -22,7 +22,11 @@ pub(super) struct HandOff {
 
 impl HandOff {
     /// Returns `None` if no local waiter can go next without a notification.
-    pub(super) fn begin(engine: &Engine, spec: &HoldSpec, now: Timestamp) -> Option<Self> {
+    pub(in crate::engine) fn begin(
+        engine: &Engine,
+        spec: &HoldSpec,
+        now: Timestamp,
+    ) -> Option<Self> {
         let successor = match spec.kind {
             Kind::Fair => Some(engine.heartbeats.take_successor(&spec.id)?),
             kind if kind.queues_locally() => None,
@@ -62,7 +66,7 @@ impl HandOff {
     }
 
     /// Wakes the local waiters, so that the next acquire shares the release's round trip.
-    pub(super) fn on_submitted(&self) {
+    pub(in crate::engine) fn on_submitted(&self) {
         if let Some(release) = self
             .own_release
             .as_ref()
@@ -72,7 +76,7 @@ impl HandOff {
         }
     }
 
-    pub(super) fn on_reply(self, shared: &Shared, name: &Name, reply: Released) {
+    pub(in crate::engine) fn on_reply(self, shared: &Shared, name: &Name, reply: Released) {
         if reply == Released::HandedOff {
             return self
                 .own_release

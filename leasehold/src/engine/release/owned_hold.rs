@@ -72,6 +72,16 @@ impl OwnedHold {
         self.reentrant().map(ReentrantHold::owner)
     }
 
+    /// Moves the responsibility to the result.
+    pub(in crate::engine) fn take(&mut self) -> Self {
+        Self {
+            engine: Arc::clone(&self.engine),
+            hold: Arc::clone(&self.hold),
+            on_drop: std::mem::replace(&mut self.on_drop, OnDrop::Nothing),
+            run: self.run.take(),
+        }
+    }
+
     /// Makes dropping this a no-op.
     pub(in crate::engine) fn disarm(&mut self) {
         self.on_drop = OnDrop::Nothing;

@@ -1,0 +1,29 @@
+//! A mutex with a value.
+
+use std::thread;
+
+use leasehold::blocking::Client;
+
+#[test]
+fn threads_compute_a_value_once_and_then_increment_it() {
+    let mutex = Client::memory().value_mutex("v").json::<u32>();
+    thread::scope(|scope| {
+        for _ in 0..8 {
+            scope.spawn(|| {
+                assert!(mutex.get_or_compute(|_| Ok::<_, ()>(100)).unwrap().unwrap() >= 100);
+                let guard = mutex.lock().unwrap();
+                let next = guard.value().unwrap() + 1;
+                guard.commit(&next).unwrap();
+            });
+        }
+    });
+    assert_eq!(mutex.get().unwrap(), Some(108));
+}
+
+#[test]
+fn a_panic_of_the_computation_abandons_the_lock() {
+    let mutex = Client::memory().value_mutex("v");
+    let compute = || mutex.get_or_compute::<()>(|_| panic!("expected"));
+    thread::scope(|scope| scope.spawn(compute).join()).unwrap_err();
+    assert!(mutex.lock().unwrap().was_abandoned());
+}

@@ -1,0 +1,43 @@
+//! The next holder learns whether the previous one finished.
+
+use leasehold::ValueMutex;
+use leasehold_test::{Backend, Kind};
+
+async fn assert_abandoned_once(mutex: &ValueMutex) {
+    assert!(mutex.lock().await.unwrap().was_abandoned());
+    let guard = mutex.lock().await.unwrap();
+    assert!(!guard.was_abandoned());
+    guard.release().await.unwrap();
+}
+
+pub(super) async fn a_panic_a_loss_and_a_close_abandon_the_lock(kind: Kind) {
+    let backend = Backend::start(kind).await;
+    let (one, two) = backend.clients().await;
+    let (mutex, other) = (one.value_mutex("v"), two.value_mutex("v"));
+    let task = tokio::spawn(async move {
+        let _guard = other.lock().await.unwrap();
+        panic!("expected");
+    });
+    assert!(task.await.unwrap_err().is_panic());
+    assert_abandoned_once(&mutex).await;
+
+    let _evicted = two.value_mutex("v").lock().await.unwrap();
+    one.mutex("v").force_unlock().await.unwrap();
+    assert_abandoned_once(&mutex).await;
+
+    let _closed = two.value_mutex("v").lock().await.unwrap();
+    two.close_and_release().await;
+    assert_abandoned_once(&mutex).await;
+}
+
+pub(super) async fn a_hold_without_a_guard_does_not_hide_an_abandonment(kind: Kind) {
+    let backend = Backend::start(kind).await;
+    let client = backend.client().await;
+    let mutex = client.value_mutex("v");
+    let mut evicted = mutex.lock().await.unwrap();
+    evicted.store(&b"text".to_vec()).await.unwrap();
+    client.mutex("v").force_unlock().await.unwrap();
+    mutex.clone().json::<u32>().lock().await.unwrap_err();
+    drop(client.mutex("v").lock().await.unwrap());
+    assert_abandoned_once(&mutex).await;
+}

@@ -1,0 +1,18 @@
+//! A mutex with a value.
+
+mod abandoned;
+mod single_flight;
+mod writes;
+
+on_all_stores! {
+    abandoned::a_panic_a_loss_and_a_close_abandon_the_lock,
+    abandoned::a_hold_without_a_guard_does_not_hide_an_abandonment,
+    single_flight::waiters_read_a_value_without_acquiring_the_lock,
+    single_flight::one_waiter_takes_over_from_a_caller_that_stores_nothing,
+    writes::any_bytes_pass_from_holder_to_holder,
+    writes::a_stale_holder_changes_nothing,
+    writes::a_writer_can_store_and_a_reader_cannot,
+    writes::each_write_sets_or_removes_the_expiry,
+    writes::a_value_that_nobody_could_read_is_refused,
+    writes::an_undecodable_value_stays_and_its_lock_is_released,
+}

@@ -1,0 +1,114 @@
+//! What a write of a mutex's value reports if its request or reply is lost.
+
+use leasehold::{Error, ValueMutex};
+use leasehold_test::proxy::{Action, Point, Trigger};
+use leasehold_test::{LONG, NO_SYNC_DELAY, Proxy, Server, WAIT, long_timeouts};
+
+async fn connect(url: &str) -> ValueMutex<u32> {
+    let client = long_timeouts().ttl(LONG).connect(url).await.unwrap();
+    client.value_mutex("v").json()
+}
+
+#[tokio::test]
+async fn every_request_for_a_value_succeeds_after_a_disconnect() {
+    let server = Server::start().await;
+    let proxy = Proxy::start(server.port()).await;
+    let (mutex, mut count) = (connect(&proxy.url()).await, 0);
+    for (script, nth) in [
+        ("value_acquire", 1),
+        ("value_write", 1),
+        ("value_write", 2),
+        ("value_release", 1),
+    ] {
+        for point in [Point::BeforeExecution, Point::AfterExecution] {
+            let fault = proxy.inject(Trigger::script(script).nth(nth), point, Action::Disconnect);
+            let mut guard = mutex.lock().await.unwrap();
+            assert!(!guard.was_abandoned());
+            guard.store(&0).await.unwrap();
+            count += 1;
+            guard.commit(&count).await.unwrap();
+            let guard = mutex.lock().await.unwrap();
+            assert_eq!(
+                (guard.value(), guard.was_abandoned()),
+                (Some(&count), false)
+            );
+            guard.release().await.unwrap();
+            assert!(fault.has_fired());
+        }
+    }
+    assert_eq!(server.keys().await, ["{v}:leasehold_value"]);
+}
+
+#[tokio::test]
+async fn a_commit_that_the_next_holder_has_replaced_is_unknown_and_not_lost() {
+    let server = Server::start().await;
+    let proxy = Proxy::start(server.port()).await;
+    let (first, next) = (connect(&proxy.url()).await, connect(&server.url()).await);
+    let fault = proxy.inject(
+        Trigger::script("value_write"),
+        Point::AfterExecution,
+        Action::Stall,
+    );
+    let (result, ()) = tokio::join!(first.lock().await.unwrap().commit(&1), async {
+        fault.fired().await;
+        next.lock().await.unwrap().commit(&2).await.unwrap();
+        proxy.disconnect_all();
+    });
+    assert!(result.unwrap_err().outcome_is_unknown());
+    assert_eq!(next.get().await.unwrap(), Some(2));
+}
+
+#[tokio::test]
+async fn a_canceled_acquire_neither_abandons_the_lock_nor_hides_that() {
+    let server = Server::start().await;
+    let proxy = Proxy::start(server.port()).await;
+    let mutex = connect(&proxy.url()).await;
+    for is_abandoned in [false, true] {
+        if is_abandoned {
+            server
+                .query::<()>(&["HSET", "{v}:leasehold_holder", "hold", "earlier"])
+                .await;
+        }
+        let fault = proxy.inject(
+            Trigger::script("value_acquire"),
+            Point::AfterExecution,
+            Action::Stall,
+        );
+        tokio::select! {
+            _ = mutex.lock() => panic!("the reply is withheld"),
+            () = fault.fired() => fault.resume(),
+        }
+        let guard = mutex.lock().await.unwrap();
+        assert_eq!(guard.was_abandoned(), is_abandoned);
+        guard.release().await.unwrap();
+    }
+}
+
+#[tokio::test]
+async fn a_write_fails_at_maxmemory_and_is_unknown_without_its_replica() {
+    let master = Server::start_with(&NO_SYNC_DELAY).await;
+    let port = master.port().to_string();
+    let replica = Server::start_with(&["--replicaof", "127.0.0.1", &port]).await;
+    master.wait_for_replicas(1).await;
+    let builder = long_timeouts().replicas(1).call_timeout(WAIT);
+    let mutex = builder
+        .connect(&master.url())
+        .await
+        .unwrap()
+        .value_mutex("v")
+        .json();
+    let mut guard = mutex.lock().await.unwrap();
+    master
+        .query::<()>(&["CONFIG", "SET", "maxmemory", "1"])
+        .await;
+    assert!(matches!(
+        guard.store(&1).await,
+        Err(Error::Refused(_) | Error::Timeout(_))
+    ));
+    assert_eq!(mutex.get().await.unwrap(), None);
+    master
+        .query::<()>(&["CONFIG", "SET", "maxmemory", "0"])
+        .await;
+    replica.pause();
+    assert!(guard.commit(&2).await.unwrap_err().outcome_is_unknown());
+}

@@ -1,0 +1,139 @@
+//! The blocking guard of a mutex with a value.
+
+use std::fmt;
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::Lease;
+use super::driver::Driver;
+use crate::error::Result;
+use crate::model::{HoldId, Token};
+
+/// The blocking version of [`crate::ValueGuard`].
+#[must_use = "the lock is released when the guard is dropped"]
+#[clippy::has_significant_drop]
+pub struct ValueGuard<T = Vec<u8>> {
+    // Declared before `driver`, so that the release is queued before the client starts to close.
+    inner: crate::ValueGuard<T>,
+    driver: Arc<Driver>,
+}
+
+impl<T> ValueGuard<T> {
+    pub(super) fn new(inner: crate::ValueGuard<T>, driver: &Arc<Driver>) -> Self {
+        let driver = Arc::clone(driver);
+        Self { inner, driver }
+    }
+
+    /// Returns the value that the acquire found, or that this guard last stored successfully.
+    #[must_use]
+    pub fn value(&self) -> Option<&T> {
+        self.inner.value()
+    }
+
+    /// Returns `true` if the previous holder [abandoned](crate::manual::values#abandoned-locks)
+    /// the lock.
+    #[must_use]
+    pub fn was_abandoned(&self) -> bool {
+        self.inner.was_abandoned()
+    }
+
+    /// Stores `value`, and keeps the lock.
+    ///
+    /// # Errors
+    ///
+    /// Returns the same errors as the async [`store`](crate::ValueGuard::store).
+    ///
+    /// # Panics
+    ///
+    /// Panics if called from an async context.
+    #[track_caller]
+    pub fn store(&mut self, value: &T) -> Result<()> {
+        self.driver.call(self.inner.store(value))
+    }
+
+    /// Removes the value, and keeps the lock.
+    ///
+    /// # Errors
+    ///
+    /// Returns the same errors as the async [`clear`](crate::ValueGuard::clear).
+    ///
+    /// # Panics
+    ///
+    /// Panics if called from an async context.
+    #[track_caller]
+    pub fn clear(&mut self) -> Result<()> {
+        self.driver.call(self.inner.clear())
+    }
+
+    /// Stores `value` and releases the lock, atomically and in one round trip.
+    ///
+    /// # Errors
+    ///
+    /// Returns the same errors as the async [`commit`](crate::ValueGuard::commit).
+    ///
+    /// # Panics
+    ///
+    /// Panics if called from an async context.
+    #[track_caller]
+    pub fn commit(self, value: &T) -> Result<()> {
+        self.driver.call(self.inner.commit(value))
+    }
+
+    /// Releases the lock without changing the value.
+    ///
+    /// # Errors
+    ///
+    /// Returns the same errors as the async [`release`](crate::ValueGuard::release).
+    ///
+    /// # Panics
+    ///
+    /// Panics if called from an async context.
+    #[track_caller]
+    pub fn release(self) -> Result<()> {
+        self.driver.call(self.inner.release())
+    }
+
+    /// Makes the lease last for at least `lease` from now.
+    ///
+    /// # Errors
+    ///
+    /// Returns the same errors as the async [`extend`](crate::ValueGuard::extend).
+    ///
+    /// # Panics
+    ///
+    /// Panics if called from an async context.
+    #[track_caller]
+    pub fn extend(&self, lease: Duration) -> Result<()> {
+        self.driver.call(self.inner.extend(lease))
+    }
+
+    /// Returns a view of the lease, which reports a loss.
+    #[must_use]
+    pub fn lease(&self) -> Lease {
+        Lease::new(self.inner.lease(), &self.driver)
+    }
+
+    /// Returns the name of the lock, without the client's prefix.
+    #[must_use]
+    pub fn name(&self) -> &str {
+        self.inner.name()
+    }
+
+    /// Returns the ID of this hold.
+    #[must_use]
+    pub fn hold_id(&self) -> &HoldId {
+        self.inner.hold_id()
+    }
+
+    /// Returns the fencing token, if the mutex is fenced.
+    #[must_use]
+    pub fn token(&self) -> Option<Token> {
+        self.inner.token()
+    }
+}
+
+impl<T> fmt::Debug for ValueGuard<T> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.inner.fmt(f)
+    }
+}

@@ -1,0 +1,196 @@
+//! The blocking mutex with a value.
+
+use std::fmt;
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::driver::Driver;
+use super::{Interrupt, Lease, ValueGuard};
+use crate::engine::value::Flight;
+use crate::error::Result;
+use crate::lock::{LockOptions, setters};
+use crate::model::HoldId;
+
+/// The blocking version of [`crate::ValueMutex`]: a mutex whose holder alone can write its value.
+pub struct ValueMutex<T = Vec<u8>> {
+    inner: crate::ValueMutex<T>,
+    driver: Arc<Driver>,
+}
+
+impl ValueMutex {
+    /// Makes the value a `T` that is stored as JSON.
+    #[cfg(feature = "serde")]
+    #[must_use]
+    pub fn json<T: serde::Serialize + serde::de::DeserializeOwned>(self) -> ValueMutex<T> {
+        ValueMutex::new(self.inner.json(), &self.driver)
+    }
+}
+
+impl<T> ValueMutex<T> {
+    pub(super) fn new(inner: crate::ValueMutex<T>, driver: &Arc<Driver>) -> Self {
+        let driver = Arc::clone(driver);
+        Self { inner, driver }
+    }
+
+    /// Returns the name of the lock, without the client's prefix.
+    #[must_use]
+    pub fn name(&self) -> &str {
+        self.inner.name()
+    }
+
+    /// Makes each value that this handle writes [expire](crate::ValueMutex::value_ttl).
+    #[must_use]
+    pub fn value_ttl(self, ttl: Duration) -> Self {
+        Self::new(self.inner.value_ttl(ttl), &self.driver)
+    }
+
+    setters! {
+        /// Sets the TTL of the renewed lease, as [`Mutex::ttl`](crate::Mutex::ttl) does.
+        pub fn ttl(..);
+
+        /// Sets a [lease that is not renewed](crate::Mutex::fixed_lease).
+        pub fn fixed_lease(..);
+
+        /// [Stops renewal](crate::Mutex::max_hold) once the lock has been held for `longest`.
+        pub fn max_hold(..);
+
+        /// Sets the [outage timeout](crate::Mutex::outage) of `lock` and `get_or_compute`.
+        pub fn outage(..);
+
+        /// Requests a [fencing token](crate::Mutex::fenced), for writes to other resources.
+        pub fn fenced(..);
+
+        /// Makes the [fencing token counter expire](crate::Mutex::token_ttl).
+        pub fn token_ttl(..);
+    }
+
+    fn configure(self, set: impl Fn(&mut LockOptions)) -> Self {
+        Self::new(self.inner.configure(set), &self.driver)
+    }
+
+    /// Acquires the lock, blocking until it is available. The same request reads the value.
+    ///
+    /// # Errors
+    ///
+    /// Returns the same errors as the async [`lock`](crate::ValueMutex::lock).
+    ///
+    /// # Panics
+    ///
+    /// Panics if called from an async context.
+    #[track_caller]
+    pub fn lock(&self) -> Result<ValueGuard<T>> {
+        let guard = self.driver.call(self.inner.lock())?;
+        Ok(ValueGuard::new(guard, &self.driver))
+    }
+
+    /// Like [`lock`](Self::lock), but `interrupt` can end the wait with an error.
+    ///
+    /// # Errors
+    ///
+    /// Returns the same errors as the async [`lock`](crate::ValueMutex::lock).
+    ///
+    /// # Panics
+    ///
+    /// Panics if called from an async context.
+    #[track_caller]
+    pub fn lock_interruptibly(&self, interrupt: &Interrupt) -> Result<ValueGuard<T>> {
+        let guard = self.driver.call(interrupt.run(self.inner.lock()))?;
+        Ok(ValueGuard::new(guard, &self.driver))
+    }
+
+    /// Attempts to acquire the lock without waiting, returning `None` if it is busy.
+    ///
+    /// # Errors
+    ///
+    /// Returns the same errors as the async [`try_lock`](crate::ValueMutex::try_lock).
+    ///
+    /// # Panics
+    ///
+    /// Panics if called from an async context.
+    #[track_caller]
+    pub fn try_lock(&self) -> Result<Option<ValueGuard<T>>> {
+        let guard = self.driver.call(self.inner.try_lock())?;
+        Ok(guard.map(|guard| ValueGuard::new(guard, &self.driver)))
+    }
+
+    /// Waits up to `wait` to acquire the lock, returning `None` if it is still busy.
+    ///
+    /// # Errors
+    ///
+    /// Returns the same errors as the async [`try_lock_for`](crate::ValueMutex::try_lock_for).
+    ///
+    /// # Panics
+    ///
+    /// Panics if called from an async context.
+    #[track_caller]
+    pub fn try_lock_for(&self, wait: Duration) -> Result<Option<ValueGuard<T>>> {
+        let guard = self.driver.call(self.inner.try_lock_for(wait))?;
+        Ok(guard.map(|guard| ValueGuard::new(guard, &self.driver)))
+    }
+
+    /// Reads the value without acquiring the lock or waiting for replicas.
+    ///
+    /// # Errors
+    ///
+    /// Returns the same errors as the async [`get`](crate::ValueMutex::get).
+    ///
+    /// # Panics
+    ///
+    /// Panics if called from an async context.
+    #[track_caller]
+    pub fn get(&self) -> Result<Option<T>> {
+        self.driver.call(self.inner.get())
+    }
+
+    /// Returns the value. If there is none, one caller runs `compute` under the lock and stores
+    /// its result, for which the others wait.
+    ///
+    /// `compute` is not canceled if the lock is lost, but its result is then not stored.
+    ///
+    /// # Errors
+    ///
+    /// Returns the same errors as the async [`get_or_compute`](crate::ValueMutex::get_or_compute).
+    ///
+    /// # Panics
+    ///
+    /// Panics if called from an async context.
+    #[track_caller]
+    pub fn get_or_compute<E>(
+        &self,
+        compute: impl FnOnce(Lease) -> Result<T, E>,
+    ) -> Result<Result<T, E>> {
+        let hold = match self.driver.call(self.inner.get_or_acquire())? {
+            Flight::Stored(value) => return Ok(Ok(value)),
+            Flight::Missing(hold) => hold,
+        };
+        let lease = crate::Lease::new(hold.owned.hold());
+        let computed = compute(Lease::new(lease, &self.driver));
+        self.driver.call(self.inner.commit_computed(hold, computed))
+    }
+
+    /// Stores `value` for `hold`, or removes it if that is `None`, without a guard.
+    ///
+    /// # Errors
+    ///
+    /// Returns the same errors as the async [`store_as`](crate::ValueMutex::store_as).
+    ///
+    /// # Panics
+    ///
+    /// Panics if called from an async context.
+    #[track_caller]
+    pub fn store_as(&self, hold: &HoldId, value: Option<&T>) -> Result<()> {
+        self.driver.call(self.inner.store_as(hold, value))
+    }
+}
+
+impl<T> Clone for ValueMutex<T> {
+    fn clone(&self) -> Self {
+        Self::new(self.inner.clone(), &self.driver)
+    }
+}
+
+impl<T> fmt::Debug for ValueMutex<T> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.inner.fmt(f)
+    }
+}

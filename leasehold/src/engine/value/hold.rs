@@ -1,0 +1,122 @@
+//! A hold that can write the value, and whose release tells the next holder how it ended.
+
+use std::sync::Arc;
+
+use super::write;
+use crate::engine::acquire::acquisition::acquire;
+use crate::engine::base::request::{AcquireRequest, WaitLimit};
+use crate::engine::base::value_state::Ending;
+use crate::engine::release::hand_off::HandOff;
+use crate::engine::release::owned_hold::OwnedHold;
+use crate::engine::release::send::stop_renewal;
+use crate::engine::state::Engine;
+use crate::error::{Error, Result};
+use crate::model::lease::LossReason;
+use crate::op::value::{Found, Update};
+use crate::store::Purpose;
+use crate::telemetry::{ReleaseOutcome, ReleasedBy};
+
+/// Dropping it releases the lock.
+pub(crate) struct ValueHold {
+    pub(crate) owned: OwnedHold,
+    /// What the release reports, unless it follows a panic or a loss.
+    pub(crate) ending: Ending,
+    was_panicking: bool,
+}
+
+impl ValueHold {
+    /// Acquires the lock of a request that `has_value`.
+    pub(crate) async fn acquire(
+        engine: &Arc<Engine>,
+        request: &AcquireRequest,
+        limit: WaitLimit,
+    ) -> Result<Option<(Self, Found)>> {
+        let Some(grant) = acquire(engine, request, limit).await? else {
+            return Ok(None);
+        };
+        let hold = Self {
+            owned: grant.hold,
+            ending: Ending::Unchanged,
+            was_panicking: std::thread::panicking(),
+        };
+        // This applies if the client releases the lock while the caller still works.
+        hold.report(Ending::Abandoned);
+        let state = hold.owned.hold().spec.value.as_ref();
+        let found = state.map(|state| std::mem::take(&mut *state.found.lock()));
+        Ok(Some((hold, found.unwrap_or_default())))
+    }
+
+    fn report(&self, ending: Ending) {
+        if let Some(state) = &self.owned.hold().spec.value {
+            *state.ending.lock() = ending;
+        }
+    }
+
+    fn finish(&self) {
+        let has_panicked = std::thread::panicking() && !self.was_panicking;
+        if !has_panicked && self.owned.hold().loss().is_none() {
+            self.report(self.ending);
+        }
+    }
+
+    pub(crate) async fn store(&self, update: Update) -> Result<()> {
+        let (engine, hold) = (&self.owned.engine, self.owned.hold());
+        hold.check_not_lost()?;
+        let op = write::new(engine, hold.name(), hold.id(), update);
+        let options = hold.spec.options(engine.shared.call_deadline());
+        let result = write::send(engine, &op, options, || ()).await;
+        if let Err(Error::Lost(_)) = result {
+            hold.mark_lost(LossReason::NotInStore);
+        }
+        result.map(drop)
+    }
+
+    /// Stores the value and releases the lock in one request. Unless that succeeds, or if there is
+    /// no valid `update`, the lock is released as abandoned.
+    pub(crate) async fn commit(mut self, update: Result<Update>) -> Result<()> {
+        self.ending = Ending::Abandoned;
+        let (engine, hold) = (&*self.owned.engine, self.owned.hold());
+        let (shared, spec) = (&*engine.shared, &hold.spec);
+        let mut op = write::new(engine, &spec.name, &spec.id, update?);
+        let mut options = spec.options(shared.call_deadline());
+        (op.releases, options.purpose) = (true, Purpose::Release);
+        if let Some(loss) = stop_renewal(engine, hold) {
+            return Err(loss.into());
+        }
+        let span = shared.telemetry.release_span(&spec.name, &spec.id);
+        let hand_off = HandOff::begin(engine, spec, shared.clock.now());
+        let wake_waiters = || hand_off.iter().for_each(HandOff::on_submitted);
+        let result = write::send(engine, &op, options, wake_waiters).await;
+        if let Err(Error::Lost(_)) = result {
+            shared
+                .telemetry
+                .lost(&spec.name, &spec.id, LossReason::NotInStore);
+        }
+        let reply = result?;
+        if let Some(hand_off) = hand_off {
+            hand_off.on_reply(shared, &spec.name, reply);
+        }
+        let (by, outcome) = (ReleasedBy::Caller, ReleaseOutcome::Freed);
+        shared
+            .telemetry
+            .released(&span, &spec.name, &spec.id, by, outcome);
+        // A delayed acquire request can still arrive, which `Drop` then undoes.
+        self.ending = Ending::Unchanged;
+        if !spec.in_flight.is_pending() {
+            spec.unregister();
+            self.owned.disarm();
+        }
+        Ok(())
+    }
+
+    pub(crate) async fn release(mut self) -> Result<()> {
+        self.finish();
+        self.owned.take().release().await
+    }
+}
+
+impl Drop for ValueHold {
+    fn drop(&mut self) {
+        self.finish();
+    }
+}

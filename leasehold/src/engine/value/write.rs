@@ -1,0 +1,76 @@
+//! Writes a value, and tells a refused write from one whose outcome is unknown.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use crate::engine::base::retry::retry;
+use crate::engine::state::Engine;
+use crate::error::{Error, Result};
+use crate::model::{HoldId, Name};
+use crate::op::reply::Released;
+use crate::op::value::{Keys, Update, Write};
+use crate::store::{Outcome, RequestOptions};
+
+const NOT_HOLDER: Error =
+    Error::Lost("the hold does not have the lock exclusively, so the value was not changed");
+
+/// Changes the value for a hold that any client may have acquired.
+pub(crate) async fn store_as(
+    engine: &Engine,
+    name: &Name,
+    hold: &HoldId,
+    update: Update,
+) -> Result<()> {
+    let (op, deadline) = (
+        new(engine, name, hold, update),
+        engine.shared.call_deadline(),
+    );
+    send(engine, &op, RequestOptions::new(deadline), || ())
+        .await
+        .map(drop)
+}
+
+pub(super) fn new(engine: &Engine, name: &Name, hold: &HoldId, update: Update) -> Write {
+    Write {
+        keys: Keys::new(name),
+        hold: hold.clone(),
+        request: engine.new_request_id(),
+        update,
+        releases: false,
+    }
+}
+
+/// Retries `op` until the deadline. Closing the client waits for it, so that its outcome is known.
+pub(super) async fn send(
+    engine: &Engine,
+    op: &Write,
+    options: RequestOptions,
+    on_submitted: impl Fn(),
+) -> Result<Released> {
+    let shared = &*engine.shared;
+    let _in_flight = shared.reaper.in_flight();
+    shared.shutdown.check()?;
+    let may_have_written = AtomicBool::new(false);
+    let attempt = || async {
+        let response = shared.store.submit(op.clone(), options.clone());
+        on_submitted();
+        let outcome = response.await;
+        may_have_written.fetch_or(matches!(outcome, Outcome::Unknown(_)), Ordering::Relaxed);
+        outcome
+    };
+    let error = match retry(shared.clock, options.deadline, attempt).await {
+        Ok(Released::Gone) => NOT_HOLDER,
+        Ok(reply) => return Ok(reply),
+        Err(error) => error,
+    };
+    if !may_have_written.load(Ordering::Relaxed) || error.outcome_is_unknown() {
+        return Err(error);
+    }
+    // A later holder may have read the value of an earlier attempt, and then replaced it.
+    Err(Error::Unavailable {
+        message: "the value may have been written: a request got no reply, and its retry failed"
+            .to_owned(),
+        source: (!matches!(error, Error::Lost(_))).then(|| Arc::new(error) as _),
+        outcome_unknown: true,
+    })
+}

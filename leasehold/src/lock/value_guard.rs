@@ -1,0 +1,160 @@
+//! The guard of a mutex with a value.
+
+use std::fmt;
+use std::time::Duration;
+
+use super::lease::Lease;
+use super::value_codec::Codec;
+use crate::engine::value::ValueHold;
+use crate::engine::{self, Ending};
+#[cfg(doc)]
+use crate::error::Error;
+use crate::error::Result;
+use crate::model::{HoldId, Token};
+use crate::op::value::Found;
+
+/// Holds a [`ValueMutex`](crate::ValueMutex), and reads and writes its value.
+///
+/// Dropping the guard releases the lock in the background, and stores nothing.
+#[must_use = "the lock is released when the guard is dropped"]
+#[clippy::has_significant_drop]
+pub struct ValueGuard<T = Vec<u8>> {
+    hold: ValueHold,
+    codec: Codec<T>,
+    value: Option<T>,
+    was_abandoned: bool,
+}
+
+impl<T> ValueGuard<T> {
+    pub(super) fn new(mut hold: ValueHold, found: Found, codec: Codec<T>) -> Result<Self> {
+        let decode = |bytes| codec.decode(hold.owned.hold().name(), bytes);
+        let value = found.value.map(decode).transpose()?;
+        hold.ending = Ending::Orderly;
+        Ok(Self {
+            hold,
+            codec,
+            value,
+            was_abandoned: found.was_abandoned,
+        })
+    }
+
+    /// Returns the value that the acquire found, or that this guard last stored successfully.
+    #[must_use]
+    pub fn value(&self) -> Option<&T> {
+        self.value.as_ref()
+    }
+
+    /// Returns `true` if the previous holder may have left its work half done.
+    ///
+    /// See [abandoned locks](crate::manual::values#abandoned-locks) for what counts.
+    #[doc(alias = "is_poisoned", alias = "EOWNERDEAD")]
+    #[must_use]
+    pub fn was_abandoned(&self) -> bool {
+        self.was_abandoned
+    }
+
+    /// Stores `value`, and keeps the lock.
+    ///
+    /// # Errors
+    ///
+    /// - [`Error::Lost`] if the lock is lost.
+    /// - [`Error::Config`] if the value is over 1 MiB, or cannot be encoded and decoded again.
+    /// - Another [`Error`] if the request fails.
+    ///
+    /// The value is unchanged unless the error's [outcome is unknown](Error::outcome_is_unknown).
+    ///
+    /// # Cancel safety
+    ///
+    /// If the future is dropped, the value may or may not be stored.
+    #[doc(alias = "set", alias = "checkpoint")]
+    pub async fn store(&mut self, value: &T) -> Result<()> {
+        self.update(Some(value)).await
+    }
+
+    /// Removes the value, and keeps the lock.
+    ///
+    /// # Errors
+    ///
+    /// Returns the same errors as [`store`](Self::store).
+    #[doc(alias = "delete", alias = "invalidate")]
+    pub async fn clear(&mut self) -> Result<()> {
+        self.update(None).await
+    }
+
+    async fn update(&mut self, value: Option<&T>) -> Result<()> {
+        let (update, value) = self.codec.encode(self.hold.owned.hold().name(), value)?;
+        self.hold.store(update).await?;
+        self.value = value;
+        Ok(())
+    }
+
+    /// Stores `value` and releases the lock, atomically and in one round trip.
+    ///
+    /// # Errors
+    ///
+    /// Returns the same errors as [`store`](Self::store). The client then releases the lock in the
+    /// background. If the value was not stored, the lock counts as abandoned.
+    ///
+    /// # Cancel safety
+    ///
+    /// If the future is dropped, the lock is released, and the value may or may not be stored.
+    pub async fn commit(self, value: &T) -> Result<()> {
+        let update = self
+            .codec
+            .encode(self.hold.owned.hold().name(), Some(value));
+        self.hold.commit(update.map(|(update, _)| update)).await
+    }
+
+    /// Releases the lock without changing the value.
+    ///
+    /// # Errors
+    ///
+    /// Returns the same errors as [`MutexGuard::release`](crate::MutexGuard::release).
+    #[doc(alias = "unlock")]
+    pub async fn release(self) -> Result<()> {
+        self.hold.release().await
+    }
+
+    /// Makes the lease last for at least `lease` from now.
+    ///
+    /// # Errors
+    ///
+    /// Returns the same errors as [`MutexGuard::extend`](crate::MutexGuard::extend).
+    pub async fn extend(&self, lease: Duration) -> Result<()> {
+        engine::extend(&self.hold.owned, lease).await
+    }
+
+    /// Returns a view of the lease, which reports a loss.
+    #[must_use]
+    pub fn lease(&self) -> Lease {
+        Lease::new(self.hold.owned.hold())
+    }
+
+    /// Returns the name of the lock, without the client's prefix.
+    #[must_use]
+    pub fn name(&self) -> &str {
+        self.hold.owned.name()
+    }
+
+    /// Returns the ID of this hold.
+    #[must_use]
+    pub fn hold_id(&self) -> &HoldId {
+        self.hold.owned.hold().id()
+    }
+
+    /// Returns the fencing token, if the mutex is [fenced](crate::ValueMutex::fenced).
+    #[must_use]
+    pub fn token(&self) -> Option<Token> {
+        self.hold.owned.hold().token()
+    }
+}
+
+impl<T> fmt::Debug for ValueGuard<T> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("ValueGuard")
+            .field("name", &self.name())
+            .field("hold", self.hold_id())
+            .field("was_abandoned", &self.was_abandoned)
+            .finish_non_exhaustive()
+    }
+}

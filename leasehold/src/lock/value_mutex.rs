@@ -1,0 +1,268 @@
+//! A mutex that guards a value.
+
+use std::fmt;
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::lease::Lease;
+use super::options::{LockOptions, WAIT_ENDED};
+use super::setters::setters;
+use super::value_codec::Codec;
+use super::value_guard::ValueGuard;
+use crate::engine::value::{self, Flight, ValueHold};
+use crate::engine::{AcquireRequest, Engine, Kind, WaitLimit};
+#[cfg(doc)]
+use crate::error::Error;
+use crate::error::Result;
+use crate::model::HoldId;
+use crate::op::value::{Keys, Read};
+
+/// A distributed mutex with a value that only its current holder can write.
+///
+/// Create a handle with [`Client::value_mutex`](crate::Client::value_mutex). It is the same lock as
+/// the [`Mutex`](crate::Mutex) of that name. The store checks each write, so a holder that was
+/// paused past its lease changes nothing. See [`manual::values`](crate::manual::values).
+///
+/// # Examples
+///
+/// ```
+/// # #[tokio::main(flavor = "current_thread")]
+/// # async fn main() -> leasehold::Result<()> {
+/// let client = leasehold::Client::memory();
+/// let log = client.value_mutex("lock:log");
+/// let guard = log.lock().await?;
+/// let mut bytes = guard.value().cloned().unwrap_or_default();
+/// bytes.extend(b"started");
+/// guard.commit(&bytes).await?;
+/// assert_eq!(log.get().await?, Some(bytes));
+/// # Ok(())
+/// # }
+/// ```
+#[doc(alias = "singleflight", alias = "OnceCell")]
+pub struct ValueMutex<T = Vec<u8>> {
+    options: LockOptions,
+    codec: Codec<T>,
+}
+
+impl ValueMutex {
+    pub(crate) fn new(engine: Arc<Engine>, name: &str) -> Self {
+        Self {
+            options: LockOptions::new(engine, name),
+            codec: Codec::BYTES,
+        }
+    }
+
+    /// Makes the value a `T` that is stored as JSON.
+    ///
+    /// # Examples
+    ///
+    /// ```
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> leasehold::Result<()> {
+    /// # let client = leasehold::Client::memory();
+    /// let guard = client.value_mutex("lock:invoices").json::<u64>().lock().await?;
+    /// let next = guard.value().map_or(1, |last| last + 1);
+    /// guard.commit(&next).await?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    #[cfg(feature = "serde")]
+    #[must_use]
+    pub fn json<T: serde::Serialize + serde::de::DeserializeOwned>(self) -> ValueMutex<T> {
+        ValueMutex {
+            options: self.options,
+            codec: Codec::json(self.codec.ttl),
+        }
+    }
+}
+
+impl<T> ValueMutex<T> {
+    /// Returns the name of the lock, without the client's prefix.
+    #[must_use]
+    pub fn name(&self) -> &str {
+        &self.options.name
+    }
+
+    /// Makes each value that this handle writes expire after `ttl`, even while the lock is held.
+    ///
+    /// By default, a write makes the value permanent. `ttl` must be between 1 ms and 100 years.
+    #[must_use]
+    pub fn value_ttl(mut self, ttl: Duration) -> Self {
+        self.codec.ttl = Some(ttl);
+        self
+    }
+
+    setters! {
+        /// Sets the TTL of the renewed lease, as [`Mutex::ttl`](crate::Mutex::ttl) does.
+        pub fn ttl(..);
+
+        /// Sets a [lease that is not renewed](crate::Mutex::fixed_lease).
+        pub fn fixed_lease(..);
+
+        /// [Stops renewal](crate::Mutex::max_hold) once the lock has been held for `longest`.
+        pub fn max_hold(..);
+
+        /// Sets the [outage timeout](crate::Mutex::outage) of `lock` and `get_or_compute`.
+        pub fn outage(..);
+
+        /// Requests a [fencing token](crate::Mutex::fenced), for writes to other resources.
+        pub fn fenced(..);
+
+        /// Makes the [fencing token counter expire](crate::Mutex::token_ttl).
+        pub fn token_ttl(..);
+    }
+
+    pub(crate) fn configure(mut self, set: impl Fn(&mut LockOptions)) -> Self {
+        set(&mut self.options);
+        self
+    }
+
+    /// Acquires the lock, waiting until it is available. The same request reads the value.
+    ///
+    /// # Errors
+    ///
+    /// Returns the same errors as [`Mutex::lock`](crate::Mutex::lock). If the value cannot be
+    /// decoded, releases the lock, leaves the value unchanged and returns [`Error::Protocol`].
+    ///
+    /// # Cancel safety
+    ///
+    /// Same as [`Mutex::lock`](crate::Mutex::lock).
+    pub async fn lock(&self) -> Result<ValueGuard<T>> {
+        let guard = self.acquire(self.options.unbounded_wait()).await?;
+        guard.ok_or(WAIT_ENDED)
+    }
+
+    /// Attempts to acquire the lock without waiting, returning `None` if it is busy.
+    ///
+    /// # Errors
+    ///
+    /// Returns the same errors as [`lock`](Self::lock).
+    pub async fn try_lock(&self) -> Result<Option<ValueGuard<T>>> {
+        self.acquire(WaitLimit::NoWait).await
+    }
+
+    /// Waits up to `wait` to acquire the lock, returning `None` if it is still busy.
+    ///
+    /// # Errors
+    ///
+    /// Returns the same errors as [`lock`](Self::lock).
+    pub async fn try_lock_for(&self, wait: Duration) -> Result<Option<ValueGuard<T>>> {
+        self.acquire(WaitLimit::timeout(wait)).await
+    }
+
+    /// Reads the value without acquiring the lock or waiting for replicas.
+    ///
+    /// # Errors
+    ///
+    /// Returns [`Error::Protocol`] if the value cannot be decoded, or another [`Error`] if the
+    /// request fails.
+    pub async fn get(&self) -> Result<Option<T>> {
+        let name = self.options.key()?;
+        let read = Read {
+            keys: Keys::new(&name),
+            is_relied_on: false,
+        };
+        let bytes = self.options.engine.execute(read).await?.value;
+        bytes
+            .map(|bytes| self.codec.decode(&name, bytes))
+            .transpose()
+    }
+
+    /// Returns the value. If there is none, one caller runs `compute` under the lock and stores
+    /// its result, for which the others wait.
+    ///
+    /// An error of `compute` is not stored, and is returned as the inner result. Another caller
+    /// then computes. See [single flight](crate::manual::values#single-flight).
+    ///
+    /// # Errors
+    ///
+    /// Returns the same errors as [`lock`](Self::lock) and [`ValueGuard::commit`]. If the lock is
+    /// lost, cancels `compute` and returns [`Error::Lost`].
+    ///
+    /// # Cancel safety
+    ///
+    /// Dropping the future cancels `compute` and releases the lock, so another caller takes over.
+    #[doc(
+        alias = "get_or_try_init",
+        alias = "get_or_insert_with",
+        alias = "single_flight"
+    )]
+    pub async fn get_or_compute<E>(
+        &self,
+        compute: impl AsyncFnOnce(Lease) -> Result<T, E>,
+    ) -> Result<Result<T, E>> {
+        let hold = match self.get_or_acquire().await? {
+            Flight::Stored(value) => return Ok(Ok(value)),
+            Flight::Missing(hold) => hold,
+        };
+        let lease = Lease::new(hold.owned.hold());
+        let computed = lease.while_held(compute(lease.clone())).await?;
+        self.commit_computed(hold, computed).await
+    }
+
+    pub(crate) async fn get_or_acquire(&self) -> Result<Flight<T>> {
+        let (options, request) = (&self.options, self.request()?);
+        let flight = value::get_or_acquire(&options.engine, &request, options.outage).await?;
+        Ok(match flight {
+            Flight::Stored(bytes) => Flight::Stored(self.codec.decode(&request.name, bytes)?),
+            Flight::Missing(hold) => Flight::Missing(hold),
+        })
+    }
+
+    pub(crate) async fn commit_computed<E>(
+        &self,
+        hold: ValueHold,
+        computed: Result<T, E>,
+    ) -> Result<Result<T, E>> {
+        let value = match computed {
+            Ok(value) => value,
+            Err(error) => return Ok(Err(error)),
+        };
+        let update = self.codec.encode(hold.owned.hold().name(), Some(&value));
+        hold.commit(update.map(|(update, _)| update)).await?;
+        Ok(Ok(value))
+    }
+
+    /// Stores `value` for `hold`, or removes it if that is `None`, without a guard.
+    ///
+    /// `hold` may belong to any process, such as the `leasehold run` that started this one. It must
+    /// hold a mutex in the hash format, a fair mutex or a write lock of this name.
+    ///
+    /// # Errors
+    ///
+    /// Returns the same errors as [`ValueGuard::store`]. For a reader, that is [`Error::Lost`].
+    pub async fn store_as(&self, hold: &HoldId, value: Option<&T>) -> Result<()> {
+        let name = self.options.key()?;
+        let (update, _) = self.codec.encode(&name, value)?;
+        value::store_as(&self.options.engine, &name, hold, update).await
+    }
+
+    async fn acquire(&self, limit: WaitLimit) -> Result<Option<ValueGuard<T>>> {
+        let grant = ValueHold::acquire(&self.options.engine, &self.request()?, limit).await?;
+        let guard = grant.map(|(hold, found)| ValueGuard::new(hold, found, self.codec));
+        guard.transpose()
+    }
+
+    /// Checks every setting.
+    fn request(&self) -> Result<AcquireRequest> {
+        self.codec.checked_ttl()?;
+        let mut request = self.options.request(Kind::Mutex)?;
+        request.has_value = true;
+        Ok(request)
+    }
+}
+
+impl<T> Clone for ValueMutex<T> {
+    fn clone(&self) -> Self {
+        Self {
+            options: self.options.clone(),
+            codec: self.codec,
+        }
+    }
+}
+
+impl<T> fmt::Debug for ValueMutex<T> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.options.fmt_handle("ValueMutex", f)
+    }
+}
