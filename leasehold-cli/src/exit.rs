@@ -22,7 +22,7 @@ Exit codes:
           or counter. doctor: no warnings or errors
   1       status: the lock is free. leader: there is no leader. job: it has
           never run, or not succeeded within --max-age. doctor: warnings, but
-          no errors
+          no errors. value: there is no value
   64      Invalid option, name, URL or combination of options
   65      The key has the wrong type or format, or a number would overflow
           (the key is not modified); or the server is too old or is not Redis
@@ -35,8 +35,8 @@ Exit codes:
           -E to choose another code
   76      run: the lock was lost or about to expire, or CMD ran longer than
           --max-hold; overrides the exit code of CMD. elect: the lock was lost,
-          and it does not campaign again. renew, release, unlock: the hold ID
-          does not hold the lock
+          and it does not campaign again. renew, release, unlock, value: the
+          hold ID does not hold the lock
   77      Authentication failed, or an ACL permission is missing
   78      Server configuration error: TLS failed (certificate, host name),
           scripting is disabled, or doctor found an error";
@@ -58,7 +58,7 @@ pub(crate) fn rows() -> Vec<(String, String)> {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Exit {
     Success,
-    /// `status` found the lock free, `leader` found no leader, or `job` found no recent success.
+    /// The lock is free, or there is no leader, value or recent success of a job.
     Free,
     /// The worst finding of `doctor` is a warning.
     Warnings,

@@ -122,6 +122,13 @@ pub(super) const LATCH: &str = "Examples:
   # Wait for both
   leasehold latch latch:import wait --wait 1h";
 
+pub(super) const VALUE: &str = "Examples:
+  # Store a checkpoint under the lock
+  leasehold run lock:import -- leasehold value lock:import set 42
+
+  # Print it
+  leasehold value lock:import";
+
 pub(super) const COUNTER: &str = "Examples:
   # Print the next build number
   leasehold counter counter:builds add

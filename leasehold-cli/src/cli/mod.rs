@@ -12,6 +12,7 @@ mod parse;
 mod redact;
 mod sources;
 mod top;
+mod value;
 mod values;
 
 use std::path::PathBuf;
@@ -27,6 +28,7 @@ pub(crate) use locks::{Acquire, FlockArgs, Format, Kind, LockArgs, RUN_USAGE, Ru
 pub(crate) use redact::{may_contain_password, redacted};
 pub(crate) use sources::Sources;
 pub(crate) use top::Top;
+pub(crate) use value::{Value, ValueAction};
 use values::{address_mapping, cleaned_text, duration, log_level};
 
 /// The top-level help. It groups the subcommands, because one line for each would not fit a screen.
@@ -40,7 +42,7 @@ Commands:
   acquire, renew, release    Hold a lock across several commands
   status, ls, top            Show one lock, all locks, or a live view
   wait, unlock               Wait until a lock is free, or force-unlock it
-  job                        Show or reset the runs of `run --once-per`
+  job, value                 Manage the runs of `--once-per`, or a lock's value
   elect, leader              Run a command on one elected host; show the leader
   semaphore, latch, counter  Manage a semaphore, countdown latch or counter
   doctor                     Check that the servers are configured safely
@@ -376,6 +378,13 @@ pub(crate) enum Command {
     /// and with 0 otherwise.
     #[command(after_long_help = examples::DOCTOR)]
     Doctor(Doctor),
+
+    /// Read or write the value that a lock guards
+    ///
+    /// Anyone can read the value, but only the current exclusive holder of the lock can change it.
+    /// A --plain lock, a permit and a RedLock have no value.
+    #[command(after_long_help = examples::VALUE)]
+    Value(Value),
 
     /// Manage a counting semaphore
     #[command(after_long_help = examples::SEMAPHORE)]

@@ -25,6 +25,7 @@ const SETTINGS: &[(&str, &str)] = &[
     ("`tls_insecure`", "insecure"),
     ("`tls_server_name`", "tls-server-name"),
     ("`ttl`", "ttl"),
+    ("`value_ttl`", "value-ttl"),
     ("a fixed lease or expiry", "lease"),
     ("a job's period", "once-per"),
     ("a leader's value", "value"),

@@ -28,6 +28,7 @@ mod status;
 mod status_line;
 mod top;
 mod unlock;
+mod value;
 mod wait;
 mod warnings;
 
@@ -70,6 +71,7 @@ async fn dispatch(config: Config) -> Result<Exit, CommandError> {
     match &request {
         Request::Renew(task) => renew::validate(&config.store, task).await?,
         Request::Count(task) => count::validate(&config.store, task).await?,
+        Request::Value(task) => value::validate(&config.store, task).await?,
         Request::Job(job) => {
             let lock = LockRef {
                 name: job.name.clone(),
@@ -122,6 +124,7 @@ async fn execute(
         Request::Renew(task) => renew::renew(client, task).await,
         Request::Release { lock, hold } => release::release(client, &lock, hold).await,
         Request::Unlock { lock, holds } => unlock::unlock(client, &lock, &holds).await,
+        Request::Value(task) => value::value(client, &task).await,
         Request::Job(args) => job::job(client, &args).await,
         Request::Count(task) => count::count(client, &task, wait_limit).await,
     }

@@ -156,3 +156,10 @@ impl LeaseMode {
 pub(super) fn busy_exit(code: Option<u8>) -> Exit {
     Exit::Busy(code.unwrap_or(Exit::BUSY))
 }
+
+pub(super) fn parse_hold_id(text: &str) -> Result<leasehold::HoldId, UsageError> {
+    text.parse().map_err(|_| {
+        let text = cli::redacted(text);
+        format!("--hold must be a hold ID printed by `leasehold acquire`, got {text:?}")
+    })
+}

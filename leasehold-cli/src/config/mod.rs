@@ -12,13 +12,15 @@ mod run;
 mod store;
 mod tls;
 pub(crate) mod url_file;
+mod value;
 
 pub(crate) use counts::{Count, CountOp};
 pub(crate) use job::{JobSpec, Periods};
-use lock::busy_exit;
 pub(crate) use lock::{Kind, LeaseMode, LockRef, LockSpec, Wait, WaitLimit};
+use lock::{busy_exit, parse_hold_id};
 pub(crate) use run::{Mode, Run};
 pub(crate) use store::StoreConfig;
+pub(crate) use value::Value;
 
 use crate::cli::{self, Cli, JobAction, SemaphoreAction};
 use crate::error::UsageError;
@@ -57,6 +59,7 @@ pub(crate) enum Request {
     Unlock { lock: LockRef, holds: Vec<String> },
     Count(Count),
     Job(cli::Job),
+    Value(Value),
 }
 
 #[derive(Debug)]
@@ -75,7 +78,7 @@ impl Request {
             }
             Self::Wait(wait) => Some(&wait.lock),
             Self::Renew(renew) => Some(&renew.lock),
-            Self::Ls { .. } | Self::Count(_) | Self::Job(_) => None,
+            Self::Ls { .. } | Self::Count(_) | Self::Job(_) | Self::Value(_) => None,
         }
     }
 
@@ -173,6 +176,7 @@ impl TryFrom<cli::Command> for Request {
                 return Err("`job NAME reset` takes neither --json nor --max-age".into());
             }
             cli::Command::Job(job) => Self::Job(job),
+            cli::Command::Value(value) => Self::Value(value.try_into()?),
             cli::Command::Latch(latch) => Self::Count(latch.try_into()?),
             cli::Command::Counter(counter) => Self::Count(counter.try_into()?),
             cli::Command::Run(_)
@@ -187,13 +191,6 @@ impl TryFrom<cli::Command> for Request {
             }
         })
     }
-}
-
-fn parse_hold_id(text: &str) -> Result<HoldId, UsageError> {
-    text.parse().map_err(|_| {
-        let text = cli::redacted(text);
-        format!("--hold must be a hold ID printed by `leasehold acquire`, got {text:?}")
-    })
 }
 
 impl TryFrom<cli::Acquire> for Acquire {

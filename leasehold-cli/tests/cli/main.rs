@@ -39,3 +39,4 @@ mod tls;
 mod top;
 mod topologies;
 mod usage;
+mod value;
