@@ -49,7 +49,7 @@ struct Cli {
 
 #[derive(Debug, Subcommand)]
 enum What {
-    /// Run renewals, contention, throughput, permits and scaling, and check all targets.
+    /// Run renewals, contention, throughput, permits, values and scaling, and check all targets.
     #[cfg(feature = "rivals")]
     Targets {
         /// Replace the "Targets" section of this Markdown file with the results.
@@ -66,6 +66,8 @@ enum What {
     Throughput,
     /// Measure 200 tasks acquiring free permits over a slow network.
     Permits,
+    /// Measure the round trips of a read-modify-write.
+    Values,
     /// Measure the CPU time for ten times the readers, waiters, members and semaphore ops.
     Scaling {
         /// Measure only the table rows that contain this text, such as "readers, local".
@@ -212,6 +214,7 @@ async fn run_scenarios(what: &What, run: &Run, report: &mut Report) -> Result<()
         }
         #[cfg(feature = "rivals")]
         What::Throughput => targets::throughput::measure(run, report).await,
+        What::Values => targets::values::measure(run, report).await,
         What::Permits => targets::permits::measure(run, report).await,
         What::Scaling { filter } => {
             targets::scaling::measure(run, report, filter.as_deref().unwrap_or("")).await

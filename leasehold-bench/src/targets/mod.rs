@@ -10,6 +10,7 @@ pub(crate) mod renewals;
 pub(crate) mod scaling;
 #[cfg(feature = "rivals")]
 pub(crate) mod throughput;
+pub(crate) mod values;
 
 #[cfg(feature = "rivals")]
 use crate::{
@@ -26,5 +27,6 @@ pub(crate) async fn measure(run: &Run, report: &mut Report) -> Result<(), BoxErr
     contention::measure(run, report, "").await?;
     throughput::measure(run, report).await?;
     permits::measure(run, report).await?;
+    values::measure(run, report).await?;
     scaling::measure(run, report, "").await
 }
