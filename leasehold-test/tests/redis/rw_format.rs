@@ -641,17 +641,21 @@ async fn a_crowded_lock_admits_no_reader_past_a_writer_or_its_intent() {
 
 #[tokio::test]
 async fn a_writer_without_an_intent_acquires_after_a_crowd_has_crashed() {
-    for joins in [true, false] {
+    const EARLIER: &str = "1a0f2f5c-93c1-4c53-8a5e-5a4b7a1f6c02:1";
+    for case in ["only joins", "replaces ours", "replaces theirs"] {
         let fixture = Fixture::new().await;
         let (server, crowd) = (&fixture.server, fixture.crowd(60_000).await);
-        fixture.read(B, 600_000, None).await;
-        fixture.java(JAVA_READ, JAVA, "500000").await;
-        // Only one request comes between the Java reader's acquire and its crash.
-        if joins {
-            fixture.read(A, 600_000, None).await;
-        } else {
-            fixture.release(B, 0, false).await;
+        if case == "replaces theirs" {
+            fixture.java(JAVA_READ, EARLIER, "60000").await;
         }
+        fixture.read(B, 600_000, None).await;
+        server.query::<()>(&["HDEL", "rw", EARLIER]).await;
+        fixture.java(JAVA_READ, JAVA, "500000").await;
+        if case == "replaces ours" {
+            fixture.release(&crowd[0], 0, false).await;
+        }
+        // Only this acquire comes between the Java reader's and its crash.
+        fixture.read(A, 600_000, None).await;
         for hold in crowd.iter().map(String::as_str).chain([JAVA, A, B]) {
             server.query::<()>(&["DEL", &key(hold, 1)]).await;
         }

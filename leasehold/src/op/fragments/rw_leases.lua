@@ -72,11 +72,11 @@ end
 
 -- Records which foreign readers maintain lease keys, before a script extends the lock to `ttl`.
 -- A crashed reader's field outlives its key only through such an extension, and the record then
--- tells it from a live reader that never had a key.
+-- tells it from a live reader that never had a key. Returns true if it saw no foreign reader.
 local function record_clients(lock, prefix, ttl)
     -- For a name with a hash tag, Redisson 3.3 writes the same lease keys and never renews them.
     if string.find(lock, '{', 1, true) then
-        return
+        return true
     end
     local cursor, fields = read_page(lock, '0')
     local key, any_foreign = clients_key(prefix), false
@@ -84,7 +84,7 @@ local function record_clients(lock, prefix, ttl)
         any_foreign = any_foreign or foreign_client(fields[i]) ~= nil
     end
     if not fields or (cursor == '0' and not any_foreign) then
-        return
+        return true
     end
     -- Creating the key while another node has it would make the slot migration fail.
     if locality_error(lock, key) or is_error(redis.pcall('hlen', key)) then
@@ -110,4 +110,5 @@ local function record_clients(lock, prefix, ttl)
         end
     end
     redis.pcall('pexpire', key, format_integer(math.max(lock_ttl, ttl)))
+    return not any_foreign
 end

@@ -38,9 +38,7 @@ if intent_ttl and intent_ttl >= 0 then
     return probe_hash(lock) or intent_ttl
 end
 if is_new or (is_valid and count > 0 and (count == wanted or count == wanted - 1)) then
-    if not is_free then
-        record_clients(lock, prefix, ttl_ms)
-    end
+    local may_hint = not is_free and record_clients(lock, prefix, ttl_ms)
     local old_ttl = redis.call('pttl', target_key)
     local written = old_ttl < ttl_ms and redis.pcall('set', target_key, '1', 'px', ttl)
     if not is_error(written) and lock_ttl < ttl_ms then
@@ -63,9 +61,11 @@ if is_new or (is_valid and count > 0 and (count == wanted or count == wanted - 1
     if wanted > 1 and lease < ttl_ms then
         redis.call('pexpire', first_key, ttl)
     end
-    local size = is_new and not is_free and tonumber(redis.pcall('hlen', lock)) or 0
+    local size = is_new and may_hint and tonumber(redis.pcall('hlen', lock)) or 0
     if size >= CROWDED and not locality_error(lock, string.format(HINT_KEY, prefix)) then
         write_hint(prefix, size, first_key, HINT_TTL)
+    elseif not is_free then
+        write_hint(prefix, 0, first_key)
     end
     return nil
 end

@@ -23,7 +23,7 @@ if failure then
 end
 
 -- Returns the TTL that the remaining readers need, or EXPIRED. Removes those that have expired.
-local function required_ttl(lock_ttl)
+local function required_ttl(lock_ttl, may_hint)
     local longest, expired, cursor, fields = EXPIRED, {}, '0', nil
     for _ = 1, MAX_PAGES do
         cursor, fields = read_page(lock, cursor)
@@ -35,7 +35,8 @@ local function required_ttl(lock_ttl)
                 if lease == EXPIRED then
                     table.insert(expired, fields[i])
                 elseif lease == UNKNOWN or lease == NO_TTL or lock_ttl - lease <= TOLERANCE then
-                    write_hint(prefix, redis.call('hlen', lock), lease_key(prefix, fields[i], 1))
+                    local size = may_hint and redis.call('hlen', lock) or 0
+                    write_hint(prefix, size, lease_key(prefix, fields[i], 1))
                     return lock_ttl
                 end
                 longest = math.max(longest, lease)
@@ -81,9 +82,7 @@ local lock_ttl = redis.call('pttl', lock)
 local is_shared = redis.call('hlen', lock) > 2
 local keeps_ttl = is_reader
     and (mode == 'write' or own_lease ~= UNKNOWN and lock_ttl - own_lease > TOLERANCE)
-if is_shared and not keeps_ttl then
-    record_clients(lock, prefix, 0)
-end
+local may_hint = is_shared and not keeps_ttl and record_clients(lock, prefix, 0)
 if is_reader then
     redis.call('del', first_key)
     for index = 2, math.min(count, MAX_LEASES) do
@@ -100,7 +99,8 @@ if is_shared then
         end
     end
     redis.call('hdel', lock, field)
-    longest = keeps_ttl and lock_ttl or required_ttl(lock_ttl)
+    write_hint(prefix, 0, field)
+    longest = keeps_ttl and lock_ttl or required_ttl(lock_ttl, may_hint)
     if is_reader and longest == lock_ttl then
         return own_lease == EXPIRED and -3 or 2
     end
