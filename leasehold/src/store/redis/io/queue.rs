@@ -231,6 +231,8 @@ impl Queue {
                 let mut state = queue.0.lock();
                 state.ticks.retain(|(runtime, _)| *runtime != current);
                 wake_callers(state);
+                // A blocked thread runs no deferred flush.
+                drop(Flush(queue));
             }
         });
     }
