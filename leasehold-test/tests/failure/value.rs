@@ -112,3 +112,16 @@ async fn a_write_fails_at_maxmemory_and_is_unknown_without_its_replica() {
     replica.pause();
     assert!(guard.commit(&2).await.unwrap_err().outcome_is_unknown());
 }
+
+#[tokio::test]
+async fn concurrent_readers_of_a_value_share_one_request() {
+    let server = Server::start().await;
+    let mutex = connect(&server.url()).await;
+    mutex.lock().await.unwrap().commit(&1).await.unwrap();
+    let reads = server.calls("hget").await;
+    let calls = (0..20).map(|_| mutex.get_or_compute(async |_| Err(())));
+    for result in futures_util::future::join_all(calls).await {
+        assert_eq!(result.unwrap(), Ok(1));
+    }
+    assert_eq!(server.calls("hget").await, reads + 1);
+}

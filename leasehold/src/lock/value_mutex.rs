@@ -15,7 +15,6 @@ use crate::engine::{AcquireRequest, Engine, Kind, WaitLimit};
 use crate::error::Error;
 use crate::error::Result;
 use crate::model::HoldId;
-use crate::op::value::{Keys, Read};
 
 /// A distributed mutex with a value that only its current holder can write.
 ///
@@ -158,11 +157,7 @@ impl<T> ValueMutex<T> {
     /// request fails.
     pub async fn get(&self) -> Result<Option<T>> {
         let name = self.options.key()?;
-        let read = Read {
-            keys: Keys::new(&name),
-            is_relied_on: false,
-        };
-        let bytes = self.options.engine.execute(read).await?.value;
+        let bytes = value::get(&self.options.engine, &name).await?;
         bytes
             .map(|bytes| self.codec.decode(&name, bytes))
             .transpose()

@@ -134,20 +134,30 @@ impl Operation for Acquire {
 #[derive(Clone)]
 pub(crate) struct Read {
     pub(crate) keys: Keys,
-    /// A value must have reached the configured replicas.
-    pub(crate) is_relied_on: bool,
+    pub(crate) mode: ReadMode,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Hash)]
+pub(crate) enum ReadMode {
+    /// Does not wait for replicas.
+    Inspect,
+    Value,
+    /// Also reads the lock's TTL. With two keys, the request can fail while their slot migrates.
+    ValueAndLock,
 }
 
 /// The reply to a [`Read`].
+#[derive(Clone)]
 pub(crate) struct Current {
-    pub(crate) value: Option<Vec<u8>>,
-    /// How long the lock is held unless it is renewed, or `None` if it is free.
+    pub(crate) value: Option<Arc<Vec<u8>>>,
+    /// How long the lock is held unless it is renewed. `None` if it is free, or was not read.
     pub(crate) busy_for: Option<Duration>,
 }
 
 impl Current {
     fn new(value: Option<Vec<u8>>, pttl: i64) -> Self {
         let busy_for = remaining(pttl).or_else(|| (pttl == -1).then_some(Ttl::MAX));
+        let value = value.map(Arc::new);
         Self { value, busy_for }
     }
 }
@@ -157,7 +167,8 @@ impl Operation for Read {
     type Reply = Current;
 
     fn keys(&self) -> KeyList<'_> {
-        KeyList::from_slice(&self.keys.all()[..2])
+        let keys = [&self.keys.value, self.keys.lock.as_str()];
+        KeyList::from_slice(&keys[..=usize::from(self.mode == ReadMode::ValueAndLock)])
     }
 
     fn args(&self, _out: &mut Args<'_>) {}
@@ -168,16 +179,16 @@ impl Operation for Read {
     }
 
     fn needs_replication(&self, current: &Current) -> bool {
-        self.is_relied_on && current.value.is_some()
+        self.mode != ReadMode::Inspect && current.value.is_some()
     }
 
     fn apply(&self, state: &mut Keyspace, now: Now) -> Result<Current> {
-        let lock = self.keys.lock.as_str();
-        state.hash(lock)?;
-        Ok(Current::new(
-            self.keys.read(state)?,
-            state.pttl(lock, now.mono_ms),
-        ))
+        let (value, mut pttl) = (self.keys.read(state)?, -2);
+        if let Some(lock) = self.keys().get(1) {
+            state.hash(lock)?;
+            pttl = state.pttl(lock, now.mono_ms);
+        }
+        Ok(Current::new(value, pttl))
     }
 }
 

@@ -7,7 +7,7 @@ use crate::client::Client;
 use crate::error::Result;
 use crate::model::{HoldId, Name, Ttl};
 use crate::op::mutex;
-use crate::op::value::{Acquire, Current, Found, Keys, Read, Release, Update, Write};
+use crate::op::value::{Acquire, Current, Found, Keys, Read, ReadMode, Release, Update, Write};
 
 /// A raw operation on a mutex with a value.
 #[derive(Clone, Debug)]
@@ -61,8 +61,8 @@ pub async fn call_value(client: &Client, name: &str, call: &ValueCall) -> Result
                 time: current.busy_for,
                 ..debug_reply(&current.value)
             };
-            let is_relied_on = false;
-            run(client, &Read { keys, is_relied_on }, render).await
+            let mode = ReadMode::ValueAndLock;
+            run(client, &Read { keys, mode }, render).await
         }
         ValueCall::Release { hold, is_undo } => {
             run(

@@ -12,5 +12,6 @@ pub(super) mod shared;
 pub(super) mod shutdown;
 pub(super) mod spec;
 pub(super) mod turns;
+pub(super) mod value_reads;
 pub(super) mod value_state;
 pub(super) mod warnings;

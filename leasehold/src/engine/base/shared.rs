@@ -13,6 +13,7 @@ use super::reaper::{Cleanup, Reaper};
 use super::retry::retry;
 use super::shutdown::Shutdown;
 use super::turns::Turns;
+use super::value_reads::ValueReads;
 use crate::error::{Error, Result};
 use crate::model::Timestamp;
 use crate::store::{Clock, Outcome, Purpose, RequestOptions, Response, Store};
@@ -41,6 +42,7 @@ pub(crate) struct Shared {
     pub(crate) alive: watch::Sender<()>,
     pub(crate) telemetry: Arc<Telemetry>,
     pub(crate) turns: Turns,
+    pub(crate) value_reads: ValueReads,
     pub(crate) stats: Stats,
 }
 
@@ -55,6 +57,7 @@ impl Shared {
     ) -> Self {
         Self {
             key_tracking,
+            value_reads: ValueReads::default(),
             slow_poll: AtomicBool::new(slow_poll_default()),
             reaper: Reaper::new(Runtime::current()),
             renewal_runtime: renewal_thread.then(|| store.renewal_runtime()).flatten(),

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::hold::ValueHold;
+use super::read::read;
 use crate::engine::acquire::attempt::is_transient;
 use crate::engine::base::request::{AcquireRequest, WaitLimit};
 use crate::engine::base::retry::Retry;
@@ -12,9 +13,8 @@ use crate::engine::state::Engine;
 use crate::engine::wait::slow_poll::Observation;
 use crate::engine::wait::subscriptions::{Poller, Subscription, TTL_RESOLUTION};
 use crate::error::Result;
-use crate::model::Timestamp;
-use crate::op::value::{Current, Keys, Read};
-use crate::store::Store;
+use crate::model::{Timestamp, Ttl};
+use crate::op::value::{Current, ReadMode};
 use crate::telemetry::WakeCause;
 
 /// How the wait for a value ended.
@@ -66,10 +66,9 @@ impl Waiter<'_> {
     async fn step(&mut self, deadline: Timestamp) -> Result<Option<Flight<Vec<u8>>>> {
         let Current { value, busy_for } = self.read(deadline).await?;
         if let Some(value) = value {
-            return Ok(Some(Flight::Stored(value)));
+            return Ok(Some(Flight::Stored(Arc::unwrap_or_clone(value))));
         }
-        // The first attempt also checks that the key is a mutex, which someone will release.
-        if (busy_for.is_none() || self.subscription.is_none())
+        if busy_for.is_none()
             && let Some((hold, found)) =
                 ValueHold::acquire(self.engine, self.request, WaitLimit::NoWait).await?
         {
@@ -77,8 +76,9 @@ impl Waiter<'_> {
                 found.value.map_or(Flight::Missing(hold), Flight::Stored),
             ));
         }
-        if let Some(busy_for) = busy_for {
-            self.sleep(busy_for).await;
+        // The first sleep ends once the subscription is active.
+        if busy_for.is_some() || self.subscription.is_none() {
+            self.sleep(busy_for.unwrap_or(Ttl::MAX)).await;
         }
         Ok(None)
     }
@@ -87,12 +87,11 @@ impl Waiter<'_> {
         self.subscription
             .iter_mut()
             .for_each(Subscription::mark_seen);
-        let op = Read {
-            keys: Keys::new(&self.request.name),
-            is_relied_on: true,
-        };
-        let submit = |store: &Store, options| store.submit(op.clone(), options);
-        let current = self.engine.shared.execute_until(deadline, submit).await;
+        let mode = self
+            .subscription
+            .as_ref()
+            .map_or(ReadMode::Value, |_| ReadMode::ValueAndLock);
+        let current = read(&self.engine.shared, &self.request.name, mode, deadline).await;
         if std::mem::take(&mut self.is_slow_poll)
             && !matches!(
                 current,

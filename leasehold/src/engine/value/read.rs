@@ -1,0 +1,73 @@
+//! Reads a value in a [shared request](crate::engine::base::value_reads).
+
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::sync::oneshot;
+
+use crate::engine::base::retry::retry;
+use crate::engine::base::shared::Shared;
+use crate::engine::state::Engine;
+use crate::error::{Error, Result};
+use crate::model::{Name, Timestamp};
+use crate::op::value::{Current, Keys, Read, ReadMode};
+use crate::store::{Outcome, RequestOptions};
+
+/// How long a caller waits past its deadline, so that it gets the request's own error.
+const GRACE: Duration = Duration::from_millis(100);
+
+/// Reads the value, with retries until the call timeout.
+pub(crate) async fn get(engine: &Engine, name: &Name) -> Result<Option<Vec<u8>>> {
+    let shared = &engine.shared;
+    let current = pin!(read(
+        shared,
+        name,
+        ReadMode::Inspect,
+        shared.call_deadline()
+    ));
+    let current = shared.shutdown.while_open(current).await?;
+    Ok(current.value.map(Arc::unwrap_or_clone))
+}
+
+pub(super) async fn read(
+    shared: &Arc<Shared>,
+    name: &Name,
+    mode: ReadMode,
+    deadline: Timestamp,
+) -> Result<Current> {
+    let (key, limit) = ((name.clone(), mode), deadline.since(shared.clock.now()));
+    let attempt = || {
+        let (sender, reply) = oneshot::channel();
+        if shared.value_reads.join(&key, (deadline, sender)) {
+            shared.reaper.spawn(serve(Arc::clone(shared), key.clone()));
+        }
+        async move {
+            match shared.clock.timeout_at(deadline.after(GRACE), reply).await {
+                Some(Ok(result)) => result.into(),
+                Some(Err(_)) | None => Outcome::NotExecuted(Error::Timeout(limit)),
+            }
+        }
+    };
+    retry(shared.clock, deadline, attempt).await
+}
+
+async fn serve(shared: Arc<Shared>, key: (Name, ReadMode)) {
+    loop {
+        let readers = shared.value_reads.take(&key);
+        let Some(deadline) = readers.iter().map(|(deadline, _)| *deadline).min() else {
+            return;
+        };
+        let op = Read {
+            keys: Keys::new(&key.0),
+            mode: key.1,
+        };
+        let result = match shared.store.submit(op, RequestOptions::new(deadline)).await {
+            Outcome::Done(current) => Ok(current),
+            Outcome::NotExecuted(error) | Outcome::Unknown(error) => Err(error),
+        };
+        for (_, reply) in readers {
+            let _ = reply.send(result.clone());
+        }
+    }
+}
