@@ -1,8 +1,13 @@
 //! What a write of a mutex's value reports if its request or reply is lost.
 
+use std::time::Duration;
+
 use leasehold::{Error, ValueMutex};
 use leasehold_test::proxy::{Action, Point, Trigger};
-use leasehold_test::{LONG, NO_SYNC_DELAY, Proxy, Server, WAIT, long_timeouts};
+use leasehold_test::{HANG, LONG, NO_SYNC_DELAY, Proxy, Server, WAIT, long_timeouts};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::tcp::{ReadHalf, WriteHalf};
+use tokio::net::{TcpListener, TcpStream};
 
 async fn connect(url: &str) -> ValueMutex<u32> {
     let client = long_timeouts().ttl(LONG).connect(url).await.unwrap();
@@ -124,4 +129,43 @@ async fn concurrent_readers_of_a_value_share_one_request() {
         assert_eq!(result.unwrap(), Ok(1));
     }
     assert_eq!(server.calls("hget").await, reads + 1);
+}
+
+/// Copies at most 200 kB per second. Unlike a [`Proxy`], it forwards parts of a request or reply.
+async fn copy_slowly(mut from: ReadHalf<'_>, mut to: WriteHalf<'_>) {
+    let mut buffer = vec![0; 20_000];
+    while let Ok(length @ 1..) = from.read(&mut buffer).await {
+        tokio::time::sleep(Duration::from_micros(5 * length as u64)).await;
+        to.write_all(&buffer[..length]).await.unwrap();
+    }
+}
+
+#[tokio::test]
+async fn the_transfer_of_a_large_value_may_outlast_the_response_timeout() {
+    let (server, listener) = (
+        Server::start().await,
+        TcpListener::bind("127.0.0.1:0").await.unwrap(),
+    );
+    let url = format!("redis://{}", listener.local_addr().unwrap());
+    let mut upstream = TcpStream::connect(("127.0.0.1", server.port()))
+        .await
+        .unwrap();
+    tokio::spawn(async move {
+        let (mut client, _) = listener.accept().await.unwrap();
+        let (client, server) = (client.split(), upstream.split());
+        tokio::join!(
+            copy_slowly(client.0, server.1),
+            copy_slowly(server.0, client.1)
+        );
+    });
+    let builder = long_timeouts()
+        .ttl(LONG)
+        .response_timeout(WAIT)
+        .call_timeout(HANG);
+    let (mutex, value) = (
+        builder.connect(&url).await.unwrap().value_mutex("v"),
+        vec![7; 400_000],
+    );
+    mutex.lock().await.unwrap().commit(&value).await.unwrap();
+    assert!(mutex.get().await.unwrap() == Some(value));
 }

@@ -53,6 +53,7 @@ impl Handle {
             queue: Arc::clone(&self.queue),
             ticket,
             priority,
+            bytes: commands.as_bytes().len(),
             withheld,
             _standby: standby.flatten(),
         }
@@ -78,7 +79,7 @@ impl Handle {
         Ok(reply.values.into_vec())
     }
 
-    /// Returns when a reply last arrived while requests had to wait in the queue.
+    /// Returns when a reply last arrived while requests had to wait, or a part of a large one.
     pub(crate) fn backlog_moved_at(&self) -> Option<Timestamp> {
         self.queue.backlog_moved_at()
     }
@@ -120,6 +121,8 @@ pub(crate) struct PendingReply {
     /// `None` once the reply is received or canceled.
     ticket: Option<Ticket>,
     pub(crate) priority: Priority,
+    /// The size of the request.
+    pub(crate) bytes: usize,
     withheld: Withheld,
     _standby: Option<Standby>,
 }

@@ -27,6 +27,8 @@ use crate::store::redis::resp::Decoder;
 /// The size of a full batch. With larger ones, the callers and the server would wait for each other
 /// instead of working in parallel.
 pub(super) const MAX_BATCH: usize = 32;
+/// Each part of a reply of more bytes than this postpones the response timeout.
+const LARGE_REPLY: usize = 16 << 10;
 
 /// A byte stream to a server.
 pub(crate) trait Stream: AsyncRead + AsyncWrite + Unpin + Send {}
@@ -120,11 +122,13 @@ impl Task {
     fn transfer(&mut self, context: &mut Context<'_>) -> io::Result<()> {
         // Read even after a failed write: the server may have said why it closed the connection.
         let written = self.poll_write(context);
-        let before = self.codec.answered;
+        let (before, buffered) = (self.codec.answered, self.decoder.buffered());
         let receive = |value| self.codec.receive(value);
         let read = self.decoder.poll_read(context, &mut self.stream, receive);
-        if self.codec.answered > before {
-            self.deliver_replies();
+        let now_buffered = self.decoder.buffered();
+        let is_downloading = now_buffered != buffered && now_buffered > LARGE_REPLY;
+        if self.codec.answered > before || is_downloading {
+            self.deliver_replies(is_downloading);
         }
         match (read, written) {
             (Poll::Ready(error), _) | (_, Poll::Ready(Err(error))) => Err(error),
@@ -143,10 +147,10 @@ impl Task {
         stream.poll_flush(context)
     }
 
-    fn deliver_replies(&mut self) {
+    fn deliver_replies(&mut self, is_downloading: bool) {
         let now = Clock::Boot.now();
         self.window.advance(now);
-        let moved_at = (self.window.room() == 0).then_some(now);
+        let moved_at = (is_downloading || self.window.room() == 0).then_some(now);
         while let Some(&(requests, write)) = self.batches.front()
             && requests <= self.codec.answered
         {

@@ -45,6 +45,11 @@ impl Decoder {
         }
     }
 
+    /// Returns how many bytes of an incomplete reply have arrived.
+    pub(crate) fn buffered(&self) -> usize {
+        self.buffer.len()
+    }
+
     /// Reads until the buffer has reached its limit.
     fn poll_fill(
         &mut self,
