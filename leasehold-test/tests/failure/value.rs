@@ -1,10 +1,11 @@
 //! What a write of a mutex's value reports if its request or reply is lost.
 
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use leasehold::{Error, ValueMutex};
 use leasehold_test::proxy::{Action, Point, Trigger};
-use leasehold_test::{HANG, LONG, NO_SYNC_DELAY, Proxy, Server, WAIT, long_timeouts};
+use leasehold_test::{HANG, LONG, NO_SYNC_DELAY, Proxy, Server, WAIT, long_timeouts, scripts};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::tcp::{ReadHalf, WriteHalf};
 use tokio::net::{TcpListener, TcpStream};
@@ -41,7 +42,12 @@ async fn every_request_for_a_value_succeeds_after_a_disconnect() {
             assert!(fault.has_fired());
         }
     }
-    assert_eq!(server.keys().await, ["{v}:leasehold_value"]);
+    assert_eq!(
+        server
+            .query::<u32>(&["EXISTS", "v", "{v}:leasehold_holder"])
+            .await,
+        0
+    );
 }
 
 #[tokio::test]
@@ -168,4 +174,42 @@ async fn the_transfer_of_a_large_value_may_outlast_the_response_timeout() {
     );
     mutex.lock().await.unwrap().commit(&value).await.unwrap();
     assert!(mutex.get().await.unwrap() == Some(value));
+}
+
+/// Disconnects instead of forwarding the next call of `script`. The result delivers that call late.
+fn withhold(proxy: &Proxy, script: &str) -> impl AsyncFnOnce(&Server) + use<> {
+    let (hashes, call) = (
+        scripts::hashes(script),
+        Arc::<OnceLock<Vec<String>>>::default(),
+    );
+    let seen = Arc::clone(&call);
+    let trigger = Trigger::matching(move |words| {
+        words.get(1).is_some_and(|hash| hashes.contains(hash)) && seen.set(words.to_vec()).is_ok()
+    });
+    proxy.inject(trigger, Point::BeforeExecution, Action::Disconnect);
+    async move |server: &Server| {
+        let words: Vec<_> = call.get().unwrap().iter().map(String::as_str).collect();
+        server.query::<()>(&words).await;
+    }
+}
+
+#[tokio::test]
+async fn late_copies_of_retried_requests_restore_no_earlier_value() {
+    let server = Server::start().await;
+    let proxy = Proxy::start(server.port()).await;
+    let (first, next) = (connect(&proxy.url()).await, connect(&server.url()).await);
+    let late_acquire = withhold(&proxy, "value_acquire");
+    let mut guard = first.try_lock().await.unwrap().unwrap();
+    let late_store = withhold(&proxy, "value_write");
+    guard.store(&1).await.unwrap();
+    next.store_as(guard.hold_id(), Some(&2)).await.unwrap();
+    late_store(&server).await;
+    assert_eq!(next.get().await.unwrap(), Some(2));
+
+    let late_commit = withhold(&proxy, "value_write");
+    guard.commit(&3).await.unwrap();
+    next.lock().await.unwrap().commit(&4).await.unwrap();
+    late_acquire(&server).await;
+    late_commit(&server).await;
+    assert_eq!(next.get().await.unwrap(), Some(4));
 }

@@ -31,6 +31,7 @@ fn random_step(random: &mut Random, kind: Kind) -> Step {
                 value: *random.one_of(&VALUES),
                 ttl: (choice % 2 == 0).then_some(ttl),
                 releases: choice < 12,
+                is_retry: choice == 17,
             },
             18 => return Step::Call(Call::ForceUnlock { name }),
             19 => return Step::Call(Call::Rw(random_rw_call(random, name, hold, ttl))),

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use percent_encoding::{AsciiSet, CONTROLS, percent_decode_str, percent_encode};
 
-use super::count::result_ttl_ms;
+use super::count::{IdempotencyKey, result_ttl_ms};
 use super::mutex::{self, UNLOCKED};
 use super::reply::{Acquired, Released, remaining, unexpected};
 use super::{Args, KeyList, Keyspace, Operation, Raw, Script, scripts};
@@ -268,6 +268,24 @@ pub(crate) struct Write {
     pub(crate) request: HoldId,
     pub(crate) update: Update,
     pub(crate) releases: bool,
+    /// An earlier attempt may still arrive, when the value's key no longer names this request.
+    pub(crate) is_retry: bool,
+    /// Only such a retry writes it. A commit needs none, because it ends its hold.
+    idempotency_key: IdempotencyKey,
+}
+
+impl Write {
+    pub(crate) fn new(lock: &Name, hold: &HoldId, request: HoldId, update: Update) -> Self {
+        Self {
+            keys: Keys::new(lock),
+            hold: hold.clone(),
+            idempotency_key: IdempotencyKey::new(lock, &request),
+            request,
+            update,
+            releases: false,
+            is_retry: false,
+        }
+    }
 }
 
 impl Operation for Write {
@@ -275,12 +293,23 @@ impl Operation for Write {
     type Reply = Released;
 
     fn keys(&self) -> KeyList<'_> {
-        KeyList::from_slice(&self.keys.all()[..2 + usize::from(self.releases)])
+        let [lock, value, holder] = self.keys.all();
+        let last = if self.releases {
+            holder
+        } else {
+            self.idempotency_key.key()
+        };
+        KeyList::from_slice(&[lock, value, last])
     }
 
     fn args(&self, out: &mut Args<'_>) {
         out.text(self.hold.as_str()).text(self.request.as_str());
         out.number(self.update.key_ttl_ms());
+        out.text(match (self.releases, self.is_retry) {
+            (true, _) => "commit",
+            (false, true) => "retry",
+            (false, false) => "store",
+        });
         out.text(self.keys.lock.mutex_channel()).publish();
         if let Some(value) = &self.update.value {
             out.bytes(value);
@@ -316,9 +345,16 @@ impl Operation for Write {
                 },
             );
         }
-        let own = last.filter(|last| ClientId::of(last) == ClientId::of(&self.request));
-        if !self.releases && own.is_some_and(|last| last.serial() >= self.request.serial()) {
-            return Ok(Released::StillHeld);
+        if !self.releases {
+            let own = last.filter(|last| ClientId::of(last) == ClientId::of(&self.request));
+            let is_obsolete = state.value(self.idempotency_key.key()).is_some()
+                || own.is_some_and(|last| last.serial() >= self.request.serial());
+            if self.is_retry {
+                self.idempotency_key.store_result(state, "", now);
+            }
+            if is_obsolete {
+                return Ok(Released::StillHeld);
+            }
         }
         let ttl_ms = self.update.key_ttl_ms();
         if self.update.value.is_none() || (ttl_ms == 0 && state.pttl(key, now.mono_ms) >= 0) {

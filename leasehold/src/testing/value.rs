@@ -29,6 +29,7 @@ pub enum ValueCall {
         value: Option<&'static [u8]>,
         ttl: Option<Duration>,
         releases: bool,
+        is_retry: bool,
     },
 }
 
@@ -82,15 +83,11 @@ pub async fn call_value(client: &Client, name: &str, call: &ValueCall) -> Result
             value,
             ttl,
             releases,
+            is_retry,
         } => {
             let (value, ttl) = (value.map(Into::into), ttl.map(Ttl::of_value).transpose()?);
-            let op = Write {
-                keys,
-                hold,
-                request,
-                update: Update { value, ttl },
-                releases,
-            };
+            let mut op = Write::new(&name, &hold, request, Update { value, ttl });
+            (op.releases, op.is_retry) = (releases, is_retry);
             run(client, &op, released).await
         }
     }

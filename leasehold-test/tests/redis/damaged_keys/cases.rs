@@ -142,7 +142,7 @@ pub(super) fn values() -> Cases {
             Request::Eval("value_read", format!("2 {VALUE} {LOCK}")),
             Request::Eval(
                 "value_write",
-                format!("2 {keys} {OWN} {CLIENT}:6 0 {notify} w"),
+                format!("3 {keys} {HOLDER} {OWN} {CLIENT}:6 0 commit {notify} w"),
             ),
             Request::Eval(
                 "value_release",

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::write;
 use crate::engine::acquire::acquisition::acquire;
-use crate::engine::base::request::{AcquireRequest, WaitLimit};
+use crate::engine::base::request::{AcquireRequest, WaitLimit, WaitTimer};
 use crate::engine::base::value_state::Ending;
 use crate::engine::release::hand_off::HandOff;
 use crate::engine::release::owned_hold::OwnedHold;
@@ -29,10 +29,20 @@ impl ValueHold {
     pub(crate) async fn acquire(
         engine: &Arc<Engine>,
         request: &AcquireRequest,
-        limit: WaitLimit,
+        mut limit: WaitLimit,
     ) -> Result<Option<(Self, Found)>> {
-        let Some(grant) = acquire(engine, request, limit).await? else {
-            return Ok(None);
+        let timer = WaitTimer::start(engine.shared.clock, limit);
+        let grant = loop {
+            let Some(grant) = acquire(engine, request, limit).await? else {
+                return Ok(None);
+            };
+            if !grant.hold.hold().spec.in_flight.is_pending() {
+                break grant;
+            }
+            // A late copy of the request could revive this hold ID, and so admit a late write.
+            if let WaitLimit::Timeout(wait) = &mut limit {
+                *wait = timer.deadline.since(timer.clock.now());
+            }
         };
         let hold = Self {
             owned: grant.hold,
@@ -100,12 +110,8 @@ impl ValueHold {
         shared
             .telemetry
             .released(&span, &spec.name, &spec.id, by, outcome);
-        // A delayed acquire request can still arrive, which `Drop` then undoes.
-        self.ending = Ending::Unchanged;
-        if !spec.in_flight.is_pending() {
-            spec.unregister();
-            self.owned.disarm();
-        }
+        spec.unregister();
+        self.owned.disarm();
         Ok(())
     }
 

@@ -8,7 +8,7 @@ use crate::engine::state::Engine;
 use crate::error::{Error, Result};
 use crate::model::{HoldId, Name};
 use crate::op::reply::Released;
-use crate::op::value::{Keys, Update, Write};
+use crate::op::value::{Update, Write};
 use crate::store::{Outcome, RequestOptions};
 
 const NOT_HOLDER: Error =
@@ -31,13 +31,7 @@ pub(crate) async fn store_as(
 }
 
 pub(super) fn new(engine: &Engine, name: &Name, hold: &HoldId, update: Update) -> Write {
-    Write {
-        keys: Keys::new(name),
-        hold: hold.clone(),
-        request: engine.new_request_id(),
-        update,
-        releases: false,
-    }
+    Write::new(name, hold, engine.new_request_id(), update)
 }
 
 /// Retries `op` until the deadline. Closing the client waits for it, so that its outcome is known.
@@ -52,7 +46,9 @@ pub(super) async fn send(
     shared.shutdown.check()?;
     let may_have_written = AtomicBool::new(false);
     let attempt = || async {
-        let response = shared.store.submit(op.clone(), options.clone());
+        let mut op = op.clone();
+        op.is_retry = may_have_written.load(Ordering::Relaxed);
+        let response = shared.store.submit(op, options.clone());
         on_submitted();
         let outcome = response.await;
         may_have_written.fetch_or(matches!(outcome, Outcome::Unknown(_)), Ordering::Relaxed);

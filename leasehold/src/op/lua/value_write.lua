@@ -2,18 +2,19 @@
 -- The first write of a value is one that a server at maxmemory rejects.
 -- KEYS[1]  the lock
 -- KEYS[2]  the value
--- KEYS[3]  the holder record, if the lock is to be released
+-- KEYS[3]  the holder record for a commit, or else the idempotency key
 -- ARGV[1]  hold ID
 -- ARGV[2]  request ID; the value of a later request of the same client is kept
 -- ARGV[3]  TTL of the value's key in ms, or 0 for none
--- ARGV[4]  channel
--- ARGV[5]  PUBLISH or SPUBLISH
--- ARGV[6]  the value, unless it is to be removed
--- reply    0: written | 2 + subscribers: written and released | 1: the same, but the ACL denied
---          the publish | -3: not the exclusive holder, and nothing was written
-local lock, value_key, holder_key = KEYS[1], KEYS[2], KEYS[3]
-local hold, request, ttl, value = ARGV[1], ARGV[2], ARGV[3], ARGV[6]
-local channel, publish_command = ARGV[4], ARGV[5]
+-- ARGV[4]  store | retry: a store of which an earlier attempt may still arrive | commit
+-- ARGV[5]  channel
+-- ARGV[6]  PUBLISH or SPUBLISH
+-- ARGV[7]  the value, unless it is to be removed
+-- reply    0: stored | 2 + subscribers: committed | 1: committed, but the ACL denied the publish
+--          | -3: not the exclusive holder, and nothing was written
+local lock, value_key, is_commit = KEYS[1], KEYS[2], ARGV[4] == 'commit'
+local hold, request, ttl, value = ARGV[1], ARGV[2], ARGV[3], ARGV[7]
+local channel, publish_command = ARGV[5], ARGV[6]
 
 local mode = redis.pcall('hget', lock, 'mode')
 local last = redis.pcall('hget', value_key, 'request')
@@ -25,14 +26,20 @@ local count = hold_count(redis.call('hget', lock, mode and string.format('%s:wri
 if not count then
     return probe_hash(lock) or damaged(lock, 'count')
 elseif count == 0 then
-    return probe_hash(lock) or last == request and (holder_key and 2 or 0) or -3
+    return probe_hash(lock) or last == request and (is_commit and 2 or 0) or -3
 end
 
-local client, serial = string.match(request, '^(.*):(%d+)$')
-local last_client, last_serial = string.match(last or '', '^([^:]*):(%d+)$')
-if last_serial and last_client == client and tonumber(last_serial) >= tonumber(serial)
-    and not holder_key then
-    return probe_hash(lock) or 0
+if not is_commit then
+    local client, serial = string.match(request, '^(.*):(%d+)$')
+    local last_client, last_serial = string.match(last or '', '^([^:]*):(%d+)$')
+    local is_obsolete = redis.call('exists', KEYS[3]) == 1
+        or last_serial and last_client == client and tonumber(last_serial) >= tonumber(serial)
+    local marked = ARGV[4] == 'retry' and redis.pcall('set', KEYS[3], '', 'px', '60000')
+    if is_error(marked) then
+        return marked
+    elseif is_obsolete then
+        return probe_hash(lock) or 0
+    end
 end
 local had_ttl = redis.call('pttl', value_key) >= 0
 if not value then
@@ -47,10 +54,11 @@ elseif had_ttl then
     -- The documented ACL does not allow PERSIST.
     redis.call('del', value_key)
 end
-local is_new = value and redis.call('hset', value_key, 'request', request, 'value', value) > 0
-if holder_key then
-    redis.call('del', lock, holder_key)
+if is_commit then
+    redis.call('del', lock, KEYS[3])
 end
+-- This comes last, so that a denied command leaves the value unchanged.
+local is_new = value and redis.call('hset', value_key, 'request', request, 'value', value) > 0
 -- Callers may be waiting for a value instead of the lock.
-local reply = (holder_key or is_new) and publish(publish_command, channel, '0')
-return holder_key and reply or 0
+local reply = (is_commit or is_new) and publish(publish_command, channel, '0')
+return is_commit and reply or 0
