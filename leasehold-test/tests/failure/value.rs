@@ -213,3 +213,22 @@ async fn late_copies_of_retried_requests_restore_no_earlier_value() {
     late_commit(&server).await;
     assert_eq!(next.get().await.unwrap(), Some(4));
 }
+
+#[tokio::test]
+async fn a_commit_after_close_releases_the_lock_as_abandoned() {
+    let server = Server::start().await;
+    let next = connect(&server.url()).await;
+    for _ in 0..10 {
+        let client = long_timeouts().connect(&server.url()).await.unwrap();
+        let guard = client.value_mutex("v").lock().await.unwrap();
+        client.close().await;
+        assert!(matches!(guard.commit(&vec![]).await, Err(Error::Closed(_))));
+        assert!(
+            next.try_lock_for(HANG)
+                .await
+                .unwrap()
+                .unwrap()
+                .was_abandoned()
+        );
+    }
+}

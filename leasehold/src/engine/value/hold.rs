@@ -83,7 +83,13 @@ impl ValueHold {
 
     /// Stores the value and releases the lock in one request. Unless that succeeds, or if there is
     /// no valid `update`, the lock is released as abandoned.
-    pub(crate) async fn commit(mut self, update: Result<Update>) -> Result<()> {
+    pub(crate) async fn commit(self, update: Result<Update>) -> Result<()> {
+        // A closed client must not disconnect before `Drop` has started the release.
+        let _in_flight = self.owned.engine.shared.reaper.in_flight();
+        self.send_commit(update).await
+    }
+
+    async fn send_commit(mut self, update: Result<Update>) -> Result<()> {
         self.ending = Ending::Abandoned;
         let (engine, hold) = (&*self.owned.engine, self.owned.hold());
         let (shared, spec) = (&*engine.shared, &hold.spec);
