@@ -82,9 +82,10 @@ impl<T> ValueGuard<T> {
     }
 
     async fn update(&mut self, value: Option<&T>) -> Result<()> {
+        self.hold.ending = Ending::Abandoned;
         let (update, value) = self.codec.encode(self.hold.owned.hold().name(), value)?;
         self.hold.store(update).await?;
-        self.value = value;
+        (self.value, self.hold.ending) = (value, Ending::Orderly);
         Ok(())
     }
 

@@ -225,8 +225,12 @@ impl Operation for Release {
     fn apply(&self, state: &mut Keyspace, _now: Now) -> Result<Released> {
         let (Keys { lock, holder, .. }, hold) = (&self.keys, self.hold.as_str());
         let count = state.count(lock.as_str(), hold)?;
-        let stays_abandoned = self.is_undo && field(state, holder, "abandoned")? == Some("1");
-        if field(state, holder, "hold")? == Some(hold) && !stays_abandoned {
+        let is_abandoned = if self.is_undo {
+            field(state, holder, "abandoned")? == Some("1")
+        } else {
+            count == 0
+        };
+        if field(state, holder, "hold")? == Some(hold) && !is_abandoned {
             state.remove(holder);
         }
         Ok(if count == 0 {

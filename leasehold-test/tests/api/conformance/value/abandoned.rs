@@ -21,8 +21,19 @@ pub(super) async fn a_panic_a_loss_and_a_close_abandon_the_lock(kind: Kind) {
     assert!(task.await.unwrap_err().is_panic());
     assert_abandoned_once(&mutex).await;
 
-    let _evicted = two.value_mutex("v").lock().await.unwrap();
+    let evicted = two.value_mutex("v").lock().await.unwrap();
     one.mutex("v").force_unlock().await.unwrap();
+    evicted.release().await.unwrap_err();
+    assert_abandoned_once(&mutex).await;
+
+    let too_large = vec![0; 2 << 20];
+    mutex
+        .lock()
+        .await
+        .unwrap()
+        .store(&too_large)
+        .await
+        .unwrap_err();
     assert_abandoned_once(&mutex).await;
 
     let _closed = two.value_mutex("v").lock().await.unwrap();
