@@ -67,7 +67,7 @@ fn inherited_hold(name: &str) -> Result<String, UsageError> {
         let name = cli::redacted(name);
         format!(
             "only the holder of {name:?} can change its value; pass --hold ID, or use this \
-             inside `leasehold run`"
+             directly inside a `leasehold run` of that lock"
         )
     })
 }
