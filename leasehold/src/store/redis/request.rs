@@ -230,15 +230,13 @@ impl Request {
     }
 
     fn priority(&self, target: &Target) -> Priority {
+        // An earlier request without a reply may have acquired a lock that nobody renews.
+        let may_pass =
+            self.options.purpose == Purpose::Release || self.has_waited || target.follows_pending;
         if self.is_urgent() {
             Priority::Urgent
-        } else if !self.options.in_flight.has_one_live() {
-            // Another request of the same hold may be queued, which this one must not pass.
-            Priority::Normal
-        } else if self.options.purpose == Purpose::Release {
-            Priority::Release
-        } else if self.has_waited || target.follows_pending {
-            Priority::Retry
+        } else if may_pass && self.options.in_flight.has_one_live() {
+            Priority::High
         } else {
             Priority::Normal
         }

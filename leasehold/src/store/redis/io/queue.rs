@@ -28,9 +28,7 @@ const MAX_IDLE_SLOTS: usize = 1024;
 pub(crate) enum Priority {
     /// Written even if the limit of requests in flight is reached.
     Urgent,
-    Release,
-    /// Has already waited once, or may have acquired a lock that nobody renews.
-    Retry,
+    High,
     Normal,
 }
 
@@ -77,7 +75,7 @@ pub(super) struct Queue(Mutex<State>);
 #[derive(Default)]
 struct State {
     /// By priority.
-    lanes: [Requests; 4],
+    lanes: [Requests; 3],
     slots: Slab<Slot>,
     task: Option<Waker>,
     ticks: Vec<(runtime::Id, Arc<Tick>)>,
