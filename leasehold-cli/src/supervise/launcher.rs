@@ -110,7 +110,7 @@ fn launch(program: &Program, supervisor: Pid, gate: &mut Gate) -> io::Result<Inf
     exec(program)
 }
 
-/// Like execvp(3), except that it never passes a binary file to the shell.
+/// Like execvp(3), except that the shell gets only a file whose first line is text.
 fn exec(program: &Program) -> io::Result<Infallible> {
     let (argv, environment) = (&program.argv, &program.environment);
     let mut failure = Errno::ENOENT;

@@ -102,7 +102,7 @@ struct Waiting {
 struct Flush(Arc<Queue>);
 
 impl Flush {
-    /// Makes the runtime drop this after its other ready tasks have run, whatever the caller does.
+    /// Makes the runtime drop this after its other ready tasks have run, without another poll.
     fn schedule(self) {
         let waker = Waker::from(Arc::new(self));
         let _ = pin!(yield_now()).poll(&mut Context::from_waker(&waker));
