@@ -4,7 +4,7 @@
 -- KEYS[2]  the value
 -- KEYS[3]  the holder record for a commit, or else the idempotency key
 -- ARGV[1]  hold ID
--- ARGV[2]  request ID; the value of a later request of the same client is kept
+-- ARGV[2]  request ID; a store keeps the value of a later request of the same client
 -- ARGV[3]  TTL of the value's key in ms, or 0 for none
 -- ARGV[4]  store | retry: a store of which an earlier attempt may still arrive | commit
 -- ARGV[5]  channel
@@ -49,7 +49,8 @@ local written = redis.pcall('hset', value_key, 'request', request)
 if is_error(written) then
     return written
 elseif ttl ~= '0' then
-    redis.call('pexpire', value_key, ttl)
+    -- Only checks the permission. A short TTL can delete the key at once, so it is set last.
+    redis.call('pexpire', value_key, '60000')
 elseif had_ttl then
     -- The documented ACL does not allow PERSIST.
     redis.call('del', value_key)
@@ -57,8 +58,11 @@ end
 if is_commit then
     redis.call('del', lock, KEYS[3])
 end
--- This comes last, so that a denied command leaves the value unchanged.
+-- No command that the ACL may deny follows, so an error leaves the value unchanged.
 local is_new = value and redis.call('hset', value_key, 'request', request, 'value', value) > 0
+if ttl ~= '0' then
+    redis.call('pexpire', value_key, ttl)
+end
 -- Callers may be waiting for a value instead of the lock.
 local reply = (is_commit or is_new) and publish(publish_command, channel, '0')
 return is_commit and reply or 0
