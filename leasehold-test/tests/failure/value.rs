@@ -223,12 +223,8 @@ async fn a_commit_after_close_releases_the_lock_as_abandoned() {
         let guard = client.value_mutex("v").lock().await.unwrap();
         client.close().await;
         assert!(matches!(guard.commit(&vec![]).await, Err(Error::Closed(_))));
-        assert!(
-            next.try_lock_for(HANG)
-                .await
-                .unwrap()
-                .unwrap()
-                .was_abandoned()
-        );
+        let guard = next.try_lock_for(HANG).await.unwrap().unwrap();
+        assert!(guard.was_abandoned());
+        guard.release().await.unwrap();
     }
 }

@@ -15,7 +15,8 @@ use crate::op::value::Found;
 
 /// Holds a [`ValueMutex`](crate::ValueMutex), and reads and writes its value.
 ///
-/// Dropping the guard releases the lock in the background, and stores nothing.
+/// Dropping the guard releases the lock in the background, and stores nothing. An abandoned lock
+/// then stays so.
 #[must_use = "the lock is released when the guard is dropped"]
 #[clippy::has_significant_drop]
 pub struct ValueGuard<T = Vec<u8>> {
@@ -26,10 +27,9 @@ pub struct ValueGuard<T = Vec<u8>> {
 }
 
 impl<T> ValueGuard<T> {
-    pub(super) fn new(mut hold: ValueHold, found: Found, codec: Codec<T>) -> Result<Self> {
+    pub(super) fn new(hold: ValueHold, found: Found, codec: Codec<T>) -> Result<Self> {
         let decode = |bytes| codec.decode(hold.owned.hold().name(), bytes);
         let value = found.value.map(decode).transpose()?;
-        hold.ending = Ending::Orderly;
         Ok(Self {
             hold,
             codec,
@@ -85,7 +85,7 @@ impl<T> ValueGuard<T> {
         self.hold.ending = Ending::Abandoned;
         let (update, value) = self.codec.encode(self.hold.owned.hold().name(), value)?;
         self.hold.store(update).await?;
-        (self.value, self.hold.ending) = (value, Ending::Orderly);
+        (self.value, self.hold.ending) = (value, Ending::Unchanged);
         Ok(())
     }
 
@@ -106,7 +106,7 @@ impl<T> ValueGuard<T> {
         self.hold.commit(update.map(|(update, _)| update)).await
     }
 
-    /// Releases the lock without changing the value.
+    /// Releases the lock without changing the value. The lock is then not abandoned.
     ///
     /// # Errors
     ///

@@ -225,11 +225,8 @@ impl Operation for Release {
     fn apply(&self, state: &mut Keyspace, _now: Now) -> Result<Released> {
         let (Keys { lock, holder, .. }, hold) = (&self.keys, self.hold.as_str());
         let count = state.count(lock.as_str(), hold)?;
-        let is_abandoned = if self.is_undo {
-            field(state, holder, "abandoned")? == Some("1")
-        } else {
-            count == 0
-        };
+        let is_abandoned =
+            count == 0 || (self.is_undo && field(state, holder, "abandoned")? == Some("1"));
         if field(state, holder, "hold")? == Some(hold) && !is_abandoned {
             state.remove(holder);
         }

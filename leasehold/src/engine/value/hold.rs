@@ -122,6 +122,7 @@ impl ValueHold {
     }
 
     pub(crate) async fn release(mut self) -> Result<()> {
+        self.ending = Ending::Orderly;
         self.finish();
         self.owned.take().release().await
     }

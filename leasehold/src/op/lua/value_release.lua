@@ -2,7 +2,7 @@
 -- KEYS[1]  the lock
 -- KEYS[2]  the holder record
 -- ARGV[1]  hold ID
--- ARGV[2]  1: the lock is abandoned if it was before this hold | 0: if this hold is lost
+-- ARGV[2]  1 if a lock that was abandoned before this hold stays so
 -- ARGV[3]  channel
 -- ARGV[4]  PUBLISH or SPUBLISH
 -- reply    2 + subscribers: released | 1: released, but the ACL denied the publish
@@ -21,15 +21,11 @@ if not count then
 elseif is_error(recorded) then
     return blame(holder_key, recorded)
 end
-local is_abandoned = count == 0
-if is_undo then
-    is_abandoned = redis.call('hget', holder_key, 'abandoned') == '1'
-end
-if recorded == hold and not is_abandoned then
-    redis.call('del', holder_key)
-end
 if count == 0 then
     return -3
+end
+if recorded == hold and not (is_undo and redis.call('hget', holder_key, 'abandoned') == '1') then
+    redis.call('del', holder_key)
 end
 redis.call('del', lock)
 return publish(publish_command, channel, '0')

@@ -3,11 +3,14 @@
 use leasehold::ValueMutex;
 use leasehold_test::{Backend, Kind};
 
-async fn assert_abandoned_once(mutex: &ValueMutex) {
+async fn assert_abandoned_until_released(mutex: &ValueMutex) {
     assert!(mutex.lock().await.unwrap().was_abandoned());
+    // Dropping that guard did not reset the report.
     let guard = mutex.lock().await.unwrap();
-    assert!(!guard.was_abandoned());
+    assert!(guard.was_abandoned());
     guard.release().await.unwrap();
+    assert!(!mutex.lock().await.unwrap().was_abandoned());
+    assert!(!mutex.lock().await.unwrap().was_abandoned());
 }
 
 pub(super) async fn a_panic_a_loss_and_a_close_abandon_the_lock(kind: Kind) {
@@ -19,12 +22,12 @@ pub(super) async fn a_panic_a_loss_and_a_close_abandon_the_lock(kind: Kind) {
         panic!("expected");
     });
     assert!(task.await.unwrap_err().is_panic());
-    assert_abandoned_once(&mutex).await;
+    assert_abandoned_until_released(&mutex).await;
 
     let evicted = two.value_mutex("v").lock().await.unwrap();
     one.mutex("v").force_unlock().await.unwrap();
     evicted.release().await.unwrap_err();
-    assert_abandoned_once(&mutex).await;
+    assert_abandoned_until_released(&mutex).await;
 
     let too_large = vec![0; 2 << 20];
     mutex
@@ -34,11 +37,11 @@ pub(super) async fn a_panic_a_loss_and_a_close_abandon_the_lock(kind: Kind) {
         .store(&too_large)
         .await
         .unwrap_err();
-    assert_abandoned_once(&mutex).await;
+    assert_abandoned_until_released(&mutex).await;
 
     let _closed = two.value_mutex("v").lock().await.unwrap();
     two.close_and_release().await;
-    assert_abandoned_once(&mutex).await;
+    assert_abandoned_until_released(&mutex).await;
 }
 
 pub(super) async fn a_hold_without_a_guard_does_not_hide_an_abandonment(kind: Kind) {
@@ -50,5 +53,5 @@ pub(super) async fn a_hold_without_a_guard_does_not_hide_an_abandonment(kind: Ki
     client.mutex("v").force_unlock().await.unwrap();
     mutex.clone().json::<u32>().lock().await.unwrap_err();
     drop(client.mutex("v").lock().await.unwrap());
-    assert_abandoned_once(&mutex).await;
+    assert_abandoned_until_released(&mutex).await;
 }
