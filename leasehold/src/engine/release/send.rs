@@ -37,18 +37,29 @@ pub(super) async fn release(engine: &Engine, hold: &Hold) -> (Result<()>, bool) 
     let requests = pin!(send_release(engine, hold));
     let requests = pin!(in_span(&span, requests));
     let result = shared.shutdown.while_open(requests).await;
-    let outcome = match &result {
-        Ok(()) => ReleaseOutcome::Freed,
-        Err(Error::Lost(_)) => ReleaseOutcome::Lost,
-        Err(_) => ReleaseOutcome::Unconfirmed,
-    };
-    let telemetry = &shared.telemetry;
-    telemetry.released(&span, &spec.name, &spec.id, ReleasedBy::Caller, outcome);
+    let outcome = report_release(shared, &span, spec, result.as_ref().err());
     let is_complete = outcome != ReleaseOutcome::Unconfirmed && !spec.in_flight.is_pending();
     if is_complete {
         spec.unregister();
     }
     (result, is_complete)
+}
+
+/// Records the result of a release that a caller has awaited.
+pub(in crate::engine) fn report_release(
+    shared: &Shared,
+    span: &tracing::Span,
+    spec: &HoldSpec,
+    error: Option<&Error>,
+) -> ReleaseOutcome {
+    let outcome = match error {
+        None => ReleaseOutcome::Freed,
+        Some(Error::Lost(_)) => ReleaseOutcome::Lost,
+        Some(_) => ReleaseOutcome::Unconfirmed,
+    };
+    let telemetry = &shared.telemetry;
+    telemetry.released(span, &spec.name, &spec.id, ReleasedBy::Caller, outcome);
+    outcome
 }
 
 /// Submits the release of a granted hold, for which the store may use native commands.

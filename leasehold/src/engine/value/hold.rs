@@ -1,5 +1,6 @@
 //! A hold that can write the value, and whose release tells the next holder how it ended.
 
+use std::pin::pin;
 use std::sync::Arc;
 
 use super::write;
@@ -8,13 +9,13 @@ use crate::engine::base::request::{AcquireRequest, WaitLimit, WaitTimer};
 use crate::engine::base::value_state::Ending;
 use crate::engine::release::hand_off::HandOff;
 use crate::engine::release::owned_hold::OwnedHold;
-use crate::engine::release::send::stop_renewal;
+use crate::engine::release::send::{report_release, stop_renewal};
 use crate::engine::state::Engine;
 use crate::error::{Error, Result};
 use crate::model::lease::LossReason;
 use crate::op::value::{Found, Update};
 use crate::store::Purpose;
-use crate::telemetry::{ReleaseOutcome, ReleasedBy};
+use crate::telemetry::in_span;
 
 /// Dropping it releases the lock.
 pub(crate) struct ValueHold {
@@ -74,11 +75,10 @@ impl ValueHold {
         hold.check_not_lost()?;
         let op = write::new(engine, hold.name(), hold.id(), update);
         let options = hold.spec.options(engine.shared.call_deadline());
-        let result = write::send(engine, &op, options, || ()).await;
-        if let Err(Error::Lost(_)) = result {
-            hold.mark_lost(LossReason::NotInStore);
-        }
-        result.map(drop)
+        let on_lost = || hold.mark_lost(LossReason::NotInStore);
+        write::send(engine, &op, options, || (), on_lost)
+            .await
+            .map(drop)
     }
 
     /// Stores the value and releases the lock in one request. Unless that succeeds, or if there is
@@ -102,20 +102,18 @@ impl ValueHold {
         let span = shared.telemetry.release_span(&spec.name, &spec.id);
         let hand_off = HandOff::begin(engine, spec, shared.clock.now());
         let wake_waiters = || hand_off.iter().for_each(HandOff::on_submitted);
-        let result = write::send(engine, &op, options, wake_waiters).await;
+        let requests = write::send(engine, &op, options, wake_waiters, || ());
+        let result = in_span(&span, pin!(requests)).await;
         if let Err(Error::Lost(_)) = result {
             shared
                 .telemetry
                 .lost(&spec.name, &spec.id, LossReason::NotInStore);
         }
+        report_release(shared, &span, spec, result.as_ref().err());
         let reply = result?;
         if let Some(hand_off) = hand_off {
             hand_off.on_reply(shared, &spec.name, reply);
         }
-        let (by, outcome) = (ReleasedBy::Caller, ReleaseOutcome::Freed);
-        shared
-            .telemetry
-            .released(&span, &spec.name, &spec.id, by, outcome);
         spec.unregister();
         self.owned.disarm();
         Ok(())

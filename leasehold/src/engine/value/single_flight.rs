@@ -91,6 +91,7 @@ impl Waiter<'_> {
             .subscription
             .as_ref()
             .map_or(ReadMode::Value, |_| ReadMode::ValueAndLock);
+        let deadline = deadline.min(self.engine.shared.call_deadline());
         let current = read(&self.engine.shared, &self.request.name, mode, deadline).await;
         if std::mem::take(&mut self.is_slow_poll)
             && !matches!(

@@ -25,7 +25,7 @@ pub(crate) async fn store_as(
         new(engine, name, hold, update),
         engine.shared.call_deadline(),
     );
-    send(engine, &op, RequestOptions::new(deadline), || ())
+    send(engine, &op, RequestOptions::new(deadline), || (), || ())
         .await
         .map(drop)
 }
@@ -40,6 +40,7 @@ pub(super) async fn send(
     op: &Write,
     options: RequestOptions,
     on_submitted: impl Fn(),
+    on_lost: impl FnOnce(),
 ) -> Result<Released> {
     let shared = &*engine.shared;
     let _in_flight = shared.reaper.in_flight();
@@ -55,7 +56,10 @@ pub(super) async fn send(
         outcome
     };
     let error = match retry(shared.clock, options.deadline, attempt).await {
-        Ok(Released::Gone) => NOT_HOLDER,
+        Ok(Released::Gone) => {
+            on_lost();
+            NOT_HOLDER
+        }
         Ok(reply) => return Ok(reply),
         Err(error) => error,
     };
