@@ -32,7 +32,7 @@ pub(crate) async fn measure(run: &Run, report: &mut Report) -> Result<(), BoxErr
                 .lock()
                 .await?;
             let new = append(guard.value());
-            guard.commit(&new).await?;
+            guard.commit(new).await?;
         } else {
             let guard = client.mutex(&name).lock().await?;
             let old: Option<Vec<u8>> = data.get(&key).await?;

@@ -34,7 +34,10 @@ pub(super) async fn value(client: &Client, task: &Value) -> Result<Exit, Command
         mutex = mutex.value_ttl(ttl);
     }
     if let Some((hold, value)) = &task.write {
-        mutex.store_as(hold, value.as_ref()).await?;
+        match value {
+            Some(value) => mutex.store_as(hold, value.clone()).await?,
+            None => mutex.clear_as(hold).await?,
+        }
         return Ok(Exit::Success);
     }
     let Some(bytes) = mutex.get().await? else {

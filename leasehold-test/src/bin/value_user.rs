@@ -67,9 +67,9 @@ async fn guarded(client: &Client, name: &str) -> &'static str {
     let guard = mutex.lock().await.unwrap();
     let next = guard.value().map_or(1, |count| count + 1);
     let result = if prompt("read").await == "unchecked" {
-        mutex.store_as(guard.hold_id(), Some(&next)).await
+        mutex.store_as(guard.hold_id(), next).await
     } else {
-        guard.commit(&next).await
+        guard.commit(next).await
     };
     match result {
         Ok(()) => "acknowledged",

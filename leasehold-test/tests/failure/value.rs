@@ -30,9 +30,9 @@ async fn every_request_for_a_value_succeeds_after_a_disconnect() {
             let fault = proxy.inject(Trigger::script(script).nth(nth), point, Action::Disconnect);
             let mut guard = mutex.lock().await.unwrap();
             assert!(!guard.was_abandoned());
-            guard.store(&0).await.unwrap();
+            guard.store(0).await.unwrap();
             count += 1;
-            guard.commit(&count).await.unwrap();
+            guard.commit(count).await.unwrap();
             let guard = mutex.lock().await.unwrap();
             assert_eq!(
                 (guard.value(), guard.was_abandoned()),
@@ -60,9 +60,9 @@ async fn a_commit_that_the_next_holder_has_replaced_is_unknown_and_not_lost() {
         Point::AfterExecution,
         Action::Stall,
     );
-    let (result, ()) = tokio::join!(first.lock().await.unwrap().commit(&1), async {
+    let (result, ()) = tokio::join!(first.lock().await.unwrap().commit(1), async {
         fault.fired().await;
-        next.lock().await.unwrap().commit(&2).await.unwrap();
+        next.lock().await.unwrap().commit(2).await.unwrap();
         proxy.disconnect_all();
     });
     assert!(result.unwrap_err().outcome_is_unknown());
@@ -113,7 +113,7 @@ async fn a_write_fails_at_maxmemory_and_is_unknown_without_its_replica() {
         .query::<()>(&["CONFIG", "SET", "maxmemory", "1"])
         .await;
     assert!(matches!(
-        guard.store(&1).await,
+        guard.store(1).await,
         Err(Error::Refused(_) | Error::Timeout(_))
     ));
     assert_eq!(mutex.get().await.unwrap(), None);
@@ -121,14 +121,14 @@ async fn a_write_fails_at_maxmemory_and_is_unknown_without_its_replica() {
         .query::<()>(&["CONFIG", "SET", "maxmemory", "0"])
         .await;
     replica.pause();
-    assert!(guard.commit(&2).await.unwrap_err().outcome_is_unknown());
+    assert!(guard.commit(2).await.unwrap_err().outcome_is_unknown());
 }
 
 #[tokio::test]
 async fn concurrent_readers_of_a_value_share_one_request() {
     let server = Server::start().await;
     let mutex = connect(&server.url()).await;
-    mutex.lock().await.unwrap().commit(&1).await.unwrap();
+    mutex.lock().await.unwrap().commit(1).await.unwrap();
     let reads = server.calls("hget").await;
     let calls = (0..20).map(|_| mutex.get_or_compute(async |_| Err(())));
     for result in futures_util::future::join_all(calls).await {
@@ -172,7 +172,13 @@ async fn the_transfer_of_a_large_value_may_outlast_the_response_timeout() {
         builder.connect(&url).await.unwrap().value_mutex("v"),
         vec![7; 400_000],
     );
-    mutex.lock().await.unwrap().commit(&value).await.unwrap();
+    mutex
+        .lock()
+        .await
+        .unwrap()
+        .commit(value.clone())
+        .await
+        .unwrap();
     assert!(mutex.get().await.unwrap() == Some(value));
 }
 
@@ -201,14 +207,14 @@ async fn late_copies_of_retried_requests_restore_no_earlier_value() {
     let late_acquire = withhold(&proxy, "value_acquire");
     let mut guard = first.try_lock().await.unwrap().unwrap();
     let late_store = withhold(&proxy, "value_write");
-    guard.store(&1).await.unwrap();
-    next.store_as(guard.hold_id(), Some(&2)).await.unwrap();
+    guard.store(1).await.unwrap();
+    next.store_as(guard.hold_id(), 2).await.unwrap();
     late_store(&server).await;
     assert_eq!(next.get().await.unwrap(), Some(2));
 
     let late_commit = withhold(&proxy, "value_write");
-    guard.commit(&3).await.unwrap();
-    next.lock().await.unwrap().commit(&4).await.unwrap();
+    guard.commit(3).await.unwrap();
+    next.lock().await.unwrap().commit(4).await.unwrap();
     late_acquire(&server).await;
     late_commit(&server).await;
     assert_eq!(next.get().await.unwrap(), Some(4));
@@ -222,7 +228,7 @@ async fn a_commit_after_close_releases_the_lock_as_abandoned() {
         let client = long_timeouts().connect(&server.url()).await.unwrap();
         let guard = client.value_mutex("v").lock().await.unwrap();
         client.close().await;
-        assert!(matches!(guard.commit(&vec![]).await, Err(Error::Closed(_))));
+        assert!(matches!(guard.commit(vec![]).await, Err(Error::Closed(_))));
         let guard = next.try_lock_for(HANG).await.unwrap().unwrap();
         assert!(guard.was_abandoned());
         guard.release().await.unwrap();

@@ -448,7 +448,7 @@ async fn the_documented_acl_supports_values() {
         Ok(1)
     );
     let mut guard = mutex.lock().await.unwrap();
-    guard.store(&2).await.unwrap();
+    guard.store(2).await.unwrap();
     guard.clear().await.unwrap();
     guard.release().await.unwrap();
 }

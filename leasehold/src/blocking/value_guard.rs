@@ -47,7 +47,7 @@ impl<T> ValueGuard<T> {
     ///
     /// Panics if called from an async context.
     #[track_caller]
-    pub fn store(&mut self, value: &T) -> Result<()> {
+    pub fn store(&mut self, value: T) -> Result<()> {
         self.driver.call(self.inner.store(value))
     }
 
@@ -75,7 +75,7 @@ impl<T> ValueGuard<T> {
     ///
     /// Panics if called from an async context.
     #[track_caller]
-    pub fn commit(self, value: &T) -> Result<()> {
+    pub fn commit(self, value: T) -> Result<()> {
         self.driver.call(self.inner.commit(value))
     }
 

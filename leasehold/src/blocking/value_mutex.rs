@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use super::driver::Driver;
 use super::{Interrupt, Lease, ValueGuard};
-use crate::engine::value::Flight;
 use crate::error::Result;
 use crate::lock::{LockOptions, setters};
 use crate::model::HoldId;
@@ -128,6 +127,27 @@ impl<T> ValueMutex<T> {
         Ok(guard.map(|guard| ValueGuard::new(guard, &self.driver)))
     }
 
+    /// Like [`try_lock_for`](Self::try_lock_for), but `interrupt` can end the wait with an error.
+    ///
+    /// # Errors
+    ///
+    /// Returns the same errors as the async [`try_lock_for`](crate::ValueMutex::try_lock_for).
+    ///
+    /// # Panics
+    ///
+    /// Panics if called from an async context.
+    #[track_caller]
+    pub fn try_lock_for_interruptibly(
+        &self,
+        wait: Duration,
+        interrupt: &Interrupt,
+    ) -> Result<Option<ValueGuard<T>>> {
+        let guard = self
+            .driver
+            .call(interrupt.run(self.inner.try_lock_for(wait)))?;
+        Ok(guard.map(|guard| ValueGuard::new(guard, &self.driver)))
+    }
+
     /// Reads the value without acquiring the lock or waiting for replicas.
     ///
     /// # Errors
@@ -159,16 +179,49 @@ impl<T> ValueMutex<T> {
         &self,
         compute: impl FnOnce(Lease) -> Result<T, E>,
     ) -> Result<Result<T, E>> {
-        let hold = match self.driver.call(self.inner.get_or_acquire())? {
-            Flight::Stored(value) => return Ok(Ok(value)),
-            Flight::Missing(hold) => hold,
-        };
-        let lease = crate::Lease::new(hold.owned.hold());
-        let computed = compute(Lease::new(lease, &self.driver));
-        self.driver.call(self.inner.commit_computed(hold, computed))
+        self.get_or_compute_interruptibly(&Interrupt::new(), compute)
     }
 
-    /// Stores `value` for `hold`, or removes it if that is `None`, without a guard.
+    /// Like [`get_or_compute`](Self::get_or_compute), but `interrupt` can end the wait.
+    ///
+    /// # Errors
+    ///
+    /// Returns the same errors as the async [`get_or_compute`](crate::ValueMutex::get_or_compute).
+    ///
+    /// # Panics
+    ///
+    /// Panics if called from an async context.
+    #[track_caller]
+    pub fn get_or_compute_interruptibly<E>(
+        &self,
+        interrupt: &Interrupt,
+        compute: impl FnOnce(Lease) -> Result<T, E>,
+    ) -> Result<Result<T, E>> {
+        let guard = match self.driver.call(interrupt.run(self.inner.get_or_lock()))? {
+            Ok(value) => return Ok(Ok(value)),
+            Err(guard) => guard,
+        };
+        match compute(Lease::new(guard.lease(), &self.driver)) {
+            Ok(value) => self.driver.call(guard.commit_and_return(value)).map(Ok),
+            Err(error) => Ok(Err(error)),
+        }
+    }
+
+    /// Removes the value for `hold`, without a guard.
+    ///
+    /// # Errors
+    ///
+    /// Returns the same errors as the async [`clear_as`](crate::ValueMutex::clear_as).
+    ///
+    /// # Panics
+    ///
+    /// Panics if called from an async context.
+    #[track_caller]
+    pub fn clear_as(&self, hold: &HoldId) -> Result<()> {
+        self.driver.call(self.inner.clear_as(hold))
+    }
+
+    /// Stores `value` for `hold`, without a guard.
     ///
     /// # Errors
     ///
@@ -178,7 +231,7 @@ impl<T> ValueMutex<T> {
     ///
     /// Panics if called from an async context.
     #[track_caller]
-    pub fn store_as(&self, hold: &HoldId, value: Option<&T>) -> Result<()> {
+    pub fn store_as(&self, hold: &HoldId, value: T) -> Result<()> {
         self.driver.call(self.inner.store_as(hold, value))
     }
 }

@@ -67,7 +67,7 @@ impl<T> ValueGuard<T> {
     ///
     /// If the future is dropped, the value may or may not be stored.
     #[doc(alias = "set", alias = "checkpoint")]
-    pub async fn store(&mut self, value: &T) -> Result<()> {
+    pub async fn store(&mut self, value: T) -> Result<()> {
         self.update(Some(value)).await
     }
 
@@ -81,9 +81,11 @@ impl<T> ValueGuard<T> {
         self.update(None).await
     }
 
-    async fn update(&mut self, value: Option<&T>) -> Result<()> {
+    async fn update(&mut self, value: Option<T>) -> Result<()> {
         self.hold.ending = Ending::Abandoned;
-        let (update, value) = self.codec.encode(self.hold.owned.hold().name(), value)?;
+        let (update, value) = self
+            .codec
+            .encode(self.hold.owned.hold().name(), value.as_ref())?;
         self.hold.store(update).await?;
         (self.value, self.hold.ending) = (value, Ending::Unchanged);
         Ok(())
@@ -99,11 +101,16 @@ impl<T> ValueGuard<T> {
     /// # Cancel safety
     ///
     /// If the future is dropped, the lock is released, and the value may or may not be stored.
-    pub async fn commit(self, value: &T) -> Result<()> {
+    pub async fn commit(self, value: T) -> Result<()> {
+        self.commit_and_return(value).await.map(drop)
+    }
+
+    pub(crate) async fn commit_and_return(self, value: T) -> Result<T> {
         let update = self
             .codec
-            .encode(self.hold.owned.hold().name(), Some(value));
-        self.hold.commit(update.map(|(update, _)| update)).await
+            .encode(self.hold.owned.hold().name(), Some(&value));
+        self.hold.commit(update.map(|(update, _)| update)).await?;
+        Ok(value)
     }
 
     /// Releases the lock without changing the value. The lock is then not abandoned.

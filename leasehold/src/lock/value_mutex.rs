@@ -15,6 +15,7 @@ use crate::engine::{AcquireRequest, Engine, Kind, WaitLimit};
 use crate::error::Error;
 use crate::error::Result;
 use crate::model::HoldId;
+use crate::op::value::Found;
 
 /// A distributed mutex with a value that only its current holder can write.
 ///
@@ -32,8 +33,8 @@ use crate::model::HoldId;
 /// let guard = log.lock().await?;
 /// let mut bytes = guard.value().cloned().unwrap_or_default();
 /// bytes.extend(b"started");
-/// guard.commit(&bytes).await?;
-/// assert_eq!(log.get().await?, Some(bytes));
+/// guard.commit(bytes).await?;
+/// assert_eq!(log.get().await?, Some("started".into()));
 /// # Ok(())
 /// # }
 /// ```
@@ -61,7 +62,7 @@ impl ValueMutex {
     /// # let client = leasehold::Client::memory();
     /// let guard = client.value_mutex("lock:invoices").json::<u64>().lock().await?;
     /// let next = guard.value().map_or(1, |last| last + 1);
-    /// guard.commit(&next).await?;
+    /// guard.commit(next).await?;
     /// # Ok(())
     /// # }
     /// ```
@@ -186,39 +187,27 @@ impl<T> ValueMutex<T> {
         &self,
         compute: impl AsyncFnOnce(Lease) -> Result<T, E>,
     ) -> Result<Result<T, E>> {
-        let hold = match self.get_or_acquire().await? {
-            Flight::Stored(value) => return Ok(Ok(value)),
-            Flight::Missing(hold) => hold,
+        let guard = match self.get_or_lock().await? {
+            Ok(value) => return Ok(Ok(value)),
+            Err(guard) => guard,
         };
-        let lease = Lease::new(hold.owned.hold());
-        let computed = lease.while_held(compute(lease.clone())).await?;
-        self.commit_computed(hold, computed).await
+        let lease = guard.lease();
+        match lease.while_held(compute(lease.clone())).await? {
+            Ok(value) => guard.commit_and_return(value).await.map(Ok),
+            Err(error) => Ok(Err(error)),
+        }
     }
 
-    pub(crate) async fn get_or_acquire(&self) -> Result<Flight<T>> {
+    /// Returns the value, or else the guard under which the caller must compute it.
+    pub(crate) async fn get_or_lock(&self) -> Result<Result<T, ValueGuard<T>>> {
         let (options, request) = (&self.options, self.request()?);
-        let flight = value::get_or_acquire(&options.engine, &request, options.outage).await?;
-        Ok(match flight {
-            Flight::Stored(bytes) => Flight::Stored(self.codec.decode(&request.name, bytes)?),
-            Flight::Missing(hold) => Flight::Missing(hold),
-        })
+        match value::get_or_acquire(&options.engine, &request, options.outage).await? {
+            Flight::Stored(bytes) => self.codec.decode(&request.name, bytes).map(Ok),
+            Flight::Missing(hold) => ValueGuard::new(hold, Found::default(), self.codec).map(Err),
+        }
     }
 
-    pub(crate) async fn commit_computed<E>(
-        &self,
-        hold: ValueHold,
-        computed: Result<T, E>,
-    ) -> Result<Result<T, E>> {
-        let value = match computed {
-            Ok(value) => value,
-            Err(error) => return Ok(Err(error)),
-        };
-        let update = self.codec.encode(hold.owned.hold().name(), Some(&value));
-        hold.commit(update.map(|(update, _)| update)).await?;
-        Ok(Ok(value))
-    }
-
-    /// Stores `value` for `hold`, or removes it if that is `None`, without a guard.
+    /// Stores `value` for `hold`, without a guard.
     ///
     /// `hold` may belong to any process, such as the `leasehold run` that started this one. It must
     /// hold a mutex in the hash format, a fair mutex or a write lock of this name.
@@ -226,9 +215,22 @@ impl<T> ValueMutex<T> {
     /// # Errors
     ///
     /// Returns the same errors as [`ValueGuard::store`]. For a reader, that is [`Error::Lost`].
-    pub async fn store_as(&self, hold: &HoldId, value: Option<&T>) -> Result<()> {
+    pub async fn store_as(&self, hold: &HoldId, value: T) -> Result<()> {
+        self.update_as(hold, Some(value)).await
+    }
+
+    /// Removes the value for `hold`, without a guard.
+    ///
+    /// # Errors
+    ///
+    /// Returns the same errors as [`store_as`](Self::store_as).
+    pub async fn clear_as(&self, hold: &HoldId) -> Result<()> {
+        self.update_as(hold, None).await
+    }
+
+    async fn update_as(&self, hold: &HoldId, value: Option<T>) -> Result<()> {
         let name = self.options.key()?;
-        let (update, _) = self.codec.encode(&name, value)?;
+        let (update, _) = self.codec.encode(&name, value.as_ref())?;
         value::store_as(&self.options.engine, &name, hold, update).await
     }
 

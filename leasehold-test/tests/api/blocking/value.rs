@@ -2,7 +2,7 @@
 
 use std::thread;
 
-use leasehold::blocking::Client;
+use leasehold::blocking::{Client, Interrupt};
 
 #[test]
 fn threads_compute_a_value_once_and_then_increment_it() {
@@ -13,7 +13,7 @@ fn threads_compute_a_value_once_and_then_increment_it() {
                 assert!(mutex.get_or_compute(|_| Ok::<_, ()>(100)).unwrap().unwrap() >= 100);
                 let guard = mutex.lock().unwrap();
                 let next = guard.value().unwrap() + 1;
-                guard.commit(&next).unwrap();
+                guard.commit(next).unwrap();
             });
         }
     });
@@ -26,4 +26,15 @@ fn a_panic_of_the_computation_abandons_the_lock() {
     let compute = || mutex.get_or_compute::<()>(|_| panic!("expected"));
     thread::scope(|scope| scope.spawn(compute).join()).unwrap_err();
     assert!(mutex.lock().unwrap().was_abandoned());
+}
+
+#[test]
+fn an_interrupt_ends_the_wait_for_a_value() {
+    let (mutex, interrupt) = (Client::memory().value_mutex("v"), Interrupt::new());
+    let _holder = mutex.lock().unwrap();
+    thread::scope(|scope| {
+        scope.spawn(|| interrupt.interrupt());
+        let result = mutex.get_or_compute_interruptibly(&interrupt, |_| Err(()));
+        assert!(matches!(result, Err(leasehold::Error::Interrupted)));
+    });
 }

@@ -18,8 +18,8 @@ use crate::op::value::{Current, ReadMode};
 use crate::telemetry::WakeCause;
 
 /// How the wait for a value ended.
-pub(crate) enum Flight<T> {
-    Stored(T),
+pub(crate) enum Flight {
+    Stored(Vec<u8>),
     Missing(ValueHold),
 }
 
@@ -28,7 +28,7 @@ pub(crate) async fn get_or_acquire(
     engine: &Arc<Engine>,
     request: &AcquireRequest,
     outage: Duration,
-) -> Result<Flight<Vec<u8>>> {
+) -> Result<Flight> {
     let clock = engine.shared.clock;
     let mut waiter = Waiter {
         engine,
@@ -63,7 +63,7 @@ struct Waiter<'a> {
 
 impl Waiter<'_> {
     /// Reads the value. If there is none, acquires the lock or sleeps until something changes.
-    async fn step(&mut self, deadline: Timestamp) -> Result<Option<Flight<Vec<u8>>>> {
+    async fn step(&mut self, deadline: Timestamp) -> Result<Option<Flight>> {
         let Current { value, busy_for } = self.read(deadline).await?;
         if let Some(value) = value {
             return Ok(Some(Flight::Stored(Arc::unwrap_or_clone(value))));

@@ -34,7 +34,7 @@ pub(super) async fn a_panic_a_loss_and_a_close_abandon_the_lock(kind: Kind) {
         .lock()
         .await
         .unwrap()
-        .store(&too_large)
+        .store(too_large)
         .await
         .unwrap_err();
     assert_abandoned_until_released(&mutex).await;
@@ -49,7 +49,7 @@ pub(super) async fn a_hold_without_a_guard_does_not_hide_an_abandonment(kind: Ki
     let client = backend.client().await;
     let mutex = client.value_mutex("v");
     let mut evicted = mutex.lock().await.unwrap();
-    evicted.store(&b"text".to_vec()).await.unwrap();
+    evicted.store(b"text".to_vec()).await.unwrap();
     client.mutex("v").force_unlock().await.unwrap();
     mutex.clone().json::<u32>().lock().await.unwrap_err();
     drop(client.mutex("v").lock().await.unwrap());

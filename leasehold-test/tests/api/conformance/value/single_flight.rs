@@ -26,7 +26,7 @@ pub(super) async fn waiters_read_a_value_without_acquiring_the_lock(kind: Kind) 
     let (one, two) = backend.clients().await;
     let mut guard = one.value_mutex("v").json().lock().await.unwrap();
     let waiters = waiters(&two).await;
-    guard.store(&0).await.unwrap();
+    guard.store(0).await.unwrap();
     assert_eq!(step("the waiters", waiters.join_all()).await, [0; 10]);
     guard.release().await.unwrap();
 }

@@ -14,14 +14,14 @@ pub(super) async fn any_bytes_pass_from_holder_to_holder(kind: Kind) {
         assert_eq!(guard.value(), last.as_ref());
         assert!(guard.token().is_some() && !guard.was_abandoned());
         assert!(two.mutex("v").try_lock().await.unwrap().is_none());
-        guard.commit(&bytes).await.unwrap();
+        guard.commit(bytes.clone()).await.unwrap();
         last = Some(bytes);
         assert_eq!(two.value_mutex("v").get().await.unwrap(), last);
     }
     assert_eq!(two.value_mutex("{v}").get().await.unwrap(), None);
     assert!(two.list("{v}*").await.unwrap().is_empty());
     let mut guard = mutex.lock().await.unwrap();
-    guard.store(&vec![1]).await.unwrap();
+    guard.store(vec![1]).await.unwrap();
     assert_eq!(guard.value(), Some(&vec![1]));
     guard.clear().await.unwrap();
     assert_eq!((guard.value(), mutex.get().await.unwrap()), (None, None));
@@ -36,11 +36,11 @@ pub(super) async fn a_stale_holder_changes_nothing(kind: Kind) {
         let mut stale = mutex.lock().await.unwrap();
         client.mutex("v").force_unlock().await.unwrap();
         let mut current = mutex.lock().await.unwrap();
-        current.store(&1).await.unwrap();
+        current.store(1).await.unwrap();
         let result = if commits {
-            stale.commit(&2).await
+            stale.commit(2).await
         } else {
-            stale.store(&2).await
+            stale.store(2).await
         };
         assert!(matches!(result, Err(Error::Lost(_))), "{result:?}");
         assert_eq!(mutex.get().await.unwrap(), Some(1));
@@ -55,13 +55,13 @@ pub(super) async fn a_writer_can_store_and_a_reader_cannot(kind: Kind) {
     let reader = client.rw_lock("v").read().await.unwrap();
     let is_refused = async || {
         matches!(
-            mutex.store_as(reader.hold_id(), Some(&2)).await,
+            mutex.store_as(reader.hold_id(), 2).await,
             Err(Error::Lost(_))
         )
     };
     assert!(is_refused().await);
     let writer = reader.try_upgrade().await.unwrap().unwrap();
-    mutex.store_as(writer.hold_id(), Some(&1)).await.unwrap();
+    mutex.store_as(writer.hold_id(), 1).await.unwrap();
     assert!(is_refused().await);
     assert_eq!(mutex.get().await.unwrap(), Some(1));
 }
@@ -77,7 +77,7 @@ pub(super) async fn each_write_sets_or_removes_the_expiry(kind: Kind) {
         expiring.clone().value_ttl(LONG),
         expiring.clone().value_ttl(ttl),
     ] {
-        mutex.lock().await.unwrap().commit(&1).await.unwrap();
+        mutex.lock().await.unwrap().commit(1).await.unwrap();
     }
     eventually("the expiry", async || {
         expiring.get().await.unwrap().is_none()
@@ -93,14 +93,14 @@ pub(super) async fn a_value_that_nobody_could_read_is_refused(kind: Kind) {
     let mutex = backend.client().await.value_mutex("v");
     let guard = mutex.clone().json().lock().await.unwrap();
     assert!(matches!(
-        guard.commit(&f64::NAN).await,
+        guard.commit(f64::NAN).await,
         Err(Error::Config(_))
     ));
     let (mut guard, mut bytes) = (mutex.lock().await.unwrap(), vec![b'x'; 1 << 20]);
     assert!(guard.was_abandoned());
-    guard.store(&bytes).await.unwrap();
+    guard.store(bytes.clone()).await.unwrap();
     bytes.push(0);
-    assert!(matches!(guard.store(&bytes).await, Err(Error::Config(_))));
+    assert!(matches!(guard.store(bytes).await, Err(Error::Config(_))));
     assert_eq!(mutex.get().await.unwrap().unwrap().len(), 1 << 20);
 }
 
@@ -110,7 +110,13 @@ pub(super) async fn an_undecodable_value_stays_and_its_lock_is_released(kind: Ki
         backend.client().await.value_mutex("v"),
         br#""secret""#.to_vec(),
     );
-    mutex.lock().await.unwrap().commit(&bytes).await.unwrap();
+    mutex
+        .lock()
+        .await
+        .unwrap()
+        .commit(bytes.clone())
+        .await
+        .unwrap();
     let typed = mutex.clone().json::<u32>();
     for error in [
         typed.get().await.unwrap_err(),
