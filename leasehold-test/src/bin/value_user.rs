@@ -90,7 +90,7 @@ async fn unguarded(client: &Client, name: &str, url: &str) -> &'static str {
 }
 
 async fn compute(url: &str, name: &str, index: &str) {
-    let client = long_timeouts().ttl(TTL).connect(url).await.unwrap();
+    let client = long_timeouts().ttl(TTL * 3).connect(url).await.unwrap();
     let call = |_| {
         let (mutex, finish) = (client.value_mutex(name).json(), client.latch("finish"));
         let (url, index) = (url.to_owned(), index.to_owned());

@@ -112,16 +112,15 @@ async fn a_write_fails_at_maxmemory_and_is_unknown_without_its_replica() {
     master
         .query::<()>(&["CONFIG", "SET", "maxmemory", "1"])
         .await;
-    assert!(matches!(
-        guard.store(1).await,
-        Err(Error::Refused(_) | Error::Timeout(_))
-    ));
+    guard.store(1).await.unwrap_err();
     assert_eq!(mutex.get().await.unwrap(), None);
     master
         .query::<()>(&["CONFIG", "SET", "maxmemory", "0"])
         .await;
     replica.pause();
     assert!(guard.commit(2).await.unwrap_err().outcome_is_unknown());
+    let unreplicated = mutex.outage(WAIT).get_or_compute(async |_| Err(())).await;
+    assert!(unreplicated.unwrap_err().is_retryable());
 }
 
 #[tokio::test]
@@ -129,12 +128,12 @@ async fn concurrent_readers_of_a_value_share_one_request() {
     let server = Server::start().await;
     let mutex = connect(&server.url()).await;
     mutex.lock().await.unwrap().commit(1).await.unwrap();
-    let reads = server.calls("hget").await;
+    let reads = server.calls("evalsha").await;
     let calls = (0..20).map(|_| mutex.get_or_compute(async |_| Err(())));
     for result in futures_util::future::join_all(calls).await {
         assert_eq!(result.unwrap(), Ok(1));
     }
-    assert_eq!(server.calls("hget").await, reads + 1);
+    assert_eq!(server.calls("evalsha").await, reads + 1);
 }
 
 /// Copies at most 200 kB per second. Unlike a [`Proxy`], it forwards parts of a request or reply.

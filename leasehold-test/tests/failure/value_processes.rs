@@ -137,7 +137,9 @@ async fn a_guarded_counter_loses_no_acknowledged_increment() {
     let (tally, count) = increment("guarded", &["HGET", "{x}:leasehold_value", "value"]).await;
     let (acknowledged, stale) = (tally.acknowledged.get(), tally.stale.take());
     assert!((acknowledged..=acknowledged + tally.unknown.get()).contains(&count));
-    assert!(stale.contains(&"lost".to_owned()) && !stale.contains(&"acknowledged".to_owned()));
+    assert!(!stale.contains(&"acknowledged".to_owned()));
+    // The client itself refuses two. Others are unknown if their connection ends.
+    assert!(stale.iter().filter(|outcome| *outcome == "lost").count() > 2);
 }
 
 #[tokio::test]
