@@ -6,7 +6,7 @@ use leasehold::HoldId;
 use leasehold::testing::{Call, RwCall, WriterCall};
 use leasehold_test::{Kind, Random};
 
-use crate::stores::{HOLDS, Step, TTLS, Tampering, assert_steps_match, random_rw_call};
+use crate::stores::{HOLDS, Step, TTLS, Tampering, assert_sequences_match, random_rw_call};
 
 fn random_step(random: &mut Random, kind: Kind) -> Step {
     let name = "m".to_owned();
@@ -48,11 +48,8 @@ fn random_step(random: &mut Random, kind: Kind) -> Step {
 }
 
 async fn assert_matches_memory(kind: Kind, what: &str) {
-    let mut random = Random::seeded(what);
-    for _ in 0..leasehold_test::iterations(2, 10) {
-        let steps = (0..150).map(|_| random_step(&mut random, kind));
-        assert_steps_match(kind, steps.collect()).await;
-    }
+    let steps = |random: &mut Random| (0..150).map(|_| random_step(random, kind)).collect();
+    assert_sequences_match(kind, what, steps).await;
 }
 
 #[tokio::test]

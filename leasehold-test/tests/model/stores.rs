@@ -810,9 +810,18 @@ async fn shrink(kind: Kind, mut steps: Vec<Step>, mut error: String) -> (Vec<Ste
 }
 
 async fn assert_matches_memory(kind: Kind, what: &str, steps: StepKinds) {
+    assert_sequences_match(kind, what, |random| random_steps(random, steps)).await;
+}
+
+/// Compares a store with the memory store on several sequences from `generate`.
+pub(crate) async fn assert_sequences_match(
+    kind: Kind,
+    what: &str,
+    generate: impl Fn(&mut Random) -> Vec<Step>,
+) {
     let mut random = Random::seeded(what);
     for _ in 0..leasehold_test::iterations(2, 10) {
-        assert_steps_match(kind, random_steps(&mut random, steps)).await;
+        assert_steps_match(kind, generate(&mut random)).await;
     }
 }
 

@@ -6,7 +6,7 @@ use leasehold::HoldId;
 use leasehold::testing::{Call, ValueCall};
 use leasehold_test::{Kind, Random};
 
-use crate::stores::{HOLDS, Step, TTLS, assert_steps_match, random_rw_call};
+use crate::stores::{HOLDS, Step, TTLS, assert_sequences_match, random_rw_call};
 
 const VALUES: [Option<&[u8]>; 5] = [None, Some(b""), Some(b"7"), Some(b"%41"), Some(b"\0\xff")];
 const KEYS: [&str; 3] = ["m", "{m}:leasehold_value", "{m}:leasehold_holder"];
@@ -42,11 +42,8 @@ fn random_step(random: &mut Random, kind: Kind) -> Step {
 }
 
 async fn assert_matches_memory(kind: Kind, what: &str) {
-    let mut random = Random::seeded(what);
-    for _ in 0..leasehold_test::iterations(2, 10) {
-        let steps = (0..150).map(|_| random_step(&mut random, kind));
-        assert_steps_match(kind, steps.collect()).await;
-    }
+    let steps = |random: &mut Random| (0..150).map(|_| random_step(random, kind)).collect();
+    assert_sequences_match(kind, what, steps).await;
 }
 
 #[tokio::test]
