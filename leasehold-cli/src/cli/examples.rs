@@ -123,8 +123,8 @@ pub(super) const LATCH: &str = "Examples:
   leasehold latch latch:import wait --wait 1h";
 
 pub(super) const VALUE: &str = "Examples:
-  # Store a checkpoint under the lock
-  leasehold run lock:import -- leasehold value lock:import set 42
+  # Store a checkpoint; inside `run`, omit --hold
+  leasehold value lock:import set 42 --hold \"$hold\"
 
   # Print it
   leasehold value lock:import";
