@@ -29,6 +29,12 @@ async fn wait_subscribed(client: &Client, channels: usize) {
     waiters_parked(client).await;
 }
 
+/// A waiter that has polled a plain lock tracks its key. The invalidation can then arrive before
+/// the release's notification, and counts as a fallback.
+async fn untracked_client(store: &Backend) -> Client {
+    store.build(Client::builder().key_tracking(false)).await
+}
+
 fn assert_no_fallback_wake(client: &Client) {
     let Stats {
         woken_by_timer,
@@ -46,7 +52,7 @@ fn assert_no_leaks(client: &Client) {
 
 pub(super) async fn a_waiter_is_woken_by_a_release(kind: Kind) {
     let store = Backend::start(kind).await;
-    let (one, two) = store.clients().await;
+    let (one, two) = (store.client().await, untracked_client(&store).await);
     let guard = one.mutex("m").lock().await.unwrap();
     let waiter = subscribed_waiter(&two).await;
     let begun = Instant::now();
@@ -61,7 +67,7 @@ pub(super) async fn a_waiter_is_woken_by_a_release(kind: Kind) {
 
 pub(super) async fn a_waiter_of_the_same_client_is_woken_by_a_release(kind: Kind) {
     let store = Backend::start(kind).await;
-    let client = store.client().await;
+    let client = untracked_client(&store).await;
     let guard = client.mutex("m").lock().await.unwrap();
     let waiter = subscribed_waiter(&client).await;
     let begun = Instant::now();
@@ -74,7 +80,7 @@ pub(super) async fn a_waiter_of_the_same_client_is_woken_by_a_release(kind: Kind
 
 pub(super) async fn dropping_a_guard_releases_the_lock_and_wakes_a_waiter(kind: Kind) {
     let store = Backend::start(kind).await;
-    let (one, two) = store.clients().await;
+    let (one, two) = (store.client().await, untracked_client(&store).await);
     let guard = one.mutex("m").lock().await.unwrap();
     let waiter = subscribed_waiter(&two).await;
     let begun = Instant::now();
@@ -121,7 +127,7 @@ pub(super) async fn an_uncontended_lock_never_subscribes(kind: Kind) {
 pub(super) async fn waiters_of_one_client_acquire_in_order_and_share_a_subscription(kind: Kind) {
     const WAITERS: usize = 50;
     let store = Backend::start(kind).await;
-    let (one, two) = store.clients().await;
+    let (one, two) = (store.client().await, untracked_client(&store).await);
     let guard = one.mutex("m").lock().await.unwrap();
     let order = Arc::new(Mutex::new(Vec::new()));
     let mut waiters = vec![];
@@ -168,7 +174,7 @@ pub(super) async fn a_polling_waiter_acquires_without_subscribing(kind: Kind) {
 
 pub(super) async fn a_timed_out_waiter_does_not_affect_the_next(kind: Kind) {
     let store = Backend::start(kind).await;
-    let (one, two) = store.clients().await;
+    let (one, two) = (store.client().await, untracked_client(&store).await);
     let guard = one.mutex("m").lock().await.unwrap();
     let rounds = if kind == Kind::Memory { 5 } else { 1 };
     for _ in 0..rounds {
@@ -266,7 +272,7 @@ pub(super) async fn a_dropped_release_future_still_releases(kind: Kind) {
 
 pub(super) async fn a_release_during_the_subscription_is_not_missed(kind: Kind) {
     let store = Backend::start(kind).await;
-    let (one, two) = store.clients().await;
+    let (one, two) = (store.client().await, untracked_client(&store).await);
     let mut random = Random::seeded("a_release_during_the_subscription_is_not_missed");
     for _ in 0..20 {
         let guard = one.mutex("m").lock().await.unwrap();
