@@ -167,17 +167,11 @@ async fn the_transfer_of_a_large_value_may_outlast_the_response_timeout() {
         .ttl(LONG)
         .response_timeout(WAIT)
         .call_timeout(HANG);
-    let (mutex, value) = (
-        builder.connect(&url).await.unwrap().value_mutex("v"),
-        vec![7; 400_000],
-    );
-    mutex
-        .lock()
-        .await
-        .unwrap()
-        .commit(value.clone())
-        .await
-        .unwrap();
+    let client = builder.connect(&url).await.unwrap();
+    let (mutex, value) = (client.value_mutex("v"), vec![7; 400_000]);
+    let (guard, counter) = (mutex.lock().await.unwrap(), client.counter("behind"));
+    // The client never retries an addition, so it fails if it times out behind the upload.
+    tokio::try_join!(guard.commit(value.clone()), counter.fetch_add(1)).unwrap();
     assert!(mutex.get().await.unwrap() == Some(value));
 }
 

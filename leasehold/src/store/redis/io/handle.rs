@@ -53,7 +53,6 @@ impl Handle {
             queue: Arc::clone(&self.queue),
             ticket,
             priority,
-            bytes: commands.as_bytes().len(),
             withheld,
             _standby: standby.flatten(),
         }
@@ -80,6 +79,7 @@ impl Handle {
     }
 
     /// Returns when a reply last arrived while requests had to wait, or a part of a large one.
+    /// During a large upload, returns when that should end.
     pub(crate) fn backlog_moved_at(&self) -> Option<Timestamp> {
         self.queue.backlog_moved_at()
     }
@@ -121,8 +121,6 @@ pub(crate) struct PendingReply {
     /// `None` once the reply is received or canceled.
     ticket: Option<Ticket>,
     pub(crate) priority: Priority,
-    /// The size of the request.
-    pub(crate) bytes: usize,
     withheld: Withheld,
     _standby: Option<Standby>,
 }

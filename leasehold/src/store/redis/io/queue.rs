@@ -210,7 +210,6 @@ impl Queue {
         }
     }
 
-    /// Returns when a reply last arrived while requests had to wait, or a part of a large one.
     pub(super) fn backlog_moved_at(&self) -> Option<Timestamp> {
         self.0.lock().backlog_moved_at
     }

@@ -12,6 +12,7 @@ use std::io;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker, ready};
+use std::time::Duration;
 
 use bytes::{Buf, BytesMut};
 use futures_util::pending;
@@ -21,14 +22,17 @@ use tokio::task::yield_now;
 use super::codec::{Codec, Pushes};
 use super::queue::{Queue, Requests};
 use super::window::{Window, Write};
+use crate::model::Timestamp;
 use crate::store::Clock;
 use crate::store::redis::resp::Decoder;
 
 /// The size of a full batch. With larger ones, the callers and the server would wait for each other
 /// instead of working in parallel.
 pub(super) const MAX_BATCH: usize = 32;
-/// Each part of a reply of more bytes than this postpones the response timeout.
-const LARGE_REPLY: usize = 16 << 10;
+/// The transfer of a request or reply of more bytes than this postpones the response timeout.
+const LARGE: usize = 16 << 10;
+/// The rate in bytes per ms that an upload is assumed to reach. Socket buffers hide its progress.
+const MIN_UPLOAD_RATE: usize = 128;
 
 /// A byte stream to a server.
 pub(crate) trait Stream: AsyncRead + AsyncWrite + Unpin + Send {}
@@ -40,13 +44,20 @@ pub(super) struct Task {
     stream: Box<dyn Stream>,
     queue: Arc<Queue>,
     window: Window,
-    /// The number of requests in each batch that lacks a reply, oldest first.
-    batches: VecDeque<(usize, Write)>,
+    /// The batches that lack a reply, oldest first.
+    batches: VecDeque<Batch>,
     taken: Requests,
     unwritten: BytesMut,
     decoder: Decoder,
     codec: Codec,
     callers: Vec<Waker>,
+}
+
+struct Batch {
+    requests: usize,
+    /// The size of the largest request.
+    largest: usize,
+    write: Write,
 }
 
 impl Task {
@@ -103,11 +114,19 @@ impl Task {
         let count = self.taken.list.len();
         let write = self.window.write(count, now);
         self.window.on_sent(count);
-        let mut bytes = &self.taken.bytes[..];
+        let (mut bytes, was_idle) = (&self.taken.bytes[..], self.batches.is_empty());
         for batch in self.taken.list.make_contiguous().chunks(MAX_BATCH) {
-            self.batches.push_back((batch.len(), write));
+            self.batches.push_back(Batch {
+                requests: batch.len(),
+                largest: batch.iter().fold(0, |max, request| request.bytes.max(max)),
+                write,
+            });
             self.codec
                 .encode(batch, &mut bytes, now, &mut self.unwritten);
+        }
+        if was_idle && let Some(end) = self.end_of_upload(now) {
+            self.queue
+                .deliver(std::iter::empty(), Some(end), &mut self.callers);
         }
         self.taken.bytes.clear();
         let keys = self
@@ -118,6 +137,13 @@ impl Task {
         count - keys.filter(|key| key.is_hand_off()).count()
     }
 
+    /// Returns when the server should have the next request that it must answer, if that may be
+    /// large. Later batches do not count, so they cannot hide a dead connection.
+    fn end_of_upload(&self, now: Timestamp) -> Option<Timestamp> {
+        let bytes = self.batches.front()?.largest;
+        (bytes > LARGE).then(|| now.after(Duration::from_millis((bytes / MIN_UPLOAD_RATE) as u64)))
+    }
+
     /// Writes and reads as much as the stream allows.
     fn transfer(&mut self, context: &mut Context<'_>) -> io::Result<()> {
         // Read even after a failed write: the server may have said why it closed the connection.
@@ -126,7 +152,7 @@ impl Task {
         let receive = |value| self.codec.receive(value);
         let read = self.decoder.poll_read(context, &mut self.stream, receive);
         let now_buffered = self.decoder.buffered();
-        let is_downloading = now_buffered != buffered && now_buffered > LARGE_REPLY;
+        let is_downloading = now_buffered != buffered && now_buffered > LARGE;
         if self.codec.answered > before || is_downloading {
             self.deliver_replies(is_downloading);
         }
@@ -150,14 +176,20 @@ impl Task {
     fn deliver_replies(&mut self, is_downloading: bool) {
         let now = Clock::Boot.now();
         self.window.advance(now);
-        let moved_at = (is_downloading || self.window.room() == 0).then_some(now);
-        while let Some(&(requests, write)) = self.batches.front()
+        let had_backlog =
+            is_downloading || self.window.room() == 0 || self.end_of_upload(now).is_some();
+        while let Some(&Batch {
+            requests, write, ..
+        }) = self.batches.front()
             && requests <= self.codec.answered
         {
             self.batches.pop_front();
             self.codec.answered -= requests;
             self.window.on_replies(requests, write, now);
         }
+        let moved_at = self
+            .end_of_upload(now)
+            .or_else(|| had_backlog.then_some(now));
         let replies = self.codec.complete.drain(..);
         self.queue.deliver(replies, moved_at, &mut self.callers);
         self.callers.drain(..).for_each(Waker::wake);

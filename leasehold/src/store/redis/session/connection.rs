@@ -23,8 +23,6 @@ use crate::telemetry;
 const MAX_TIMEOUTS: u32 = 2;
 /// A reply that takes longer than this may never come, because the server may have failed.
 const SLOW_REPLY: Duration = Duration::from_millis(250);
-/// A request gets another second for this many bytes. Socket buffers hide its actual progress.
-const MIN_UPLOAD_RATE: usize = 64 << 10;
 
 /// The next connection ID. IDs are unique in the process, and higher for later connections.
 static NEXT_ID: AtomicU64 = AtomicU64::new(1);
@@ -161,8 +159,7 @@ impl Connection {
         started: Timestamp,
         mut deadline: Timestamp,
     ) -> Result<Reply> {
-        let upload = Duration::from_secs((pending.bytes / MIN_UPLOAD_RATE) as u64);
-        let mut timeout = self.response_timeout.saturating_add(upload);
+        let mut timeout = self.response_timeout;
         // An urgent request has passed the queue, and its retry would follow as many written
         // requests. A backlog therefore postpones its deadline too.
         if pending.priority == Priority::Urgent {
