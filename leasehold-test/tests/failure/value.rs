@@ -227,3 +227,18 @@ async fn a_commit_after_close_releases_the_lock_as_abandoned() {
         guard.release().await.unwrap();
     }
 }
+
+#[tokio::test]
+async fn a_retried_clear_succeeds_at_maxmemory() {
+    let server = Server::start().await;
+    let proxy = Proxy::start(server.port()).await;
+    let mutex = connect(&proxy.url()).await;
+    let mut guard = mutex.lock().await.unwrap();
+    guard.store(1).await.unwrap();
+    server
+        .query::<()>(&["CONFIG", "SET", "maxmemory", "1"])
+        .await;
+    let _lost = withhold(&proxy, "value_write");
+    guard.clear().await.unwrap();
+    assert_eq!(mutex.get().await.unwrap(), None);
+}

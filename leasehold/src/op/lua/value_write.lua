@@ -34,7 +34,9 @@ if not is_commit then
     local last_client, last_serial = string.match(last or '', '^([^:]*):(%d+)$')
     local is_obsolete = redis.call('exists', KEYS[3]) == 1
         or last_serial and last_client == client and tonumber(last_serial) >= tonumber(serial)
-    local marked = ARGV[4] == 'retry' and redis.pcall('set', KEYS[3], '', 'px', '60000')
+    -- The probe counts as a first write, so that a server at maxmemory accepts a removal.
+    local marked = ARGV[4] == 'retry'
+        and (not value and probe_hash(lock) or redis.pcall('set', KEYS[3], '', 'px', '60000'))
     if is_error(marked) then
         return marked
     elseif is_obsolete then
