@@ -101,28 +101,34 @@ async fn send_release(engine: &Engine, hold: &Hold) -> Result<()> {
         outcome
     };
     let reply = retry(shared.clock, call_deadline, attempt).await?;
-    if let Some(hand_off) = hand_off {
-        hand_off.on_reply(shared, &spec.name, reply);
-    }
+    on_release_reply(shared, spec, hand_off, reply);
     match reply {
-        Released::Freed {
-            subscribers: Some(_),
-        }
-        | Released::HandedOff => Ok(()),
-        Released::Freed { subscribers: None } => {
-            log!(
-                warn,
-                "cannot publish the release notification, so waiters may be delayed; check the \
-                 user's ACL permissions for pub/sub",
-                lock = spec.name.as_str()
-            );
-            Ok(())
-        }
+        Released::Freed { .. } | Released::HandedOff => Ok(()),
         Released::Gone if may_have_freed.load(Ordering::Relaxed) => Ok(()),
         Released::Gone | Released::StillHeld => {
             let reason = LossReason::NotInStore;
             shared.telemetry.lost(&spec.name, &spec.id, reason);
             Err(reason.into())
         }
+    }
+}
+
+/// Tells the hand-off who was notified, and warns if nobody could be.
+pub(in crate::engine) fn on_release_reply(
+    shared: &Shared,
+    spec: &HoldSpec,
+    hand_off: Option<HandOff>,
+    reply: Released,
+) {
+    if let Some(hand_off) = hand_off {
+        hand_off.on_reply(shared, &spec.name, reply);
+    }
+    if matches!(reply, Released::Freed { subscribers: None }) {
+        log!(
+            warn,
+            "cannot publish the release notification, so waiters may be delayed; check the user's \
+             ACL permissions for pub/sub",
+            lock = spec.name.as_str()
+        );
     }
 }

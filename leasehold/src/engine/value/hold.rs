@@ -9,7 +9,7 @@ use crate::engine::base::request::{AcquireRequest, WaitLimit, WaitTimer};
 use crate::engine::base::value_state::Ending;
 use crate::engine::release::hand_off::HandOff;
 use crate::engine::release::owned_hold::OwnedHold;
-use crate::engine::release::send::{report_release, stop_renewal};
+use crate::engine::release::send::{on_release_reply, report_release, stop_renewal};
 use crate::engine::state::Engine;
 use crate::error::{Error, Result};
 use crate::model::lease::LossReason;
@@ -110,10 +110,7 @@ impl ValueHold {
                 .lost(&spec.name, &spec.id, LossReason::NotInStore);
         }
         report_release(shared, &span, spec, result.as_ref().err());
-        let reply = result?;
-        if let Some(hand_off) = hand_off {
-            hand_off.on_reply(shared, &spec.name, reply);
-        }
+        on_release_reply(shared, spec, hand_off, result?);
         spec.unregister();
         self.owned.disarm();
         Ok(())
