@@ -92,6 +92,7 @@ impl Subscriber for Printer {
         let (mut message, mut fields) = (String::new(), vec![]);
         event.record(&mut |field: &Field, value: &dyn Debug| match field.name() {
             "message" => message = format!("{value:?}"),
+            "event" if event.metadata().target() == TARGET => {}
             name => fields.push(format!(" {name}={value:?}")),
         });
         // The CLI validates its settings on an in-memory store.

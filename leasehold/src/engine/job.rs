@@ -193,7 +193,12 @@ impl Job<'_> {
         };
         if planner.has_missed_period() {
             let lock = self.mutex.name.as_str();
-            log!(warn, "the job had no run in the previous period", lock);
+            log!(
+                warn,
+                job_missed,
+                "the job had no run in the previous period",
+                lock
+            );
         }
         if planner.may_repeat_run() {
             config_warning(&format!(
@@ -301,7 +306,13 @@ impl Job<'_> {
     fn report_missing_record(&self, error: &Error) {
         let (lock, key) = (self.name(), self.mutex.name.runs_key());
         if self.rules.attempts == 1 && matches!(error, Error::Refused(_)) {
-            return log!(debug, "cannot use the job's run record", lock, error);
+            return log!(
+                debug,
+                run_record_denied,
+                "cannot use the job's run record",
+                lock,
+                error
+            );
         }
         config_warning(&format!(
             "job {lock:?} records no outcomes and repeats no run, because it cannot use the key \
@@ -335,7 +346,13 @@ impl Job<'_> {
             return Err(error);
         }
         let lock = self.mutex.name.as_str();
-        log!(warn, "cannot claim the job's period; retrying", lock, error);
+        log!(
+            warn,
+            claim_failed,
+            "cannot claim the job's period; retrying",
+            lock,
+            error
+        );
         let delay = if error.is_retryable() {
             RETRY_DELAY
         } else {

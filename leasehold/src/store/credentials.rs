@@ -219,7 +219,12 @@ impl Provider {
         let deadline = previous().map_or(deadline, |_| now.after(deadline.since(now) / 3));
         self.fetch(deadline).await.or_else(|error| {
             let previous = previous().ok_or_else(|| error.clone())?;
-            log!(warn, "connecting with the previous credentials", error);
+            log!(
+                warn,
+                credentials_failed,
+                "connecting with the previous credentials",
+                error
+            );
             Ok(previous)
         })
     }

@@ -290,6 +290,13 @@ impl Store {
 pub(crate) fn renewal_runtime() -> Option<Handle> {
     let runtime = RENEWAL.runtime();
     runtime
-        .inspect_err(|error| log!(warn, "cannot start the renewal thread", error))
+        .inspect_err(|error| {
+            log!(
+                warn,
+                renewal_fallback,
+                "cannot start the renewal thread",
+                error
+            );
+        })
         .ok()
 }

@@ -2,9 +2,9 @@
 
 use std::fmt::Display;
 
-use super::labels::TARGET;
+use super::labels::{CONFIG_TARGET, TARGET};
 use super::metrics;
-use super::relay::emit;
+use super::relay::{emit, log};
 use crate::error::Error;
 
 /// What a connection is for.
@@ -25,7 +25,14 @@ impl ConnectionKind {
     pub(crate) fn connected(self, server: &impl Display) {
         let (server, connection) = (server.to_string(), self.as_str());
         emit(move || {
-            tracing::debug!(name: "connected", target: TARGET, %server, connection, "connected");
+            tracing::debug!(
+                name: "connected",
+                target: TARGET,
+                event = "connected",
+                %server,
+                connection,
+                "connected"
+            );
         });
     }
 
@@ -35,6 +42,7 @@ impl ConnectionKind {
             tracing::warn!(
                 name: "disconnected",
                 target: TARGET,
+                event = "disconnected",
                 %server,
                 connection,
                 reason,
@@ -49,6 +57,7 @@ impl ConnectionKind {
             tracing::warn!(
                 name: "unreachable",
                 target: TARGET,
+                event = "unreachable",
                 %server,
                 connection,
                 %error,
@@ -63,6 +72,7 @@ impl ConnectionKind {
             tracing::info!(
                 name: "reconnected",
                 target: TARGET,
+                event = "reconnected",
                 %server,
                 connection,
                 "reconnected"
@@ -74,10 +84,13 @@ impl ConnectionKind {
 
 /// Reports a failed connection to one sentinel. The others may still work.
 pub(crate) fn sentinel_lost(sentinel: &impl Display, error: &Error) {
-    let (sentinel, error) = (sentinel.to_string(), error.to_string());
-    emit(move || {
-        tracing::debug!(target: TARGET, %sentinel, %error, "sentinel connection failed; retrying");
-    });
+    log!(
+        debug,
+        sentinel_failed,
+        "sentinel connection failed; retrying",
+        sentinel,
+        error
+    );
 }
 
 /// Reports that a connection is closed because the server has stopped replying.
@@ -87,6 +100,7 @@ pub(crate) fn unresponsive(server: &impl Display) {
         tracing::warn!(
             name: "silent",
             target: TARGET,
+            event = "silent",
             %server,
             "server is unresponsive; reconnecting"
         );
@@ -96,5 +110,5 @@ pub(crate) fn unresponsive(server: &impl Display) {
 /// Reports a setting that is ignored or unwise. The CLI prints the events of this target.
 pub(crate) fn config_warning(message: &str) {
     let message = message.to_owned();
-    emit(move || tracing::warn!(target: "leasehold::config", "{message}"));
+    emit(move || tracing::warn!(target: CONFIG_TARGET, event = "config", "{message}"));
 }

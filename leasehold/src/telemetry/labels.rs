@@ -4,6 +4,8 @@ use crate::model::lease::LossReason;
 
 /// The target of every span and event that the manual lists.
 pub(super) const TARGET: &str = "leasehold";
+/// The target of the warnings about a program's settings and mistakes.
+pub(super) const CONFIG_TARGET: &str = "leasehold::config";
 
 /// Defines an enum with a string per variant. `ALL` lists the variants by discriminant.
 macro_rules! label {

@@ -55,6 +55,7 @@ impl Telemetry {
             tracing::debug!(
                 name: "acquired",
                 target: TARGET,
+                event = "acquired",
                 lock = name.as_str(),
                 hold = id.as_str(),
                 store = self.store,
@@ -100,8 +101,15 @@ impl Telemetry {
 
     pub(crate) fn woken(&self, name: &Name, cause: WakeCause) {
         self.metrics.woken(cause);
-        let (lock, cause) = (name.as_str(), cause.as_str());
-        tracing::debug!(name: "woken", target: TARGET, lock, cause, store = self.store, "woken");
+        tracing::debug!(
+            name: "woken",
+            target: TARGET,
+            event = "woken",
+            lock = name.as_str(),
+            cause = cause.as_str(),
+            store = self.store,
+            "woken"
+        );
     }
 
     /// Warns that a caller is waiting for a permit semaphore that does not exist.
@@ -151,6 +159,7 @@ impl Telemetry {
             tracing::warn!(
                 name: "lost",
                 target: TARGET,
+                event = "lost",
                 lock = name.as_str(),
                 hold = id.as_str(),
                 store = this.store,
@@ -185,6 +194,7 @@ impl Telemetry {
         tracing::debug!(
             name: "released",
             target: TARGET,
+            event = "released",
             lock = name.as_str(),
             hold = id.as_str(),
             store = self.store,
@@ -211,6 +221,7 @@ impl RenewSpan {
                 tracing::trace!(
                     name: "renewed",
                     target: TARGET,
+                    event = "renewed",
                     lock = name.as_str(),
                     hold = id.as_str(),
                     store = telemetry.store,
@@ -233,6 +244,7 @@ impl RenewSpan {
             tracing::warn!(
                 name: "uncertain",
                 target: TARGET,
+                event = "uncertain",
                 holds,
                 error,
                 store = telemetry.store,

@@ -43,13 +43,15 @@ fn enqueue(call: Box<dyn FnOnce() + Send>) {
     }
 }
 
-/// Logs an event that is not part of the stable interface, from any thread.
+/// Logs an event of which only the name is stable, from any thread.
 ///
-/// `log!(warn, "message", error, lock = name)` records each field as text.
+/// `log!(warn, event_name, "message", error, lock = name)` records each field as text.
 macro_rules! log {
-    ($level:ident, $message:literal $(, $field:ident $(= $value:expr)?)* $(,)?) => {{
+    ($level:ident, $event:ident, $message:literal $(, $field:ident $(= $value:expr)?)* $(,)?) => {{
         $($(let $field = &$value;)? let $field = $field.to_string();)*
-        $crate::telemetry::emit(move || ::tracing::$level!($($field,)* $message));
+        $crate::telemetry::emit(move || {
+            ::tracing::$level!(event = stringify!($event), $($field,)* $message);
+        });
     }};
 }
 

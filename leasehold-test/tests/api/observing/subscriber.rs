@@ -49,7 +49,9 @@ impl Subscriber {
                 .fields()
                 .iter()
                 .map(|field| field.name().to_owned());
-            let fields = fields.filter(|name| name != "message").collect();
+            let fields = fields
+                .filter(|name| name != "message" && name != "event")
+                .collect();
             let level = metadata.level().to_string().to_lowercase();
             let before = schema.insert(metadata.name().to_owned(), (level.clone(), fields));
             assert!(before.is_none_or(|before| before == schema[metadata.name()]));
@@ -99,6 +101,17 @@ impl Subscriber {
         let entries = self.entries.lock().unwrap();
         let text = |entry: &Entry| format!("{} {:?}", entry.metadata.name(), entry.values);
         entries.iter().map(text).collect()
+    }
+
+    /// Returns the values of the events whose `event` field is `name`. Every event must have one.
+    pub(crate) fn named(&self, name: &str) -> Vec<BTreeMap<String, String>> {
+        let entries = self.entries.lock().unwrap();
+        let is_named = |entry: &&Entry| entry.id.is_none() && entry.values["event"] == name;
+        entries
+            .iter()
+            .filter(is_named)
+            .map(|entry| entry.values.clone())
+            .collect()
     }
 
     /// Returns the values of every warning.

@@ -110,6 +110,7 @@ impl ExitFlush {
 pub(crate) fn warn_unreleased_lock(lock: &Name, error: &Error) {
     log!(
         warn,
+        release_failed,
         "cannot release the lock at shutdown; it may stay held until its lease expires",
         lock = lock.as_str(),
         error
@@ -125,6 +126,7 @@ impl Awaited {
             #[cfg(feature = "blocking")]
             Self::All { may_log: true } => log!(
                 warn,
+                release_failed,
                 "the store did not confirm every release before shutdown; those locks may stay \
                  held until their leases expire"
             ),

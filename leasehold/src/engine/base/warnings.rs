@@ -18,6 +18,12 @@ pub(crate) fn warn_of_alias(name: &Name, record: &str) {
 /// Logs a failure that a loop outlasts.
 pub(crate) fn report_failure(lock: &str, outcome: &RunOutcome) {
     if let RunOutcome::Failed { message, .. } = outcome {
-        log!(warn, "the work failed; continuing", lock, error = message);
+        log!(
+            warn,
+            work_failed,
+            "the work failed; continuing",
+            lock,
+            error = message
+        );
     }
 }

@@ -84,7 +84,13 @@ pub(crate) async fn campaign_through_outages(
         match campaign(engine, request, value, limit).await {
             Err(error) if engine.may_recover_from(&error) => {
                 let lock = request.name.as_str();
-                log!(warn, "the campaign failed; retrying", lock, error);
+                log!(
+                    warn,
+                    campaign_failed,
+                    "the campaign failed; retrying",
+                    lock,
+                    error
+                );
                 retry.back_off(clock, Timestamp::NEVER, error)?.await;
             }
             result => return result,
@@ -176,7 +182,13 @@ impl Publisher {
                 let submit = || shared.store.submit(request.clone(), options.clone());
                 if let Err(error) = retry(clock, options.deadline, submit).await {
                     let lock = self.hold.name().as_str();
-                    log!(warn, "failed to refresh the leader record", lock, error);
+                    log!(
+                        warn,
+                        leader_write_failed,
+                        "failed to refresh the leader record",
+                        lock,
+                        error
+                    );
                 }
             }
         };

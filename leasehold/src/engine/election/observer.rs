@@ -116,7 +116,13 @@ impl Observer {
                 }
                 Err(error) if self.engine.may_recover_from(&error) => {
                     let lock = self.name.as_str();
-                    log!(warn, "failed to read the leader; retrying", lock, error);
+                    log!(
+                        warn,
+                        leader_read_failed,
+                        "failed to read the leader; retrying",
+                        lock,
+                        error
+                    );
                     retry.back_off(clock, Timestamp::NEVER, error)?.await;
                 }
                 Err(error) => return Err(error),

@@ -189,7 +189,12 @@ impl RecordRefresher {
         match self.shared.store.submit(record, options).await {
             Outcome::Done(since) => self.info.written(since),
             Outcome::NotExecuted(error) if !error.is_retryable() => {
-                log!(debug, "the server rejected the client record", error);
+                log!(
+                    debug,
+                    client_record_failed,
+                    "the server rejected the client record",
+                    error
+                );
                 self.state.lock().rejected = true;
             }
             Outcome::NotExecuted(_) | Outcome::Unknown(_) => {}

@@ -256,7 +256,12 @@ impl Watchdog {
         let errors = match self.send(kind, &holds, &span).await {
             Ok(()) => vec![],
             Err(Failure { error, rejected }) if rejected && holds.len() > 1 => {
-                log!(debug, "batch renewal rejected; retrying each lock", error);
+                log!(
+                    debug,
+                    renewal_batch_rejected,
+                    "batch renewal rejected; retrying each lock",
+                    error
+                );
                 let singles = holds.iter().map(|hold| self.renew_alone(kind, hold, &span));
                 join_all(singles).await.into_iter().flatten().collect()
             }

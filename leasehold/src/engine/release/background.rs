@@ -170,6 +170,7 @@ impl BackgroundRelease {
                     has_warned = true;
                     log!(
                         warn,
+                        release_failed,
                         "release rejected; the lock may stay held until its lease expires",
                         lock = self.spec.name.as_str(),
                         error
@@ -271,6 +272,7 @@ pub(super) fn reconcile_in_background(engine: &Engine, reentrant: Arc<ReentrantH
                 Ok(()) => cleanup.confirm(),
                 Err(error) => log!(
                     warn,
+                    decrement_failed,
                     "cannot decrement the hold count; the final release will clear it",
                     lock = hold.name().as_str(),
                     error

@@ -111,7 +111,13 @@ impl Recorder {
 
     pub(super) fn warn(&self, error: &Error) {
         let lock = self.hold.name().as_str();
-        log!(warn, "cannot record how the job's run ended", lock, error);
+        log!(
+            warn,
+            outcome_unrecorded,
+            "cannot record how the job's run ended",
+            lock,
+            error
+        );
     }
 
     /// Writes the outcome again unless it is settled soon. The mutex is no longer renewed, so the

@@ -126,6 +126,7 @@ pub(in crate::engine) fn on_release_reply(
     if matches!(reply, Released::Freed { subscribers: None }) {
         log!(
             warn,
+            publish_denied,
             "cannot publish the release notification, so waiters may be delayed; check the user's \
              ACL permissions for pub/sub",
             lock = spec.name.as_str()

@@ -205,12 +205,24 @@ impl Heartbeats {
                 }
                 Outcome::NotExecuted(error) if !error.is_retryable() => {
                     // Without heartbeats nothing maintains the queue, so the waiters must poll.
-                    log!(warn, "fair lock waiter heartbeat rejected", lock, error);
+                    log!(
+                        warn,
+                        heartbeat_rejected,
+                        "fair lock waiter heartbeat rejected",
+                        lock,
+                        error
+                    );
                     batch.iter().for_each(wake);
                 }
                 // The waiter TTL leaves time for another heartbeat.
                 Outcome::NotExecuted(error) | Outcome::Unknown(error) => {
-                    log!(debug, "fair lock waiter heartbeat failed", lock, error);
+                    log!(
+                        debug,
+                        heartbeat_failed,
+                        "fair lock waiter heartbeat failed",
+                        lock,
+                        error
+                    );
                 }
             }
         }

@@ -313,6 +313,7 @@ pub(super) fn release_dead_hold(state: &mut Keyspace, key: &str, hold: &HoldId, 
     if let Err(error) = released {
         log!(
             warn,
+            local_store_failed,
             "failed to release the lock of an exited process",
             lock = key,
             error
@@ -467,6 +468,7 @@ impl HoldFile {
                 if let Err(error) = self.file_state().write(&reopened) {
                     log!(
                         warn,
+                        local_store_failed,
                         "failed to update a transferred hold file; the lock will remain until \
                          its TTL expires, even if its holder exits",
                         error

@@ -190,7 +190,12 @@ impl LocalStore {
         match self.run(&record, &Arc::default(), deadline).await {
             Outcome::Done(since) => client_info.written(since),
             Outcome::NotExecuted(error) | Outcome::Unknown(error) => {
-                log!(debug, "failed to write the client record", error);
+                log!(
+                    debug,
+                    client_record_failed,
+                    "failed to write the client record",
+                    error
+                );
             }
         }
     }
@@ -226,7 +231,12 @@ impl LocalStore {
                 Ok(Some(locked)) => locked,
                 Ok(None) => continue,
                 Err(Error::Protocol(why)) => {
-                    log!(warn, "skipping an unreadable lock file", why);
+                    log!(
+                        warn,
+                        local_store_failed,
+                        "skipping an unreadable lock file",
+                        why
+                    );
                     continue;
                 }
                 Err(error) => return Err(error),
@@ -234,7 +244,12 @@ impl LocalStore {
             let mut state = match locked.read_record(&self.shared.boot_id) {
                 Ok(record) => record.state,
                 Err(error) => {
-                    log!(warn, "skipping an unreadable lock file", error);
+                    log!(
+                        warn,
+                        local_store_failed,
+                        "skipping an unreadable lock file",
+                        error
+                    );
                     continue;
                 }
             };

@@ -100,6 +100,7 @@ impl Shared {
             let directory = self.dir.path().display();
             log!(
                 warn,
+                local_store_failed,
                 "the lock directory was removed or replaced",
                 directory
             );
@@ -169,7 +170,12 @@ impl Shared {
     pub(super) fn subscribe(self: &Arc<Self>, name: &Name, channel: &str) {
         // While the socket file is missing, each periodic poll tries to create it.
         if let Err(error) = self.receiver.bind_once(|| self.dir.is_current()) {
-            log!(warn, "failed to bind the notification socket", error);
+            log!(
+                warn,
+                local_store_failed,
+                "failed to bind the notification socket",
+                error
+            );
         }
         let file = file::lock_file_name(name.tag());
         self.subscriptions.lock().add(channel, &file, name.as_str());
@@ -226,7 +232,13 @@ impl Shared {
             Ok(LockAttempt::Locked(locked)) => self.poll(file, locked, periodic),
             Ok(LockAttempt::Missing) => {}
             Ok(LockAttempt::Busy) => return false,
-            Err(error) => log!(warn, "failed to open a lock file", file, error),
+            Err(error) => log!(
+                warn,
+                local_store_failed,
+                "failed to open a lock file",
+                file,
+                error
+            ),
         }
         true
     }
@@ -242,7 +254,13 @@ impl Shared {
         let (mut record, dead) = match read {
             Ok(read) => read,
             Err(error) => {
-                log!(warn, "failed to read a lock file", file, error);
+                log!(
+                    warn,
+                    local_store_failed,
+                    "failed to read a lock file",
+                    file,
+                    error
+                );
                 return;
             }
         };
@@ -266,7 +284,13 @@ impl Shared {
         let generation = match self.commit(locked, record, &dead) {
             Ok(generation) => generation,
             Err(CommitError::NotWritten(error) | CommitError::Unknown(error)) => {
-                log!(warn, "failed to write a lock file", file, error);
+                log!(
+                    warn,
+                    local_store_failed,
+                    "failed to write a lock file",
+                    file,
+                    error
+                );
                 return;
             }
         };
@@ -323,7 +347,12 @@ impl Shared {
                     }
                 }
                 Err(error) => {
-                    log!(warn, "failed to receive a release notification", error);
+                    log!(
+                        warn,
+                        local_store_failed,
+                        "failed to receive a release notification",
+                        error
+                    );
                     tokio::time::sleep(POLL_INTERVAL).await;
                 }
             }

@@ -115,7 +115,12 @@ impl Sweeper {
         match self.sweep_step(&mut pass) {
             Ok(removed) => removed >= FILES_PER_STEP / 4,
             Err(error) => {
-                log!(debug, "failed to remove unused lock files", error);
+                log!(
+                    debug,
+                    local_store_failed,
+                    "failed to remove unused lock files",
+                    error
+                );
                 false
             }
         }
@@ -176,7 +181,12 @@ impl Sweeper {
 
     fn visit(&self, path: &Path, drop_tokens: bool) -> Visit {
         self.try_visit(path, drop_tokens).unwrap_or_else(|error| {
-            log!(debug, "failed to clean up a lock file", error);
+            log!(
+                debug,
+                local_store_failed,
+                "failed to clean up a lock file",
+                error
+            );
             match error {
                 Error::Protocol(_) => Visit::Kept,
                 _ => Visit::Skipped,

@@ -55,6 +55,7 @@ impl Reauthentication {
                         let server = &self.server;
                         log!(
                             warn,
+                            credentials_failed,
                             "cannot renew the credentials; retrying",
                             server,
                             error

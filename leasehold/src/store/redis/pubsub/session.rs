@@ -173,6 +173,7 @@ impl Session {
             let words = error::server_message(rejected);
             log!(
                 warn,
+                subscribe_denied,
                 "cannot subscribe to release notifications; waiters fall back to polling",
                 channel = name,
                 words

@@ -178,7 +178,12 @@ async fn handshake(endpoint: &Endpoint, handle: &Handle) -> Result<(Capabilities
 fn on_record_reply(client_info: &SharedClientInfo, reply: Value) {
     match script::raw(reply).and_then(WriteRecord::parse) {
         Ok(since) => client_info.written(since),
-        Err(error) => log!(debug, "cannot write the client record", error),
+        Err(error) => log!(
+            debug,
+            client_record_failed,
+            "cannot write the client record",
+            error
+        ),
     }
 }
 

@@ -57,6 +57,7 @@ impl Tracking {
                     *shared.lock() = State::Unsupported;
                     return log!(
                         debug,
+                        tracking_denied,
                         "CLIENT TRACKING rejected; only renewals detect a loss",
                         error = error::server_message(&error)
                     );

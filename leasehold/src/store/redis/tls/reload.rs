@@ -128,6 +128,7 @@ impl<T: Send + Sync + 'static, const N: usize> Reloading<T, N> {
             let file = files.description;
             log!(
                 warn,
+                tls_file_failed,
                 "cannot read a TLS file in time; using its previous contents",
                 file
             );

@@ -373,7 +373,7 @@ impl Shared {
             if let Some(slots) = self.fetch_slots().await
                 && let Err(error) = self.update_slots(|known| *known = slots, None)
             {
-                log!(warn, "cannot use a cluster node", error);
+                log!(warn, node_unusable, "cannot use a cluster node", error);
             }
             let has_changed = !Arc::ptr_eq(&routes, &self.routes.borrow());
             delay = if has_changed {

@@ -106,9 +106,21 @@ impl RenewalConnection {
                 Ok(active) => return Some(active),
                 Err(error) if !has_warned && !error.is_retryable() => {
                     has_warned = true;
-                    log!(warn, "renewing on the main connection", server, error);
+                    log!(
+                        warn,
+                        renewal_fallback,
+                        "renewing on the main connection",
+                        server,
+                        error
+                    );
                 }
-                Err(error) => log!(debug, "renewing on the main connection", server, error),
+                Err(error) => log!(
+                    debug,
+                    renewal_fallback,
+                    "renewing on the main connection",
+                    server,
+                    error
+                ),
             }
             failures = failures.saturating_add(1);
         }
