@@ -13,6 +13,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::acquire::acquisition::acquire;
+use super::base::repeats::warn_once;
 use super::base::request::{AcquireRequest, WaitLimit};
 use super::hold::client_record::host_name;
 use super::release::job_run::Recorder;
@@ -346,8 +347,8 @@ impl Job<'_> {
             return Err(error);
         }
         let lock = self.mutex.name.as_str();
-        log!(
-            warn,
+        warn_once!(
+            self.engine.shared,
             claim_failed,
             "cannot claim the job's period; retrying",
             lock,

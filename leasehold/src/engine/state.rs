@@ -88,6 +88,7 @@ impl Engine {
             config.min_request_time,
             config.renewal_thread,
             config.key_tracking,
+            subscriptions.reconnects(),
         ));
         let record = RecordRefresher::new(&shared, config.client_info);
         let watchdog = Watchdog::start(&shared, &record, &subscriptions);

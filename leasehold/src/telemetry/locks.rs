@@ -233,7 +233,8 @@ impl RenewSpan {
     }
 
     /// Reports the end of the batch, with one error for each hold that was not confirmed.
-    pub(crate) fn finish(self, errors: &[Error]) {
+    pub(crate) fn finish(self, errors: &[Error], is_new_outage: impl FnOnce() -> bool) {
+        let must_warn = !errors.is_empty() && is_new_outage();
         let (holds, error) = (errors.len(), errors.first().map(Error::to_string));
         self.within(move |telemetry, span| {
             let Some(error) = error else {
@@ -241,6 +242,9 @@ impl RenewSpan {
                 return;
             };
             span.record("outcome", "unknown");
+            if !must_warn {
+                return;
+            }
             tracing::warn!(
                 name: "uncertain",
                 target: TARGET,

@@ -6,6 +6,7 @@ pub(super) mod dispatch;
 pub(super) mod exit;
 pub(super) mod kind;
 pub(super) mod reaper;
+pub(super) mod repeats;
 pub(super) mod request;
 pub(super) mod retry;
 pub(super) mod shared;

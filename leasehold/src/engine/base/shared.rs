@@ -10,6 +10,7 @@ use tokio::sync::watch;
 
 use super::exit::{Awaited, EXIT_TIMEOUT};
 use super::reaper::{Cleanup, Reaper};
+use super::repeats::Repeats;
 use super::retry::retry;
 use super::shutdown::Shutdown;
 use super::turns::Turns;
@@ -41,6 +42,7 @@ pub(crate) struct Shared {
     /// Ends the shutdown detector when it is dropped.
     pub(crate) alive: watch::Sender<()>,
     pub(crate) telemetry: Arc<Telemetry>,
+    pub(crate) repeats: Repeats,
     pub(crate) turns: Turns,
     pub(crate) value_reads: ValueReads,
     pub(crate) stats: Stats,
@@ -54,9 +56,11 @@ impl Shared {
         min_request_time: Duration,
         renewal_thread: bool,
         key_tracking: bool,
+        reconnects: watch::Receiver<()>,
     ) -> Self {
         Self {
             key_tracking,
+            repeats: Repeats::new(store.clock(), reconnects),
             value_reads: ValueReads::default(),
             slow_poll: AtomicBool::new(slow_poll_default()),
             reaper: Reaper::new(Runtime::current()),

@@ -7,6 +7,7 @@ use std::time::Duration;
 use tokio::sync::watch;
 
 use crate::engine::acquire::acquisition::acquire;
+use crate::engine::base::repeats::warn_once;
 use crate::engine::base::request::{AcquireRequest, WaitLimit, WaitTimer};
 use crate::engine::base::retry::{Retry, retry};
 use crate::engine::base::shared::Shared;
@@ -20,7 +21,6 @@ use crate::model::{Timestamp, Token};
 use crate::op::election::{Keys, RECORD_TTL_MS, Write};
 use crate::store::Store;
 use crate::sync::Mutex;
-use crate::telemetry::log;
 
 /// How often the leader rewrites its record.
 const REFRESH_INTERVAL: Duration = Duration::from_millis(RECORD_TTL_MS / 6);
@@ -84,8 +84,8 @@ pub(crate) async fn campaign_through_outages(
         match campaign(engine, request, value, limit).await {
             Err(error) if engine.may_recover_from(&error) => {
                 let lock = request.name.as_str();
-                log!(
-                    warn,
+                warn_once!(
+                    engine.shared,
                     campaign_failed,
                     "the campaign failed; retrying",
                     lock,
@@ -182,8 +182,8 @@ impl Publisher {
                 let submit = || shared.store.submit(request.clone(), options.clone());
                 if let Err(error) = retry(clock, options.deadline, submit).await {
                     let lock = self.hold.name().as_str();
-                    log!(
-                        warn,
+                    warn_once!(
+                        shared,
                         leader_write_failed,
                         "failed to refresh the leader record",
                         lock,

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use tokio::sync::watch;
 
+use crate::engine::base::repeats::warn_once;
 use crate::engine::base::retry::Retry;
 use crate::engine::state::Engine;
 use crate::engine::wait::slow_poll::Observation;
@@ -15,7 +16,6 @@ use crate::model::leader::Leader;
 use crate::model::{Name, Timestamp};
 use crate::op::election::{Keys, Read};
 use crate::telemetry::WakeCause;
-use crate::telemetry::log;
 
 /// Follows the leader of one election.
 pub(crate) struct Observer {
@@ -116,8 +116,8 @@ impl Observer {
                 }
                 Err(error) if self.engine.may_recover_from(&error) => {
                     let lock = self.name.as_str();
-                    log!(
-                        warn,
+                    warn_once!(
+                        self.engine.shared,
                         leader_read_failed,
                         "failed to read the leader; retrying",
                         lock,

@@ -270,7 +270,7 @@ impl Watchdog {
                 vec![error; holds.len()]
             }
         };
-        span.finish(&errors);
+        span.finish(&errors, || self.shared.repeats.is_first("uncertain"));
         // The watchdog's task reads the new schedule when it joins this one.
         let now = self.shared.clock.now();
         let mut schedule = self.schedule.lock();

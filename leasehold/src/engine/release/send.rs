@@ -123,7 +123,9 @@ pub(in crate::engine) fn on_release_reply(
     if let Some(hand_off) = hand_off {
         hand_off.on_reply(shared, &spec.name, reply);
     }
-    if matches!(reply, Released::Freed { subscribers: None }) {
+    if matches!(reply, Released::Freed { subscribers: None })
+        && shared.repeats.is_first("publish_denied")
+    {
         log!(
             warn,
             publish_denied,

@@ -13,6 +13,7 @@ use tokio::sync::Notify;
 use super::slow_poll::{self, Observation};
 use super::subscriptions::Subscriptions;
 use crate::engine::base::reaper::InFlightGuard;
+use crate::engine::base::repeats::warn_once;
 use crate::engine::base::shared::Shared;
 use crate::engine::base::spec::HoldSpec;
 use crate::model::{HoldId, Name, Timestamp, WaiterTtl};
@@ -205,8 +206,8 @@ impl Heartbeats {
                 }
                 Outcome::NotExecuted(error) if !error.is_retryable() => {
                     // Without heartbeats nothing maintains the queue, so the waiters must poll.
-                    log!(
-                        warn,
+                    warn_once!(
+                        self.shared,
                         heartbeat_rejected,
                         "fair lock waiter heartbeat rejected",
                         lock,
