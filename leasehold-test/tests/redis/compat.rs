@@ -191,7 +191,7 @@ async fn a_prefix_or_a_hash_tag_gives_the_released_keys() {
         };
 
         let job = client.job(name, CENTURY);
-        job.try_run(async |_, _| ()).await.unwrap();
+        let _ = job.try_run(async |_, _| ()).await.unwrap();
         assert!(exists("leasehold_job").await, "{base}");
 
         let leader = client.election(name).campaign(LEADER_VALUE).await.unwrap();

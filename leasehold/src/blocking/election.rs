@@ -186,7 +186,7 @@ impl Election {
         loop {
             let campaign = interrupt.run(self.inner.campaign_through_outages(value));
             let guard = LeaderGuard::new(self.driver.call(campaign)?, &self.driver);
-            let output = work(&guard);
+            let output = guard.lease().scope(|| work(&guard));
             if guard.is_leader() && !matches!(guard.resign(), Err(Error::Lost(_))) {
                 return Ok(output);
             }
@@ -218,7 +218,9 @@ impl Election {
                 Err(Error::Interrupted) => return Ok(()),
                 guard => LeaderGuard::new(guard?, &self.driver),
             };
-            let caught = catch_unwind(AssertUnwindSafe(|| outcome_of(&work(&guard))));
+            let caught = catch_unwind(AssertUnwindSafe(|| {
+                outcome_of(&guard.lease().scope(|| work(&guard)))
+            }));
             report_failure(self.name(), &caught.unwrap_or_else(outcome_of_panic));
             guard.step_down();
         }

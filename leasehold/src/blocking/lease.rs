@@ -147,8 +147,13 @@ impl Lease {
     /// The lease is checked again afterward, because the release does not report a loss if the
     /// client is closed or another guard shares the hold.
     pub(super) fn run<T>(&self, work: impl FnOnce(Self) -> T) -> Scoped<T> {
-        let output = self.is_held().then(|| work(self.clone()));
+        let output = self.is_held().then(|| self.scope(|| work(self.clone())));
         Scoped::new(output, self.inner.end())
+    }
+
+    /// Calls `work`, within which a wait for this lock cannot succeed.
+    pub(super) fn scope<T>(&self, work: impl FnOnce() -> T) -> T {
+        self.inner.sync_scope(work)
     }
 
     /// Blocks for up to `wait` until the lock is lost or released.

@@ -171,6 +171,8 @@ impl MultiLock {
 
     /// Tries to acquire all locks without waiting. Returns `None` if any of them is busy.
     ///
+    /// Always match on the `Option`: `let Some(guard) = lock.try_lock()? else {..};`.
+    ///
     /// # Errors
     ///
     /// See the async [`MultiLock::try_lock`](crate::MultiLock::try_lock).

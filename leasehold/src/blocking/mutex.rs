@@ -215,6 +215,8 @@ impl<O: Order> Mutex<O> {
 
     /// Attempts to acquire the lock without waiting, returning `None` if it is busy.
     ///
+    /// Always match on the `Option`: `let Some(guard) = lock.try_lock()? else {..};`.
+    ///
     /// # Errors
     ///
     /// Returns the same errors as the async [`try_lock`](crate::Mutex::try_lock).

@@ -132,6 +132,8 @@ impl PermitSemaphore {
 
     /// Tries to acquire a permit without waiting. Returns `None` if no permit is available.
     ///
+    /// Always match on the `Option`: `let Some(guard) = lock.try_acquire()? else {..};`.
+    ///
     /// # Errors
     ///
     /// See the async [`PermitSemaphore::try_acquire`](crate::PermitSemaphore::try_acquire).

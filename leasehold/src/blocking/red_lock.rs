@@ -176,6 +176,8 @@ impl RedLock {
 
     /// Tries to acquire the lock without waiting. Returns `None` if it is busy.
     ///
+    /// Always match on the `Option`: `let Some(guard) = lock.try_lock()? else {..};`.
+    ///
     /// # Errors
     ///
     /// See the async [`RedLock::try_lock`](crate::RedLock::try_lock).

@@ -152,6 +152,8 @@ impl RwLock {
 
     /// Attempts to acquire a read lock without waiting, returning `None` if there is a writer.
     ///
+    /// Always match on the `Option`: `let Some(guard) = lock.try_read()? else {..};`.
+    ///
     /// # Errors
     ///
     /// Returns the same errors as the async [`try_read`](crate::RwLock::try_read).
@@ -244,6 +246,8 @@ impl RwLock {
 
     /// Attempts to acquire the write lock without waiting, returning `None` if there is another
     /// reader or writer.
+    ///
+    /// Always match on the `Option`: `let Some(guard) = lock.try_write()? else {..};`.
     ///
     /// # Errors
     ///

@@ -99,6 +99,8 @@ impl<T> ValueMutex<T> {
 
     /// Attempts to acquire the lock without waiting, returning `None` if it is busy.
     ///
+    /// Always match on the `Option`: `let Some(guard) = lock.try_lock()? else {..};`.
+    ///
     /// # Errors
     ///
     /// Returns the same errors as the async [`try_lock`](crate::ValueMutex::try_lock).
@@ -201,7 +203,8 @@ impl<T> ValueMutex<T> {
             Ok(value) => return Ok(Ok(value)),
             Err(guard) => guard,
         };
-        match compute(Lease::new(guard.lease(), &self.driver)) {
+        let lease = Lease::new(guard.lease(), &self.driver);
+        match lease.scope(|| compute(lease.clone())) {
             Ok(value) => self.driver.call(guard.commit_and_return(value)).map(Ok),
             Err(error) => Ok(Err(error)),
         }

@@ -27,6 +27,7 @@ mod wait;
 
 pub(crate) use acquire::acquisition::acquire;
 pub(crate) use acquire::existing_hold::{adopt, downgrade, extend};
+pub(crate) use acquire::mistakes::check_size;
 pub(crate) use acquire::upgrade::try_upgrade;
 pub(crate) use admin::live_check;
 pub(crate) use base::dispatch::MutexHolder;
@@ -38,6 +39,7 @@ pub(crate) use election::observer::Observer;
 pub(crate) use hold::Hold;
 pub(crate) use hold::client_record::client_info;
 pub(crate) use hold::lease_set::LeaseSet;
+pub(crate) use hold::scope::Holds;
 pub(crate) use hold::succession;
 #[cfg(feature = "blocking")]
 pub(crate) use release::close::flush_releases;

@@ -64,6 +64,7 @@ pub struct Job {
 /// The result of [`Job::try_run`].
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[non_exhaustive]
+#[must_use = "the work may have been skipped, or may have returned an error"]
 pub enum JobOutcome<T> {
     /// The work ran, and returned this value.
     Ran(T),

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::outcome::Scoped;
-use crate::engine::{Hold, LeaseSet};
+use crate::engine::{Hold, Holds, LeaseSet};
 use crate::error::{Error, Result};
 use crate::model::lease::{End, LeaseState};
 use crate::model::{Loss, Token};
@@ -27,12 +27,6 @@ pub struct Lease {
     token: Option<Token>,
     /// The names and tokens of a MultiLock's fenced members, if it has any.
     member_tokens: Option<Arc<[(String, Token)]>>,
-}
-
-#[derive(Clone)]
-enum Holds {
-    One(Arc<Hold>),
-    Set(Arc<LeaseSet>),
 }
 
 /// Evaluates an expression on either a `Hold` or a `LeaseSet`, which have the same methods.
@@ -145,10 +139,10 @@ impl Lease {
     /// several locks, this returns the error of the first lock that has one.
     #[must_use]
     pub fn renewal_error(&self) -> Option<Error> {
-        match &self.holds {
-            Holds::One(hold) => hold.renewal_error(),
-            Holds::Set(holds) => holds.holds().iter().find_map(|hold| hold.renewal_error()),
-        }
+        self.holds
+            .to_vec()
+            .iter()
+            .find_map(|hold| hold.renewal_error())
     }
 
     /// Waits until the lock is lost, completing immediately if it already is.
@@ -192,11 +186,17 @@ impl Lease {
         loss.or_else(|| delegate!(self, holds => holds.end_reason()))
     }
 
+    /// Calls `work` as the work of a scoped call.
+    #[cfg(feature = "blocking")]
+    pub(crate) fn sync_scope<T>(&self, work: impl FnOnce() -> T) -> T {
+        self.holds.sync_scope(work)
+    }
+
     async fn until_ended<T>(&self, work: impl Future<Output = T>) -> Scoped<T> {
         let output = tokio::select! {
             biased;
             () = async { delegate!(self, holds => holds.ended().await) } => None,
-            output = work => Some(output),
+            output = self.holds.scope(work) => Some(output),
         };
         Scoped::new(output, self.end())
     }
@@ -219,11 +219,7 @@ impl Lease {
 impl fmt::Debug for Lease {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut printed = f.debug_struct("Lease");
-        let holds = match &self.holds {
-            Holds::One(hold) => vec![Arc::clone(hold)],
-            Holds::Set(holds) => holds.holds(),
-        };
-        for hold in holds {
+        for hold in self.holds.to_vec() {
             printed.field("name", hold.name()).field("hold", hold.id());
         }
         printed

@@ -172,6 +172,8 @@ impl MultiLock {
 
     /// Tries to acquire all locks without waiting. Returns `None` if any of them is busy.
     ///
+    /// Always match on the `Option`: `let Some(guard) = lock.try_lock().await? else {..};`.
+    ///
     /// # Errors
     ///
     /// See [`lock`](Self::lock). Each client's call timeout applies instead of the outage timeout.

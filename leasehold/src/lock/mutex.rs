@@ -299,10 +299,23 @@ impl<O: Order> Mutex<O> {
 
     /// Attempts to acquire the lock without waiting, returning `None` if it is busy.
     ///
+    /// Always match on the `Option`. `mutex.try_lock().await?;` compiles without a warning, and
+    /// continues without the lock.
+    ///
+    /// ```
+    /// # async fn example(mutex: leasehold::Mutex) -> leasehold::Result<()> {
+    /// let Some(guard) = mutex.try_lock().await? else {
+    ///     return Ok(()); // busy
+    /// };
+    /// guard.release().await
+    /// # }
+    /// ```
+    ///
     /// # Errors
     ///
     /// Returns the same errors as [`lock`](Self::lock), but retries for the
-    /// [call timeout](crate::ClientBuilder::call_timeout) instead of the outage timeout.
+    /// [call timeout](crate::ClientBuilder::call_timeout) instead of the outage timeout. To fail
+    /// at once if the store is down, pass zero to [`try_lock_for`](Self::try_lock_for).
     ///
     /// # Cancel safety
     ///
@@ -319,7 +332,8 @@ impl<O: Order> Mutex<O> {
     ///
     /// Returns the same errors as [`lock`](Self::lock). If the store does not reply, the result
     /// is an error, not `None`. A request gets up to a second for its reply even if `wait` ends
-    /// earlier, so a very short wait still acquires a free lock.
+    /// earlier, so a very short wait still acquires a free lock. It fails earlier if the client
+    /// cannot connect.
     ///
     /// # Cancel safety
     ///
@@ -441,6 +455,13 @@ impl<O: Order> Mutex<O> {
     /// Releasing the guard frees the lock regardless of its hold count. With a
     /// [`fixed_lease`](Self::fixed_lease), the client only verifies the hold: the lock keeps its
     /// remaining TTL and can be [extended].
+    ///
+    /// Adopting never shortens the lease in the store, because the previous holder may rely on its
+    /// deadline. If this client crashes, the lock stays busy until the longest lease ends.
+    ///
+    /// Adopting does not exclude other adopters: every client that adopts the same ID holds the
+    /// lock, until one releases it. Deliver the ID to one receiver, or have the receivers take a
+    /// second lock.
     ///
     /// The previous holder should [forget] its guard; if it releases the lock instead, this client
     /// loses it. Only the previous holder knows the fencing token, so pass any token along with the

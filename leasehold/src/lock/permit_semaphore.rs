@@ -113,8 +113,9 @@ impl PermitSemaphore {
     /// the size. Queries and [`add_permits`](Self::add_permits) treat a missing semaphore as one of
     /// this size.
     ///
-    /// An existing total is never changed, even if it differs from `permits`. To resize a
-    /// semaphore, call [`set_permits`](Self::set_permits) and update the size in every program.
+    /// An existing total is never changed. If it differs from `permits`, the client logs a warning
+    /// at its first acquire, for which it sends one more request. To resize a semaphore, call
+    /// [`set_permits`](Self::set_permits) and update the size in every program.
     ///
     /// `permits` must be between 1 and 2^53 - 1, and no acquire may request more. Otherwise the
     /// call returns [`Error::Config`].
@@ -199,6 +200,8 @@ impl PermitSemaphore {
     }
 
     /// Tries to acquire a permit without waiting. Returns `None` if no permit is available.
+    ///
+    /// Always match on the `Option`: `let Some(guard) = lock.try_acquire().await? else {..};`.
     ///
     /// # Errors
     ///
@@ -317,6 +320,9 @@ impl PermitSemaphore {
     /// This client then renews the permit using this handle's settings, reports if it is lost, and
     /// releases it. With a [`fixed_lease`](Self::fixed_lease), the client only checks that the
     /// permit is held, and the permit keeps its remaining TTL.
+    ///
+    /// Like [`Mutex::adopt`](crate::Mutex::adopt), this neither shortens the lease nor excludes
+    /// other adopters.
     ///
     /// A permit that Redisson acquired without a lease does not expire, even after adoption. If
     /// this process crashes, that permit stays unavailable until it is released by ID.
@@ -531,6 +537,7 @@ impl PermitSemaphore {
         }
         let mut request = self.options.request(Kind::Permits(permits))?;
         request.size = size;
+        engine::check_size(&self.options.engine, &request);
         Ok(self
             .options
             .acquire(&request, limit)

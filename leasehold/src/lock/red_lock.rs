@@ -256,6 +256,8 @@ impl RedLock {
     /// This method also returns `None` if concurrent attempts split the servers so that no caller
     /// gets a majority.
     ///
+    /// Always match on the `Option`: `let Some(guard) = lock.try_lock().await? else {..};`.
+    ///
     /// # Errors
     ///
     /// See [`lock`](Self::lock). The [per-node timeout](Self::answer_timeout) applies instead of

@@ -240,6 +240,8 @@ impl RwLock {
     /// Attempts to acquire a read lock without waiting, returning `None` if a writer holds the lock
     /// or waits for it with [preference](Self::prefer_writers).
     ///
+    /// Always match on the `Option`: `let Some(guard) = lock.try_read().await? else {..};`.
+    ///
     /// # Errors
     ///
     /// Returns the same errors as [`Mutex::try_lock`](crate::Mutex::try_lock).
@@ -254,6 +256,8 @@ impl RwLock {
 
     /// Attempts to acquire the write lock without waiting, returning `None` if there is another
     /// reader or writer.
+    ///
+    /// Always match on the `Option`: `let Some(guard) = lock.try_write().await? else {..};`.
     ///
     /// # Errors
     ///
@@ -397,6 +401,9 @@ impl RwLock {
 
     /// Takes over a read lock that another process, or an earlier run, acquired with the ID `hold`.
     ///
+    /// Like [`Mutex::adopt`](crate::Mutex::adopt), this neither shortens the lease nor excludes
+    /// other adopters.
+    ///
     /// # Errors
     ///
     /// Returns the same errors as [`Mutex::adopt`](crate::Mutex::adopt).
@@ -410,6 +417,9 @@ impl RwLock {
 
     /// Takes over a write lock that another process, or an earlier run, acquired with the ID
     /// `hold`.
+    ///
+    /// Like [`Mutex::adopt`](crate::Mutex::adopt), this neither shortens the lease nor excludes
+    /// other adopters.
     ///
     /// # Errors
     ///

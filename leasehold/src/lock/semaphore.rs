@@ -15,11 +15,12 @@ use crate::op::semaphore::Add;
 /// A distributed counting semaphore whose permits do not expire.
 ///
 /// The store tracks only the number of available permits. Permits have no owner and no guard: any
-/// client can acquire, release or add them.
+/// client can acquire, release or add them. Unlike tokio's, [`acquire`](Self::acquire) returns
+/// `()`, and the permit stays acquired until you call [`release`](Self::release).
 ///
 /// # When not to use it
 ///
-/// To limit concurrency among processes that can crash, use
+/// Most programs want to limit concurrency, and should use
 /// [`PermitSemaphore`](crate::PermitSemaphore). With this type, a crashed process leaks its permits
 /// until you add them back, and an extra release creates an extra permit. Within one process,
 /// `tokio::sync::Semaphore` is faster and has guards.
@@ -31,8 +32,8 @@ use crate::op::semaphore::Add;
 ///
 /// Set the initial number of permits with [`try_set_permits`](Self::try_set_permits). Every process
 /// can call it at startup, because only the first call has an effect. Until then the semaphore has
-/// no permits: [`acquire`](Self::acquire) waits, and [`release`](Self::release) creates the
-/// semaphore.
+/// no permits: [`acquire`](Self::acquire) waits and logs a warning, and
+/// [`release`](Self::release) creates the semaphore.
 ///
 /// # Fairness
 ///

@@ -134,6 +134,8 @@ impl<T> ValueMutex<T> {
 
     /// Attempts to acquire the lock without waiting, returning `None` if it is busy.
     ///
+    /// Always match on the `Option`: `let Some(guard) = lock.try_lock().await? else {..};`.
+    ///
     /// # Errors
     ///
     /// Returns the same errors as [`lock`](Self::lock).

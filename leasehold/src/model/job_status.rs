@@ -62,6 +62,7 @@ impl JobRun {
 /// How a run of a job ended.
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[non_exhaustive]
+#[must_use = "the run may have failed"]
 pub enum RunOutcome {
     /// The work reported success.
     Succeeded,

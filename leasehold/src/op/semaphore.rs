@@ -1,9 +1,9 @@
 //! Semaphores in Redisson's format: the number of available permits under the name.
 
 use super::check::{self, overflow};
-use super::count::{IdempotencyKey, result_ttl_ms};
+use super::count::{IdempotencyKey, parse_previous, result_ttl_ms};
 use super::keyspace::Value;
-use super::number::{parse_integer, stored_integer};
+use super::number::stored_integer;
 use super::reply::{Acquired, GONE, Released};
 use super::{Args, KeyList, Keyspace, Operation, Raw, Script, scripts};
 use crate::error::Result;
@@ -36,7 +36,9 @@ impl Operation for Acquire {
         match raw {
             Raw::Nil => Ok(Acquired::Held(None)),
             Raw::Int(GONE) => Ok(Acquired::Gone),
-            other => parse_integer(&other.text()?).map(|_| Acquired::Busy(None)),
+            other => {
+                Ok(parse_previous(&other)?.map_or(Acquired::Missing, |_| Acquired::Busy(None)))
+            }
         }
     }
 
@@ -46,13 +48,16 @@ impl Operation for Acquire {
 
     fn apply(&self, state: &mut Keyspace, now: Now) -> Result<Acquired> {
         let key = self.name.as_str();
-        let available = stored_integer(state, key)?.unwrap_or(0);
+        let available = stored_integer(state, key)?;
         match self.idempotency_key.result(state, acquired_permits)? {
             Some(0) => return Ok(Acquired::Gone),
             Some(_) => return Ok(Acquired::Held(None)),
             None => {}
         }
         let permits = i64::from(self.permits);
+        let Some(available) = available else {
+            return Ok(Acquired::Missing);
+        };
         if available < permits {
             return Ok(Acquired::Busy(None));
         }

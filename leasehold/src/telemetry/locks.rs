@@ -8,7 +8,9 @@ use std::time::Duration;
 use tracing::field::Empty;
 use tracing::{Span, debug_span};
 
-use super::labels::{AcquireOutcome, LossLabel, ReleaseOutcome, ReleasedBy, TARGET, WakeCause};
+use super::labels::{
+    AcquireOutcome, CONFIG_TARGET, LossLabel, ReleaseOutcome, ReleasedBy, TARGET, WakeCause,
+};
 use super::metrics::{Metrics, VoteCounters};
 use super::relay::{emit, relay};
 use crate::error::Error;
@@ -112,15 +114,10 @@ impl Telemetry {
         );
     }
 
-    /// Warns that a caller is waiting for a permit semaphore that does not exist.
-    pub(crate) fn semaphore_missing(&self, name: &Name) {
-        tracing::warn!(
-            target: "leasehold::config",
-            lock = name.as_str(),
-            store = self.store,
-            "waiting for a permit semaphore that does not exist; set `size` on the handle, or call \
-             `try_set_permits`"
-        );
+    /// Warns of a mistake in the application. The message says how to fix it.
+    pub(crate) fn mistake(&self, event: &str, name: &Name, message: &str) {
+        let (lock, store) = (name.as_str(), self.store);
+        tracing::warn!(target: CONFIG_TARGET, event, lock, store, "{message}");
     }
 
     pub(crate) fn hold_started(&self) {

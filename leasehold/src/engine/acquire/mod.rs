@@ -6,6 +6,7 @@ pub(super) mod acquisition;
 pub(super) mod attempt;
 mod call;
 pub(super) mod existing_hold;
+pub(super) mod mistakes;
 mod reentry;
 pub(super) mod trace;
 pub(super) mod upgrade;

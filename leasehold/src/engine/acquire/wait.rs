@@ -5,6 +5,7 @@ use std::pin::pin;
 use std::time::Duration;
 
 use super::call::Call;
+use super::mistakes::{check_self_deadlock, warn_of_missing_semaphore};
 use super::reentry::{Reentry, owner_acquired};
 use crate::engine::base::kind::Kind;
 use crate::engine::base::request::WaitLimit;
@@ -32,7 +33,6 @@ pub(super) struct Wait<'a> {
     /// `false` once the next request is the last.
     pub(super) may_wait: bool,
     has_seen_busy: bool,
-    has_warned_missing: bool,
     /// Applies to `blocked_on`.
     history: WaitHistory,
     /// Why the last sleep ended.
@@ -51,7 +51,6 @@ impl<'a> Wait<'a> {
             blocked_on: yielded.unwrap_or(&call.request.name),
             may_wait: call.limit != WaitLimit::NoWait,
             has_seen_busy: false,
-            has_warned_missing: false,
             history: WaitHistory::default(),
             wake: Wake::default(),
             polls: 0,
@@ -86,6 +85,7 @@ impl<'a> Wait<'a> {
         let Some(waiter) = &mut self.waiter else {
             return Ok(true);
         };
+        check_self_deadlock(shared, call.request, self.blocked_on);
         let admitted = {
             let turn = pin!(waiter.admitted(shared.clock, call.deadline(), call.limit.outage()));
             tokio::select! {
@@ -235,9 +235,8 @@ impl<'a> Wait<'a> {
         if self.may_wait && !was_head {
             return None;
         }
-        if reply == Acquired::Missing && self.may_wait && !self.has_warned_missing {
-            self.has_warned_missing = true;
-            shared.telemetry.semaphore_missing(self.blocked_on);
+        if reply == Acquired::Missing && self.may_wait {
+            warn_of_missing_semaphore(shared, self.call.request);
         }
         if let Some(subscription) = self.waiter.as_mut().and_then(Waiter::current_subscription) {
             subscription.postpone_poll();
@@ -293,6 +292,7 @@ impl<'a> Wait<'a> {
     ) -> bool {
         let (shared, name, deadline) = (self.call.shared(), self.blocked_on, self.call.deadline());
         if self.may_wait && shared.clock.is_before(deadline) {
+            check_self_deadlock(shared, self.call.request, name);
             let alarm = self.next_alarm(busy_until);
             let subscription = self.subscribe(hold);
             let released = async {

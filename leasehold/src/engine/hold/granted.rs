@@ -113,6 +113,10 @@ impl Hold {
         &self.spec.name
     }
 
+    pub(super) fn belongs_to(&self, client: &Shared) -> bool {
+        Arc::ptr_eq(&self.telemetry, &client.telemetry)
+    }
+
     pub(crate) fn id(&self) -> &HoldId {
         &self.spec.id
     }

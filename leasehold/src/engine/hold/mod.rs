@@ -6,6 +6,7 @@ mod granted;
 pub(super) mod lease_set;
 pub(super) mod reentrancy;
 mod schedule;
+pub(super) mod scope;
 pub(crate) mod succession;
 pub(super) mod watchdog;
 

@@ -7,6 +7,7 @@ use std::time::Duration;
 use super::hold::ValueHold;
 use super::read::read;
 use crate::engine::acquire::attempt::is_transient;
+use crate::engine::acquire::mistakes::check_self_deadlock;
 use crate::engine::base::request::{AcquireRequest, WaitLimit};
 use crate::engine::base::retry::Retry;
 use crate::engine::state::Engine;
@@ -110,6 +111,7 @@ impl Waiter<'_> {
 
     async fn sleep(&mut self, busy_for: Duration) {
         let (shared, name) = (&self.engine.shared, &self.request.name);
+        check_self_deadlock(shared, self.request, name);
         let subscription = self.subscription.get_or_insert_with(|| {
             let all = &self.engine.subscriptions;
             Subscription::new(shared, all, name, name.mutex_channel(), Poller::Group)

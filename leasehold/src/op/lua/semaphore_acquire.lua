@@ -4,7 +4,8 @@
 -- KEYS[2]  the idempotency key
 -- ARGV[1]  the number of permits
 -- ARGV[2]  TTL of the idempotency key in ms
--- reply    nil: acquired | -3: the request was undone | a string: the available count, if too low
+-- reply    nil: acquired | -3: the request was undone | a string: the available count, if too low,
+--          or empty if there is none
 local semaphore, request_key = KEYS[1], KEYS[2]
 local permits, request_ttl = ARGV[1], ARGV[2]
 
@@ -31,7 +32,7 @@ if is_error(probe) then
 elseif value and not available then
     return is_error(value) and value or damaged(semaphore, 'integer')
 elseif not stored then
-    return value or '0'
+    return value or ''
 elseif is_error(stored) then
     return blame(request_key, stored)
 elseif not is_acquire_result(stored) then

@@ -199,7 +199,7 @@ pub(super) async fn a_shutdown_lets_the_run_finish_under_a_renewed_lease(kind: K
 pub(super) async fn names_that_share_a_claim_have_separate_records(kind: Kind) {
     let store = Backend::start(kind).await;
     let client = store.client().await;
-    try_run(&client.job("x", CENTURY)).await;
+    let _ = try_run(&client.job("x", CENTURY)).await;
     let status = client.job("{x}", CENTURY).status().await.unwrap();
     assert!(status.claimed_until.is_some() && status.last_run.is_none());
 }

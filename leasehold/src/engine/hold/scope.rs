@@ -1,0 +1,63 @@
+//! The holds of the scoped calls, such as `with`, within which the current code runs.
+
+use std::sync::Arc;
+
+use super::granted::Hold;
+use super::lease_set::LeaseSet;
+use crate::engine::base::kind::Kind;
+use crate::engine::base::shared::Shared;
+use crate::model::Name;
+
+/// The holds behind one guard.
+#[derive(Clone)]
+pub(crate) enum Holds {
+    One(Arc<Hold>),
+    Set(Arc<LeaseSet>),
+}
+
+#[derive(Clone)]
+struct Scope {
+    holds: Holds,
+    outer: Option<Arc<Self>>,
+}
+
+tokio::task_local! {
+    static SCOPE: Scope;
+}
+
+impl Holds {
+    pub(crate) fn to_vec(&self) -> Vec<Arc<Hold>> {
+        match self {
+            Self::One(hold) => vec![Arc::clone(hold)],
+            Self::Set(holds) => holds.holds(),
+        }
+    }
+
+    /// Runs `work`, until whose end the holds are kept.
+    pub(crate) fn scope<F: Future>(&self, work: F) -> impl Future<Output = F::Output> + use<F> {
+        SCOPE.scope(self.nested(), work)
+    }
+
+    #[cfg(feature = "blocking")]
+    pub(crate) fn sync_scope<T>(&self, work: impl FnOnce() -> T) -> T {
+        SCOPE.sync_scope(self.nested(), work)
+    }
+
+    fn nested(&self) -> Scope {
+        Scope {
+            holds: self.clone(),
+            outer: SCOPE.try_with(Scope::clone).ok().map(Arc::new),
+        }
+    }
+}
+
+/// Returns the kind of each hold that the enclosing scopes have on a lock of this client.
+pub(in crate::engine) fn enclosing_holds(shared: &Shared, name: &Name) -> Vec<Kind> {
+    let innermost = SCOPE.try_with(Scope::clone).ok();
+    let scopes = std::iter::successors(innermost.as_ref(), |scope| scope.outer.as_deref());
+    let mut holds: Vec<_> = scopes.flat_map(|scope| scope.holds.to_vec()).collect();
+    holds.retain(|hold| hold.name() == name && hold.belongs_to(shared) && !hold.has_ended());
+    // `while_held` can be nested in `with`.
+    holds.dedup_by(|a, b| Arc::ptr_eq(a, b));
+    holds.iter().map(|hold| hold.spec.kind).collect()
+}
