@@ -38,6 +38,15 @@ const UNBOUNDED: WaitLimit = WaitLimit::Unbounded {
     outage: Duration::from_secs(30),
 };
 
+/// A caller whose wait is over still retries its requests, so that a reconnect costs no run.
+fn limit_of(wait: Duration) -> WaitLimit {
+    if wait.is_zero() {
+        WaitLimit::NoWait
+    } else {
+        WaitLimit::Timeout(wait)
+    }
+}
+
 /// The validated settings of a job.
 pub(crate) struct Job<'a> {
     pub(crate) engine: &'a Arc<Engine>,
@@ -100,7 +109,7 @@ impl Job<'_> {
         let clock = self.engine.shared.clock;
         let (deadline, mut wanted) = (clock.now().after(wait), None);
         loop {
-            let limit = WaitLimit::timeout(deadline.since(clock.now()));
+            let limit = limit_of(deadline.since(clock.now()));
             let wanted = Some(&mut wanted).filter(|_| !wait.is_zero());
             let result = match self.acquire_if_due(limit, wanted).await {
                 Ok(Ok(due)) => self.start(due, limit).await.map(Ok),
@@ -170,7 +179,7 @@ impl Job<'_> {
             WaitLimit::Timeout(wait) => {
                 let end = wanted.unwrap_or(planner.period).end;
                 let left = Duration::from_millis(end.saturating_sub(planner.progress.now));
-                WaitLimit::timeout(wait.min(left))
+                limit_of(wait.min(left))
             }
             other => other,
         };

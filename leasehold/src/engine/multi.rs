@@ -193,7 +193,7 @@ impl<'a> MultiAcquisition<'a> {
 
     /// Returns the limit for a wait of up to `wait` that ends by the caller's deadline.
     fn wait_limit(&self, wait: Duration) -> WaitLimit {
-        WaitLimit::timeout(wait.min(self.timer.deadline.since(self.timer.clock.now())))
+        WaitLimit::Timeout(wait.min(self.timer.deadline.since(self.timer.clock.now())))
     }
 
     /// Runs rounds until all locks are held. When the caller's time is up, returns `false` if the

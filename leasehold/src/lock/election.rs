@@ -148,7 +148,7 @@ impl Election {
         value: &str,
         wait: Duration,
     ) -> Result<Option<LeaderGuard>> {
-        self.campaign_within(value, WaitLimit::timeout(wait)).await
+        self.campaign_within(value, WaitLimit::Timeout(wait)).await
     }
 
     /// Runs `work` whenever this candidate is the leader, until `work` completes.

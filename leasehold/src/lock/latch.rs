@@ -103,7 +103,7 @@ impl Latch {
     ///
     /// This method is cancel safe. Waiting does not modify the latch.
     pub async fn try_wait_for(&self, wait: Duration) -> Result<bool> {
-        self.wait_until_open(WaitLimit::timeout(wait)).await
+        self.wait_until_open(WaitLimit::Timeout(wait)).await
     }
 
     /// Returns the current count, or 0 if the latch does not exist.

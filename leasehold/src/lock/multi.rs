@@ -183,7 +183,7 @@ impl MultiLock {
     /// See [`lock`](Self::lock).
     #[doc(alias = "tryLock")]
     pub async fn try_lock(&self) -> Result<Option<MultiGuard>> {
-        self.acquire(Some(Duration::ZERO)).await
+        self.acquire(Some(WaitLimit::NoWait)).await
     }
 
     /// Acquires all locks, waiting up to `wait`. Returns `None` if a lock is still busy by then.
@@ -201,7 +201,7 @@ impl MultiLock {
     /// See [`lock`](Self::lock).
     #[doc(alias = "lock_timeout")]
     pub async fn try_lock_for(&self, wait: Duration) -> Result<Option<MultiGuard>> {
-        self.acquire(Some(wait)).await
+        self.acquire(Some(WaitLimit::Timeout(wait))).await
     }
 
     /// Acquires all locks, runs `work`, and releases the locks.
@@ -226,7 +226,7 @@ impl MultiLock {
         pub async fn try_with_for = try_lock_for;
     }
 
-    async fn acquire(&self, wait: Option<Duration>) -> Result<Option<MultiGuard>> {
+    async fn acquire(&self, wait: Option<WaitLimit>) -> Result<Option<MultiGuard>> {
         let members = self.members.iter().map(|member| member.validate(wait));
         let holds = multi::acquire(members.collect::<Result<_>>()?).await?;
         Ok(holds.map(MultiGuard::new))
@@ -309,7 +309,7 @@ impl Member {
     }
 
     /// Validates the settings for a call that waits up to `wait`, or without limit.
-    fn validate(&self, wait: Option<Duration>) -> Result<multi::Member<'_>> {
+    fn validate(&self, wait: Option<WaitLimit>) -> Result<multi::Member<'_>> {
         let options = self.options();
         if !options.min_hold.is_zero() {
             return Err(Error::config(format!(
@@ -332,7 +332,7 @@ impl Member {
         Ok(multi::Member {
             engine: &options.engine,
             request,
-            limit: wait.map_or_else(|| options.unbounded_wait(), WaitLimit::timeout),
+            limit: wait.unwrap_or_else(|| options.unbounded_wait()),
         })
     }
 }

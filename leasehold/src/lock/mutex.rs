@@ -342,7 +342,7 @@ impl<O: Order> Mutex<O> {
     #[doc(alias = "lock_timeout")]
     #[doc(alias = "waitTime")]
     pub async fn try_lock_for(&self, wait: Duration) -> Result<Option<MutexGuard>> {
-        self.acquire(WaitLimit::timeout(wait)).await
+        self.acquire(WaitLimit::Timeout(wait)).await
     }
 
     /// Acquires the lock, runs `work`, and releases the lock.

@@ -283,7 +283,7 @@ impl PermitSemaphore {
         permits: u16,
         wait: Duration,
     ) -> Result<Option<Permit>> {
-        self.acquire_permits(permits, WaitLimit::timeout(wait))
+        self.acquire_permits(permits, WaitLimit::Timeout(wait))
             .await
     }
 

@@ -268,7 +268,7 @@ impl RedLock {
     /// See [`lock`](Self::lock).
     #[doc(alias = "tryLock")]
     pub async fn try_lock(&self) -> Result<Option<RedLockGuard>> {
-        self.acquire(Some(Duration::ZERO)).await
+        self.acquire(Some(WaitLimit::NoWait)).await
     }
 
     /// Acquires the lock, waiting up to `wait`. Returns `None` if it stays busy.
@@ -284,7 +284,7 @@ impl RedLock {
     /// See [`lock`](Self::lock).
     #[doc(alias = "lock_timeout")]
     pub async fn try_lock_for(&self, wait: Duration) -> Result<Option<RedLockGuard>> {
-        self.acquire(Some(wait)).await
+        self.acquire(Some(WaitLimit::Timeout(wait))).await
     }
 
     /// Acquires the lock, runs `work`, and releases the lock.
@@ -393,12 +393,12 @@ impl RedLock {
         redlock::query(&first.options.engine, requests).await
     }
 
-    async fn acquire(&self, wait: Option<Duration>) -> Result<Option<RedLockGuard>> {
+    async fn acquire(&self, wait: Option<WaitLimit>) -> Result<Option<RedLockGuard>> {
         let nodes = self.nodes()?;
         let ttl = nodes.term().ttl();
         check_max_ttl(ttl.as_duration(), self.max_ttl)?;
         let unbounded = || self.members[0].options.unbounded_wait();
-        let limit = wait.map_or_else(unbounded, WaitLimit::timeout);
+        let limit = wait.unwrap_or_else(unbounded);
         let hold = redlock::acquire(nodes, self.node_timeout(ttl)?, limit).await?;
         Ok(hold.map(|hold| RedLockGuard::new(&self.name, self.max_ttl, hold)))
     }

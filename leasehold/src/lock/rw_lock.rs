@@ -281,7 +281,7 @@ impl RwLock {
     ///
     /// Same as [`read`](Self::read).
     pub async fn try_read_for(&self, wait: Duration) -> Result<Option<ReadGuard>> {
-        self.acquire_read(WaitLimit::timeout(wait)).await
+        self.acquire_read(WaitLimit::Timeout(wait)).await
     }
 
     /// Waits up to `wait` to acquire the write lock, returning `None` if the lock is still busy.
@@ -294,7 +294,7 @@ impl RwLock {
     ///
     /// Same as [`write`](Self::write).
     pub async fn try_write_for(&self, wait: Duration) -> Result<Option<WriteGuard>> {
-        self.acquire_write(WaitLimit::timeout(wait)).await
+        self.acquire_write(WaitLimit::Timeout(wait)).await
     }
 
     /// Acquires a read lock, runs `work`, and releases the lock.

@@ -175,7 +175,7 @@ impl Semaphore {
     ///
     /// See [`acquire`](Self::acquire).
     pub async fn try_acquire_many_for(&self, permits: u32, wait: Duration) -> Result<bool> {
-        self.acquire_permits(permits, WaitLimit::timeout(wait))
+        self.acquire_permits(permits, WaitLimit::Timeout(wait))
             .await
     }
 

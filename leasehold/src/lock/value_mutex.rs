@@ -149,7 +149,7 @@ impl<T> ValueMutex<T> {
     ///
     /// Returns the same errors as [`lock`](Self::lock).
     pub async fn try_lock_for(&self, wait: Duration) -> Result<Option<ValueGuard<T>>> {
-        self.acquire(WaitLimit::timeout(wait)).await
+        self.acquire(WaitLimit::Timeout(wait)).await
     }
 
     /// Reads the value without acquiring the lock or waiting for replicas.

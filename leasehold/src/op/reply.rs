@@ -59,7 +59,7 @@ pub(crate) enum Acquired {
     Busy(Option<Duration>),
     /// A fair lock has queued the caller directly behind its client's waiter with this serial.
     Behind(u64),
-    /// The permit semaphore does not exist, and the request has no size to create it with.
+    /// The semaphore does not exist, and the request has no size to create it with.
     Missing,
     /// Of several locks, the first is free but the one at this index is busy.
     OtherBusy(usize),

@@ -268,6 +268,7 @@ impl<'a> Acquisition<'a> {
             )?),
         };
         attempt.is_hand_off = self.wait.on_request(now);
+        attempt.fail_fast = self.call.fails_fast(deadline);
         attempt.track = self.wait.must_track();
         let own_release = self.overtaken_release();
         let parent = match &self.reentry {

@@ -50,6 +50,8 @@ pub(crate) struct Attempt<'a> {
     has_sent: bool,
     /// Makes the next request track the lock's key.
     pub(crate) track: bool,
+    /// Makes the next request fail once connecting has failed.
+    pub(super) fail_fast: bool,
     /// The next request follows a release of this client.
     pub(super) is_hand_off: bool,
     state: State,
@@ -98,6 +100,7 @@ impl<'a> Attempt<'a> {
             upgrades: request.upgrades.clone(),
             has_sent: false,
             track: false,
+            fail_fast: false,
             is_hand_off: false,
             state: State::Open,
         };
@@ -157,6 +160,7 @@ impl<'a> Attempt<'a> {
         let mut options = self.spec.options(deadline);
         // Later requests follow a busy lock or a lost reply.
         options.optimistic = !std::mem::replace(&mut self.has_sent, true);
+        options.fail_fast = self.fail_fast;
         (options.track, options.is_hand_off) = (self.track, self.is_hand_off);
         if self.extra.is_empty() {
             let args = AcquireArgs {

@@ -38,13 +38,18 @@ impl<'a> Call<'a> {
         }
     }
 
+    /// Returns `true` if a request with `deadline` must not wait for a store that is down. The time
+    /// beyond the caller's wait is only for a connection attempt and a reply.
+    pub(super) fn fails_fast(&self, deadline: Timestamp) -> bool {
+        deadline > self.deadline()
+    }
+
     /// Returns how long to wait for the reply to a request that is sent `now`.
     pub(super) fn request_deadline(&self, now: Timestamp, outage: Option<&Outage>) -> Timestamp {
         let shared = self.shared();
         let (mut deadline, minimum) = (self.deadline(), now.after(shared.min_request_time));
-        // A wait that is shorter than a round trip must still acquire a free lock. A store that is
-        // known to be down gets no extra time.
-        if deadline < minimum && outage.is_none() && shared.store.is_connected() {
+        // A wait that is shorter than a round trip must still acquire a free lock.
+        if deadline < minimum && outage.is_none() {
             deadline = minimum;
         }
         let failing_since = outage.map_or(now, |outage| outage.since);

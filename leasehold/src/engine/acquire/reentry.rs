@@ -66,7 +66,12 @@ impl Reentry {
         let Some(hold) = self.entry.as_ref().and_then(OwnedHold::reentrant) else {
             return Outcome::Done(None);
         };
-        let outcome = hold.increment(call.shared(), call.request.term, deadline);
+        let outcome = hold.increment(
+            call.shared(),
+            call.request.term,
+            deadline,
+            call.fails_fast(deadline),
+        );
         outcome.await.map(|entered| {
             let entry = self.entry.take().filter(|_| entered)?;
             call.engine.watchdog.reschedule(entry.hold());

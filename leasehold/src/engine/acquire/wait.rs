@@ -8,7 +8,6 @@ use super::call::Call;
 use super::mistakes::{check_self_deadlock, warn_of_missing_semaphore};
 use super::reentry::{Reentry, owner_acquired};
 use crate::engine::base::kind::Kind;
-use crate::engine::base::request::WaitLimit;
 use crate::engine::base::turns::WaitHistory;
 use crate::engine::wait::queue::{QueueKey, Waiter};
 use crate::engine::wait::slow_poll::Observation;
@@ -49,7 +48,7 @@ impl<'a> Wait<'a> {
             call,
             waiter: None,
             blocked_on: yielded.unwrap_or(&call.request.name),
-            may_wait: call.limit != WaitLimit::NoWait,
+            may_wait: call.limit.may_wait(),
             has_seen_busy: false,
             history: WaitHistory::default(),
             wake: Wake::default(),

@@ -92,12 +92,9 @@ pub(crate) enum WaitLimit {
 }
 
 impl WaitLimit {
-    pub(crate) fn timeout(wait: Duration) -> Self {
-        if wait.is_zero() {
-            Self::NoWait
-        } else {
-            Self::Timeout(wait)
-        }
+    /// Returns `false` if the first reply ends the call.
+    pub(in crate::engine) fn may_wait(self) -> bool {
+        !matches!(self, Self::NoWait | Self::Timeout(Duration::ZERO))
     }
 
     /// Returns how long the store may be unavailable, if no other deadline applies.

@@ -50,12 +50,12 @@ pub(crate) async fn campaign(
     mut limit: WaitLimit,
 ) -> Result<Option<Elected>> {
     loop {
-        if limit != WaitLimit::NoWait {
+        if limit.may_wait() {
             let timer = WaitTimer::start(engine.shared.clock, limit);
             let (terms, client) = (&engine.ended_terms, &engine.shared);
             (terms.let_others_go_first(client, &request.name, timer.deadline)).await;
             if let WaitLimit::Timeout(_) = limit {
-                limit = WaitLimit::timeout(timer.deadline.since(timer.clock.now()));
+                limit = WaitLimit::Timeout(timer.deadline.since(timer.clock.now()));
             }
         }
         let Some(grant) = acquire(engine, request, limit).await? else {

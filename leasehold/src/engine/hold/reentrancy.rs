@@ -19,7 +19,7 @@ use crate::error::{Error, Result};
 use crate::model::lease::LossReason;
 use crate::model::{HoldId, LeaseTerm, Name, Owner, Timestamp};
 use crate::op::reply::{Acquired, Released};
-use crate::store::{Clock, Outcome};
+use crate::store::{Clock, Outcome, RequestOptions};
 use crate::sync::Mutex;
 
 /// The maximum number of requests that may find an unexpected count before the call fails.
@@ -179,13 +179,13 @@ impl ReentrantHold {
         &self,
         shared: &Shared,
         known: Option<u64>,
-        deadline: Timestamp,
+        options: RequestOptions,
     ) -> Outcome<u64> {
         if let Some(count) = known {
             return Outcome::Done(count);
         }
         let spec = &self.hold.spec;
-        let stored = dispatch::inspect_hold(&shared.store, spec, spec.options(deadline)).await;
+        let stored = dispatch::inspect_hold(&shared.store, spec, options).await;
         stored.map(|stored| {
             if stored.count == 0 {
                 self.hold.mark_lost(LossReason::NotInStore);
@@ -206,6 +206,7 @@ impl ReentrantHold {
         shared: &Shared,
         term: LeaseTerm,
         deadline: Timestamp,
+        fail_fast: bool,
     ) -> Outcome<bool> {
         let Some(mut stored) = shared
             .clock
@@ -215,12 +216,16 @@ impl ReentrantHold {
             return Outcome::NotExecuted(earlier_request_pending());
         };
         let (store, spec, ttl) = (&shared.store, &self.hold.spec, term.ttl());
+        let options = RequestOptions {
+            fail_fast,
+            ..spec.options(deadline)
+        };
         for _ in 0..MAX_CONFLICTS {
-            let count = match self.count(shared, stored.take(), deadline).await {
+            let count = match self.count(shared, stored.take(), options.clone()).await {
                 Outcome::Done(count @ 1..) => count,
                 lost_or_failed => return lost_or_failed.map(|_| false),
             };
-            let (sent_at, options) = (shared.clock.now(), spec.options(deadline));
+            let (sent_at, options) = (shared.clock.now(), options.clone());
             self.hold.raise_max_ttl(ttl);
             // An entry that has left may not be subtracted yet. Then this entry takes its place,
             // and only renews the hold. Acquiring with a count of 1 could create a lost hold again.
@@ -296,7 +301,10 @@ impl ReentrantHold {
         let (store, spec) = (&shared.store, &self.hold.spec);
         let mut conflicts = 0;
         while self.is_held() {
-            let count = match self.count(shared, stored.take(), deadline).await {
+            let count = match self
+                .count(shared, stored.take(), self.hold.spec.options(deadline))
+                .await
+            {
                 Outcome::Done(count @ 1..) => count,
                 lost_or_failed => return lost_or_failed.map(drop),
             };

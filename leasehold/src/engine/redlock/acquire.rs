@@ -73,7 +73,7 @@ impl QuorumAcquisition<'_> {
     async fn run(mut self) -> Result<Option<Arc<QuorumHold>>> {
         let mut first_grant = None;
         // A round would overtake the waiting clients, who need a notification and then a round.
-        if self.timer.limit != WaitLimit::NoWait
+        if self.timer.limit.may_wait()
             && let Some(contended) = self.nodes.all.iter().position(|node| node.is_contended())
         {
             first_grant = Box::pin(self.wait_at_one_node(&[contended])).await;

@@ -126,7 +126,8 @@ impl Topology {
             return self.session(slot, options.deadline).await;
         }
         loop {
-            let next_check = Clock::Boot.now().after(FAIL_FAST_INTERVAL);
+            let interval = FAIL_FAST_INTERVAL * u32::from(!self.is_down(slot));
+            let next_check = Clock::Boot.now().after(interval);
             match self.session(slot, next_check.min(options.deadline)).await {
                 Err(error)
                     if error.is_retryable()
