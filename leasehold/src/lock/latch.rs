@@ -140,8 +140,8 @@ impl Latch {
                 "latch count must be between 1 and 2^63 - 1, got {count}"
             ))
         })?;
-        let previous = self.put(Change::Create(count, None)).await?;
-        Ok(previous.is_none())
+        let previous = self.put(Change::Start(count)).await?;
+        Ok(previous.is_none_or(|previous| previous <= 0))
     }
 
     /// Decrements the count by one.

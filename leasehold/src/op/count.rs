@@ -109,6 +109,8 @@ pub(crate) struct Put {
 pub(crate) enum Change {
     /// Creates the count if it is missing.
     Create(i64, Option<Ttl>),
+    /// Sets the count unless it is positive.
+    Start(i64),
     /// Sets the count if it exists.
     Set(i64),
     Delete,
@@ -124,12 +126,13 @@ impl Operation for Put {
     }
 
     fn args(&self, out: &mut Args<'_>) {
-        let (new, count, ttl) = match self.change {
+        let (condition, count, ttl) = match self.change {
             Change::Create(count, ttl) => (1, count.to_string(), ttl.map_or(0, Ttl::as_millis)),
+            Change::Start(count) => (2, count.to_string(), 0),
             Change::Set(count) => (0, count.to_string(), 0),
             Change::Delete => (0, String::new(), 0),
         };
-        out.number(new)
+        out.number(condition)
             .text(count)
             .number(ttl)
             .number(result_ttl_ms());
@@ -162,7 +165,7 @@ impl Operation for Put {
                     state.extend_ttl(key, ttl.as_millis(), now.mono_ms);
                 }
             }
-            (Change::Set(count), Some(_)) => {
+            (Change::Start(count), None | Some(..=0)) | (Change::Set(count), Some(_)) => {
                 state.replace(key, Value::String(count.to_string()));
             }
             (Change::Delete, Some(_)) => drop(state.remove(key)),
