@@ -16,6 +16,7 @@ use crate::error::Result;
 use crate::lock::Status;
 use crate::model::{Examined, HoldId, Owner};
 use crate::store::memory::Memory;
+use crate::store::url::StoreUrl;
 
 /// A blocking client for one lock store, such as a Redis deployment.
 ///
@@ -71,6 +72,20 @@ impl Client {
     #[track_caller]
     pub fn connect(url: &str) -> Result<Self> {
         Self::builder().connect(url)
+    }
+
+    /// Like [`connect`](Self::connect), but takes a parsed URL.
+    ///
+    /// # Errors
+    ///
+    /// Returns the same errors as [`connect`](Self::connect).
+    ///
+    /// # Panics
+    ///
+    /// Panics if called from an async context.
+    #[track_caller]
+    pub fn connect_to(url: &StoreUrl) -> Result<Self> {
+        Self::builder().connect_to(url)
     }
 
     /// Creates a client with its own in-memory store, for tests and examples.
@@ -590,8 +605,22 @@ impl ClientBuilder {
     /// Panics if called from an async context.
     #[track_caller]
     pub fn connect(self, url: &str) -> Result<Client> {
+        self.connect_to(&url.parse()?)
+    }
+
+    /// Like [`connect`](Self::connect), but takes a parsed URL.
+    ///
+    /// # Errors
+    ///
+    /// Returns the same errors as [`connect`](Self::connect).
+    ///
+    /// # Panics
+    ///
+    /// Panics if called from an async context.
+    #[track_caller]
+    pub fn connect_to(self, url: &StoreUrl) -> Result<Client> {
         let thread = RuntimeThread::start()?;
-        let client = thread.handle().block_on(self.inner.connect(url))?;
+        let client = thread.handle().block_on(self.inner.connect_to(url))?;
         let driver = thread.into_driver(client);
         Ok(Client { driver })
     }

@@ -38,7 +38,8 @@ impl Client {
     ///
     /// # Errors
     ///
-    /// - [`Error::Config`] if the URL is invalid or lists independent masters.
+    /// - [`Error::Config`] if the URL is invalid or lists independent masters, or if the caller is
+    ///   not within a tokio runtime.
     /// - [`Error::Refused`] if authentication fails, an ACL permission is missing, or a certificate
     ///   is rejected.
     /// - [`Error::Unavailable`] if the server is unreachable.
@@ -49,6 +50,15 @@ impl Client {
     #[doc(alias = "open")]
     pub async fn connect(url: &str) -> Result<Self> {
         Self::builder().connect(url).await
+    }
+
+    /// Like [`connect`](Self::connect), but takes a parsed URL.
+    ///
+    /// # Errors
+    ///
+    /// Returns the same errors as [`connect`](Self::connect).
+    pub async fn connect_to(url: &StoreUrl) -> Result<Self> {
+        Self::builder().connect_to(url).await
     }
 
     /// Creates a client with its own in-memory store, for tests and examples.
@@ -403,11 +413,35 @@ impl ClientBuilder {
     /// - a certificate cannot be read or parsed;
     /// - the TLS settings contradict each other or the URL, or the URL does not enable TLS.
     pub async fn connect(self, url: &str) -> Result<Client> {
-        self.validate()?;
-        self.connect_to(parse_url(url)?).await
+        self.connect_to(&url.parse()?).await
     }
 
-    pub(super) async fn connect_to(self, url: StoreUrl) -> Result<Client> {
+    /// Like [`connect`](Self::connect), but takes a parsed URL.
+    ///
+    /// # Errors
+    ///
+    /// Returns the same errors as [`connect`](Self::connect).
+    pub async fn connect_to(self, url: &StoreUrl) -> Result<Client> {
+        self.prepare(url)?;
+        self.open(url.clone()).await
+    }
+
+    /// Checks what every connection needs, and logs the URL's warnings.
+    pub(super) fn prepare(&self, url: &StoreUrl) -> Result<()> {
+        self.validate()?;
+        tokio::runtime::Handle::try_current().map_err(|_| {
+            Error::config(
+                "the async client needs a tokio runtime; connect within one, or use \
+                 `leasehold::blocking::Client`",
+            )
+        })?;
+        for warning in url.warnings() {
+            telemetry::config_warning(warning);
+        }
+        Ok(())
+    }
+
+    pub(super) async fn open(self, url: StoreUrl) -> Result<Client> {
         let (subscriptions, config) = (Arc::<Subscriptions>::default(), self.engine_config());
         let events = Arc::clone(&subscriptions) as Arc<dyn EventHandler>;
         if (url.is_local() || url.is_memory()) && !self.login.is_empty() {
@@ -546,7 +580,7 @@ impl ClientBuilder {
         format!("leasehold:{label}")
     }
 
-    pub(super) fn validate(&self) -> Result<()> {
+    fn validate(&self) -> Result<()> {
         let hour = Duration::from_secs(3600);
         for (setting, timeout) in [
             ("connect_timeout", self.connect_timeout),
@@ -582,13 +616,4 @@ impl ClientBuilder {
         }
         Ok(())
     }
-}
-
-/// Parses a URL and logs its warnings.
-pub(super) fn parse_url(text: &str) -> Result<StoreUrl> {
-    let url: StoreUrl = text.parse()?;
-    for warning in url.warnings() {
-        telemetry::config_warning(warning);
-    }
-    Ok(url)
 }

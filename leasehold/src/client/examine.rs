@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::builder::{ClientBuilder, parse_url};
+use super::builder::ClientBuilder;
 use crate::engine::{self, Engine, EngineConfig, LiveHolds, Subscriptions, live_check};
 use crate::error::Result;
 use crate::model::Examined;
@@ -24,10 +24,10 @@ impl ClientBuilder {
     #[doc(alias = "doctor")]
     #[doc(alias = "diagnose")]
     pub async fn examine(self, url: &str) -> Result<Vec<Examined>> {
-        self.validate()?;
-        let url = parse_url(url)?;
+        let url = url.parse()?;
+        self.prepare(&url)?;
         if url.is_local() || url.is_memory() {
-            let client = self.connect_to(url).await?;
+            let client = self.open(url).await?;
             let reports = client.examine().await;
             client.close().await;
             return reports;
