@@ -219,7 +219,10 @@ impl Engine {
         match self.shared.clock.timeout_at(deadline, receiver).await {
             Some(Ok(result)) => result,
             Some(Err(_)) => Err(ShutdownReason::RuntimeShutDown.into()),
-            None => Err(Error::Timeout(self.shared.call_timeout)),
+            None => {
+                let timeout = Error::Timeout(self.shared.call_timeout);
+                Err(self.shared.diagnose(timeout).await)
+            }
         }
     }
 
@@ -238,7 +241,7 @@ impl Engine {
         self.prefix()?;
         let shared = &self.shared;
         let check = std::pin::pin!(shared.store.check_health(shared.call_deadline()));
-        shared.shutdown.while_open(check).await
+        shared.call(check).await
     }
 
     /// Returns the kind and fencing mode of a new mutex handle.

@@ -80,7 +80,12 @@ pub(crate) fn acquire<'a>(
             engine.shared.shutdown.while_open(run).await
         };
         trace.finish(&result);
-        let grant = result?;
+        let grant = match result {
+            Err(AcquireError::Other(error)) => {
+                return Err(engine.shared.diagnose(error).await.into());
+            }
+            result => result?,
+        };
         // A reentrant acquisition shares the token of the first one.
         let lacks_token = |grant: &Grant| grant.hold.hold().token().is_none();
         if request.fenced && grant.as_ref().is_some_and(lacks_token) {

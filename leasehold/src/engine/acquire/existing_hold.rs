@@ -104,7 +104,7 @@ pub(crate) fn extend(
         let submit =
             |store: &Store, options| dispatch::renew(store, &hold.spec, Some(ttl), options);
         let renewal = pin!(shared.execute_until(deadline, submit));
-        let result = shared.shutdown.while_open(renewal).await;
+        let result = shared.call(renewal).await;
         match result {
             Ok(true) => hold.confirm(sent_at, Some(ttl)),
             Ok(false) => hold.mark_lost(LossReason::NotInStore),

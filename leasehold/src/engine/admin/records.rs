@@ -42,7 +42,7 @@ impl Records {
         for clients in missing.chunks(PAGE_SIZE) {
             let reads = join_all(clients.iter().map(|client| read(engine, *client)));
             let reads = pin!(async { Result::<_>::Ok(reads.await) });
-            let records = engine.shared.shutdown.while_open(reads).await?;
+            let records = engine.shared.call(reads).await?;
             let now = engine.shared.clock.now();
             for (client, record) in records.into_iter().flatten() {
                 self.0.insert(client, (record, now));

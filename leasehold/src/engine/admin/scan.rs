@@ -135,7 +135,7 @@ async fn next_keys(
         Outcome::from(shared.store.scan_keys(prefixed, cursor, deadline).await)
     };
     let scan = pin!(retry(shared.clock, retry_until, attempt));
-    let mut page = shared.shutdown.while_open(scan).await?;
+    let mut page = shared.call(scan).await?;
     // Match again without the prefix: the store treats a `*` in the prefix as a wildcard.
     page.names = (page.names.iter())
         .filter(|key| !ClientId::is_record(key))

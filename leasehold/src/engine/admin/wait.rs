@@ -48,7 +48,7 @@ pub(crate) async fn wait_until_free(engine: &Engine, name: &Name, wait: Duration
             subscription.mark_seen();
         }
     });
-    shared.shutdown.while_open(wait).await
+    shared.call(wait).await
 }
 
 fn channel(kind: LockKind, name: &Name) -> String {

@@ -1,12 +1,13 @@
 //! What a client's background tasks share with its calls.
 
-use std::pin::pin;
+use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use tokio::runtime::Handle;
-use tokio::sync::watch;
+use tokio::sync::{oneshot, watch};
 
 use super::exit::{Awaited, EXIT_TIMEOUT};
 use super::reaper::{Cleanup, Reaper};
@@ -20,6 +21,10 @@ use crate::model::Timestamp;
 use crate::store::{Clock, Outcome, Purpose, RequestOptions, Response, Store};
 use crate::sync::Runtime;
 use crate::telemetry::{Telemetry, WakeCause};
+
+/// How long the client's runtime may take to run a task before it counts as blocked.
+const RUNTIME_TIMEOUT: Duration = Duration::from_millis(100);
+const RUNTIME_IS_BLOCKED: &str = "the runtime that created the client is blocked or not running";
 
 /// The store and its surroundings. Tasks hold this instead of the `Engine`, so that they do not
 /// keep the client open.
@@ -165,7 +170,44 @@ impl Shared {
         submit: impl Fn(&Store, RequestOptions) -> Response<T>,
     ) -> Result<T> {
         let call = pin!(self.execute_until(self.call_deadline(), submit));
-        self.shutdown.while_open(call).await
+        self.call(call).await
+    }
+
+    /// Runs a caller's requests until the client is closed.
+    pub(crate) async fn call<T>(
+        &self,
+        requests: Pin<&mut impl Future<Output = Result<T>>>,
+    ) -> Result<T> {
+        let error = match self.shutdown.while_open(requests).await {
+            Ok(reply) => return Ok(reply),
+            Err(error) => error,
+        };
+        Err(self.diagnose(error).await)
+    }
+
+    /// Names the client's runtime as the cause of an outage if it runs no tasks, and so no I/O.
+    pub(crate) fn diagnose(&self, error: Error) -> BoxFuture<'_, Error> {
+        Box::pin(async move {
+            let is_unexplained = match &error {
+                Error::Unavailable { message, .. } => !message.starts_with(RUNTIME_IS_BLOCKED),
+                Error::Timeout(_) | Error::NoQuorum(_) => error.is_retryable(),
+                _ => false,
+            };
+            if !is_unexplained || self.reaper.runtime().is_current() {
+                return error;
+            }
+            let (probe, has_run) = oneshot::channel::<()>();
+            self.reaper.spawn(async move { drop(probe) });
+            let deadline = self.clock.now().after(RUNTIME_TIMEOUT);
+            if self.clock.timeout_at(deadline, has_run).await.is_some() {
+                return error;
+            }
+            Error::Unavailable {
+                message: format!("{RUNTIME_IS_BLOCKED} ({error})"),
+                outcome_unknown: error.outcome_is_unknown(),
+                source: Some(Arc::new(error)),
+            }
+        })
     }
 }
 

@@ -53,7 +53,10 @@ pub(crate) async fn acquire(
         avoided: None,
         unresponsive: vec![],
     };
-    acquisition.run().await
+    match acquisition.run().await {
+        Err(error) => Err(nodes.all[0].engine.shared.diagnose(error).await),
+        acquired => acquired,
+    }
 }
 
 struct QuorumAcquisition<'a> {

@@ -141,7 +141,7 @@ impl OwnedHold {
             OnDrop::Reconcile(reentrant) => {
                 // Boxed, so that other releases allocate less.
                 let mut requests = Box::pin(reentrant.reconcile(shared, shared.call_deadline()));
-                shared.shutdown.while_open(requests.as_mut()).await?;
+                shared.call(requests.as_mut()).await?;
                 let is_complete = !self.hold.spec.in_flight.is_pending();
                 (self.hold.check_not_lost(), is_complete)
             }

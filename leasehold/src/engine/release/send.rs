@@ -36,7 +36,7 @@ pub(super) async fn release(engine: &Engine, hold: &Hold) -> (Result<()>, bool) 
     let span = shared.telemetry.release_span(&spec.name, &spec.id);
     let requests = pin!(send_release(engine, hold));
     let requests = pin!(in_span(&span, requests));
-    let result = shared.shutdown.while_open(requests).await;
+    let result = shared.call(requests).await;
     let outcome = report_release(shared, &span, spec, result.as_ref().err());
     let is_complete = outcome != ReleaseOutcome::Unconfirmed && !spec.in_flight.is_pending();
     if is_complete {

@@ -26,7 +26,7 @@ pub(crate) async fn get(engine: &Engine, name: &Name) -> Result<Option<Vec<u8>>>
         ReadMode::Inspect,
         shared.call_deadline()
     ));
-    let current = shared.shutdown.while_open(current).await?;
+    let current = shared.call(current).await?;
     Ok(current.value.map(Arc::unwrap_or_clone))
 }
 

@@ -52,7 +52,7 @@ pub(crate) async fn get_or_acquire(
             }
         }
     });
-    engine.shared.shutdown.while_open(pin!(wait)).await
+    engine.shared.call(pin!(wait)).await
 }
 
 struct Waiter<'a> {

@@ -61,7 +61,7 @@ pub(super) async fn send(
             NOT_HOLDER
         }
         Ok(reply) => return Ok(reply),
-        Err(error) => error,
+        Err(error) => shared.diagnose(error).await,
     };
     if !may_have_written.load(Ordering::Relaxed) || error.outcome_is_unknown() {
         return Err(error);
