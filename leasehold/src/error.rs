@@ -1,5 +1,6 @@
 //! Error types.
 
+use std::fmt;
 use std::sync::Arc;
 
 /// A `Result` whose error type defaults to [`Error`].
@@ -11,60 +12,91 @@ pub type Result<T, E = Error> = std::result::Result<T, E>;
 /// Errors never contain passwords or other secrets. Messages may change between releases, so match
 /// on the variant instead of the text.
 #[doc(alias = "RedisException")]
-#[derive(Clone, Debug, thiserror::Error)]
+#[derive(Clone, Debug)]
 #[non_exhaustive]
 pub enum Error {
     /// The client was closed, or the tokio runtime that created it has shut down.
     #[doc(alias = "RedissonShutdownException")]
-    #[error("the client is closed: {0}")]
     Closed(&'static str),
     /// A setting, name or URL is invalid, or does not match the server's configuration.
-    #[error("invalid configuration: {0}")]
     Config(String),
     /// The application interrupted a blocking wait. The call acquired nothing.
     #[doc(alias = "InterruptedException")]
-    #[error("the wait was interrupted")]
     Interrupted,
     /// The lock is no longer held, for example because its lease expired or its key was deleted.
     ///
     /// Another client may have acquired it since. See [leases and
     /// loss](crate::manual::leases_and_loss).
     #[doc(alias = "IllegalMonitorStateException", alias = "expired")]
-    #[error("lock lost: {0}")]
     Lost(&'static str),
     /// A [`RedLock`](crate::RedLock) did not reach a quorum, for a reason other than contention.
     ///
     /// Contains the result from each server, in the order of the clients. The call acquired
     /// nothing. [`RedLock::describe_error`](crate::RedLock::describe_error) adds their addresses.
-    #[error("{}", format_no_quorum(.0, (1..).map(|number| format!("server {number}"))))]
     NoQuorum(Arc<[Answer]>),
     /// A key or lock file contains unexpected data, or the server sent an unexpected reply.
     ///
     /// The usual cause is a name that is already used for application data or for another kind of
     /// lock.
     #[doc(alias = "WRONGTYPE")]
-    #[error("unexpected data or reply: {0}")]
     Protocol(String),
     /// The server rejected the request, or the TLS handshake failed.
     #[doc(alias = "rejected")]
-    #[error("{0}")]
     Refused(Refusal),
     /// No reply arrived within the given timeout. The request may still have been executed.
     #[doc(alias = "RedisTimeoutException")]
-    #[error("timed out after {0:.1?} without a reply; the request may have been executed")]
     Timeout(std::time::Duration),
     /// The store is unreachable, or is temporarily unable to serve requests.
     #[doc(alias = "RedisConnectionException")]
-    #[error("store unavailable: {message}")]
     Unavailable {
         /// A description of the failure.
         message: String,
-        /// The underlying error, if any.
-        #[source]
+        /// The underlying error, if any. [`source`](std::error::Error::source) skips it if the
+        /// message includes it, so that a report of the whole chain prints each cause once.
         source: Option<Arc<dyn std::error::Error + Send + Sync>>,
         /// Whether the request may have been executed before the failure.
         outcome_unknown: bool,
     },
+}
+
+impl fmt::Display for Error {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Closed(reason) => write!(f, "the client is closed: {reason}"),
+            Self::Config(message) => write!(f, "invalid configuration: {message}"),
+            Self::Interrupted => f.write_str("the wait was interrupted"),
+            Self::Lost(reason) => write!(f, "lock lost: {reason}"),
+            Self::NoQuorum(answers) => {
+                let names = (1..).map(|number| format!("server {number}"));
+                f.write_str(&format_no_quorum(answers, names))
+            }
+            Self::Protocol(message) => write!(f, "unexpected data or reply: {message}"),
+            Self::Refused(refusal) => refusal.fmt(f),
+            Self::Timeout(time) => write!(
+                f,
+                "timed out after {time:.1?} without a reply; the request may have been executed"
+            ),
+            Self::Unavailable { message, .. } => write!(f, "store unavailable: {message}"),
+        }
+    }
+}
+
+impl std::error::Error for Error {
+    fn source(&self) -> Option<&(dyn std::error::Error + 'static)> {
+        let Self::Unavailable {
+            message,
+            source: Some(cause),
+            ..
+        } = self
+        else {
+            return None;
+        };
+        if message.contains(&cause.to_string()) {
+            cause.source()
+        } else {
+            Some(cause)
+        }
+    }
 }
 
 /// The result of a [`RedLock`](crate::RedLock) request on one server.

@@ -116,12 +116,12 @@ async fn an_out_of_range_setting_reports_its_limit_and_value() {
 }
 
 #[tokio::test]
-async fn a_connection_error_reports_its_cause_in_the_message_and_as_its_source() {
+async fn a_connection_error_reports_its_cause_once() {
     let mut server = Server::start().await;
     server.kill();
     let error = Client::connect(&server.url()).await.unwrap_err();
     assert_mentions(&error, &["Connection refused"]);
-    assert!(error.source().is_some(), "{error:?}");
+    assert!(error.source().is_none(), "{error:?}");
 
     let Error::Unavailable { source, .. } = error else {
         panic!("{error:?}");
