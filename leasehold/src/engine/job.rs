@@ -58,8 +58,7 @@ pub(crate) struct Job<'a> {
 pub(crate) struct Started {
     pub(crate) run: JobRun,
     pub(crate) hold: OwnedHold,
-    /// `None` if the store does not accept the run record.
-    pub(crate) recorder: Option<Arc<Recorder>>,
+    pub(crate) recorder: Arc<Recorder>,
 }
 
 /// Why a caller runs nothing now.
@@ -172,6 +171,7 @@ impl Job<'_> {
         limit: WaitLimit,
         wanted: Option<&mut Option<Period>>,
     ) -> Result<Result<Due, Skipped>> {
+        self.engine.shared.telemetry.job_scheduled(&self.mutex.name);
         let planner = self.read(limit).await?;
         let (clock, asked_at) = (self.engine.shared.clock, self.engine.shared.clock.now());
         let wanted = wanted.map(|wanted| *wanted.get_or_insert(planner.period));
@@ -301,9 +301,15 @@ impl Job<'_> {
                 Err(error) => return Err(error),
             }
         }
-        let recorder = || Recorder::new(&hold, run.clone(), read_at, self.rules.attempts);
-        let recorder = is_recorded.then(recorder).map(Arc::new);
-        owned.run.clone_from(&recorder);
+        let recorder = Recorder::new(
+            &hold,
+            run.clone(),
+            read_at,
+            self.rules.attempts,
+            is_recorded,
+        );
+        let recorder = Arc::new(recorder);
+        owned.run = Some(Arc::clone(&recorder));
         hold.check_not_lost()?;
         Ok(Started {
             run,

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use tokio::sync::oneshot;
 
+use super::base::connection_gauge::report_connection;
 use super::base::kind::Kind;
 use super::base::shared::Shared;
 use super::base::shutdown::ShutdownReason;
@@ -90,6 +91,11 @@ impl Engine {
             config.key_tracking,
             subscriptions.reconnects(),
         ));
+        if cfg!(feature = "metrics")
+            && let Some(address) = config.url.as_ref().and_then(StoreUrl::address)
+        {
+            report_connection(&shared, address);
+        }
         let record = RecordRefresher::new(&shared, config.client_info);
         let watchdog = Watchdog::start(&shared, &record, &subscriptions);
         // Created outside the task, because a runtime can drop a task that it has never polled.
@@ -127,6 +133,12 @@ impl Engine {
 
     pub(crate) fn id(&self) -> ClientId {
         self.id
+    }
+
+    /// Names the client's servers, or else its kind of store.
+    pub(crate) fn address(&self) -> String {
+        let address = self.store_identity.url.as_ref().and_then(StoreUrl::address);
+        address.unwrap_or_else(|| self.shared.store.label().to_owned())
     }
 
     pub(super) fn prefix(&self) -> Result<&str> {

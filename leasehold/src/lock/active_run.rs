@@ -20,7 +20,7 @@ use crate::model::schedule::Period;
 pub struct ActiveRun {
     run: JobRun,
     engine: Arc<Engine>,
-    recorder: Option<Arc<Recorder>>,
+    recorder: Arc<Recorder>,
 }
 
 impl ActiveRun {
@@ -65,17 +65,12 @@ impl ActiveRun {
     /// If the future is dropped after it was polled, the release of the guard records the outcome.
     pub async fn finish(self, outcome: RunOutcome) -> Result<()> {
         self.set_outcome(outcome);
-        match &self.recorder {
-            Some(recorder) => recorder.record(&self.engine).await,
-            None => Ok(()),
-        }
+        self.recorder.record(&self.engine).await
     }
 
     /// Sets what the release of the mutex records.
     pub(crate) fn set_outcome(&self, outcome: RunOutcome) {
-        if let Some(recorder) = &self.recorder {
-            recorder.set_outcome(outcome);
-        }
+        self.recorder.set_outcome(outcome);
     }
 }
 

@@ -213,7 +213,7 @@ impl RedLock {
     /// They contain no credentials, and their format may change between releases.
     #[must_use]
     pub fn addresses(&self) -> Vec<String> {
-        let address = |member: &Mutex| redlock::address(&member.options.engine);
+        let address = |member: &Mutex| member.options.engine.address();
         self.members.iter().map(address).collect()
     }
 

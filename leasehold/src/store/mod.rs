@@ -183,6 +183,14 @@ impl Store {
         }
     }
 
+    /// Returns `true` if every slot has a master, and every master is connected.
+    pub(crate) fn is_fully_connected(&self) -> bool {
+        match self {
+            Self::Memory(_) | Self::Local(_) => self.is_connected(),
+            Self::Redis(store) => store.get().is_ok_and(|store| store.is_fully_connected()),
+        }
+    }
+
     /// Returns `true` after [`Store::disconnect`].
     pub(crate) fn is_disconnected(&self) -> bool {
         matches!(self, Self::Redis(store) if store.get().is_err())

@@ -11,9 +11,10 @@ use tracing::{Span, debug_span};
 use super::labels::{
     AcquireOutcome, CONFIG_TARGET, LossLabel, ReleaseOutcome, ReleasedBy, TARGET, WakeCause,
 };
-use super::metrics::{Metrics, VoteCounters};
+use super::metrics::{Metrics, Presence, VoteCounters, count_job_runs};
 use super::relay::{emit, relay};
 use crate::error::Error;
+use crate::model::job_status::RunOutcome;
 use crate::model::lease::LossReason;
 use crate::model::{HoldId, Name};
 
@@ -124,11 +125,35 @@ impl Telemetry {
         self.metrics.add_holds(1.0);
     }
 
-    pub(crate) fn hold_ended(self: &Arc<Self>) {
+    pub(crate) fn hold_ended(self: &Arc<Self>, held_for: impl FnOnce() -> Option<Duration>) {
         if cfg!(feature = "metrics") {
-            let this = Arc::clone(self);
-            relay(move || this.metrics.add_holds(-1.0));
+            let (this, held_for) = (Arc::clone(self), held_for());
+            relay(move || {
+                this.metrics.add_holds(-1.0);
+                if let Some(time) = held_for {
+                    this.metrics.held_for(time);
+                }
+            });
         }
+    }
+
+    /// Returns the gauge that a candidate sets while it is the leader.
+    pub(crate) fn leader_gauge(&self, name: &Name) -> Presence {
+        Presence::leader(self.store, name.as_str())
+    }
+
+    /// Registers a job's counters at zero, so that its first failure shows as an increase.
+    pub(crate) fn job_scheduled(&self, name: &Name) {
+        use RunOutcome::{Abandoned, Finished, Lost, Succeeded};
+        let failed = RunOutcome::failed(None, "");
+        for outcome in [Succeeded, Finished, failed, Lost, Abandoned] {
+            count_job_runs(self.store, name.as_str(), outcome.as_str(), 0);
+        }
+    }
+
+    pub(crate) fn job_ended(&self, name: &Name, outcome: &RunOutcome) {
+        let (store, name, outcome) = (self.store, name.clone(), outcome.as_str());
+        relay(move || count_job_runs(store, name.as_str(), outcome, 1));
     }
 
     /// Returns the counters for the RedLock server at `index`.

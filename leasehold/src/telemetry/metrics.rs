@@ -5,6 +5,7 @@ use std::time::Duration;
 use metrics::{Counter, Gauge, Histogram, Unit, counter, gauge, histogram};
 
 use super::labels::{AcquireOutcome, LossLabel, VoteLabel, WakeCause};
+use super::relay::relay;
 use crate::error::Answer;
 
 const WAIT: &str = "leasehold_wait_seconds";
@@ -15,6 +16,10 @@ const LOSSES: &str = "leasehold_losses_total";
 const WAKES: &str = "leasehold_wakes_total";
 const VOTES: &str = "leasehold_votes_total";
 const RECONNECTS: &str = "leasehold_reconnects_total";
+const CONNECTED: &str = "leasehold_connected";
+const LEADER: &str = "leasehold_leader";
+const JOB_RUNS: &str = "leasehold_job_runs_total";
+const HOLD_TIME: &str = "leasehold_hold_seconds";
 
 /// One client's metrics, registered once so that recording needs no lookup.
 #[derive(Debug)]
@@ -22,6 +27,7 @@ pub(super) struct Metrics {
     waits: [Histogram; AcquireOutcome::ALL.len()],
     waiters: Gauge,
     holds: Gauge,
+    hold_time: Histogram,
     margin: Histogram,
     losses: [Counter; LossLabel::ALL.len()],
     wakes: [Counter; WakeCause::ALL.len()],
@@ -35,6 +41,7 @@ impl Metrics {
                 .map(|outcome| histogram!(WAIT, "store" => store, "outcome" => outcome.as_str())),
             waiters: gauge!(WAITERS, "store" => store),
             holds: gauge!(HOLDS, "store" => store),
+            hold_time: histogram!(HOLD_TIME, "store" => store),
             margin: histogram!(MARGIN, "store" => store),
             losses: LossLabel::ALL
                 .map(|reason| counter!(LOSSES, "store" => store, "reason" => reason.as_str())),
@@ -55,6 +62,10 @@ impl Metrics {
         self.holds.increment(change);
     }
 
+    pub(super) fn held_for(&self, time: Duration) {
+        self.hold_time.record(time);
+    }
+
     pub(super) fn renewed(&self, margin: Duration) {
         self.margin.record(margin);
     }
@@ -70,6 +81,49 @@ impl Metrics {
 
 pub(super) fn count_reconnect(connection: &'static str) {
     counter!(RECONNECTS, "connection" => connection).increment(1);
+}
+
+pub(super) fn count_job_runs(store: &'static str, lock: &str, outcome: &'static str, runs: u64) {
+    let lock = lock.to_owned();
+    counter!(JOB_RUNS, "store" => store, "lock" => lock, "outcome" => outcome).increment(runs);
+}
+
+/// Adds one to a gauge while it is set. Several clients can share the gauge.
+pub(crate) struct Presence {
+    gauge: Gauge,
+    is_set: bool,
+}
+
+impl Presence {
+    pub(crate) fn connected(server: String) -> Self {
+        Self::new(gauge!(CONNECTED, "server" => server))
+    }
+
+    pub(super) fn leader(store: &'static str, lock: &str) -> Self {
+        Self::new(gauge!(LEADER, "store" => store, "lock" => lock.to_owned()))
+    }
+
+    fn new(gauge: Gauge) -> Self {
+        // Some recorders export only the series that have been written.
+        gauge.increment(0);
+        Self {
+            gauge,
+            is_set: false,
+        }
+    }
+
+    pub(crate) fn set(&mut self, is_set: bool) {
+        if std::mem::replace(&mut self.is_set, is_set) != is_set {
+            let gauge = self.gauge.clone();
+            relay(move || gauge.increment(if is_set { 1.0 } else { -1.0 }));
+        }
+    }
+}
+
+impl Drop for Presence {
+    fn drop(&mut self) {
+        self.set(false);
+    }
 }
 
 /// Counts the votes of one RedLock server.
@@ -116,5 +170,17 @@ fn describe() {
         Unit::Count,
         "Results of RedLock acquire requests, by server"
     );
+    metrics::describe_gauge!(
+        CONNECTED,
+        Unit::Count,
+        "Clients that are connected to every master"
+    );
+    metrics::describe_gauge!(
+        LEADER,
+        Unit::Count,
+        "Whether this process leads an election"
+    );
+    metrics::describe_counter!(JOB_RUNS, Unit::Count, "Runs of a job, by outcome");
+    metrics::describe_histogram!(HOLD_TIME, Unit::Seconds, "Time for which locks were held");
     metrics::describe_counter!(RECONNECTS, Unit::Count, "Reconnections, by connection type");
 }

@@ -14,5 +14,5 @@ mod relay;
 pub(crate) use connections::{ConnectionKind, config_warning, sentinel_lost, unresponsive};
 pub(crate) use labels::{AcquireOutcome, ReleaseOutcome, ReleasedBy, WakeCause};
 pub(crate) use locks::{RenewSpan, Telemetry, in_span};
-pub(crate) use metrics::VoteCounters;
+pub(crate) use metrics::{Presence, VoteCounters};
 pub(crate) use relay::{emit, log, relay};

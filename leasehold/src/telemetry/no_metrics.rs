@@ -19,6 +19,8 @@ impl Metrics {
 
     pub(super) fn add_holds(&self, _: f64) {}
 
+    pub(super) fn held_for(&self, _: Duration) {}
+
     pub(super) fn renewed(&self, _: Duration) {}
 
     pub(super) fn lost(&self, _: LossLabel) {}
@@ -37,4 +39,20 @@ impl VoteCounters {
     }
 
     pub(crate) fn count(&self, _: &Answer) {}
+}
+
+pub(super) fn count_job_runs(_: &'static str, _: &str, _: &'static str, _: u64) {}
+
+pub(crate) struct Presence;
+
+impl Presence {
+    pub(crate) fn connected(_: String) -> Self {
+        Self
+    }
+
+    pub(super) fn leader(_: &'static str, _: &str) -> Self {
+        Self
+    }
+
+    pub(crate) fn set(&mut self, _: bool) {}
 }

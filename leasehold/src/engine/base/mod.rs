@@ -1,6 +1,7 @@
 //! What the rest of the engine builds on: lock kinds, requests, retries, and the state that a
 //! client's calls share with its background tasks.
 
+pub(super) mod connection_gauge;
 pub(super) mod delayed_releases;
 pub(super) mod dispatch;
 pub(super) mod exit;

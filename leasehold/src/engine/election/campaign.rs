@@ -21,6 +21,7 @@ use crate::model::{Timestamp, Token};
 use crate::op::election::{Keys, RECORD_TTL_MS, Write};
 use crate::store::Store;
 use crate::sync::Mutex;
+use crate::telemetry::log;
 
 /// How often the leader rewrites its record.
 const REFRESH_INTERVAL: Duration = Duration::from_millis(RECORD_TTL_MS / 6);
@@ -49,6 +50,8 @@ pub(crate) async fn campaign(
     value: &str,
     mut limit: WaitLimit,
 ) -> Result<Option<Elected>> {
+    // A follower reports zero, so that an alert can detect an election without a leader.
+    engine.shared.telemetry.leader_gauge(&request.name);
     loop {
         if limit.may_wait() {
             let timer = WaitTimer::start(engine.shared.clock, limit);
@@ -119,9 +122,25 @@ impl Elected {
         };
         let reconnects = engine.subscriptions.reconnects();
         publisher.write(&first, timeout).await?;
-        engine
-            .shared
-            .spawn_renewal(publisher.clone().refresh(reconnects));
+        let (mut gauge, leader) = (
+            engine.shared.telemetry.leader_gauge(hold.name()),
+            publisher.clone(),
+        );
+        gauge.set(true);
+        log!(info, elected, "elected", lock = hold.name().as_str(), term);
+        engine.shared.spawn_renewal(async move {
+            let hold = Arc::clone(&leader.hold);
+            leader.refresh(reconnects).await;
+            hold.ended().await;
+            gauge.set(false);
+            log!(
+                info,
+                term_ended,
+                "no longer the leader",
+                lock = hold.name().as_str(),
+                term
+            );
+        });
         let end = TermEnd {
             shared: Arc::clone(&engine.shared),
             terms: Arc::clone(&engine.ended_terms),

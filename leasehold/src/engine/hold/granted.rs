@@ -98,7 +98,7 @@ impl Hold {
         // Unlock first, so that a slow tracing subscriber cannot stall a renewal.
         drop(state);
         if was_counted {
-            self.telemetry.hold_ended();
+            self.report_end();
             if let End::Lost(reason) = end {
                 self.telemetry.lost(self.name(), self.id(), reason);
             }
@@ -107,6 +107,12 @@ impl Hold {
             self.changed.notify_waiters();
         }
         result
+    }
+
+    fn report_end(&self) {
+        let age = || self.clock.now().since(self.created_at);
+        self.telemetry
+            .hold_ended(|| self.spec.kind.has_lease().then(age));
     }
 
     pub(crate) fn name(&self) -> &Name {
@@ -302,7 +308,7 @@ impl Hold {
             std::mem::take(&mut state.counted)
         });
         if was_counted {
-            self.telemetry.hold_ended();
+            self.report_end();
             self.changed.notify_waiters();
         }
     }
@@ -311,7 +317,7 @@ impl Hold {
 impl Drop for Hold {
     fn drop(&mut self) {
         if self.state.lock().counted {
-            self.telemetry.hold_ended();
+            self.report_end();
         }
     }
 }

@@ -5,7 +5,6 @@
 //! acquire the lock on the remaining servers.
 
 mod acquire;
-mod address;
 mod distinct;
 mod fan_out;
 mod inspect;
@@ -14,7 +13,6 @@ mod node;
 mod release;
 
 pub(crate) use acquire::acquire;
-pub(crate) use address::address;
 pub(crate) use fan_out::query;
 pub(crate) use inspect::inspect;
 pub(crate) use maintain::QuorumHold;

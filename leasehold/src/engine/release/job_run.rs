@@ -21,7 +21,7 @@ use crate::store::{Outcome, Purpose, RequestOptions, Response};
 use crate::sync::Mutex;
 use crate::telemetry::log;
 
-/// A run whose start is in the store.
+/// A run that has claimed its period.
 #[derive(Debug)]
 pub(crate) struct Recorder {
     hold: Arc<Hold>,
@@ -30,6 +30,8 @@ pub(crate) struct Recorder {
     started_at: Timestamp,
     /// Another caller repeats the run unless it learns of its success.
     pub(super) may_be_repeated: bool,
+    /// The store has accepted the record of the start. Otherwise only the metrics get the outcome.
+    is_stored: bool,
     state: Mutex<State>,
 }
 
@@ -49,10 +51,12 @@ impl Recorder {
         run: JobRun,
         started_at: Timestamp,
         attempts: u32,
+        is_stored: bool,
     ) -> Self {
         Self {
             hold: Arc::clone(hold),
-            may_be_repeated: run.attempt < attempts,
+            may_be_repeated: is_stored && run.attempt < attempts,
+            is_stored,
             run,
             started_at,
             state: Mutex::new(State::Running(RunOutcome::Abandoned)),
@@ -185,29 +189,42 @@ impl Recorder {
     fn submit(&self, shared: &Shared, options: RequestOptions) -> Response<()> {
         let (is_lost, now) = (self.hold.loss().is_some(), shared.clock.now());
         let mut state = self.state.lock();
-        let update = match &*state {
-            State::Running(outcome) => self.update(outcome, is_lost, now),
-            State::Ended(update) => update.clone(),
+        let (update, ended) = match &*state {
+            State::Running(pending) => {
+                let outcome = final_outcome(pending, is_lost);
+                (self.update(outcome.clone(), now), Some(outcome))
+            }
+            State::Ended(update) => (update.clone(), None),
             State::Settled => return Response::ready(()),
         };
         *state = State::Ended(update.clone());
         drop(state);
-        shared.store.submit(update, options)
+        if let Some(outcome) = ended {
+            shared.telemetry.job_ended(self.hold.name(), &outcome);
+        }
+        if self.is_stored {
+            shared.store.submit(update, options)
+        } else {
+            Response::ready(())
+        }
     }
 
-    fn update(&self, outcome: &RunOutcome, is_lost: bool, now: Timestamp) -> Update {
-        let outcome = match outcome {
-            RunOutcome::Failed { exit_code, message } => RunOutcome::failed(*exit_code, message),
-            _ if is_lost => RunOutcome::Lost,
-            _ if std::thread::panicking() => RunOutcome::failed(None, "panicked"),
-            outcome => outcome.clone(),
-        };
+    fn update(&self, outcome: RunOutcome, now: Timestamp) -> Update {
         let run = JobRun {
             outcome: Some(outcome),
             ended: Some(self.run.started + millis(now.since(self.started_at))),
             ..self.run.clone()
         };
         Update::end_of(self.hold.name(), self.hold.id(), &run)
+    }
+}
+
+fn final_outcome(pending: &RunOutcome, is_lost: bool) -> RunOutcome {
+    match pending {
+        RunOutcome::Failed { exit_code, message } => RunOutcome::failed(*exit_code, message),
+        _ if is_lost => RunOutcome::Lost,
+        _ if std::thread::panicking() => RunOutcome::failed(None, "panicked"),
+        outcome => outcome.clone(),
     }
 }
 

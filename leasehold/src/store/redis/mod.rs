@@ -124,6 +124,14 @@ impl RedisStore {
         (self.discovery.get()).is_some_and(|topology| !topology.open_sessions().is_empty())
     }
 
+    pub(super) fn is_fully_connected(&self) -> bool {
+        let Some(Topology::Cluster(cluster)) = self.discovery.get().map(Arc::as_ref) else {
+            return self.is_connected();
+        };
+        let mut slots = cluster.one_slot_per_master().into_iter();
+        cluster.has_all_slots() && slots.all(|slot| cluster.try_session(slot).is_some())
+    }
+
     pub(super) fn is_connected_for(&self, name: &Name) -> bool {
         self.discovery.get().is_some_and(|topology| {
             let slot = topology.route(|| Some(name.as_str()));

@@ -17,7 +17,6 @@ mod scheme;
 mod syntax;
 mod types;
 
-pub(crate) use render::list as host_list;
 #[cfg(feature = "tls")]
 pub(crate) use types::Options;
 pub use types::StoreUrl;

@@ -1,5 +1,6 @@
 //! Writes a parsed URL in Leasehold's own syntax, without its passwords.
 
+use std::fmt;
 use std::path::{Path, PathBuf};
 
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_encode};
@@ -26,6 +27,29 @@ pub(super) fn suggest(problem: &str, url: &StoreUrl, note: Option<&str>) -> Erro
 
 pub(super) fn without_passwords(url: &StoreUrl) -> String {
     render(url, false)
+}
+
+impl StoreUrl {
+    /// Names the servers and the database. It omits the user name, which may be a password.
+    pub(crate) fn address(&self) -> Option<String> {
+        let address = match &self.target {
+            Target::Local(_) | Target::Memory(_) => return None,
+            Target::Socket(path) => path.display().to_string(),
+            Target::Hosts(hosts) | Target::Cluster(hosts) => list(hosts),
+            Target::Sentinels(hosts, service) => format!("{}/{service}", list(hosts)),
+        };
+        Some(match self.database() {
+            0 => address,
+            database => format!("{address}/{database}"),
+        })
+    }
+}
+
+/// Writes the URL for a log, with a placeholder for anything that may be a password.
+impl fmt::Display for StoreUrl {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.pad(&render(self, true))
+    }
 }
 
 fn render(url: &StoreUrl, with_placeholders: bool) -> String {
@@ -86,7 +110,7 @@ fn parameters(options: &Options, with_placeholders: bool) -> Vec<String> {
     all.into_iter().filter_map(pair).collect()
 }
 
-pub(crate) fn list(hosts: &[Host]) -> String {
+pub(super) fn list(hosts: &[Host]) -> String {
     let address = |Host { name, port }: &Host| {
         if name.contains(':') {
             format!("[{name}]:{port}")
