@@ -14,6 +14,7 @@ use std::{env, io};
 use axum::Router;
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
+use axum::response::{IntoResponse, Response};
 use axum::routing::post;
 use leasehold::{Client, WorkOutcome};
 use tokio::net::TcpListener;
@@ -43,19 +44,38 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     Ok(served?)
 }
 
-async fn pay(State(client): State<Client>, Path(id): Path<u64>) -> (StatusCode, &'static str) {
-    let mutex = client.mutex(&format!("lock:orders:{id}"));
-    let guard = match mutex.try_lock_for(Duration::from_secs(2)).await {
-        Ok(Some(guard)) => guard,
-        Ok(None) => return (StatusCode::CONFLICT, "the order is being processed\n"),
-        Err(error) => {
-            eprintln!("cannot lock order {id}: {error}");
-            return (StatusCode::SERVICE_UNAVAILABLE, "try again later\n");
+/// The outage policy of every handler: without the lock, do nothing and ask the caller to retry.
+struct LockError(leasehold::Error);
+
+impl From<leasehold::Error> for LockError {
+    fn from(error: leasehold::Error) -> Self {
+        Self(error)
+    }
+}
+
+impl IntoResponse for LockError {
+    fn into_response(self) -> Response {
+        eprintln!("cannot lock: {}", self.0);
+        if self.0.is_retryable() {
+            (StatusCode::SERVICE_UNAVAILABLE, "try again later\n").into_response()
+        } else {
+            StatusCode::INTERNAL_SERVER_ERROR.into_response()
         }
+    }
+}
+
+async fn pay(
+    State(client): State<Client>,
+    Path(id): Path<u64>,
+) -> Result<(StatusCode, &'static str), LockError> {
+    let mutex = client.mutex(&format!("lock:orders:{id}"));
+    // The wait also limits how long an outage delays the response.
+    let Some(guard) = mutex.try_lock_for(Duration::from_secs(2)).await? else {
+        return Ok((StatusCode::CONFLICT, "the order is being processed\n"));
     };
 
     // `run` cancels the work if the lock is lost, and releases the lock.
-    match guard.run(async |_lease| charge(id).await).await {
+    Ok(match guard.run(async |_lease| charge(id).await).await {
         WorkOutcome::Completed(()) => (StatusCode::OK, "paid\n"),
         // Losing the lock does not undo the payment, so it does not fail the request.
         WorkOutcome::CompletedButLost((), loss) => {
@@ -63,7 +83,7 @@ async fn pay(State(client): State<Client>, Path(id): Path<u64>) -> (StatusCode, 
             (StatusCode::OK, "paid\n")
         }
         WorkOutcome::Canceled(_) => (StatusCode::SERVICE_UNAVAILABLE, "payment status unknown\n"),
-    }
+    })
 }
 
 /// Simulates a call to a payment provider. A real call should also send an idempotency key.
@@ -95,4 +115,16 @@ fn shutdown_signal() -> io::Result<impl Future<Output = ()>> {
     Ok(async move {
         ctrl_c.recv().await;
     })
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_payment_is_refused_during_an_outage() {
+    let memory = leasehold::Memory::new();
+    let client = Client::builder().memory(&memory);
+    let post = async || pay(State(client.clone()), Path(42)).await.into_response();
+
+    memory.set_available(false);
+    assert_eq!(post().await.status(), StatusCode::SERVICE_UNAVAILABLE);
+    memory.set_available(true);
+    assert_eq!(post().await.status(), StatusCode::OK);
 }

@@ -100,13 +100,13 @@ impl Store {
 
     /// Returns `true` if a request has been executed when [`Store::submit`] returns.
     pub(crate) fn executes_at_once(&self) -> bool {
-        matches!(self, Self::Memory(_))
+        matches!(self, Self::Memory(_)) && self.is_connected()
     }
 
     /// Returns `true` if a request for `name` that is submitted now is sent before later ones.
     pub(crate) fn queues_at_once(&self, name: &Name) -> bool {
         match self {
-            Self::Memory(_) => true,
+            Self::Memory(_) => self.is_connected(),
             Self::Local(_) => false,
             Self::Redis(store) => store.get().is_ok_and(|store| store.is_connected_for(name)),
         }
@@ -178,7 +178,8 @@ impl Store {
 
     pub(crate) fn is_connected(&self) -> bool {
         match self {
-            Self::Memory(_) | Self::Local(_) => true,
+            Self::Memory(store) => store.failures().is_available(),
+            Self::Local(_) => true,
             Self::Redis(store) => store.get().is_ok_and(|store| store.is_connected()),
         }
     }
@@ -199,7 +200,7 @@ impl Store {
     /// Checks that the store can serve requests now.
     pub(crate) async fn check_health(&self, deadline: Timestamp) -> Result<()> {
         match self {
-            Self::Memory(_) => Ok(()),
+            Self::Memory(store) => store.failures().check_available(),
             Self::Local(store) => store.check_health(),
             Self::Redis(store) => store.get()?.check_health(deadline).await,
         }
@@ -208,7 +209,7 @@ impl Store {
     /// Returns the identity of the server that owns `name`, and when it may last have lost data.
     pub(crate) async fn epoch(&self, name: &Name, deadline: Timestamp) -> ServerEpoch {
         let (intact_since, server_id) = match self {
-            Self::Memory(store) => (None, Some(store.id())),
+            Self::Memory(store) => (store.failures().data_lost_at(), Some(store.id())),
             Self::Local(store) => (None, Some(store.directory_id())),
             Self::Redis(store) => match store.get() {
                 Ok(store) => return store.epoch(name, deadline).await,
@@ -238,7 +239,10 @@ impl Store {
         deadline: Timestamp,
     ) -> Result<KeyPage> {
         match self {
-            Self::Memory(store) => Ok(KeyPage::only(store.scan_keys(pattern))),
+            Self::Memory(store) => {
+                store.failures().check_available()?;
+                Ok(KeyPage::only(store.scan_keys(pattern)))
+            }
             Self::Local(store) => store.scan_keys(pattern, cursor).await,
             Self::Redis(store) => store.get()?.scan_keys(pattern, cursor, deadline).await,
         }

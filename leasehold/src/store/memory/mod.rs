@@ -1,8 +1,11 @@
 //! The memory store: a [`Keyspace`] behind a mutex.
 
+mod failures;
+
 use std::collections::{BTreeMap, HashMap};
+use std::sync::atomic::{AtomicI64, Ordering};
 use std::sync::{Arc, Weak};
-use std::time::Duration;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use futures_util::future::BoxFuture;
 
@@ -12,9 +15,13 @@ use crate::model::Now;
 use crate::op::keyspace::Notification;
 use crate::op::{Keyspace, Operation};
 use crate::sync::{self, Mutex};
+use failures::Failures;
 
 /// The connection ID of every request: the keyspace's mutex orders them all.
 const CONNECTION: u64 = 1;
+
+/// The end of the year 2200.
+const MAX_TIME: Duration = Duration::from_secs(7_289_654_400);
 
 /// The stores of `memory:` URLs, by name. Like a server, they outlive their clients.
 static NAMED: Mutex<BTreeMap<String, Memory>> = Mutex::new(BTreeMap::new());
@@ -22,6 +29,8 @@ static NAMED: Mutex<BTreeMap<String, Memory>> = Mutex::new(BTreeMap::new());
 /// An in-memory store, shared by all clients that are created from it or its clones.
 ///
 /// It uses tokio's clock, so a test with paused time can expire a lease without waiting for it.
+/// It can also simulate an [outage](Self::set_available), [lost replies](Self::lose_replies) and
+/// [lost data](Self::lose_data).
 ///
 /// To select an in-memory store by configuration instead, use a
 /// [`memory:` URL](crate::manual::testing#memory-urls).
@@ -34,9 +43,11 @@ pub struct Memory {
 #[derive(Debug)]
 struct Inner {
     clock: Clock,
-    /// The Unix time at the clock's origin. Deriving the time of day from it follows a paused
-    /// clock.
-    created_at: Duration,
+    /// The Unix time in µs at the clock's origin. Deriving the time of day from it follows a
+    /// paused clock.
+    origin: AtomicI64,
+    failures: Failures,
+    clients: Mutex<Vec<Weak<dyn EventHandler>>>,
     keyspace: Mutex<Keyspace>,
     subscribers: Mutex<Handlers>,
     /// The clients that track each key. Locked after `keyspace`.
@@ -52,6 +63,22 @@ impl Memory {
         Self::with_clock(Clock::tokio(), unix_time())
     }
 
+    /// Sets the store's date and time, which then advance with tokio's clock.
+    ///
+    /// Use it to test a [`Job`](crate::Job) on a given day. Set it before acquiring anything: like
+    /// a step of a server's clock, it moves the expiry of permits, and a step back can lower new
+    /// fencing tokens. A job that is already waiting notices it within a minute. A time before 1970
+    /// or after 2200 counts as that limit.
+    #[doc(alias = "set_date")]
+    pub fn set_time(&self, time: SystemTime) {
+        let unix = time
+            .duration_since(UNIX_EPOCH)
+            .unwrap_or_default()
+            .min(MAX_TIME);
+        let origin = micros(unix) - micros(self.inner.clock.now().since_origin());
+        self.inner.origin.store(origin, Ordering::Relaxed);
+    }
+
     /// Returns the store of the URL `memory:NAME`, creating it on first use.
     ///
     /// It uses the OS clock, because clients on any runtime can reach it. With tokio's clock, a
@@ -65,11 +92,13 @@ impl Memory {
         stores.entry(name.to_owned()).or_insert_with(create).clone()
     }
 
-    fn with_clock(clock: Clock, created_at: Duration) -> Self {
+    fn with_clock(clock: Clock, origin: Duration) -> Self {
         Self {
             inner: Arc::new(Inner {
                 clock,
-                created_at,
+                origin: AtomicI64::new(micros(origin)),
+                failures: Failures::default(),
+                clients: Mutex::default(),
                 keyspace: Mutex::default(),
                 subscribers: Mutex::default(),
                 trackers: Mutex::default(),
@@ -79,7 +108,8 @@ impl Memory {
 
     fn now(&self) -> Now {
         let now = self.inner.clock.now();
-        Now::new(now, self.inner.created_at + now.since_origin())
+        let unix = self.inner.origin.load(Ordering::Relaxed) + micros(now.since_origin());
+        Now::new(now, Duration::from_micros(unix.try_into().unwrap_or(0)))
     }
 
     /// Runs `change` on the keyspace, then delivers the notifications that it published.
@@ -113,6 +143,10 @@ impl Memory {
     }
 }
 
+fn micros(time: Duration) -> i64 {
+    time.as_micros().try_into().unwrap_or(i64::MAX)
+}
+
 impl Default for Memory {
     fn default() -> Self {
         Self::new()
@@ -135,6 +169,9 @@ type Callback = Box<dyn FnOnce() + Send>;
 
 impl MemoryStore {
     pub(crate) fn new(memory: &Memory, events: Arc<dyn EventHandler>) -> Self {
+        let mut clients = memory.inner.clients.lock();
+        clients.retain(|client| client.strong_count() > 0);
+        clients.push(Arc::downgrade(&events));
         Self {
             memory: memory.clone(),
             events,
@@ -142,6 +179,10 @@ impl MemoryStore {
             #[cfg(feature = "test-util")]
             before_reply: Mutex::default(),
         }
+    }
+
+    pub(super) fn failures(&self) -> &Failures {
+        &self.memory.inner.failures
     }
 
     pub(super) fn clock(&self) -> Clock {
@@ -155,6 +196,10 @@ impl MemoryStore {
         op: O,
         options: RequestOptions,
     ) -> BoxFuture<'static, Outcome<O::Reply>> {
+        if let Err(error) = self.failures().check_available() {
+            return Box::pin(std::future::ready(Outcome::NotExecuted(error)));
+        }
+        let delivery = self.failures().deliver_reply();
         options.in_flight.sent(CONNECTION);
         let result = self.memory.with(|keyspace, now| {
             if options.track {
@@ -168,6 +213,9 @@ impl MemoryStore {
         }
         Box::pin(async move {
             sync::reply_latency().await;
+            if let Err(error) = delivery {
+                return Outcome::Unknown(error);
+            }
             options.in_flight.completed(CONNECTION);
             result.into()
         })
