@@ -10,7 +10,7 @@ use super::{Interrupt, LeaderGuard, LeaderObserver};
 use crate::engine::report_failure;
 use crate::error::{Error, Result};
 use crate::lock::repeated_work::{WorkResult, outcome_of, outcome_of_panic};
-use crate::lock::{LockOptions, setters};
+use crate::lock::{LockOptions, Status, setters};
 use crate::model::leader::Leader;
 
 /// A blocking election in which at most one candidate at a time is the leader.
@@ -69,6 +69,10 @@ impl Election {
         /// See the async [`outage`](crate::Election::outage).
         #[doc(alias = "outage_timeout")]
         pub fn outage(..);
+
+        /// Makes the counter of terms expire while it is unused. See
+        /// [`Mutex::token_ttl`](crate::Mutex::token_ttl).
+        pub fn token_ttl(..);
     }
 
     fn configure(self, set: impl Fn(&mut LockOptions)) -> Self {
@@ -239,6 +243,36 @@ impl Election {
     #[track_caller]
     pub fn leader(&self) -> Result<Option<Leader>> {
         self.driver.call(self.inner.leader())
+    }
+
+    /// Returns the status of the election's lock, with the leader's host and process, or `None` if
+    /// it is free.
+    ///
+    /// # Errors
+    ///
+    /// Returns the same errors as [`Mutex::status`](crate::Mutex::status).
+    ///
+    /// # Panics
+    ///
+    /// Panics if called from an async context.
+    #[track_caller]
+    pub fn status(&self) -> Result<Option<Status>> {
+        self.driver.call(self.inner.status())
+    }
+
+    /// Removes the leader, and returns `true` if there was one. It continues until it detects the
+    /// loss, so its work can overlap the next leader's.
+    ///
+    /// # Errors
+    ///
+    /// Returns the same errors as [`Mutex::force_unlock`](crate::Mutex::force_unlock).
+    ///
+    /// # Panics
+    ///
+    /// Panics if called from an async context.
+    #[track_caller]
+    pub fn force_unlock(&self) -> Result<bool> {
+        self.driver.call(self.inner.force_unlock())
     }
 
     /// Returns an iterator over the current leader, and then each change.

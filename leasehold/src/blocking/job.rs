@@ -72,6 +72,10 @@ impl Job {
         ///
         /// See the async [`fenced`](crate::Job::fenced).
         pub fn fenced(..);
+
+        /// Makes unused fencing token counters expire. See
+        /// [`Mutex::token_ttl`](crate::Mutex::token_ttl).
+        pub fn token_ttl(..);
     }
 
     /// Starts every period later by `offset`.
@@ -302,6 +306,21 @@ impl Job {
     #[track_caller]
     pub fn reset(&self) -> Result<bool> {
         self.driver.call(self.inner.reset())
+    }
+
+    /// Takes the job's lock from a run in progress, and returns `true` if there was one. The period
+    /// stays claimed until you [`reset`](Self::reset) it.
+    ///
+    /// # Errors
+    ///
+    /// Returns the same errors as [`Mutex::force_unlock`](crate::Mutex::force_unlock).
+    ///
+    /// # Panics
+    ///
+    /// Panics if called from an async context.
+    #[track_caller]
+    pub fn force_unlock(&self) -> Result<bool> {
+        self.driver.call(self.inner.force_unlock())
     }
 
     #[track_caller]

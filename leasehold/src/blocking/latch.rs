@@ -7,6 +7,7 @@ use std::time::Duration;
 use super::Interrupt;
 use super::driver::Driver;
 use crate::error::Result;
+use crate::lock::{LockOptions, setters};
 
 /// A countdown latch shared across processes and hosts.
 ///
@@ -46,6 +47,17 @@ impl Latch {
     #[must_use]
     pub fn name(&self) -> &str {
         self.inner.name()
+    }
+
+    setters! {
+        /// Sets how long a wait without a timeout retries while the store is unavailable. See
+        /// [`Mutex::outage`](crate::Mutex::outage).
+        pub fn outage(..);
+    }
+
+    fn configure(self, set: impl Fn(&mut LockOptions)) -> Self {
+        let inner = self.inner.configure(set);
+        Self { inner, ..self }
     }
 
     /// Waits until the count reaches zero.

@@ -8,6 +8,8 @@ use std::time::Duration;
 use super::Lease;
 use super::driver::Driver;
 use crate::error::Result;
+use crate::lock::WorkOutcome;
+use crate::model::lease::LeaseState;
 use crate::model::{HoldId, Token};
 
 /// An RAII guard for the leadership of an [`Election`](super::Election). Dropping it resigns.
@@ -108,10 +110,31 @@ impl LeaderGuard {
         self.lease().lost_for(wait)
     }
 
+    /// Calls `work` once, and then resigns. A loss does not stop `work`, which must check the
+    /// lease.
+    ///
+    /// # Panics
+    ///
+    /// Panics if called from an async context.
+    #[track_caller]
+    pub fn run<T>(self, work: impl FnOnce(Lease) -> T) -> WorkOutcome<T> {
+        let lease = self.lease();
+        lease
+            .run(work)
+            .after_release(self.resign(), lease.loss())
+            .outcome
+    }
+
     /// Returns the [`Lease`], which lets other code monitor the leadership without the guard.
     #[must_use]
     pub fn lease(&self) -> Lease {
         Lease::new(self.inner.lease(), &self.driver)
+    }
+
+    /// Returns the current state of the lease.
+    #[must_use]
+    pub fn state(&self) -> LeaseState {
+        self.lease().state()
     }
 
     /// Returns the name of the election, without the client's prefix.

@@ -128,6 +128,14 @@ impl MultiLock {
         ///
         /// See the async [`MultiLock::wait`](crate::MultiLock::wait).
         pub fn wait(..);
+
+        /// Gives every exclusive member a fencing token. See
+        /// [`Mutex::fenced`](crate::Mutex::fenced).
+        pub fn fenced(..);
+
+        /// Makes unused fencing token counters expire. See
+        /// [`Mutex::token_ttl`](crate::Mutex::token_ttl).
+        pub fn token_ttl(..);
     }
 
     fn configure(self, set: impl Fn(&mut LockOptions)) -> Self {
@@ -297,6 +305,21 @@ impl MultiGuard {
         self.drivers[0].call(self.inner.release())
     }
 
+    /// Extends the fixed lease of every lock so that it lasts for at least `lease` from now. After
+    /// an error, some of them may be extended.
+    ///
+    /// # Errors
+    ///
+    /// Returns the same errors as [`MutexGuard::extend`](crate::MutexGuard::extend).
+    ///
+    /// # Panics
+    ///
+    /// Panics if called from an async context.
+    #[track_caller]
+    pub fn extend(&self, lease: Duration) -> Result<()> {
+        self.drivers[0].call(self.inner.extend(lease))
+    }
+
     /// Runs `work` on the calling thread, releases the locks, and reports whether one was lost.
     ///
     /// See [`Guard::run`](super::Guard::run).
@@ -329,6 +352,17 @@ impl MultiGuard {
     #[track_caller]
     pub fn lost(&self) {
         self.lease().lost();
+    }
+
+    /// Blocks for up to `wait` until the lock is lost, and returns `true` if it was lost.
+    ///
+    /// # Panics
+    ///
+    /// Panics if called from an async context.
+    #[track_caller]
+    #[must_use]
+    pub fn lost_for(&self, wait: Duration) -> bool {
+        self.lease().lost_for(wait)
     }
 
     /// Returns `true` if the leases of all locks are still valid.

@@ -10,7 +10,7 @@ use super::{Interrupt, Lease, Permit};
 #[cfg(doc)]
 use crate::error::Error;
 use crate::error::Result;
-use crate::lock::{Holder, LockOptions, setters};
+use crate::lock::{Holder, LockOptions, Status, setters};
 use crate::model::HoldId;
 
 /// A semaphore with expiring permits, for limiting concurrency across processes and hosts.
@@ -160,6 +160,27 @@ impl PermitSemaphore {
     pub fn try_acquire_for(&self, wait: Duration) -> Result<Option<Permit>> {
         let permit = self.driver.call(self.inner.try_acquire_for(wait))?;
         Ok(permit.map(|permit| Permit::new(permit, &self.driver)))
+    }
+
+    /// Like [`try_acquire_for`](Self::try_acquire_for), but stops early if `interrupt` is set.
+    ///
+    /// # Errors
+    ///
+    /// Also returns [`Interrupted`](crate::Error::Interrupted), without having acquired anything.
+    ///
+    /// # Panics
+    ///
+    /// Panics if called from an async context.
+    #[track_caller]
+    pub fn try_acquire_for_interruptibly(
+        &self,
+        wait: Duration,
+        interrupt: &Interrupt,
+    ) -> Result<Option<Permit>> {
+        let guard = self
+            .driver
+            .call(interrupt.run(self.inner.try_acquire_for(wait)))?;
+        Ok(guard.map(|guard| Permit::new(guard, &self.driver)))
     }
 
     /// Acquires the given number of permits atomically, waiting until enough are available.
@@ -357,6 +378,35 @@ impl PermitSemaphore {
     #[track_caller]
     pub fn holders(&self) -> Result<Vec<Holder>> {
         self.driver.call(self.inner.holders())
+    }
+
+    /// Returns the status of the semaphore, or `None` if it does not exist.
+    ///
+    /// # Errors
+    ///
+    /// Returns the same errors as [`Mutex::status`](crate::Mutex::status).
+    ///
+    /// # Panics
+    ///
+    /// Panics if called from an async context.
+    #[track_caller]
+    pub fn status(&self) -> Result<Option<Status>> {
+        self.driver.call(self.inner.status())
+    }
+
+    /// Releases every acquired permit, and returns `true` if there was one. The holders continue
+    /// until they detect the loss.
+    ///
+    /// # Errors
+    ///
+    /// Returns the same errors as [`Client::force_unlock`](crate::Client::force_unlock).
+    ///
+    /// # Panics
+    ///
+    /// Panics if called from an async context.
+    #[track_caller]
+    pub fn force_unlock(&self) -> Result<bool> {
+        self.driver.call(self.inner.force_unlock())
     }
 
     /// Deletes the semaphore and all its permits. Returns `true` if it existed.

@@ -10,7 +10,8 @@ use super::try_with::try_with;
 use super::{Client, Interrupt, Lease};
 use crate::error::{Answer, Error, Result};
 use crate::lock::{LockOptions, Scoped, Status, WorkOutcome, setters};
-use crate::model::{Token, Wire};
+use crate::model::lease::LeaseState;
+use crate::model::{HoldId, Token, Wire};
 
 /// A lock that is held on a majority of independent servers and tolerates failure of the rest.
 ///
@@ -93,6 +94,10 @@ impl RedLock {
         ///
         /// See the async [`RedLock::token_ttl`](crate::RedLock::token_ttl).
         pub fn token_ttl(..);
+
+        /// Sets whether waiters subscribe to notifications or poll. See
+        /// [`Mutex::wait`](crate::Mutex::wait).
+        pub fn wait(..);
     }
 
     fn configure(self, set: impl Fn(&mut LockOptions)) -> Self {
@@ -203,6 +208,25 @@ impl RedLock {
     #[track_caller]
     pub fn try_lock_for(&self, wait: Duration) -> Result<Option<RedLockGuard>> {
         let guard = self.call(self.inner.try_lock_for(wait))?;
+        Ok(guard.map(|guard| self.guard(guard)))
+    }
+
+    /// Like [`try_lock_for`](Self::try_lock_for), but stops early if `interrupt` is set.
+    ///
+    /// # Errors
+    ///
+    /// Also returns [`Interrupted`](crate::Error::Interrupted), without having acquired anything.
+    ///
+    /// # Panics
+    ///
+    /// Panics if called from an async context.
+    #[track_caller]
+    pub fn try_lock_for_interruptibly(
+        &self,
+        wait: Duration,
+        interrupt: &Interrupt,
+    ) -> Result<Option<RedLockGuard>> {
+        let guard = self.call(interrupt.run(self.inner.try_lock_for(wait)))?;
         Ok(guard.map(|guard| self.guard(guard)))
     }
 
@@ -371,6 +395,17 @@ impl RedLockGuard {
         self.lease().lost();
     }
 
+    /// Blocks for up to `wait` until the lock is lost, and returns `true` if it was lost.
+    ///
+    /// # Panics
+    ///
+    /// Panics if called from an async context.
+    #[track_caller]
+    #[must_use]
+    pub fn lost_for(&self, wait: Duration) -> bool {
+        self.lease().lost_for(wait)
+    }
+
     /// Returns `true` if the lease is still valid on a majority of the servers.
     #[must_use]
     pub fn is_held(&self) -> bool {
@@ -384,6 +419,12 @@ impl RedLockGuard {
         Lease::new(self.inner.lease(), &self.drivers[0])
     }
 
+    /// Returns the current state of the lease.
+    #[must_use]
+    pub fn state(&self) -> LeaseState {
+        self.lease().state()
+    }
+
     /// Returns the name passed to [`RedLock::new`].
     #[must_use]
     pub fn name(&self) -> &str {
@@ -394,6 +435,12 @@ impl RedLockGuard {
     #[must_use]
     pub fn token(&self) -> Option<Token> {
         self.inner.token()
+    }
+
+    /// Returns one hold ID for each server on which the lock is currently held.
+    #[must_use]
+    pub fn hold_ids(&self) -> Vec<HoldId> {
+        self.inner.hold_ids()
     }
 
     /// Consumes the guard without releasing the lock.

@@ -183,6 +183,27 @@ impl RwLock {
         Ok(guard.map(|guard| ReadGuard::new(guard, &self.driver)))
     }
 
+    /// Like [`try_read_for`](Self::try_read_for), but stops early if `interrupt` is set.
+    ///
+    /// # Errors
+    ///
+    /// Also returns [`Interrupted`](crate::Error::Interrupted), without having acquired anything.
+    ///
+    /// # Panics
+    ///
+    /// Panics if called from an async context.
+    #[track_caller]
+    pub fn try_read_for_interruptibly(
+        &self,
+        wait: Duration,
+        interrupt: &Interrupt,
+    ) -> Result<Option<ReadGuard>> {
+        let guard = self
+            .driver
+            .call(interrupt.run(self.inner.try_read_for(wait)))?;
+        Ok(guard.map(|guard| ReadGuard::new(guard, &self.driver)))
+    }
+
     /// Acquires a read lock, runs `work` on the calling thread, and releases the lock.
     ///
     /// Unlike the async [`with_read`](crate::RwLock::with_read), this cannot cancel `work` if the
@@ -275,6 +296,27 @@ impl RwLock {
     #[track_caller]
     pub fn try_write_for(&self, wait: Duration) -> Result<Option<WriteGuard>> {
         let guard = self.driver.call(self.inner.try_write_for(wait))?;
+        Ok(guard.map(|guard| WriteGuard::new(guard, &self.driver)))
+    }
+
+    /// Like [`try_write_for`](Self::try_write_for), but stops early if `interrupt` is set.
+    ///
+    /// # Errors
+    ///
+    /// Also returns [`Interrupted`](crate::Error::Interrupted), without having acquired anything.
+    ///
+    /// # Panics
+    ///
+    /// Panics if called from an async context.
+    #[track_caller]
+    pub fn try_write_for_interruptibly(
+        &self,
+        wait: Duration,
+        interrupt: &Interrupt,
+    ) -> Result<Option<WriteGuard>> {
+        let guard = self
+            .driver
+            .call(interrupt.run(self.inner.try_write_for(wait)))?;
         Ok(guard.map(|guard| WriteGuard::new(guard, &self.driver)))
     }
 

@@ -7,6 +7,7 @@ use std::time::Duration;
 use super::Interrupt;
 use super::driver::Driver;
 use crate::error::Result;
+use crate::lock::{LockOptions, setters};
 
 /// A distributed counting semaphore whose permits do not expire.
 ///
@@ -47,6 +48,21 @@ impl Semaphore {
     #[must_use]
     pub fn name(&self) -> &str {
         self.inner.name()
+    }
+
+    setters! {
+        /// Sets how long a wait without a timeout retries while the store is unavailable. See
+        /// [`Mutex::outage`](crate::Mutex::outage).
+        pub fn outage(..);
+
+        /// Sets whether waiters subscribe to notifications or poll. See
+        /// [`Mutex::wait`](crate::Mutex::wait).
+        pub fn wait(..);
+    }
+
+    fn configure(self, set: impl Fn(&mut LockOptions)) -> Self {
+        let inner = self.inner.configure(set);
+        Self { inner, ..self }
     }
 
     /// Acquires a permit, waiting until one is available.

@@ -7,6 +7,7 @@ use std::time::Duration;
 use super::Lease;
 use super::driver::Driver;
 use crate::error::Result;
+use crate::model::lease::LeaseState;
 use crate::model::{HoldId, Token};
 
 /// The blocking version of [`crate::ValueGuard`].
@@ -113,16 +114,49 @@ impl<T> ValueGuard<T> {
         Lease::new(self.inner.lease(), &self.driver)
     }
 
+    /// Returns `true` if the lease is still valid. This checks local state and sends no request.
+    #[must_use]
+    pub fn is_held(&self) -> bool {
+        self.lease().is_held()
+    }
+
+    /// Returns the current state of the lease.
+    #[must_use]
+    pub fn state(&self) -> LeaseState {
+        self.lease().state()
+    }
+
     /// Returns the name of the lock, without the client's prefix.
     #[must_use]
     pub fn name(&self) -> &str {
         self.inner.name()
     }
 
+    /// Blocks until the lock is lost.
+    ///
+    /// # Panics
+    ///
+    /// Panics if called from an async context.
+    #[track_caller]
+    pub fn lost(&self) {
+        self.lease().lost();
+    }
+
     /// Returns the ID of this hold.
     #[must_use]
     pub fn hold_id(&self) -> &HoldId {
         self.inner.hold_id()
+    }
+
+    /// Blocks for up to `wait` until the lock is lost, and returns `true` if it was lost.
+    ///
+    /// # Panics
+    ///
+    /// Panics if called from an async context.
+    #[track_caller]
+    #[must_use]
+    pub fn lost_for(&self, wait: Duration) -> bool {
+        self.lease().lost_for(wait)
     }
 
     /// Returns the fencing token, if the mutex is fenced.

@@ -381,6 +381,14 @@ impl MultiHolds {
         first_error.map_or(Ok(!kept.is_empty()), Err)
     }
 
+    pub(crate) async fn extend(&self, lease: Duration) -> Result<()> {
+        let extensions = join_all(self.holds.lock().iter().map(|held| extend(held, lease)));
+        let result = extensions.await.into_iter().collect();
+        self.leases
+            .loss()
+            .map_or(result, |reason| Err(reason.into()))
+    }
+
     pub(crate) fn forget(self) {
         take(&self.holds).iter().for_each(OwnedHold::forget);
     }

@@ -11,8 +11,10 @@ use super::leadership::Leadership;
 use super::options::{LockOptions, WAIT_ENDED};
 use super::repeated_work::{WorkResult, catch, finish, outcome_of};
 use super::setters::setters;
-use crate::engine::{AcquireRequest, Engine, Kind, WaitLimit, election, report_failure};
+use super::status::Status;
+use crate::engine::{AcquireRequest, Engine, Kind, WaitLimit, admin, election, report_failure};
 use crate::error::{Error, Result};
+use crate::model::LockKind;
 use crate::model::leader::{Leader, check_value};
 use crate::op::election::{Keys, Read};
 
@@ -88,6 +90,10 @@ impl Election {
         /// [`observe`](Self::observe) retry without a limit.
         #[doc(alias = "outage_timeout")]
         pub fn outage(..);
+
+        /// Makes the counter of terms expire while it is unused. See
+        /// [`Mutex::token_ttl`](crate::Mutex::token_ttl).
+        pub fn token_ttl(..);
     }
 
     pub(crate) fn configure(mut self, set: impl Fn(&mut LockOptions)) -> Self {
@@ -275,6 +281,34 @@ impl Election {
     pub async fn leader(&self) -> Result<Option<Leader>> {
         let current = self.options.execute(|name| Read(Keys::new(&name))).await?;
         Ok(current.map(|current| current.leader))
+    }
+
+    /// Returns the status of the election's lock, with the leader's host and process, or `None` if
+    /// it is free.
+    ///
+    /// # Errors
+    ///
+    /// Returns the same errors as [`Mutex::status`](crate::Mutex::status).
+    ///
+    /// # Cancel safety
+    ///
+    /// Same as [`Mutex::status`](crate::Mutex::status).
+    pub async fn status(&self) -> Result<Option<Status>> {
+        Status::read_expecting(&self.options, &[LockKind::Mutex]).await
+    }
+
+    /// Removes the leader, and returns `true` if there was one. It continues until it detects the
+    /// loss, so its work can overlap the next leader's.
+    ///
+    /// # Errors
+    ///
+    /// Returns the same errors as [`Mutex::force_unlock`](crate::Mutex::force_unlock).
+    ///
+    /// # Cancel safety
+    ///
+    /// Same as [`Mutex::force_unlock`](crate::Mutex::force_unlock).
+    pub async fn force_unlock(&self) -> Result<bool> {
+        admin::force_unlock(&self.options.engine, Kind::Mutex, &self.options.key()?).await
     }
 
     /// Returns an observer that reports the current leader, and then each change.

@@ -15,6 +15,7 @@ use crate::engine::{self, Hold, OwnedHold};
 #[cfg(doc)]
 use crate::error::Error;
 use crate::error::Result;
+use crate::model::lease::LeaseState;
 use crate::model::{HoldId, Token};
 
 /// A [`Guard`] that releases a [`Mutex`](crate::Mutex) when dropped.
@@ -199,6 +200,12 @@ impl<S: Side> Guard<S> {
     #[must_use]
     pub fn lease(&self) -> Lease {
         Lease::new(self.hold())
+    }
+
+    /// Returns the current state of the lease.
+    #[must_use]
+    pub fn state(&self) -> LeaseState {
+        self.lease().state()
     }
 
     /// Runs `work`, canceling it if the lock is lost first.

@@ -15,7 +15,7 @@ use super::outcome::WorkOutcome;
 use super::repeated_work::{WorkResult, catch, finish, outcome_of};
 use super::setters::setters;
 use crate::engine::job::{self, Skipped};
-use crate::engine::{Engine, Kind, report_failure};
+use crate::engine::{Engine, Kind, admin, report_failure};
 use crate::error::{Error, Result};
 use crate::model::Loss;
 use crate::model::job_plan::{Plan, Rules};
@@ -154,6 +154,10 @@ impl Job {
         ///
         /// See [`Mutex::fenced`](crate::Mutex::fenced).
         pub fn fenced(..);
+
+        /// Makes unused fencing token counters expire. See
+        /// [`Mutex::token_ttl`](crate::Mutex::token_ttl).
+        pub fn token_ttl(..);
     }
 
     /// Starts every period later by `offset`, which must be shorter than a period.
@@ -432,6 +436,20 @@ impl Job {
     /// [outcome is unknown](Error::outcome_is_unknown).
     pub async fn reset(&self) -> Result<bool> {
         self.options.execute(|name| Reset(Keys::new(&name))).await
+    }
+
+    /// Takes the job's lock from a run in progress, and returns `true` if there was one. The period
+    /// stays claimed until you [`reset`](Self::reset) it.
+    ///
+    /// # Errors
+    ///
+    /// Returns the same errors as [`Mutex::force_unlock`](crate::Mutex::force_unlock).
+    ///
+    /// # Cancel safety
+    ///
+    /// Same as [`Mutex::force_unlock`](crate::Mutex::force_unlock).
+    pub async fn force_unlock(&self) -> Result<bool> {
+        admin::force_unlock(&self.options.engine, Kind::Mutex, &self.options.key()?).await
     }
 
     /// Claims the current period, or returns the reason why it must be skipped.

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::options::{LockOptions, WAIT_ENDED};
+use super::setters::setters;
 use crate::engine::{Engine, Kind, WaitLimit};
 use crate::error::{Error, Result};
 use crate::op::count::{Change, IdempotencyKey, Put, Read};
@@ -67,6 +68,17 @@ impl Latch {
     #[must_use]
     pub fn name(&self) -> &str {
         &self.options.name
+    }
+
+    setters! {
+        /// Sets how long a wait without a timeout retries while the store is unavailable. See
+        /// [`Mutex::outage`](crate::Mutex::outage).
+        pub fn outage(..);
+    }
+
+    pub(crate) fn configure(mut self, set: impl Fn(&mut LockOptions)) -> Self {
+        set(&mut self.options);
+        self
     }
 
     /// Waits until the count reaches zero.

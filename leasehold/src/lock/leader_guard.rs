@@ -5,12 +5,14 @@ use std::fs::File;
 
 use super::leadership::Leadership;
 use super::lease::Lease;
+use super::outcome::WorkOutcome;
 use crate::engine::OwnedHold;
 use crate::engine::election::Elected;
 use crate::engine::succession::{Ending, TermEnd};
 #[cfg(doc)]
 use crate::error::Error;
 use crate::error::Result;
+use crate::model::lease::LeaseState;
 use crate::model::{HoldId, Token};
 
 /// An RAII guard for the leadership of an [`Election`](crate::Election). Dropping it resigns.
@@ -114,10 +116,34 @@ impl LeaderGuard {
         self.owned.hold().lost().await;
     }
 
+    /// Runs `work`, canceling it if the leadership is lost first.
+    ///
+    /// # Errors
+    ///
+    /// Returns the same errors as [`Lease::while_held`].
+    pub async fn while_held<T>(&self, work: impl Future<Output = T>) -> Result<T> {
+        self.lease().while_held(work).await
+    }
+
+    /// Runs `work` once, canceling it if the leadership is lost, and then resigns.
+    ///
+    /// # Cancel safety
+    ///
+    /// Dropping the future cancels `work` and resigns.
+    pub async fn run<T>(self, work: impl AsyncFnOnce(Lease) -> T) -> WorkOutcome<T> {
+        self.lease().run(work, self.resign()).await.outcome
+    }
+
     /// Returns the [`Lease`], which lets other code monitor the leadership without the guard.
     #[must_use]
     pub fn lease(&self) -> Lease {
         self.leadership.lease()
+    }
+
+    /// Returns the current state of the lease.
+    #[must_use]
+    pub fn state(&self) -> LeaseState {
+        self.lease().state()
     }
 
     /// Returns the name of the election, without the client's prefix.

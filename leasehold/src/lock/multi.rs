@@ -16,6 +16,7 @@ use super::try_with::try_with;
 use crate::engine::multi::{self, MultiHolds};
 use crate::engine::{Engine, Kind, OwnedHold, WaitLimit};
 use crate::error::{Error, Result};
+use crate::model::lease::LeaseState;
 use crate::model::{HoldId, Token};
 
 /// A group of locks that are acquired together: the caller gets all of them or none.
@@ -142,6 +143,14 @@ impl MultiLock {
         ///
         /// See [`Mutex::wait`].
         pub fn wait(..);
+
+        /// Gives every exclusive member a fencing token. See
+        /// [`Mutex::fenced`](crate::Mutex::fenced).
+        pub fn fenced(..);
+
+        /// Makes unused fencing token counters expire. See
+        /// [`Mutex::token_ttl`](crate::Mutex::token_ttl).
+        pub fn token_ttl(..);
     }
 
     pub(crate) fn configure(mut self, set: impl Fn(&mut LockOptions)) -> Self {
@@ -400,6 +409,20 @@ impl MultiGuard {
         self.owned.release().await
     }
 
+    /// Extends the fixed lease of every lock so that it lasts for at least `lease` from now. After
+    /// an error, some of them may be extended.
+    ///
+    /// # Errors
+    ///
+    /// Returns the same errors as [`MutexGuard::extend`](crate::MutexGuard::extend).
+    ///
+    /// # Cancel safety
+    ///
+    /// Same as [`MutexGuard::extend`](crate::MutexGuard::extend).
+    pub async fn extend(&self, lease: Duration) -> Result<()> {
+        self.owned.extend(lease).await
+    }
+
     /// Returns `true` if the leases of all locks are still valid.
     #[doc(alias = "isHeldByCurrentThread")]
     #[must_use]
@@ -421,6 +444,12 @@ impl MultiGuard {
     #[must_use]
     pub fn lease(&self) -> Lease {
         self.lease.clone()
+    }
+
+    /// Returns the current state of the lease.
+    #[must_use]
+    pub fn state(&self) -> LeaseState {
+        self.lease().state()
     }
 
     /// Runs `work`, canceling it if any of the locks is lost.

@@ -11,7 +11,7 @@ use super::options::{LockOptions, WAIT_ENDED};
 use super::setters::setters;
 use super::status::{Holder, Status};
 use super::try_with::try_with;
-use crate::engine::{self, Engine, Kind, WaitLimit};
+use crate::engine::{self, Engine, Kind, WaitLimit, admin};
 use crate::error::{Error, Result};
 #[cfg(doc)]
 use crate::model::Wait;
@@ -476,10 +476,36 @@ impl PermitSemaphore {
     ///
     /// See [`try_acquire`](Self::try_acquire).
     pub async fn holders(&self) -> Result<Vec<Holder>> {
-        // Without acquired permits, the semaphore is stored as a plain number.
-        let kinds = [LockKind::Permits, LockKind::Number];
-        let status = Status::read_expecting(&self.options, &kinds).await?;
+        let status = self.status().await?;
         Ok(status.map_or_else(Vec::new, |status| status.holders))
+    }
+
+    /// Returns the status of the semaphore, or `None` if it does not exist.
+    ///
+    /// # Errors
+    ///
+    /// Returns the same errors as [`Mutex::status`](crate::Mutex::status).
+    ///
+    /// # Cancel safety
+    ///
+    /// Same as [`Mutex::status`](crate::Mutex::status).
+    pub async fn status(&self) -> Result<Option<Status>> {
+        // Without acquired permits, the semaphore is stored as a plain number.
+        Status::read_expecting(&self.options, &[LockKind::Permits, LockKind::Number]).await
+    }
+
+    /// Releases every acquired permit, and returns `true` if there was one. The holders continue
+    /// until they detect the loss.
+    ///
+    /// # Errors
+    ///
+    /// Returns the same errors as [`Client::force_unlock`](crate::Client::force_unlock).
+    ///
+    /// # Cancel safety
+    ///
+    /// Same as [`Client::force_unlock`](crate::Client::force_unlock).
+    pub async fn force_unlock(&self) -> Result<bool> {
+        admin::force_unlock_permits(&self.options.engine, &self.options.key()?).await
     }
 
     /// Deletes the semaphore and all its permits. Returns `true` if it existed.

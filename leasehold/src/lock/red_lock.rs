@@ -14,6 +14,7 @@ use super::try_with::try_with;
 use crate::engine::WaitLimit;
 use crate::engine::redlock::{self, Node, Nodes, QuorumHold};
 use crate::error::{Answer, Error, Result, format_no_quorum};
+use crate::model::lease::LeaseState;
 use crate::model::{ClientId, HoldId, Token, Ttl, Wire, majority};
 
 const MAX_SERVERS: usize = 9;
@@ -160,6 +161,10 @@ impl RedLock {
         /// A server whose clock is behind keeps its counter that much longer. See
         /// [`Mutex::token_ttl`].
         pub fn token_ttl(..);
+
+        /// Sets whether waiters subscribe to notifications or poll. See
+        /// [`Mutex::wait`](crate::Mutex::wait).
+        pub fn wait(..);
     }
 
     pub(crate) fn configure(self, set: impl Fn(&mut LockOptions)) -> Self {
@@ -565,6 +570,12 @@ impl RedLockGuard {
     #[must_use]
     pub fn lease(&self) -> Lease {
         self.lease.clone()
+    }
+
+    /// Returns the current state of the lease.
+    #[must_use]
+    pub fn state(&self) -> LeaseState {
+        self.lease().state()
     }
 
     /// Runs `work`, canceling it if the lock is lost.

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::options::{LockOptions, WAIT_ENDED};
+use super::setters::setters;
 use crate::engine::{Engine, Kind, WaitLimit, add_permits};
 use crate::error::{Error, Result};
 use crate::model::Ttl;
@@ -78,6 +79,21 @@ impl Semaphore {
     #[must_use]
     pub fn name(&self) -> &str {
         &self.options.name
+    }
+
+    setters! {
+        /// Sets how long a wait without a timeout retries while the store is unavailable. See
+        /// [`Mutex::outage`](crate::Mutex::outage).
+        pub fn outage(..);
+
+        /// Sets whether waiters subscribe to notifications or poll. See
+        /// [`Mutex::wait`](crate::Mutex::wait).
+        pub fn wait(..);
+    }
+
+    pub(crate) fn configure(mut self, set: impl Fn(&mut LockOptions)) -> Self {
+        set(&mut self.options);
+        self
     }
 
     /// Acquires a permit, waiting until one is available.

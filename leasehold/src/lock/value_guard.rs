@@ -10,6 +10,7 @@ use crate::engine::{self, Ending};
 #[cfg(doc)]
 use crate::error::Error;
 use crate::error::Result;
+use crate::model::lease::LeaseState;
 use crate::model::{HoldId, Token};
 use crate::op::value::Found;
 
@@ -138,10 +139,31 @@ impl<T> ValueGuard<T> {
         Lease::new(self.hold.owned.hold())
     }
 
+    /// Returns `true` if the lease is still valid. This checks local state and sends no request.
+    #[must_use]
+    pub fn is_held(&self) -> bool {
+        self.lease().is_held()
+    }
+
+    /// Returns the current state of the lease.
+    #[must_use]
+    pub fn state(&self) -> LeaseState {
+        self.lease().state()
+    }
+
     /// Returns the name of the lock, without the client's prefix.
     #[must_use]
     pub fn name(&self) -> &str {
         self.hold.owned.name()
+    }
+
+    /// Waits until the lock is lost, returning immediately if it already is.
+    ///
+    /// # Cancel safety
+    ///
+    /// This method is cancel safe.
+    pub async fn lost(&self) {
+        self.lease().lost().await;
     }
 
     /// Returns the ID of this hold.

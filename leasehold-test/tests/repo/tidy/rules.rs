@@ -271,7 +271,12 @@ pub(crate) fn foreign_types(code: &str, foreign: &BTreeSet<String>) -> Vec<Strin
 }
 
 /// Methods without an equivalent in `blocking`, each with its reason.
-pub(crate) const ASYNC_ONLY: [(&str, &str, &str); 3] = [
+pub(crate) const ASYNC_ONLY: [(&str, &str, &str); 4] = [
+    (
+        "LeaderGuard",
+        "while_held",
+        "a thread cannot be cancelled, so it polls is_leader",
+    ),
     (
         "Lease",
         "while_held",

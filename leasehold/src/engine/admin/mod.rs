@@ -177,3 +177,17 @@ async fn release_permits(engine: &Engine, name: &Name, semaphore: any::Inspected
     }
     Ok(())
 }
+
+/// Like [`force_unlock_any`], but leaves every other kind of lock alone.
+pub(crate) async fn force_unlock_permits(engine: &Engine, name: &Name) -> Result<bool> {
+    let Some(lock) = inspect(engine, name).await? else {
+        return Ok(false);
+    };
+    match lock.kind {
+        LockKind::Permits => release_permits(engine, name, lock).await.map(|()| true),
+        LockKind::Number => Ok(false),
+        kind => Err(Error::protocol(format!(
+            "cannot force-unlock {name:?} as a semaphore: it is another kind of lock ({kind})"
+        ))),
+    }
+}
