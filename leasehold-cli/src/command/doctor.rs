@@ -1,7 +1,7 @@
 //! `leasehold doctor`.
 
 use leasehold::{Examined, Finding, Severity};
-use serde_json::{Value, json};
+use serde_json::json;
 
 use super::client::{builder, connect};
 use super::red_lock;
@@ -30,7 +30,7 @@ pub(super) async fn doctor(store: &StoreConfig, as_json: bool) -> Result<Exit, C
         }
     }
     if as_json {
-        let servers: Value = reports.iter().map(report_json).collect();
+        let servers = json!(reports);
         print_line(&json_text(&servers))?;
     } else {
         for server in &reports {
@@ -64,22 +64,4 @@ fn report_text(server: &Examined) -> String {
         format!("\n  {severity}: {topic}: {seen}\n    impact: {why}{fix}")
     };
     head + &server.findings.iter().map(row).collect::<String>()
-}
-
-fn report_json(server: &Examined) -> Value {
-    let finding_json = |finding: &Finding| {
-        json!({
-            "severity": finding.severity.as_str(),
-            "topic": finding.topic.as_str(),
-            "seen": finding.seen,
-            "why": finding.why,
-            "cure": finding.cure,
-        })
-    };
-    json!({
-        "name": server.name,
-        "what": server.what,
-        "worst": server.worst().map(Severity::as_str),
-        "findings": server.findings.iter().map(finding_json).collect::<Value>(),
-    })
 }

@@ -3,7 +3,7 @@
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use leasehold::{Client, Job, JobRun, JobStatus, RunOutcome};
-use serde_json::{Value, json};
+use serde_json::json;
 
 use crate::cli::{self, JobAction};
 use crate::error::CommandError;
@@ -30,14 +30,9 @@ pub(super) async fn job(client: &Client, args: &cli::Job) -> Result<Exit, Comman
     }
     let status = job.status().await?;
     print_line(&if args.json {
-        json_text(&json!({
-            "name": args.name,
-            "now_ms": unix_millis(status.now),
-            "claimed_until_ms": status.claimed_until.map(unix_millis),
-            "last_run": status.last_run.as_ref().map(run_json),
-            "previous_run": status.previous_run.as_ref().map(run_json),
-            "last_success": status.last_success.as_ref().map(run_json),
-        }))
+        let mut object = json!(status);
+        object["name"] = json!(args.name);
+        json_text(&object)
     } else {
         format!("{name}: {}", text(&status))
     })?;
@@ -132,24 +127,6 @@ fn run_text(run: &JobRun) -> String {
     );
     let (attempt, period) = (run.attempt, format_time(run.period.start()));
     format!("{text}, attempt {attempt} for the period from {period}")
-}
-
-pub(super) fn run_json(run: &JobRun) -> Value {
-    let (exit_code, message) = match &run.outcome {
-        Some(RunOutcome::Failed { exit_code, message }) => (*exit_code, Some(message)),
-        _ => (None, None),
-    };
-    json!({
-        "period_start_ms": unix_millis(run.period.start()),
-        "period_end_ms": unix_millis(run.period.end()),
-        "attempt": run.attempt,
-        "host": run.host,
-        "started_ms": unix_millis(run.started()),
-        "ended_ms": run.ended().map(unix_millis),
-        "outcome": outcome_name(run),
-        "exit_code": exit_code,
-        "message": message.filter(|message| !message.is_empty()),
-    })
 }
 
 fn outcome_name(run: &JobRun) -> &'static str {

@@ -75,11 +75,6 @@ async fn report_outages(election: &Election, store: &StoreConfig) -> Infallible 
 
 fn print(leader: Option<&Leader>, args: &cli::Leader) -> io::Result<()> {
     if args.json {
-        // The term is a string because many JSON parsers round large integers.
-        let leader = leader.map(|leader| {
-            let (term, hold) = (leader.term.to_string(), leader.hold.as_str());
-            json!({ "value": leader.value, "term": term, "hold": hold })
-        });
         return print_line(&json_text(&json!({ "name": args.name, "leader": leader })));
     }
     let name = escaped(&args.name);

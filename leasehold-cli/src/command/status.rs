@@ -22,7 +22,7 @@ pub(super) async fn status(
         let mut object = found.as_ref().map_or_else(free, view::json);
         if let Some(claim) = &claim {
             object["claimed_until_ms"] = job::unix_millis(claim.until).into();
-            object["last_run"] = claim.last_run.as_ref().map(job::run_json).into();
+            object["last_run"] = json!(claim.last_run);
         }
         output::json_text(&object)
     } else {

@@ -283,6 +283,7 @@ impl RedLock {
 
 /// Release statistics returned by [`Client::close`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize))]
 #[non_exhaustive]
 pub struct CloseReport {
     /// The number of background releases that the store confirmed over the client's lifetime.

@@ -362,6 +362,7 @@ pub struct MultiGuard {
 
 /// Information about one lock held by a [`MultiGuard`].
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize))]
 #[non_exhaustive]
 pub struct MultiHold {
     /// The name that the lock's handle was created with.

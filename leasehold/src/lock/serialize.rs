@@ -3,11 +3,14 @@
 use std::time::{Duration, SystemTime};
 
 use serde::de::Error as _;
+use serde::ser::SerializeStruct;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::status::{Holder, Status};
+use crate::model::job_status::{JobRun, JobStatus, RunOutcome};
 use crate::model::lease::LeaseState;
-use crate::model::{HoldId, LockKind, Token, Wire};
+use crate::model::{Examined, HoldId, LockKind, Severity, Token, Topic, Wire};
+use crate::store::url::StoreUrl;
 
 /// Serializes types as strings, with `Display` and `FromStr`.
 macro_rules! as_string {
@@ -27,7 +30,15 @@ macro_rules! as_string {
 }
 
 // A token is a string because many JSON parsers round large integers.
-as_string!(HoldId, LeaseState, LockKind, Token, Wire);
+as_string!(HoldId, LeaseState, LockKind, Severity, Token, Topic, Wire);
+
+impl<'de> Deserialize<'de> for StoreUrl {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        String::deserialize(deserializer)?
+            .parse()
+            .map_err(D::Error::custom)
+    }
+}
 
 #[derive(Serialize, Deserialize)]
 #[serde(rename = "Status")]
@@ -97,7 +108,6 @@ struct HolderFields {
 
 impl Serialize for Holder {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let since_epoch = |time: SystemTime| time.duration_since(SystemTime::UNIX_EPOCH).ok();
         let fields = HolderFields {
             hold: self.hold.to_string(),
             count: self.count,
@@ -107,7 +117,7 @@ impl Serialize for Holder {
             pid: self.pid,
             program: self.program.clone(),
             label: self.label.clone(),
-            since_ms: self.since.and_then(since_epoch).map(millis),
+            since_ms: self.since.map(unix_millis),
             held_for_ms: self.held_for.map(millis),
             hold_file: (self.hold_file.as_ref()).map(|path| path.display().to_string()),
         };
@@ -133,6 +143,55 @@ impl<'de> Deserialize<'de> for Holder {
             hold_file: fields.hold_file.map(Into::into),
         })
     }
+}
+
+impl Serialize for Examined {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let mut fields = serializer.serialize_struct("Examined", 4)?;
+        fields.serialize_field("name", &self.name)?;
+        fields.serialize_field("what", &self.what)?;
+        fields.serialize_field("worst", &self.worst())?;
+        fields.serialize_field("findings", &self.findings)?;
+        fields.end()
+    }
+}
+
+impl Serialize for JobStatus {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let mut fields = serializer.serialize_struct("JobStatus", 5)?;
+        fields.serialize_field("now_ms", &unix_millis(self.now))?;
+        fields.serialize_field("claimed_until_ms", &self.claimed_until.map(unix_millis))?;
+        fields.serialize_field("last_run", &self.last_run)?;
+        fields.serialize_field("previous_run", &self.previous_run)?;
+        fields.serialize_field("last_success", &self.last_success)?;
+        fields.end()
+    }
+}
+
+impl Serialize for JobRun {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let outcome = self.outcome.as_ref().map_or("running", RunOutcome::as_str);
+        let (exit_code, message) = match &self.outcome {
+            Some(RunOutcome::Failed { exit_code, message }) => (*exit_code, Some(message)),
+            _ => (None, None),
+        };
+        let mut fields = serializer.serialize_struct("JobRun", 9)?;
+        fields.serialize_field("period_start_ms", &self.period.start)?;
+        fields.serialize_field("period_end_ms", &self.period.end)?;
+        fields.serialize_field("attempt", &self.attempt)?;
+        fields.serialize_field("host", &self.host)?;
+        fields.serialize_field("started_ms", &self.started)?;
+        fields.serialize_field("ended_ms", &self.ended)?;
+        fields.serialize_field("outcome", outcome)?;
+        fields.serialize_field("exit_code", &exit_code)?;
+        fields.serialize_field("message", &message.filter(|message| !message.is_empty()))?;
+        fields.end()
+    }
+}
+
+fn unix_millis(time: SystemTime) -> u64 {
+    time.duration_since(SystemTime::UNIX_EPOCH)
+        .map_or(0, millis)
 }
 
 fn millis(duration: Duration) -> u64 {

@@ -152,6 +152,7 @@ impl fmt::Display for Topic {
 /// `topic` instead. They never contain a password.
 #[doc(alias = "diagnostic")]
 #[derive(Clone, PartialEq, Eq, Debug)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize))]
 #[non_exhaustive]
 pub struct Finding {
     /// How serious the finding is.
@@ -168,6 +169,7 @@ pub struct Finding {
     #[doc(alias = "fix", alias = "remediation")]
     pub cure: Option<String>,
     /// The finding infers that locks cannot be acquired, which the live check can disprove.
+    #[cfg_attr(feature = "serde", serde(skip))]
     is_prediction: bool,
 }
 

@@ -8,6 +8,7 @@ pub(crate) const MAX_VALUE_LEN: usize = 4096;
 
 /// The leader of an [`Election`](crate::Election), as the store reported it.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize))]
 #[non_exhaustive]
 pub struct Leader {
     /// The value that the leader has published, such as its address.

@@ -1,6 +1,7 @@
 //! Fencing tokens.
 
 use std::fmt;
+use std::num::TryFromIntError;
 
 /// A fencing token: a number that increases with every fenced acquisition of a lock.
 ///
@@ -38,6 +39,35 @@ impl Token {
     #[must_use]
     pub const fn get(self) -> u64 {
         self.0
+    }
+}
+
+impl From<u64> for Token {
+    fn from(number: u64) -> Self {
+        Self(number)
+    }
+}
+
+impl From<Token> for u64 {
+    fn from(token: Token) -> Self {
+        token.0
+    }
+}
+
+impl TryFrom<i64> for Token {
+    type Error = TryFromIntError;
+
+    fn try_from(number: i64) -> Result<Self, Self::Error> {
+        number.try_into().map(Self)
+    }
+}
+
+/// Converts a token for an SQL `BIGINT`. This succeeds for every token that a store issues.
+impl TryFrom<Token> for i64 {
+    type Error = TryFromIntError;
+
+    fn try_from(token: Token) -> Result<Self, Self::Error> {
+        token.0.try_into()
     }
 }
 

@@ -31,6 +31,22 @@ impl FromStr for StoreUrl {
     }
 }
 
+impl TryFrom<&str> for StoreUrl {
+    type Error = Error;
+
+    fn try_from(text: &str) -> Result<Self> {
+        text.parse()
+    }
+}
+
+impl TryFrom<String> for StoreUrl {
+    type Error = Error;
+
+    fn try_from(text: String) -> Result<Self> {
+        text.parse()
+    }
+}
+
 /// Removes surrounding whitespace, a byte order mark and one pair of quotation marks.
 fn unquote(text: &str) -> &str {
     let is_padding = |c| c <= ' ';

@@ -9,8 +9,11 @@ use std::path::PathBuf;
 /// [`Client::connect`](crate::Client::connect) parses its argument in the same way. Use this type
 /// to validate configuration without connecting, or to pass a URL on without its passwords.
 /// It also accepts the connection strings of other clients, or returns an error that shows the
-/// equivalent URL. Parsing resolves relative paths against the current directory. `Debug` omits
-/// passwords.
+/// equivalent URL. Parsing resolves relative paths against the current directory.
+///
+/// `Debug` and `Display` omit passwords, so connect with
+/// [`Client::connect_to`](crate::Client::connect_to), not with their output. For the same reason,
+/// the `serde` feature implements only `Deserialize`.
 ///
 /// # Examples
 ///
