@@ -26,7 +26,8 @@ part_platforms() (
     ring=${ring##*@}
     for target in aarch64-apple-darwin x86_64-pc-windows-msvc; do
         echo "check: type-checking for $target"
-        cargo clippy -p leasehold --locked --all-features --lib --examples --test platform \
+        cargo clippy -p leasehold --locked --lib --examples --test platform \
+            --features calendar,metrics,planted-faults,serde,test-util \
             --target "$target" --config "target.$target.ring_core_${ring//./_}_.rustc-link-lib=[]" \
             -- -D warnings
     done

@@ -21,7 +21,7 @@ mod red_lock;
 mod rw_lock;
 mod scan;
 mod semaphore;
-#[cfg(feature = "tls")]
+#[cfg(feature = "tls-no-provider")]
 mod tls;
 mod try_with;
 mod value_guard;

@@ -6,7 +6,7 @@ mod builder;
 mod admin;
 mod credentials;
 mod examine;
-#[cfg(feature = "tls")]
+#[cfg(feature = "tls-no-provider")]
 mod tls;
 
 use std::borrow::Borrow;

@@ -24,7 +24,7 @@ mod scan;
 mod script;
 mod session;
 mod slots;
-#[cfg_attr(not(feature = "tls"), path = "no_tls.rs")]
+#[cfg_attr(not(feature = "tls-no-provider"), path = "no_tls.rs")]
 mod tls;
 mod topology;
 

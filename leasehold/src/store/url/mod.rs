@@ -17,7 +17,7 @@ mod scheme;
 mod syntax;
 mod types;
 
-#[cfg(feature = "tls")]
+#[cfg(feature = "tls-no-provider")]
 pub(crate) use types::Options;
 pub use types::StoreUrl;
 pub(crate) use types::{Credentials, Host, Target};

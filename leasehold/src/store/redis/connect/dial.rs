@@ -408,7 +408,7 @@ mod tests {
             Transport::Unix(_) => false,
         };
         assert!(!secure("valkey://host") && !secure("redis://host"));
-        #[cfg(feature = "tls")]
+        #[cfg(feature = "tls-no-provider")]
         assert!(secure("valkeys://host") && secure("rediss://host"));
     }
 

@@ -4,6 +4,7 @@ mod certificate;
 mod config;
 mod describe;
 mod pem;
+mod provider;
 mod reload;
 mod verify;
 
@@ -90,7 +91,7 @@ impl Tls {
 
     /// Returns the configuration for one connection, with the current certificates.
     async fn client_config(&self) -> Result<ClientConfig> {
-        let provider = pem::provider();
+        let provider = provider::provider()?;
         let trust = match &self.loaded.trust {
             Some(trust) => Some(trust.current().await),
             None => None,
@@ -100,7 +101,7 @@ impl Tls {
             alternatives: self.alternatives.clone(),
             algorithms: provider.signature_verification_algorithms,
         };
-        let builder = ClientConfig::builder_with_provider(Arc::new(provider))
+        let builder = ClientConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()
             .map_err(|error| Error::config(format!("cannot initialize TLS: {error}")))?
             .dangerous()

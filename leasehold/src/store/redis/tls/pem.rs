@@ -1,23 +1,13 @@
 //! Parses CA certificates, client certificates and private keys.
 
-use tokio_rustls::rustls::crypto::{self, CryptoProvider};
 use tokio_rustls::rustls::pki_types::pem::PemObject;
 use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use tokio_rustls::rustls::sign::CertifiedKey;
 use tokio_rustls::rustls::{Error as TlsError, RootCertStore};
 
 use super::certificate::Details;
+use super::provider::provider;
 use crate::error::{Error, Result};
-
-/// Returns the cryptography to use, so that the application's process-wide default is irrelevant.
-#[allow(
-    deprecated,
-    reason = "rustls 0.23.48 deprecates ring for lacking post-quantum key exchange; aws-lc-rs \
-              would add a large C library to every user's build"
-)]
-pub(super) fn provider() -> CryptoProvider {
-    crypto::ring::default_provider()
-}
 
 /// The certificates that the client trusts.
 #[derive(Debug)]
@@ -55,7 +45,7 @@ impl Trust {
 /// Parses a client certificate chain and its key, and checks that they belong together.
 pub(super) fn identity(certificate: &[u8], key: &[u8]) -> Result<CertifiedKey> {
     let chain = certificates(certificate, "client")?;
-    let key = provider().key_provider.load_private_key(private_key(key)?);
+    let key = provider()?.key_provider.load_private_key(private_key(key)?);
     let key = key.map_err(|_| {
         Error::config(
             "the client private key is malformed or of an unsupported type; use RSA with 2048 to \
