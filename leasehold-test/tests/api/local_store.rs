@@ -461,3 +461,21 @@ async fn a_blocked_runtime_does_not_keep_a_lock_file_locked() {
     let guard = tokio::time::timeout(HANG, waiter).await.unwrap().unwrap();
     guard.release().await.unwrap();
 }
+
+#[tokio::test]
+async fn a_value_survives_a_reboot() {
+    let dir = directory();
+    let mutex = client(dir.path()).await.value_mutex("v");
+    let mut guard = mutex.lock().await.unwrap();
+    // The third write uses the first descriptor again.
+    guard.store(vec![1]).await.unwrap();
+    guard.store(vec![2]).await.unwrap();
+    let file = lock_files(dir.path()).remove(0);
+    fs::write(
+        &file,
+        with_other_boot_id(fs::read(&file).unwrap(), ("", "")),
+    )
+    .unwrap();
+    let next = mutex.try_lock().await.unwrap().unwrap();
+    assert_eq!((next.value(), next.was_abandoned()), (Some(&vec![2]), true));
+}

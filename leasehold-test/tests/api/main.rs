@@ -7,8 +7,10 @@
 )]
 
 mod blocking;
+mod boundaries;
 mod calendars;
 mod conformance;
+mod consistency;
 mod contention;
 mod duplicates;
 mod engine;
@@ -21,6 +23,7 @@ mod local_integrity;
 mod local_store;
 mod local_sweep;
 mod memory;
+mod memory_failures;
 mod memory_url;
 mod multi_waits;
 mod observing;

@@ -456,3 +456,22 @@ async fn a_cluster_works_over_tls() {
     let none = refused(trusting(&authority).connect(&url).await);
     assert!(none.contains("requires a client certificate"), "{none}");
 }
+
+#[tokio::test]
+async fn the_client_uses_the_crypto_provider_of_the_process() {
+    leasehold_test::isolated_async(async {
+        let authority = TestCa::new();
+        let only_new = ["--tls-protocols", "TLSv1.3"];
+        let tls = Tls::start(&authority.sign(&["127.0.0.1"]), None, &only_new).await;
+        let connect = async || trusting(&authority).connect(&tls.url("127.0.0.1")).await;
+        connect().await.unwrap();
+        #[allow(deprecated, reason = "the tests are built with ring")]
+        let mut only_old = tokio_rustls::rustls::crypto::ring::default_provider();
+        only_old
+            .cipher_suites
+            .retain(|suite| suite.tls13().is_none());
+        only_old.install_default().unwrap();
+        connect().await.unwrap_err();
+    })
+    .await;
+}

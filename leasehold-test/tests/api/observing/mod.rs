@@ -2,9 +2,10 @@
 //!
 //! Tests that install a subscriber run isolated, because tracing's callsite cache is process-wide.
 
+mod alerts;
 mod compat;
 mod manual;
-mod missing_semaphore;
+mod mistakes;
 mod recorder;
 mod subscriber;
 
@@ -51,6 +52,16 @@ fn waiter(client: &Client, name: &str) -> JoinHandle<Result<MutexGuard, Error>> 
     tokio::spawn(async move { mutex.lock().await })
 }
 
+async fn lead_and_run_a_job(client: &Client) {
+    let leader = client.election("e").campaign("").await.unwrap();
+    leader.resign().await.unwrap();
+    client
+        .job("j", TTL)
+        .run_next(async |_, _| ())
+        .await
+        .unwrap();
+}
+
 /// Triggers every span, event and metric that the manual lists.
 #[expect(
     clippy::too_many_lines,
@@ -86,6 +97,8 @@ async fn trigger_all_telemetry(capture: &Capture) {
     guard.release().await.unwrap();
     let guard = waiting.await.unwrap().unwrap();
     capture.event("woken", "message").await;
+
+    lead_and_run_a_job(&one).await;
 
     // A RedLock vote.
     let red_lock = RedLock::new([&one], "r").ttl(TTL).longest_lease(TTL);
@@ -162,6 +175,10 @@ async fn spans_events_and_metrics_match_the_manual() {
         assert_eq!(capture.metrics.registered(), manual::metrics());
         assert_eq!(capture.metrics.described(), capture.metrics.units());
 
+        for name in capture.traces.events().keys() {
+            assert!(!capture.traces.named(name).is_empty(), "{name}");
+        }
+
         let values = [
             ("acquire", "outcome", "held busy failed cancelled"),
             ("renew", "outcome", "answered unknown"),
@@ -232,6 +249,10 @@ async fn metrics_track_a_hold_from_wait_to_end() {
         })
         .await;
         let waits = capture.metrics.samples("leasehold_wait_seconds");
+        assert_eq!(
+            capture.metrics.samples("leasehold_hold_seconds"),
+            [30.0, 0.0]
+        );
         assert_eq!(waits.len(), 2);
         assert!(waits[0] < 1.0 && waits[1] >= 30.0, "{waits:?}");
         let margins = capture.metrics.samples("leasehold_renewal_margin_seconds");

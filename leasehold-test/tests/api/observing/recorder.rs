@@ -112,6 +112,27 @@ impl Recorder {
             .collect()
     }
 
+    /// Returns the value of each series that a Prometheus selector such as `a{b!="c"}` matches.
+    pub(crate) fn select(&self, selector: &str) -> Vec<f64> {
+        let mut parts = selector.split_terminator(['{', ',', '}']);
+        let (name, all) = (parts.next().unwrap(), self.series.lock().unwrap());
+        let value = |series: &Arc<Series>| {
+            let values = series.values.lock().unwrap();
+            let value = match (name.strip_prefix(&series.name)?, series.kind) {
+                ("_count", "histogram") => values.len() as f64,
+                ("", "counter" | "gauge") => values.iter().sum(),
+                _ => return None,
+            };
+            let matches = |matcher: &str| {
+                let (label, text) = matcher.split_once('=').unwrap();
+                let is_equal = series.labels[label.trim_end_matches('!')] == text.trim_matches('"');
+                is_equal != label.ends_with('!')
+            };
+            parts.clone().all(matches).then_some(value)
+        };
+        all.values().filter_map(value).collect()
+    }
+
     /// Returns all samples of a metric.
     pub(crate) fn samples(&self, name: &str) -> Vec<f64> {
         let all = self.series.lock().unwrap();

@@ -1,0 +1,142 @@
+//! Zero timeouts and counts, and calls without a running runtime.
+
+use std::time::Duration;
+
+use futures_util::FutureExt;
+use leasehold::{Client, Error, Memory};
+use leasehold_test::{App, Backend, Kind, LONG, Server, WAIT, within};
+use tokio::time::Instant;
+
+#[tokio::test(start_paused = true)]
+async fn a_zero_timeout_does_not_wait_for_an_outage_to_end() {
+    let (memory, zero, start) = (Memory::new(), Duration::ZERO, Instant::now());
+    let client = Client::builder().memory(&memory);
+    memory.set_available(false);
+    client.mutex("x").try_lock_for(zero).await.unwrap_err();
+    client.fair_mutex("x").try_lock_for(zero).await.unwrap_err();
+    client
+        .value_mutex("x")
+        .try_lock_for(zero)
+        .await
+        .unwrap_err();
+    client.rw_lock("x").try_read_for(zero).await.unwrap_err();
+    client
+        .multi_lock(["x", "y"])
+        .try_lock_for(zero)
+        .await
+        .unwrap_err();
+    client
+        .permit_semaphore("x")
+        .try_acquire_for(zero)
+        .await
+        .unwrap_err();
+    client
+        .semaphore("x")
+        .try_acquire_for(zero)
+        .await
+        .unwrap_err();
+    client.latch("x").try_wait_for(zero).await.unwrap_err();
+    client
+        .election("x")
+        .try_campaign_for("", zero)
+        .await
+        .unwrap_err();
+    assert_eq!(start.elapsed(), zero);
+
+    client
+        .semaphore("x")
+        .outage(WAIT)
+        .acquire()
+        .await
+        .unwrap_err();
+    client.latch("x").outage(WAIT).wait().await.unwrap_err();
+    assert!(start.elapsed() <= 2 * WAIT);
+}
+
+#[tokio::test]
+async fn a_zero_timeout_waits_for_a_connection_only_until_that_fails() {
+    let (mut server, hour) = (Server::start().await, Duration::from_secs(3600));
+    let builder = Client::builder()
+        .lazy()
+        .call_timeout(hour)
+        .min_request_time(hour);
+    let client = builder.connect(&server.url()).await.unwrap();
+    let reentrant = client.mutex("x").ttl(LONG).owner(&client.owner());
+    let _guard = reentrant
+        .try_lock_for(Duration::ZERO)
+        .await
+        .unwrap()
+        .unwrap();
+    server.kill();
+    for mutex in [&reentrant, &client.mutex("y"), &reentrant] {
+        let result = within("the call fails", mutex.try_lock_for(Duration::ZERO)).await;
+        assert!(result.unwrap_err().is_retryable());
+    }
+}
+
+#[tokio::test]
+async fn a_latch_whose_count_is_not_positive_can_be_set() {
+    for kind in [Kind::Memory, Kind::Local, Kind::Redis] {
+        let store = Backend::start(kind).await;
+        let client = store.client().await;
+        for (stored, count) in [(0, 3), (-2, 3), (1, 1)] {
+            client.counter("x").store(stored).await.unwrap();
+            assert_eq!(client.latch("x").try_set(3).await.unwrap(), count == 3);
+            assert_eq!(client.latch("x").count().await.unwrap(), count);
+        }
+    }
+}
+
+#[test]
+fn connecting_outside_tokio_is_an_error() {
+    for url in [
+        "memory:",
+        "local:/dev/null/locks",
+        "unix:///dev/null/socket",
+    ] {
+        let connected = Client::connect(url).now_or_never().unwrap().map(drop);
+        let examined = Client::builder()
+            .examine(url)
+            .now_or_never()
+            .unwrap()
+            .map(drop);
+        for result in [connected, examined] {
+            assert!(matches!(result, Err(Error::Config(text)) if text.contains("tokio runtime")));
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_blocked_runtime_is_named_as_the_cause() {
+    let (server, app) = (Server::start().await, App::start());
+    let (url, builder) = (server.url(), Client::builder().call_timeout(WAIT));
+    let client = app
+        .run(async move { builder.connect(&url).await.unwrap() })
+        .await;
+    let _blocked = app.block().await;
+    let (mutex, value, latch) = (
+        client.mutex("x"),
+        client.value_mutex("v"),
+        client.latch("l"),
+    );
+    let (a, b, c) = tokio::join!(mutex.try_lock(), value.get(), latch.count_down());
+    for error in [a.unwrap_err(), b.unwrap_err(), c.unwrap_err()] {
+        assert_eq!(
+            error.to_string().matches("runtime that created").count(),
+            1,
+            "{error}"
+        );
+        assert!(error.is_retryable());
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn adopting_neither_shortens_the_lease_nor_excludes_other_adopters() {
+    let memory = Memory::new();
+    let mutex = || Client::builder().memory(&memory).mutex("x").ttl(LONG / 10);
+    let hold = mutex().fixed_lease(LONG).lock().await.unwrap().forget();
+    let first = mutex().adopt(hold.clone()).await.unwrap();
+    let second = mutex().adopt(hold).await.unwrap();
+    assert!(first.is_held() && second.is_held());
+    assert_eq!(mutex().remaining().await.unwrap(), Some(LONG));
+}

@@ -1,0 +1,79 @@
+//! The failures that a `Memory` simulates for an application's tests.
+
+use std::time::{Duration, UNIX_EPOCH};
+
+use leasehold::{Client, Error, LeaseState, Loss, Memory};
+use tokio::time::{sleep, timeout};
+
+const SECOND: Duration = Duration::from_secs(1);
+
+fn store() -> (Memory, Client) {
+    let memory = Memory::new();
+    let client = Client::builder().memory(&memory);
+    (memory, client)
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_lock_survives_a_short_outage_but_not_a_long_one() {
+    let (memory, client) = store();
+    let guard = client.mutex("held").lock().await.unwrap();
+    let dropped = client.mutex("dropped").lock().await.unwrap();
+    memory.set_available(false);
+    drop(dropped);
+    let error = client.mutex("new").try_lock().await.unwrap_err();
+    assert!(error.is_retryable() && !error.outcome_is_unknown());
+    client.check_health().await.unwrap_err();
+    client.list("*").await.unwrap_err();
+    assert_eq!(guard.state(), LeaseState::Uncertain);
+
+    memory.set_available(true);
+    assert!(client.mutex("dropped").try_lock().await.unwrap().is_some());
+    sleep(SECOND).await;
+    assert_eq!(guard.state(), LeaseState::Held);
+    memory.set_available(false);
+    guard.lost().await;
+    assert_eq!(guard.lease().loss(), Some(Loss::Expired));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_request_whose_reply_is_lost_has_been_executed() {
+    let (memory, client) = store();
+    let (counter, mutex) = (client.counter("n"), client.mutex("m"));
+    memory.lose_replies(1);
+    assert!(counter.fetch_add(1).await.unwrap_err().outcome_is_unknown());
+    assert_eq!(counter.load().await.unwrap(), 1);
+    memory.lose_replies(1);
+    mutex.with(async |_| ()).await.unwrap();
+    memory.lose_replies(usize::MAX);
+    assert!(mutex.try_lock().await.unwrap_err().outcome_is_unknown());
+    memory.lose_replies(0);
+    assert!(!mutex.is_locked().await.unwrap());
+}
+
+#[tokio::test(start_paused = true)]
+async fn after_a_loss_of_data_a_waiter_acquires_with_a_higher_token() {
+    let (memory, client) = store();
+    let mutex = client.mutex("m").fenced();
+    mutex.with(async |_| ()).await.unwrap();
+    let old = mutex.lock().await.unwrap();
+    let waiter = tokio::spawn(async move { mutex.lock().await.unwrap() });
+    tokio::task::yield_now().await;
+    memory.lose_data();
+    assert!(timeout(SECOND, waiter).await.unwrap().unwrap().token() > old.token());
+    timeout(SECOND, old.lost()).await.unwrap();
+    assert!(matches!(old.release().await, Err(Error::Lost(_))));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_job_follows_the_date_that_was_set() {
+    let ((memory, client), day) = (store(), SECOND * 86_400);
+    sleep(day).await;
+    memory.set_time(UNIX_EPOCH + day * 1000 - SECOND);
+    for days in [999, 1000] {
+        let start = client
+            .job("j", day)
+            .run_next(async |period, _| period.start())
+            .await;
+        assert_eq!(start.unwrap(), UNIX_EPOCH + day * days);
+    }
+}

@@ -1,0 +1,97 @@
+//! What an operator sees of an outage.
+
+use std::future::pending;
+use std::time::Duration;
+
+use leasehold::{Client, Memory, RedLock};
+use leasehold_test::{DURABLE, LONG, Server, TTL, eventually, isolated_async};
+use tokio::time::sleep;
+
+use super::{Capture, lead_and_run_a_job, manual};
+
+/// Evaluates an alert for one process and one election, over the whole test.
+fn fires(capture: &Capture, alert: &str) -> bool {
+    let selector = &alert[alert.find("leasehold_").unwrap()..];
+    let values = capture
+        .metrics
+        .select(selector.split([' ', '[', ')']).next().unwrap());
+    assert!(!values.is_empty(), "{alert} has no series");
+    if alert.starts_with("increase(") && alert.ends_with(") > 0") {
+        return values.iter().any(|&value| value > 0.0);
+    }
+    assert!(alert.ends_with(" == 0"), "cannot evaluate {alert}");
+    values.contains(&0.0)
+}
+
+#[tokio::test]
+async fn every_alert_of_the_manual_is_quiet_until_an_outage_and_then_fires() {
+    isolated_async(async {
+        Capture::run(async |capture| {
+            let mut server = Server::start_with(&DURABLE).await;
+            let client = Client::builder()
+                .ttl(2 * TTL)
+                .connect(&server.url())
+                .await
+                .unwrap();
+            lead_and_run_a_job(&client).await;
+            let _leader = client.election("e").campaign("").await.unwrap();
+            let (_run, running) = client.job("k", LONG).try_start().await.unwrap().unwrap();
+            let red_lock = RedLock::new([&client], "r").answer_timeout(TTL);
+            red_lock.with(async |_| ()).await.unwrap();
+            let alerts = manual::alerts();
+            for alert in &alerts {
+                assert!(!fires(capture, alert), "{alert}");
+            }
+
+            server.kill();
+            client
+                .mutex("m")
+                .try_lock_for(Duration::ZERO)
+                .await
+                .unwrap_err();
+            red_lock.try_lock().await.unwrap_err();
+            running.lost().await;
+            drop(running);
+            for alert in &alerts {
+                eventually(alert, async || fires(capture, alert)).await;
+            }
+            assert_eq!(capture.traces.named("unreachable").len(), 1);
+            assert_eq!(capture.traces.named("elected").len(), 2);
+
+            server.restart().await;
+            eventually("the gauge recovers", async || !fires(capture, alerts[0])).await;
+        })
+        .await;
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn each_outage_is_reported_once() {
+    isolated_async(async {
+        let (capture, ()) = Capture::run(async |_| ()).await;
+        let (memory, minute) = (Memory::new(), Duration::from_secs(60));
+        let client = Client::builder().memory(&memory);
+        let (job, election) = (client.job("j", minute / 6), client.election("e"));
+        tokio::spawn(async move {
+            job.run_until(pending::<()>(), async |_, _| Err::<(), _>("no"))
+                .await
+        });
+        tokio::spawn(async move { election.run("", async |_| pending::<()>().await).await });
+        for outages in 1..=2 {
+            sleep(minute / 4).await;
+            memory.set_available(false);
+            sleep(minute * 5).await;
+            memory.set_available(true);
+            for event in ["uncertain", "lost", "claim_failed", "campaign_failed"] {
+                assert_eq!(capture.traces.named(event).len(), outages, "{event}");
+            }
+        }
+        let failures = capture
+            .metrics
+            .labelled("leasehold_job_runs_total", &["j", "failed"]);
+        assert!(failures > 0.0);
+        assert_eq!(capture.traces.named("work_failed").len() as f64, failures);
+    })
+    .await;
+}

@@ -1,0 +1,156 @@
+//! The warnings about mistakes, from the compiler and in the log.
+
+use std::time::Duration;
+
+use leasehold::{Backoff, Client, Wait, blocking};
+use leasehold_test::{Backend, Kind, LONG, eventually, isolated_async};
+
+use super::Capture;
+
+const BRIEFLY: Duration = Duration::from_millis(20);
+
+/// Asserts that `test` logs `event` once for each of `locks`, on every store.
+async fn assert_warns(event: &str, locks: &[&str], fix: &str, test: impl AsyncFn(&Client)) {
+    let script = async |capture: &Capture| {
+        let mut expected = Vec::<&str>::new();
+        for kind in [Kind::Memory, Kind::Local, Kind::Redis] {
+            let store = Backend::start(kind).await;
+            let client = store.client().await;
+            test(&client).await;
+            expected.extend(locks);
+            eventually(event, async || {
+                capture.traces.named(event).len() >= expected.len()
+            })
+            .await;
+        }
+        let events = capture.traces.named(event);
+        assert_eq!(
+            Vec::from_iter(events.iter().map(|event| &*event["lock"])),
+            expected
+        );
+        assert!(events.iter().all(|event| event["message"].contains(fix)));
+    };
+    isolated_async(async { drop(Capture::run(script).await) }).await;
+}
+
+#[tokio::test]
+async fn waiting_for_a_missing_semaphore_warns_once() {
+    let test = async |client: &Client| {
+        let retries = Wait::Poll(Backoff::constant(BRIEFLY / 4));
+        assert!(!client.semaphore("no wait").try_acquire().await.unwrap());
+        client.semaphore("empty").try_set_permits(0).await.unwrap();
+        for name in ["permits", "permits", "empty"] {
+            let semaphore = client.permit_semaphore(name).wait(retries.clone());
+            assert!(semaphore.try_acquire_for(BRIEFLY).await.unwrap().is_none());
+        }
+        for name in ["counting", "counting", "empty"] {
+            let semaphore = client.semaphore(name).wait(retries.clone());
+            assert!(!semaphore.try_acquire_for(BRIEFLY).await.unwrap());
+        }
+    };
+    assert_warns(
+        "semaphore_missing",
+        &["permits", "counting"],
+        "try_set_permits",
+        test,
+    )
+    .await;
+}
+
+#[tokio::test]
+async fn a_size_that_differs_from_the_total_warns_once() {
+    let test = async |client: &Client| {
+        let mut permits = vec![];
+        for size in [5, 5, 2, 2] {
+            permits.push(
+                client
+                    .permit_semaphore("s")
+                    .size(size)
+                    .acquire()
+                    .await
+                    .unwrap(),
+            );
+        }
+    };
+    assert_warns("size_mismatch", &["s"], "set_permits(2)", test).await;
+}
+
+/// Asserts that `wait` is still pending after a while.
+async fn hangs(wait: impl Future) {
+    assert!(
+        tokio::time::timeout(leasehold_test::WAIT, wait)
+            .await
+            .is_err()
+    );
+}
+
+#[tokio::test]
+async fn a_wait_within_the_locks_own_scope_warns_once() {
+    let test = async |client: &Client| {
+        let (mutex, rw) = (client.mutex("m"), client.rw_lock("rw"));
+        let reentrant = client.mutex("reentrant").owner(&client.owner());
+        let permits = client.permit_semaphore("p").size(1);
+        let _elsewhere = client.mutex("other").lock().await.unwrap();
+        let inner = async |_| {
+            reentrant
+                .with(async |_| drop(reentrant.lock().await.unwrap()))
+                .await
+                .unwrap();
+            assert!(
+                client
+                    .mutex("other")
+                    .try_lock_for(BRIEFLY)
+                    .await
+                    .unwrap()
+                    .is_none()
+            );
+            assert!(client.mutex("tried").try_lock().await.unwrap().is_none());
+            drop(rw.read().await.unwrap());
+            tokio::join!(hangs(mutex.lock()), hangs(mutex.lock()));
+            hangs(rw.write()).await;
+            permits
+                .with(async |_| hangs(permits.acquire()).await)
+                .await
+                .unwrap();
+        };
+        let outer = client.multi_lock(["m", "tried"]);
+        outer
+            .with(async |_| Box::pin(rw.with_read(inner)).await.unwrap())
+            .await
+            .unwrap();
+    };
+    assert_warns(
+        "self_deadlock",
+        &["m", "rw", "p"],
+        "remove the inner call",
+        test,
+    )
+    .await;
+}
+
+#[tokio::test]
+async fn a_blocking_wait_within_the_locks_own_scope_warns() {
+    let nested = || {
+        let mutex = blocking::Client::connect("memory:").unwrap().mutex("m");
+        mutex.with(|_| assert!(mutex.try_lock_for(leasehold_test::WAIT).unwrap().is_none()))
+    };
+    isolated_async(async {
+        let (capture, result) =
+            Capture::run(async |_| tokio::task::spawn_blocking(nested).await).await;
+        result.unwrap().unwrap();
+        assert_eq!(capture.traces.named("self_deadlock").len(), 1);
+    })
+    .await;
+}
+
+/// Compiles only if the compiler warns of each discarded outcome.
+#[deny(unfulfilled_lint_expectations)]
+async fn _discarded_outcomes(client: Client, run: leasehold::JobRun) -> leasehold::Result<()> {
+    #[expect(unused_must_use)]
+    client.job("j", LONG).try_run(async |_, _| ()).await?;
+    #[expect(unused_must_use)]
+    client.mutex("m").lock().await?.run(async |_| ()).await;
+    #[expect(unused_must_use)]
+    run.outcome.unwrap();
+    Ok(())
+}
