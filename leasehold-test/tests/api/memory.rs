@@ -18,6 +18,7 @@ fn two_clients() -> (Client, Client) {
     (client(), client())
 }
 
+/// Redisson: `RedissonLockExpirationRenewalTest` (`testLockReentrantRenew`).
 #[tokio::test(start_paused = true)]
 async fn a_thirty_second_lease_is_renewed_for_five_minutes() {
     let (one, two) = two_clients();
@@ -114,6 +115,7 @@ async fn a_deleted_lock_is_lost_at_the_next_renewal() {
     assert!(took <= 6 * SECOND + Duration::from_millis(2), "{took:?}");
 }
 
+/// Redisson: `RedissonLockTest` (`testTryLockWait`).
 #[tokio::test(start_paused = true)]
 async fn try_lock_for_times_out_to_the_millisecond() {
     let (one, two) = two_clients();

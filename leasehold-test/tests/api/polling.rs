@@ -53,6 +53,7 @@ fn is_within(delay: Duration, min: Duration, max: Duration) -> bool {
     delay >= min && delay <= max + MILLI
 }
 
+/// Redisson: `LockOptionsTest` (`testExponentialBackoff`).
 #[tokio::test(start_paused = true)]
 async fn exponential_backoff_grows_to_its_cap_with_up_to_half_jitter() {
     let backoff = Backoff::exponential(10 * MILLI, 100 * MILLI, 3);
@@ -65,6 +66,8 @@ async fn exponential_backoff_grows_to_its_cap_with_up_to_half_jitter() {
     }
 }
 
+/// Redisson: `RedissonSpinLockTest` (`testTryLockAsyncWaitTime`), `LockOptionsTest`
+/// (`testConstantBackoff`).
 #[tokio::test(start_paused = true)]
 async fn constant_backoff_has_no_jitter() {
     let delays = delays(Backoff::constant(30 * MILLI), SECOND).await;
@@ -73,6 +76,8 @@ async fn constant_backoff_has_no_jitter() {
     assert!(delays.iter().all(same), "{delays:?}");
 }
 
+/// Report: <https://github.com/redisson/redisson/issues/5002>
+/// Redisson: `RedissonSpinLockTest` (`testTryLockWait`).
 #[tokio::test(start_paused = true)]
 async fn sp_02_the_last_delay_is_clamped_to_the_timeout() {
     let backoff = Backoff::exponential(64 * MILLI, 2 * SECOND, 2);
@@ -81,6 +86,8 @@ async fn sp_02_the_last_delay_is_clamped_to_the_timeout() {
 }
 
 /// Redisson's spin lock uses the same hash but publishes nothing when it releases.
+///
+/// Redisson: `RedissonSpinLockTest` (`testTryLockAsync`, `testTimedTryLockAsync`).
 #[tokio::test]
 async fn polling_detects_an_unpublished_release() {
     let server = Server::start().await;
@@ -103,6 +110,8 @@ async fn polling_detects_an_unpublished_release() {
     }
 }
 
+/// Redisson: `RedissonSpinLockTest` (`testConcurrency_SingleInstance`,
+/// `testConcurrencyLoop_MultiInstance`, `testConcurrency_MultiInstance`).
 #[tokio::test]
 async fn polling_waiters_exclude_each_other() {
     let server = Server::start().await;
@@ -154,6 +163,8 @@ async fn a_polling_holders_release_wakes_a_subscribed_waiter() {
 
 /// With 25 ms of latency each way, the lock is released just as the waiter times out. The waiter
 /// must hold the lock if and only if it receives a guard.
+///
+/// Report: <https://github.com/redisson/redisson/issues/4197>
 #[tokio::test]
 async fn sp_01_a_lock_granted_at_the_deadline_is_returned_or_released() {
     let server = Server::start().await;

@@ -153,6 +153,7 @@ async fn assert_loses_writes(scenario: &str, store: Store, nemesis: Nemesis) {
     assert_only(scenario, &verdict, &ALLOWED_IF_BROKEN);
 }
 
+/// Redisson: `RedissonLockTest` (`testConcurrencyLoop_MultiInstance`).
 #[tokio::test]
 async fn a_fault_free_run_has_no_violations() {
     assert_fault_free("no fault", server(&[]).await).await;

@@ -20,6 +20,7 @@ async fn client(cluster: &Cluster) -> Client {
     connect(&cluster.url()).await
 }
 
+/// Redisson: `RedissonLockTest` (`testInCluster`, `testLockFailoverInCluster`).
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn locks_in_all_slots_exclude_and_wake_waiters() {
     let cluster = Cluster::start().await;
@@ -49,6 +50,8 @@ async fn locks_in_all_slots_exclude_and_wake_waiters() {
     assert_eq!(stats(&two).woken_by_timer, timer_wakeups);
 }
 
+/// Redisson: `RedissonLockTest` (`testInCluster`, `testLockFailoverInCluster`),
+/// `RedissonFailoverTest`.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_failover_keeps_holds_and_does_not_block_other_shards() {
     let mut cluster = Cluster::start().await;
@@ -136,6 +139,7 @@ async fn an_unreplicated_hold_is_lost_after_a_cluster_failover() {
     step("the loss", guard.lost()).await;
 }
 
+/// Report: <https://github.com/redisson/redisson/issues/7264>
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn ps_08_waiters_are_woken_after_their_master_restarts() {
     const NAMES: usize = 30;
@@ -254,6 +258,8 @@ async fn the_client_switches_from_a_hung_master_after_failover() {
 }
 
 /// Two nodes redirect the slot to each other with `MOVED`.
+///
+/// Report: <https://github.com/redisson/redisson/issues/1577>
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn cl_03_a_redirect_loop_is_bounded() {
     let cluster = Cluster::start().await;
@@ -275,6 +281,8 @@ async fn cl_03_a_redirect_loop_is_bounded() {
 }
 
 /// Imitates a proxy that presents a cluster as a single server.
+///
+/// Report: <https://github.com/redisson/redisson/issues/6867>
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn cl_04_holds_in_many_slots_are_renewed_through_one_endpoint() {
     let cluster = Cluster::start_with(1, &[]).await;
@@ -291,6 +299,9 @@ async fn cl_04_holds_in_many_slots_are_renewed_through_one_endpoint() {
     }
 }
 
+/// Report: <https://github.com/redisson/redisson/issues/7133>
+/// Redisson: `PublishSubscribeTest`
+/// (`testSubscribeNoTimeoutReleasesSemaphoreIfEntryIsMissing`).
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn cl_06_an_unresponsive_master_blocks_only_its_own_slots() {
     let cluster = Cluster::start().await;
@@ -323,6 +334,7 @@ async fn cl_06_an_unresponsive_master_blocks_only_its_own_slots() {
     guard.release().await.unwrap();
 }
 
+/// Report: <https://github.com/conductor-oss/conductor/issues/665>
 #[tokio::test]
 async fn au_04_the_error_names_a_missing_cluster_permission() {
     let cluster = Cluster::start().await;

@@ -43,6 +43,8 @@ async fn wait_for_queue_length(client: &Client, count: usize) {
     .await;
 }
 
+/// Report: <https://github.com/redisson/redisson/issues/142>
+/// Redisson: `RedissonLockTest` (`testAutoExpire`).
 #[tokio::test]
 async fn a_killed_holders_redis_lock_expires_within_the_ttl() {
     let store = Backend::start(Kind::Redis).await;
@@ -68,6 +70,7 @@ async fn a_killed_holders_local_lock_is_freed_immediately() {
     }
 }
 
+/// Redisson: `RedissonFairLockTest` (`testAutoExpire`).
 #[tokio::test]
 async fn a_waiter_acquires_after_the_holder_is_killed() {
     for (kind, ttl) in STORES {
@@ -101,6 +104,7 @@ async fn a_waiter_in_another_process_is_woken_by_a_release() {
     }
 }
 
+/// Report: <https://github.com/swarthy/redis-semaphore/issues/24>
 #[tokio::test]
 async fn a_holder_paused_past_its_lease_reports_the_loss() {
     let store = Backend::start(Kind::Redis).await;
@@ -356,6 +360,7 @@ async fn the_permit_limit_holds_while_holders_are_killed() {
     }
 }
 
+/// Redisson: `RedissonReadWriteLockTest` (`testAutoExpire`).
 #[tokio::test]
 async fn a_writer_acquires_after_a_reader_or_writer_is_killed() {
     for (kind, ttl) in STORES {
@@ -377,6 +382,7 @@ async fn a_writer_acquires_after_a_reader_or_writer_is_killed() {
     }
 }
 
+/// Redisson: `RedissonReadWriteLockTest` (`testMultiInstanceReadLockZombieCleanup`).
 #[tokio::test]
 async fn other_readers_do_not_extend_a_dead_readers_lease() {
     for (kind, ttl) in STORES {

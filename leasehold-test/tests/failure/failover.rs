@@ -28,6 +28,7 @@ async fn subscriptions_follow_the_command_connection_to_a_new_server() {
     guard.release().await.unwrap();
 }
 
+/// Redisson: `RedissonFailoverTest`.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_hold_is_lost_after_reconnecting_to_a_server_without_it() {
     let (old, new) = (Server::start().await, Server::start().await);

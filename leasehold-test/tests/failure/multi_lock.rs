@@ -54,6 +54,7 @@ async fn kill_holders(kind: Kind, ttl: &str) {
     }
 }
 
+/// Redisson: `RedissonFasterMultiLockTest` (`testAutoExpire`).
 #[tokio::test]
 async fn a_killed_holders_redis_multi_lock_expires_within_the_ttl() {
     kill_holders(Kind::Redis, "2000").await;
@@ -336,6 +337,7 @@ async fn losing_a_member_before_the_reply_restarts_the_acquire() {
     assert_no_leaks(&server, &one).await;
 }
 
+/// Redisson: `RedissonFasterMultiLockTest` (`testRedisFailed`).
 #[tokio::test]
 async fn an_unresponsive_server_does_not_leak_locks_on_other_servers() {
     let (here, there) = (Server::start().await, Server::start().await);

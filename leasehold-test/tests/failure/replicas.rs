@@ -35,6 +35,7 @@ fn is_under_replicated(error: &Error) -> bool {
     error.to_string().contains("acknowledged the write in time")
 }
 
+/// Report: <https://github.com/redisson/redisson/issues/4621>
 #[tokio::test]
 async fn fo_04_an_under_replicated_acquire_fails_and_is_rolled_back() {
     let (master, replicas) = start_servers(1).await;
@@ -171,6 +172,7 @@ async fn an_acquire_canceled_while_waiting_for_replicas_is_rolled_back() {
     eventually("the lock is free", async || master.keys().await.is_empty()).await;
 }
 
+/// Report: <https://github.com/redisson/redisson/issues/3253>
 #[tokio::test]
 async fn fo_05_a_slow_replica_does_not_block_if_enough_others_acknowledge() {
     let (master, replicas) = start_servers(2).await;
@@ -217,6 +219,7 @@ async fn concurrent_acquires_share_wait_commands() {
     assert!((1..=250).contains(&waits), "{waits} for {}", held.len());
 }
 
+/// Report: <https://github.com/redisson/redisson/issues/5256>
 #[tokio::test]
 async fn fo_07_failover_to_a_replica_that_did_not_acknowledge_loses_the_hold() {
     let (mut master, replicas) = start_servers(2).await;

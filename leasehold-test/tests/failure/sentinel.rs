@@ -15,6 +15,8 @@ async fn wait_for_replication(group: &Group) {
     group.servers[master].wait_for_replicas(replicas).await;
 }
 
+/// Report: <https://github.com/redisson/redisson/issues/4351>
+/// Redisson: `RedissonFailoverTest`.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn holders_and_waiters_survive_a_sentinel_failover() {
     let mut group = Group::start().await;
@@ -176,6 +178,7 @@ async fn the_master_is_found_at_any_position_in_a_host_list() {
     assert_eq!(replica.query::<u64>(&["EXISTS", "x"]).await, 0);
 }
 
+/// Report: <https://github.com/redisson/redisson/issues/1272>
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn fo_01_the_client_switches_from_a_demoted_master() {
     let group = Group::pair().await;
@@ -202,6 +205,8 @@ async fn fo_01_the_client_switches_from_a_demoted_master() {
 
 /// The old master becomes a disconnected replica. It still has `x`, which is free on the new
 /// master, and lacks `y`, which is held there.
+///
+/// Derived from Redisson's source; no public report is known.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn fo_02_replies_from_a_stale_replica_are_ignored() {
     let group = Group::pair().await;
@@ -258,6 +263,7 @@ async fn an_unresponsive_host_does_not_block_master_discovery() {
     old.resume();
 }
 
+/// Report: <https://github.com/conductor-oss/conductor/issues/665>
 #[tokio::test]
 async fn au_04_the_error_names_a_missing_sentinel_permission() {
     let group = Group::start().await;

@@ -23,6 +23,7 @@ async fn redis() -> (Server, Client) {
     (server, client)
 }
 
+/// Redisson: `RedissonFencedLockTest` (`testTokenIncrease`).
 async fn tokens_increase_in_acquisition_order(kind: Kind) {
     let store = Backend::start(kind).await;
     let order = Arc::new(Mutex::new(vec![]));
@@ -152,6 +153,7 @@ async fn tokens_increase_across_a_restart_without_persistence() {
     }
 }
 
+/// Redisson: `RedissonFencedLockTest` (`testTokenIncrease`).
 #[tokio::test]
 async fn tokens_share_one_sequence_with_java_clients() {
     let (server, client) = redis().await;
@@ -168,6 +170,7 @@ async fn tokens_share_one_sequence_with_java_clients() {
     }
 }
 
+/// Derived from Redisson's source; no public report is known.
 #[tokio::test]
 async fn at_03_tokens_are_exact_up_to_i64_max() {
     let (server, client) = redis().await;
@@ -187,6 +190,7 @@ async fn at_03_tokens_are_exact_up_to_i64_max() {
     }
 }
 
+/// Report: <https://github.com/redisson/redisson/issues/6510>
 #[tokio::test]
 async fn fn_03_each_name_has_one_counter_and_deleting_it_is_safe() {
     let (server, client) = redis().await;

@@ -190,6 +190,7 @@ async fn legacy_permit_ids_are_listed_and_preserved() {
     assert_eq!(server.query::<u64>(&["ZCARD", HELD_KEY]).await, 2);
 }
 
+/// Related: <https://github.com/swarthy/redis-semaphore/issues/28>
 #[tokio::test]
 async fn thousands_of_expired_permits_are_available_and_pruned_in_batches() {
     const ALL: i64 = 20_000;
@@ -218,6 +219,8 @@ async fn thousands_of_expired_permits_are_available_and_pruned_in_batches() {
     assert_eq!(semaphore.permits().await.unwrap(), ALL + 5);
 }
 
+/// Derived from Redisson's source; no public report is known.
+/// Redisson: `RedissonPermitExpirableSemaphoreTest` (`testGetLeaseTime`).
 #[tokio::test]
 async fn a_permit_without_a_lease_is_waited_for_and_can_be_adopted() {
     let (server, client, semaphore) = server_and_client().await;
@@ -260,6 +263,7 @@ async fn expired_permits_are_available_after_the_total_is_reduced() {
     assert_eq!(semaphore.available_permits().await.unwrap(), 2);
 }
 
+/// Redisson: `RedissonPermitExpirableSemaphoreTest` (`testExpiration`).
 #[tokio::test]
 async fn a_semaphore_with_a_ttl_leaves_no_key() {
     let (server, _client, semaphore) = server_and_client().await;
@@ -583,6 +587,7 @@ async fn a_fault_at_any_point_preserves_the_permit_count() {
     within("the fault cases", local.run_until(all)).await;
 }
 
+/// Redisson: `RedissonPermitExpirableSemaphoreTest` (`testReleaseManyNotExistOrExpired`).
 #[tokio::test]
 async fn a_hold_that_lost_one_of_its_permits_is_lost() {
     let (server, _client, semaphore) = server_and_client().await;
@@ -631,6 +636,7 @@ async fn run_all_operations(url: &str) -> leasehold::Result<bool> {
     Ok(testing::stats(&two).woken_by_message > 0)
 }
 
+/// Redisson: `RedissonPermitExpirableSemaphoreTest` (`testGetInClusterNameMapper`).
 #[tokio::test]
 async fn the_documented_acl_supports_permits_and_each_rule_has_its_effect() {
     let manual = include_str!("../../../leasehold/src/manual/operations.md");

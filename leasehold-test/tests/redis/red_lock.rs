@@ -264,6 +264,7 @@ async fn status_by_server_tells_own_holds_from_those_of_others() {
     assert_eq!(lock.addresses()[0], address);
 }
 
+/// Report: <https://github.com/madelson/DistributedLock/issues/240>
 #[tokio::test]
 async fn two_clients_of_one_server_are_refused() {
     let servers = servers(2, &DURABLE).await;

@@ -39,6 +39,7 @@ async fn count_with_lock(servers: &[Server]) -> usize {
     count
 }
 
+/// Report: <https://github.com/go-redsync/redsync/issues/72>
 #[tokio::test]
 async fn mr_08_a_lease_starts_before_the_first_request() {
     let servers = servers(3, &DURABLE).await;
@@ -74,6 +75,7 @@ async fn mr_08_a_lease_starts_before_the_first_request() {
     .await;
 }
 
+/// Report: <https://github.com/go-redsync/redsync/pull/147>
 #[tokio::test]
 async fn mr_10_rolling_restarts_with_data_loss_are_reported_as_a_loss() {
     let mut servers = servers(5, &[]).await;
@@ -105,6 +107,7 @@ async fn mr_10_rolling_restarts_with_data_loss_are_reported_as_a_loss() {
     assert!(!matches!(other, Ok(Some(_))), "{other:?}");
 }
 
+/// Report: <https://github.com/samcook/RedLock.net/pull/64>
 #[tokio::test]
 async fn mr_11_no_renewal_follows_a_release() {
     let servers = servers(3, &DURABLE).await;
@@ -134,6 +137,7 @@ async fn mr_11_no_renewal_follows_a_release() {
     }
 }
 
+/// Report: <https://github.com/leandromoreira/redlock-rb/issues/129>
 #[tokio::test]
 async fn mr_14_one_failing_server_is_outvoted_and_two_are_reported() {
     let servers = servers(3, &DURABLE).await;
@@ -156,6 +160,7 @@ async fn mr_14_one_failing_server_is_outvoted_and_two_are_reported() {
     eventually("the first server's grant is released", gone).await;
 }
 
+/// Derived from fixes in rslock, node-redlock and redislock.
 #[tokio::test(start_paused = true)]
 async fn mr_15_extreme_durations_neither_panic_nor_exceed_the_wait_timeout() {
     let memories = [(); 3].map(|()| leasehold::Memory::new());
@@ -188,6 +193,7 @@ async fn mr_15_extreme_durations_neither_panic_nor_exceed_the_wait_timeout() {
     }
 }
 
+/// Report: <https://github.com/mike-marcacci/node-redlock/issues/313>
 #[tokio::test]
 async fn mr_17_a_release_after_expiry_terminates() {
     let mut servers = servers(3, &DURABLE).await;

@@ -291,6 +291,7 @@ async fn the_lock_ttl_follows_the_remaining_readers() {
     assert_eq!(fixture.server.keys().await, Vec::<String>::new());
 }
 
+/// Report: <https://github.com/redisson/redisson/issues/1604>
 #[tokio::test]
 async fn a_java_read_release_preserves_leasehold_readers() {
     let fixture = Fixture::new().await;
@@ -364,6 +365,7 @@ async fn a_reader_whose_lease_key_is_deleted_is_lost() {
     stays.release().await.unwrap();
 }
 
+/// Redisson: `RedissonReadWriteLockTest` (`testMultiInstanceZombieReadLockPerformance`).
 #[tokio::test]
 async fn only_a_possibly_longest_reader_scans_the_others_on_release() {
     let fixture = Fixture::new().await;
@@ -403,6 +405,8 @@ async fn force_unlock_rejects_a_key_that_is_not_a_read_write_lock() {
     assert_eq!(server.keys().await, Vec::<String>::new());
 }
 
+/// Redisson: `RedissonLockExpirationRenewalTest` (`testWriteLockAfterTimeout`,
+/// `testReadLockAfterTimeout`).
 #[tokio::test]
 async fn read_and_write_holds_are_lost_after_flushall_and_can_be_reacquired() {
     let fixture = Fixture::new().await;

@@ -19,6 +19,9 @@ on_all_stores! {
     an_interruptible_lock_honors_its_fixed_lease,
 }
 
+/// Report: <https://github.com/redisson/redisson/issues/1593>
+/// Redisson: `RedissonLockTest` (`testLockUninterruptibly`), `RedissonSpinLockTest`
+/// (`testLockUninterruptibly`).
 fn ac_05_a_plain_lock_ignores_an_interrupt(fixture: &Fixture) {
     let (a, b) = (fixture.client(), fixture.client());
     let guard = a.mutex("m").lock().unwrap();
@@ -38,6 +41,8 @@ fn ac_05_a_plain_lock_ignores_an_interrupt(fixture: &Fixture) {
     held.release().unwrap();
 }
 
+/// Report: <https://github.com/redisson/redisson/issues/1593>
+/// Redisson: `RedissonLockTest` (`testLockIsNotRenewedAfterInterruptedTryLock`).
 fn ac_05_an_interrupted_wait_fails_and_holds_nothing(fixture: &Fixture) {
     let (a, b) = (fixture.client(), fixture.client());
     let guard = a.mutex("m").lock().unwrap();
@@ -55,6 +60,8 @@ fn ac_05_an_interrupted_wait_fails_and_holds_nothing(fixture: &Fixture) {
     next.release().unwrap();
 }
 
+/// Derived from Redisson's source; no public report is known.
+/// Redisson: `RedissonFasterMultiLockTest` (`testLockUnInterruptibly`).
 fn ac_06_a_multi_lock_wait_acquires_all_locks_or_fails(fixture: &Fixture) {
     let (a, b) = (fixture.client(), fixture.client());
     let names = ["m1", "m2", "m3"];

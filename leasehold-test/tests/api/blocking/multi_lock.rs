@@ -30,6 +30,7 @@ fn held_count(client: &Client) -> usize {
     client.list("{t}:*").unwrap().len()
 }
 
+/// Redisson: `RedissonMultiLockTest` (`testMultiThreads`).
 fn a_multi_lock_spans_lock_kinds_and_clients(fixture: &Fixture) {
     let (a, b) = (fixture.client(), fixture.client());
     let guard = locks(&a, &b).lock().unwrap();
@@ -43,6 +44,7 @@ fn a_multi_lock_spans_lock_kinds_and_clients(fixture: &Fixture) {
     assert_eq!(held_count(&a), 0);
 }
 
+/// Redisson: `RedissonFasterMultiLockTest` (`testLockIsNotRenewedAfterInterruptedTryLock`).
 fn a_timed_multi_lock_wait_can_be_interrupted(fixture: &Fixture) {
     let client = fixture.client();
     let busy = client.rw_lock(NAMES[2]).write().unwrap();

@@ -68,6 +68,7 @@ fn a_fair_lock_excludes_other_threads(fixture: &Fixture) {
     assert_eq!(entered.into_inner(), 30);
 }
 
+/// Redisson: `RedissonLockTest` (`testConcurrency_SingleInstance`).
 fn threads_of_one_client_exclude_each_other(fixture: &Fixture) {
     let client = fixture.client();
     let (inside, entered) = (AtomicU32::new(0), AtomicU32::new(0));
@@ -221,6 +222,7 @@ fn ends_within_returns_before_the_lease_expires(fixture: &Fixture) {
     assert!(guard.lost_for(WAIT_TIMEOUT));
 }
 
+/// Redisson: `RedissonLockTest` (`testIsLocked`, `testIsLockedOtherThread`).
 fn queries_report_the_holder(fixture: &Fixture) {
     let client = fixture.client();
     let mutex = client.mutex("m");

@@ -12,6 +12,8 @@ on_all_stores! {
     fencing_tokens_and_adoption_work_in_the_blocking_api,
 }
 
+/// Redisson: `RedissonLockTest` (`testIsHeldByCurrentThread`,
+/// `testIsHeldByCurrentThreadOtherThread`).
 fn only_the_owning_thread_can_reenter(fixture: &Fixture) {
     let client = fixture.client();
     let mine = |client: &Client| client.mutex("m").owner(&client.thread_owner());

@@ -32,6 +32,7 @@ async fn restricted_clients(server: &Server, rules: &[&str]) -> (Client, Client)
     (restricted, unrestricted)
 }
 
+/// Report: <https://github.com/redis/redis/issues/12418>
 async fn au_01_a_release_succeeds_without_permission_to_publish(server: Server) {
     let (a, b) = restricted_clients(&server, &["~*"]).await;
     let lease = Duration::from_secs(2);
@@ -59,6 +60,7 @@ async fn au_01_a_release_succeeds_without_permission_to_publish(server: Server) 
     );
 }
 
+/// Report: <https://github.com/redisson/redisson/issues/5439>
 async fn au_02_a_release_needs_access_only_to_the_lock_key(server: Server) {
     let (a, b) = restricted_clients(&server, &["~app:*"]).await;
     let guard = a.mutex("app:x").ttl(TTL).lock().await.unwrap();

@@ -39,6 +39,8 @@ fn server(backend: &mut Backend) -> &mut Server {
     }
 }
 
+/// Report: <https://github.com/leandromoreira/redlock-rb/issues/76>
+/// Redisson: `RedissonLockTest` (`testLockIsNotRenewedAfterInterruptedTryLock`).
 async fn ac_02_a_dropped_acquire_is_rolled_back(mut backend: Backend) {
     let (a, b) = backend.clients().await;
     // Load the scripts before pausing the server.
@@ -59,6 +61,7 @@ async fn ac_02_a_dropped_acquire_is_rolled_back(mut backend: Backend) {
     assert!(server(&mut backend).keys().await.is_empty());
 }
 
+/// Report: <https://github.com/redis/redis-py/issues/3847>
 async fn ac_03_a_dropped_release_completes_in_the_background(mut backend: Backend) {
     let (a, b) = backend.clients().await;
     let guard = a
@@ -85,6 +88,7 @@ async fn ac_03_a_dropped_release_completes_in_the_background(mut backend: Backen
     next.unwrap().release().await.unwrap();
 }
 
+/// Report: <https://github.com/NoneGG/aredis/issues/119>
 async fn ac_04_futures_in_one_task_do_not_share_ownership(backend: Backend) {
     let client = backend.client().await;
     let mutex = client.mutex("x");
@@ -117,6 +121,7 @@ async fn ac_04_futures_in_one_task_do_not_share_ownership(backend: Backend) {
     .unwrap();
 }
 
+/// Report: <https://github.com/spring-projects/spring-integration/issues/11049>
 async fn ac_08_a_cancelled_task_still_releases_its_lock(backend: Backend) {
     let (a, c) = backend.clients().await;
     let (held, wait) = tokio::sync::oneshot::channel();
@@ -149,6 +154,7 @@ async fn ac_08_a_cancelled_task_still_releases_its_lock(backend: Backend) {
     }
 }
 
+/// Report: <https://github.com/redisson/redisson/issues/2801>
 async fn ac_11_the_wait_timeout_applies_when_the_server_hangs(mut backend: Backend) {
     let client = backend.build(long_timeouts()).await;
     client
@@ -177,6 +183,8 @@ async fn ac_11_the_wait_timeout_applies_when_the_server_hangs(mut backend: Backe
     );
 }
 
+/// Report: <https://github.com/redisson/redisson/issues/2801>
+/// Redisson: `RedissonLockTest` (`testRedisFailed`).
 async fn ac_11_the_wait_timeout_applies_when_the_server_is_down(mut backend: Backend) {
     let client = backend.build(long_timeouts()).await;
     server(&mut backend).kill();
@@ -192,6 +200,7 @@ async fn ac_11_the_wait_timeout_applies_when_the_server_is_down(mut backend: Bac
     }
 }
 
+/// Report: <https://github.com/redisson/redisson/issues/2801>
 #[tokio::test]
 async fn ac_11_connecting_to_an_unresponsive_server_times_out() {
     let unresponsive = TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -206,6 +215,8 @@ async fn ac_11_connecting_to_an_unresponsive_server_times_out() {
     );
 }
 
+/// Report: <https://github.com/redisson/redisson/issues/2801>
+/// Redisson: `RedissonLockTest` (`testRedisFailed`).
 #[tokio::test]
 async fn ac_11_a_refused_connection_fails_immediately() {
     let closed = Port::reserve();

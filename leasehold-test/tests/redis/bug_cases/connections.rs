@@ -46,6 +46,7 @@ impl Pair {
     }
 }
 
+/// Report: <https://github.com/redisson/redisson/issues/1966>
 #[tokio::test]
 async fn wd_01_renewal_stops_when_a_release_gets_no_reply() {
     for (command, point) in [
@@ -79,6 +80,7 @@ async fn wd_01_renewal_stops_when_a_release_gets_no_reply() {
     }
 }
 
+/// Report: <https://github.com/redisson/redisson/issues/6651>
 #[tokio::test]
 async fn re_03_a_release_retried_after_a_lost_reply_reports_no_loss() {
     for pause in [Duration::ZERO, Duration::from_secs(2)] {
@@ -106,6 +108,7 @@ async fn re_03_a_release_retried_after_a_lost_reply_reports_no_loss() {
     }
 }
 
+/// Report: <https://github.com/leandromoreira/redlock-rb/issues/76>
 #[tokio::test]
 async fn ac_02_a_cancelled_acquire_is_rolled_back_before_its_reply_arrives() {
     let pair = Pair::start(Client::builder()).await;
@@ -128,6 +131,7 @@ async fn ac_02_a_cancelled_acquire_is_rolled_back_before_its_reply_arrives() {
     assert!(pair.server.keys().await.is_empty());
 }
 
+/// Report: <https://github.com/redis/redis-py/issues/3847>
 #[tokio::test]
 async fn ac_03_a_release_is_retried_after_a_disconnect() {
     for point in [
@@ -156,6 +160,7 @@ async fn ac_03_a_release_is_retried_after_a_disconnect() {
     }
 }
 
+/// Report: <https://github.com/redisson/redisson/issues/2801>
 #[tokio::test]
 async fn ac_11_the_wait_timeout_applies_when_all_packets_are_dropped() {
     let pair = Pair::start(long_timeouts()).await;

@@ -89,6 +89,7 @@ async fn wait_for_no_lock_keys(server: &Server) {
     .await;
 }
 
+/// Report: <https://github.com/redisson/redisson/issues/757>
 async fn fq_02_a_timed_out_waiter_leaves_the_queue(server: Server) {
     let [a, b, c] = clients(&server).await;
     let held = a.fair_mutex("x").lock().await.unwrap();
@@ -104,6 +105,7 @@ async fn fq_02_a_timed_out_waiter_leaves_the_queue(server: Server) {
     wait_for_no_lock_keys(&server).await;
 }
 
+/// Report: <https://github.com/redisson/redisson/issues/2883>
 async fn fq_03_each_waiter_times_out_at_its_own_deadline(server: Server) {
     let clients: [Client; 5] = clients(&server).await;
     let held = clients[0].fair_mutex("x").lock().await.unwrap();
@@ -127,6 +129,7 @@ async fn fq_03_each_waiter_times_out_at_its_own_deadline(server: Server) {
     next.expect("the queue is empty").release().await.unwrap();
 }
 
+/// Report: <https://github.com/redisson/redisson/issues/3829>
 async fn fq_07_a_deleted_lock_goes_to_the_first_waiter(server: Server) {
     let [a, b, c] = clients(&server).await;
     let ttl = 2000 * MILLI;
@@ -142,6 +145,7 @@ async fn fq_07_a_deleted_lock_goes_to_the_first_waiter(server: Server) {
     second.unwrap().release().await.unwrap();
 }
 
+/// Report: <https://github.com/redisson/redisson/issues/4153>
 async fn fq_08_a_mismatch_between_queue_and_scores_does_not_block_the_lock(server: Server) {
     let [b] = clients(&server).await;
     let entry = &["RPUSH", QUEUE, FOREIGN_HOLD][..];
@@ -158,6 +162,8 @@ async fn fq_08_a_mismatch_between_queue_and_scores_does_not_block_the_lock(serve
     }
 }
 
+/// Report: <https://github.com/redisson/redisson/issues/4323>
+/// Redisson: `RedissonFairLockTest` (`testAcquireFailedNotCalledOnRedisTimeout`).
 async fn fq_09_a_lost_reply_leaves_no_stale_queue_entry(server: Server) {
     let [a, c] = clients(&server).await;
     let builder = Client::builder().response_timeout(200 * MILLI);
@@ -176,6 +182,8 @@ async fn fq_09_a_lost_reply_leaves_no_stale_queue_entry(server: Server) {
     next.expect("the queue is empty").release().await.unwrap();
 }
 
+/// Related: <https://github.com/redisson/redisson/issues/3202>
+/// Redisson: `RedissonFairLockTest` (`testAbandonedTimeoutDrift_Descrete`).
 async fn fq_12_a_dead_first_waiter_causes_no_busy_polling(server: Server) {
     let [a, b] = clients(&server).await;
     let place = TTL;
@@ -191,6 +199,7 @@ async fn fq_12_a_dead_first_waiter_causes_no_busy_polling(server: Server) {
     next.release().await.unwrap();
 }
 
+/// Report: <https://github.com/amphp/redis/issues/61>
 async fn fq_14_a_grant_that_races_with_a_timeout_is_released(server: Server) {
     let [a, b, c] = clients(&server).await;
     let mut random = Random::seeded("fq_14");
@@ -218,6 +227,7 @@ async fn fq_14_a_grant_that_races_with_a_timeout_is_released(server: Server) {
     wait_for_no_lock_keys(&server).await;
 }
 
+/// Derived from Redisson's tests of the fair lock.
 async fn fq_15_acquisition_is_fifo_except_for_reentry(server: Server) {
     let clients: [Client; 3] = clients(&server).await;
     let owner = clients[0].owner();
@@ -250,6 +260,8 @@ async fn fq_15_acquisition_is_fifo_except_for_reentry(server: Server) {
     wait_for_no_lock_keys(&server).await;
 }
 
+/// Report: <https://github.com/redisson/redisson/issues/2278>
+/// Redisson: `RedissonFairLockTest` (`testMultipleLocks`).
 async fn fq_16_hundreds_of_waiters_do_not_stall_the_queue(server: Server) {
     let clients: [Client; 6] = clients(&server).await;
     let inside = Arc::new(AtomicU64::new(0));
@@ -273,6 +285,7 @@ async fn fq_16_hundreds_of_waiters_do_not_stall_the_queue(server: Server) {
     wait_for_no_lock_keys(&server).await;
 }
 
+/// Derived from a fix in Redisson.
 async fn fu_01_force_unlock_skips_dead_waiters(server: Server) {
     let [a, b, operator] = clients(&server).await;
     let ttl = 3000 * MILLI;
@@ -295,6 +308,7 @@ async fn fu_01_force_unlock_skips_dead_waiters(server: Server) {
     wait_for_no_lock_keys(&server).await;
 }
 
+/// Related: <https://github.com/errorception/redis-lock/issues/30>
 async fn ck_01_a_java_client_with_clock_skew_blocks_no_waiter(server: Server) {
     let [a, b] = clients(&server).await;
     let held = a.fair_mutex("x").lock().await.unwrap();

@@ -22,6 +22,7 @@ on_stores! {
     ]
 }
 
+/// Report: <https://github.com/ionelmc/python-redis-lock/issues/26>
 async fn fu_03_the_old_holder_cannot_affect_the_next_after_force_unlock(backend: Backend) {
     let (a, b) = backend.clients().await;
     let operator = backend.client().await;

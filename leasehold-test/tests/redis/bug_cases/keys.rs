@@ -54,6 +54,7 @@ async fn dump(server: &mut MultiplexedConnection, key: &str) -> (Vec<u8>, i64) {
     )
 }
 
+/// Report: <https://github.com/redisson/redisson/issues/229>
 async fn kn_01_every_mutex_operation_rejects_a_key_of_another_type(server: Server) {
     let client = Client::connect(&server.url()).await.unwrap();
     let mut raw = server.connection().await;
@@ -92,6 +93,7 @@ async fn kn_01_every_mutex_operation_rejects_a_key_of_another_type(server: Serve
     }
 }
 
+/// Related: <https://github.com/redisson/redisson/issues/2551>
 async fn kn_03_a_hash_that_is_not_a_lock_is_rejected_and_preserved(server: Server) {
     let client = Client::connect(&server.url()).await.unwrap();
     let mut raw = server.connection().await;
@@ -133,6 +135,8 @@ async fn kn_03_a_hash_that_is_not_a_lock_is_rejected_and_preserved(server: Serve
 }
 
 /// Covers Redisson's read-write lock in both modes, and the two mutex formats against each other.
+///
+/// Report: <https://github.com/redisson/redisson/issues/4023>
 async fn kn_04_a_lock_of_another_kind_is_neither_acquired_nor_force_unlocked(server: Server) {
     let client = Client::connect(&server.url()).await.unwrap();
     let mut raw = server.connection().await;

@@ -22,6 +22,7 @@ on_stores! {
     ]
 }
 
+/// Report: <https://github.com/redisson/redisson/issues/1090>
 async fn lc_01_close_stops_renewals_and_waiters(backend: Backend) {
     let (a, b) = backend.clients().await;
     let mut guards = Vec::new();
@@ -81,6 +82,7 @@ async fn lc_01_close_stops_renewals_and_waiters(backend: Backend) {
     }
 }
 
+/// Derived from pull request 73 of the underway project.
 async fn lc_04_close_and_release_releases_every_hold(backend: Backend) {
     let (a, b) = backend.clients().await;
     let mut guards = Vec::new();

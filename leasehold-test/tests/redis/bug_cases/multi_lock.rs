@@ -50,6 +50,8 @@ async fn join_tasks(mut tasks: JoinSet<()>) {
     }
 }
 
+/// Report: <https://github.com/redisson/redisson/issues/4456>
+/// Redisson: `RedissonFasterMultiLockTest` (`testLockIsNotRenewedAfterInterruptedTryLock`).
 async fn ac_07_a_cancelled_multi_lock_acquire_holds_no_member(backend: Backend) {
     let (a, b) = backend.clients().await;
     let c = backend.client().await;
@@ -72,6 +74,7 @@ async fn ac_07_a_cancelled_multi_lock_acquire_holds_no_member(backend: Backend) 
     }
 }
 
+/// Report: <https://github.com/redisson/redisson/issues/467>
 async fn mr_01_opposite_lock_orders_do_not_deadlock(backend: Backend) {
     let inside = Arc::new(AtomicU32::new(0));
     let mut tasks = JoinSet::new();
@@ -97,6 +100,7 @@ async fn mr_01_opposite_lock_orders_do_not_deadlock(backend: Backend) {
     assert_eq!(left.unwrap(), []);
 }
 
+/// Report: <https://github.com/redisson/redisson/issues/4050>
 async fn mr_02_contending_multi_locks_make_progress(backend: Backend) {
     const HOLD: Duration = Duration::from_millis(20);
     let mut random = Random::seeded("mr_02");
@@ -120,6 +124,9 @@ async fn mr_02_contending_multi_locks_make_progress(backend: Backend) {
     assert!(took < limit(kind_of(&backend), 2 * 48 * HOLD), "{took:?}");
 }
 
+/// Report: <https://github.com/redisson/redisson/issues/2172>
+/// Redisson: `RedissonFasterMultiLockTest` (`testConcurrency_SingleInstance`,
+/// `testConcurrencyLoop_MultiInstance`, `testConcurrency_MultiInstance`).
 async fn mr_05_a_fixed_lease_without_a_wait_timeout_is_exclusive(backend: Backend) {
     let inside = Arc::new(AtomicU32::new(0));
     let (one, two) = backend.clients().await;
@@ -141,6 +148,7 @@ async fn mr_05_a_fixed_lease_without_a_wait_timeout_is_exclusive(backend: Backen
     join_tasks(tasks).await;
 }
 
+/// Derived from Redisson's source; no public report is known.
 async fn mr_09_all_members_are_held_when_the_acquire_returns(backend: Backend) {
     let (a, b) = backend.clients().await;
     let check = async |variant: usize, names: [&str; 3]| {

@@ -21,6 +21,7 @@ on_stores! {
     ]
 }
 
+/// Report: <https://github.com/redisson/redisson/issues/1219>
 async fn kn_08_separators_in_names_have_no_special_meaning(backend: Backend) {
     let (a, b) = backend.clients().await;
     let names = [
@@ -63,6 +64,8 @@ async fn kn_08_separators_in_names_have_no_special_meaning(backend: Backend) {
 }
 
 /// Names are `str`, so invalid UTF-8 needs no test.
+///
+/// Report: <https://github.com/arana-db/kiwi/pull/147>
 async fn kn_09_names_are_compared_byte_for_byte(backend: Backend) {
     let (a, b) = backend.clients().await;
     let long = "n".repeat(64 << 10);

@@ -38,6 +38,7 @@ on_server! {
     ck_02_permit_requests_contain_no_client_timestamp with LOG_ALL_COMMANDS,
 }
 
+/// Report: <https://github.com/redisson/redisson/issues/4678>
 async fn sm_04_one_concurrent_try_set_permits_succeeds_on_a_permit_semaphore(backend: Backend) {
     let mut racers = tokio::task::JoinSet::new();
     for _ in 0..10 {
@@ -51,6 +52,7 @@ async fn sm_04_one_concurrent_try_set_permits_succeeds_on_a_permit_semaphore(bac
     assert_eq!(set, 1);
 }
 
+/// Report: <https://github.com/redisson/redisson/issues/3573>
 async fn sm_07_leased_permit_counts_can_exceed_32_bits(backend: Backend) {
     const MANY: u64 = 5_000_000_000;
     let (a, b) = backend.clients().await;
@@ -72,6 +74,7 @@ async fn sm_07_leased_permit_counts_can_exceed_32_bits(backend: Backend) {
     held.release().await.unwrap();
 }
 
+/// Related: <https://github.com/redisson/redisson/issues/7089>
 async fn tt_01_an_out_of_range_permit_lease_is_rejected(server: Server) {
     let client = Client::connect(&server.url()).await.unwrap();
     let semaphore = client.permit_semaphore("x");
@@ -89,6 +92,7 @@ async fn tt_01_an_out_of_range_permit_lease_is_rejected(server: Server) {
     assert_eq!(semaphore.available_permits().await.unwrap(), 1);
 }
 
+/// Derived from Redisson's source; no public report is known.
 async fn ps_17_an_unexpected_message_causes_at_most_one_permit_attempt(server: Server) {
     let client = Client::connect(&server.url()).await.unwrap();
     let semaphore = client.permit_semaphore("x");
@@ -114,6 +118,8 @@ async fn ps_17_an_unexpected_message_causes_at_most_one_permit_attempt(server: S
 }
 
 /// Permit deadlines use the server's clock, so client clock skew cannot affect them.
+///
+/// Report: <https://github.com/dv/redis-semaphore/issues/13>
 async fn ck_02_permit_requests_contain_no_client_timestamp(server: Server) {
     let client = Client::connect(&server.url()).await.unwrap();
     let semaphore = client.permit_semaphore("x").ttl(TTL);

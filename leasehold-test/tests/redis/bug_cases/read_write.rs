@@ -33,6 +33,8 @@ on_server! {
 
 const SECOND: Duration = Duration::from_secs(1);
 
+/// Report: <https://github.com/redisson/redisson/issues/1110>
+/// Redisson: `RedissonReadWriteLockTest` (`testWriteLockExpiration`).
 async fn rw_07_nested_write_holds_keep_the_longest_lease(backend: Backend) {
     let client = backend.client().await;
     let lock = client.rw_lock("m").owner(&client.owner());
@@ -48,6 +50,7 @@ async fn rw_07_nested_write_holds_keep_the_longest_lease(backend: Backend) {
     }
 }
 
+/// Report: <https://github.com/redisson/redisson/pull/7251>
 async fn rw_13_renewal_stops_after_the_last_nested_read_release(backend: Backend) {
     let client = backend.client().await;
     let lock = client.rw_lock("m").owner(&client.owner()).ttl(TTL);
@@ -69,6 +72,8 @@ async fn rw_13_renewal_stops_after_the_last_nested_read_release(backend: Backend
 }
 
 /// Only the client generates hold IDs, and no reserved hash field parses as one.
+///
+/// Report: <https://github.com/symfony/symfony/issues/65721>
 #[test]
 fn rw_17_a_hold_id_cannot_be_a_reserved_field() {
     let writes = "71b96ce8-2746-4f0c-9d6e-0d7c1f3a5b11:1:write";
@@ -77,6 +82,7 @@ fn rw_17_a_hold_id_cannot_be_a_reserved_field() {
     }
 }
 
+/// Report: <https://github.com/redisson/redisson/issues/229>
 async fn kn_01_a_read_write_lock_rejects_a_key_of_another_type(server: Server) {
     let client = Client::connect(&server.url()).await.unwrap();
     let lock = client.rw_lock("m");
@@ -106,6 +112,7 @@ async fn kn_01_a_read_write_lock_rejects_a_key_of_another_type(server: Server) {
     }
 }
 
+/// Report: <https://github.com/redisson/redisson/issues/4925>
 async fn kn_07_every_read_lock_key_is_prefixed_once(server: Server) {
     let builder = Client::builder().prefix("p:");
     let client = builder.connect(&server.url()).await.unwrap();
@@ -131,6 +138,8 @@ async fn kn_07_every_read_lock_key_is_prefixed_once(server: Server) {
     next.await.unwrap().release().await.unwrap();
 }
 
+/// Report: <https://github.com/redisson/redisson/issues/1219>
+/// Redisson: `RedissonReadWriteLockTest` (`testName`).
 async fn kn_08_separators_in_read_write_lock_names_have_no_special_meaning(server: Server) {
     let client = Client::connect(&server.url()).await.unwrap();
     let other = Client::connect(&server.url()).await.unwrap();
@@ -172,6 +181,7 @@ async fn kn_08_separators_in_read_write_lock_names_have_no_special_meaning(serve
     assert_eq!(server.keys().await, Vec::<String>::new());
 }
 
+/// Related: <https://github.com/redis/redis/issues/8623>
 async fn om_01_read_and_write_holds_renew_and_release_when_out_of_memory(server: Server) {
     let client = Client::connect(&server.url()).await.unwrap();
     let lock = |name| client.rw_lock(name).ttl(TTL).owner(&client.owner());

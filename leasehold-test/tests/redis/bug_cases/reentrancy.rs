@@ -52,6 +52,7 @@ fn release(leave: u64) -> Call {
     }
 }
 
+/// Report: <https://github.com/redisson/redisson/issues/6651>
 async fn re_03_a_second_release_finds_no_hold(backend: Backend) {
     let client = backend.client().await;
     assert_eq!(call(&client, &acquire(1)).await.unwrap().text, "Held");
@@ -63,6 +64,7 @@ async fn re_03_a_second_release_finds_no_hold(backend: Backend) {
     assert!(!client.mutex("x").is_locked().await.unwrap());
 }
 
+/// Report: <https://github.com/redisson/redisson/issues/84>
 async fn re_04_constantly_expiring_leases_never_overlap(backend: Backend) {
     type Claims = Arc<Mutex<Vec<(Instant, Instant)>>>;
     let (claims, mut random) = (Claims::default(), Random::seeded("re_04"));
@@ -109,6 +111,7 @@ async fn re_04_constantly_expiring_leases_never_overlap(backend: Backend) {
     }
 }
 
+/// Report: <https://github.com/redisson/redisson/issues/562>
 async fn re_06_the_hold_count_is_exact_under_deep_nesting(backend: Backend) {
     let (a, b) = backend.clients().await;
     let outer = a.mutex("y").lock().await.unwrap();

@@ -40,6 +40,7 @@ on_server! {
     ps_17_unexpected_messages_do_not_complete_a_semaphore_or_latch_wait: current_thread,
 }
 
+/// Report: <https://github.com/redisson/redisson/issues/4678>
 async fn sm_04_one_concurrent_try_set_permits_succeeds(backend: Backend) {
     let mut racers = JoinSet::new();
     for permits in 1..=10 {
@@ -58,6 +59,7 @@ async fn sm_04_one_concurrent_try_set_permits_succeeds(backend: Backend) {
     );
 }
 
+/// Report: <https://github.com/redisson/redisson/issues/3573>
 async fn sm_07_permit_counts_can_exceed_32_bits(server: Server) {
     let [one, two] =
         [server.url(), server.url()].map(|url| async move { Client::connect(&url).await.unwrap() });
@@ -83,6 +85,8 @@ async fn sm_07_permit_counts_can_exceed_32_bits(server: Server) {
 }
 
 /// As in Redisson, `release` would recreate a deleted semaphore. `release_if_exists` does not.
+///
+/// Report: <https://github.com/redisson/redisson/issues/3728>
 async fn sm_17_a_semaphore_can_be_deleted_while_in_use(backend: Backend) {
     let (x, b) = backend.clients().await;
     let semaphore = x.semaphore("s");
@@ -100,6 +104,7 @@ async fn sm_17_a_semaphore_can_be_deleted_while_in_use(backend: Backend) {
     assert_eq!(semaphore.available_permits().await.unwrap(), 3);
 }
 
+/// Report: <https://github.com/redisson/redisson/issues/5704>
 async fn lt_02_a_latch_wait_completes_without_a_subscription(server: Server) {
     let proxy = Proxy::start(server.port()).await;
     let b = long_timeouts().connect(&proxy.url()).await.unwrap();
@@ -121,6 +126,7 @@ async fn lt_02_a_latch_wait_completes_without_a_subscription(server: Server) {
     done.expect("B's wait completes").unwrap();
 }
 
+/// Derived from a fix in Redisson.
 async fn lt_04_concurrent_countdowns_delete_the_latch_at_zero(backend: Backend) {
     let latch = backend.client().await.latch("l");
     latch.count_down().await.unwrap();
@@ -140,6 +146,8 @@ async fn lt_04_concurrent_countdowns_delete_the_latch_at_zero(backend: Backend) 
 }
 
 /// A waiter that misses one opening of the latch completes at the next one.
+///
+/// Derived from a fix in Redisson.
 async fn lt_06_reusing_a_latch_strands_no_waiter(backend: Backend) {
     let (driver, others) = backend.clients().await;
     let latch = driver.latch("l");
@@ -161,6 +169,7 @@ async fn lt_06_reusing_a_latch_strands_no_waiter(backend: Backend) {
     assert_eq!(testing::stats(&others).woken_by_timer, 0, "a waiter polled");
 }
 
+/// Derived from Redisson's source; no public report is known.
 async fn ps_17_unexpected_messages_do_not_complete_a_semaphore_or_latch_wait(server: Server) {
     let client = Client::connect(&server.url()).await.unwrap();
     let (semaphore, latch) = (client.semaphore("s"), client.latch("l"));
@@ -187,6 +196,7 @@ async fn ps_17_unexpected_messages_do_not_complete_a_semaphore_or_latch_wait(ser
     assert_eq!(testing::stats(&client).woken_by_timer, 0, "a waiter polled");
 }
 
+/// Related: <https://github.com/redis/redis/issues/8623>
 async fn om_01_semaphore_release_and_countdown_work_when_out_of_memory(server: Server) {
     let client = Client::connect(&server.url()).await.unwrap();
     let (semaphore, latch) = (client.semaphore("s"), client.latch("l"));

@@ -56,6 +56,7 @@ async fn run_all_operations(client: Client, mutex: Mutex, other: Mutex) {
     }
 }
 
+/// Report: <https://github.com/leandromoreira/redlock-rb/issues/27>
 async fn sc_01_operations_succeed_during_repeated_script_flushes(server: Server) {
     let clients = [client(&server).await, client(&server).await];
     let mut work = JoinSet::new();
@@ -89,6 +90,7 @@ async fn sc_01_operations_succeed_during_repeated_script_flushes(server: Server)
     assert_eq!(locks.count(), 0, "{keys:?}");
 }
 
+/// Report: <https://github.com/leandromoreira/redlock-rb/issues/27>
 async fn sc_01_a_lock_is_released_after_a_restart(mut server: Server) {
     let client = client(&server).await;
     let mut held = Vec::new();
@@ -103,6 +105,7 @@ async fn sc_01_a_lock_is_released_after_a_restart(mut server: Server) {
     assert_eq!(client.list("*").await.unwrap(), []);
 }
 
+/// Related: <https://github.com/redis/redis/issues/8623>
 async fn om_01_every_mutex_kind_renews_and_releases_when_out_of_memory(server: Server) {
     let (client, other) = (client(&server).await, client(&server).await);
     let mut raw = server.connection().await;
@@ -139,6 +142,7 @@ async fn om_01_every_mutex_kind_renews_and_releases_when_out_of_memory(server: S
         .unwrap();
 }
 
+/// Report: <https://github.com/samcook/RedLock.net/issues/101>
 async fn om_02_every_evicted_lock_is_reported_as_lost(server: Server) {
     let client = client(&server).await;
     let mut raw = server.connection().await;
@@ -198,6 +202,8 @@ async fn om_02_every_evicted_lock_is_reported_as_lost(server: Server) {
 }
 
 /// Pub/sub channels are shared by all databases.
+///
+/// Related: <https://github.com/madelson/DistributedLock/issues/66>
 async fn kn_10_a_release_in_another_database_does_not_grant_the_lock(server: Server) {
     let there = async || {
         Client::connect(&format!("{}1", server.url()))

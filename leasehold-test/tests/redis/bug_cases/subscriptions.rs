@@ -59,6 +59,7 @@ async fn channels(server: &Server) -> usize {
     count.unwrap().parse().unwrap()
 }
 
+/// Report: <https://github.com/redisson/redisson/issues/1763>
 #[tokio::test]
 async fn ps_01_a_release_during_a_delayed_subscribe_is_not_missed() {
     let pair = Pair::start().await;
@@ -75,6 +76,7 @@ async fn ps_01_a_release_during_a_delayed_subscribe_is_not_missed() {
     guard.release().await.unwrap();
 }
 
+/// Report: <https://github.com/redisson/redisson/issues/543>
 #[tokio::test]
 async fn ps_04_try_lock_completes_while_subscribe_hangs() {
     let pair = Pair::start().await;
@@ -95,6 +97,8 @@ async fn ps_04_try_lock_completes_while_subscribe_hangs() {
     assert_eq!(testing::stats(&pair.waiter).listening, 0);
 }
 
+/// Report: <https://github.com/redisson/redisson/issues/4662>
+/// Redisson: `PublishSubscribeTest` (`testSubscribeForRaceCondition`).
 #[tokio::test]
 async fn ps_07_a_timeout_during_subscribe_does_not_affect_other_waiters() {
     for refused in [false, true] {
@@ -130,6 +134,9 @@ async fn ps_07_a_timeout_during_subscribe_does_not_affect_other_waiters() {
     }
 }
 
+/// Report: <https://github.com/redisson/redisson/issues/4943>
+/// Redisson: `PublishSubscribeTest`
+/// (`testSubscribeNoTimeoutReleasesSemaphoreIfEntryIsMissing`).
 #[tokio::test]
 async fn ps_15_a_waiter_polls_when_pub_sub_is_unavailable() {
     let pair = Pair::start().await;
@@ -153,6 +160,7 @@ async fn ps_15_a_waiter_polls_when_pub_sub_is_unavailable() {
     drop(step("the wait", waiter).await.unwrap().unwrap());
 }
 
+/// Report: <https://github.com/redisson/redisson/pull/7206>
 #[tokio::test]
 async fn ps_09_timeouts_during_client_pause_leave_the_wait_queue_consistent() {
     let server = Server::start().await;
@@ -195,6 +203,7 @@ async fn ps_09_timeouts_during_client_pause_leave_the_wait_queue_consistent() {
     assert!(server.keys().await.is_empty());
 }
 
+/// Report: <https://github.com/StackExchange/StackExchange.Redis/issues/517>
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn ps_12_repeated_disconnects_lose_no_subscription() {
     const NAMES: usize = 300;
@@ -246,6 +255,8 @@ async fn churn(mutexes: Vec<Mutex>, mut random: Random) {
     }
 }
 
+/// Report: <https://github.com/redisson/redisson/issues/455>
+/// Redisson: `RedissonLockTest` (`testSubscriptionsPerConnection`).
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn ps_03_subscription_churn_loses_no_wakeup() {
     let pair = Pair::start().await;
@@ -282,6 +293,8 @@ async fn ps_03_subscription_churn_loses_no_wakeup() {
     }
 }
 
+/// Report: <https://github.com/redisson/redisson/issues/3577>
+/// Redisson: `RedissonLockTest` (`testSubscriptionsPerConnection`).
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn ps_06_one_connection_serves_waiters_for_thousands_of_locks() {
     const NAMES: usize = 2_000;
@@ -314,6 +327,7 @@ async fn ps_06_one_connection_serves_waiters_for_thousands_of_locks() {
     assert_eq!((left.listening, left.lines, left.watched), (0, 0, 0));
 }
 
+/// Derived from Redisson's source; no public report is known.
 #[tokio::test]
 async fn ps_17_an_unexpected_message_causes_at_most_one_attempt() {
     let pair = Pair::start().await;

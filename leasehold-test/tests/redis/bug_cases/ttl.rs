@@ -28,6 +28,7 @@ on_server! {
     ck_03_a_server_clock_jump_never_extends_a_lease,
 }
 
+/// Report: <https://github.com/ionelmc/python-redis-lock/issues/73>
 async fn tt_04_a_waiter_acquires_a_lock_without_a_ttl_once_it_is_freed(backend: Backend) {
     let a = backend.build(Client::builder().key_tracking(false)).await;
     let b = backend.client().await;
@@ -60,6 +61,7 @@ async fn tt_04_a_waiter_acquires_a_lock_without_a_ttl_once_it_is_freed(backend: 
     assert_eq!(testing::stats(&c).woken_by_timer, 0);
 }
 
+/// Report: <https://github.com/ionelmc/python-redis-lock/issues/73>
 #[tokio::test(start_paused = true)]
 async fn tt_04_a_lock_without_a_ttl_is_polled() {
     let memory = Memory::new();
@@ -79,6 +81,7 @@ async fn tt_04_a_lock_without_a_ttl_is_polled() {
     assert!(begun.elapsed() <= 2 * SECOND, "{:?}", begun.elapsed());
 }
 
+/// Report: <https://github.com/redisson/redisson/pull/6918>
 async fn tt_05_status_distinguishes_a_free_lock_from_one_without_a_ttl(backend: Backend) {
     let client = backend.client().await;
     for wire in [Wire::Redisson, Wire::Plain] {
@@ -116,6 +119,8 @@ async fn tt_05_status_distinguishes_a_free_lock_from_one_without_a_ttl(backend: 
 }
 
 /// Redisson records each release in a separate key, with a TTL derived from its timeout settings.
+///
+/// Report: <https://github.com/redisson/redisson/issues/5392>
 async fn tt_03_a_release_writes_no_key_for_any_timeout_settings(server: Server) {
     let build = |response, call| {
         Client::builder()
@@ -150,6 +155,7 @@ async fn jump_clock(server: &Server, name: &str, ahead: i64) {
     assert!(server.query::<bool>(&["PEXPIRE", name, &left]).await);
 }
 
+/// Report: <https://github.com/redis/redis/issues/416>
 async fn ck_03_a_server_clock_jump_never_extends_a_lease(server: Server) {
     let a = Client::connect(&server.url()).await.unwrap();
     let b = Client::connect(&server.url()).await.unwrap();

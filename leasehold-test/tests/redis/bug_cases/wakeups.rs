@@ -16,6 +16,7 @@ fn two_clients() -> (Client, Client) {
     )
 }
 
+/// Report: <https://github.com/redisson/redisson/issues/1763>
 #[tokio::test(start_paused = true)]
 async fn ps_01_a_release_before_the_subscription_is_detected_on_confirmation() {
     let (a, b) = two_clients();
@@ -44,6 +45,8 @@ async fn ps_01_a_release_before_the_subscription_is_detected_on_confirmation() {
 
 /// The store confirms the subscription immediately, but the release falls between the failed
 /// attempt and the subscription.
+///
+/// Report: <https://github.com/redisson/redisson/issues/1763>
 #[tokio::test(start_paused = true)]
 async fn ps_01_a_release_while_the_busy_reply_is_in_flight_is_not_missed() {
     let (a, b) = two_clients();
@@ -61,6 +64,8 @@ async fn ps_01_a_release_while_the_busy_reply_is_in_flight_is_not_missed() {
 }
 
 /// The subscription is confirmed while an attempt is in flight.
+///
+/// Report: <https://github.com/redisson/redisson/issues/1763>
 #[tokio::test(start_paused = true)]
 async fn ps_01_a_release_and_a_confirmation_during_an_attempt_are_not_missed() {
     let (a, b) = two_clients();
@@ -90,6 +95,7 @@ async fn ps_01_a_release_and_a_confirmation_during_an_attempt_are_not_missed() {
     );
 }
 
+/// Report: <https://github.com/redisson/redisson/issues/543>
 #[tokio::test(start_paused = true)]
 async fn ps_04_try_lock_does_not_subscribe() {
     let (a, b) = two_clients();
@@ -122,6 +128,7 @@ async fn ps_04_try_lock_does_not_subscribe() {
     assert_eq!(testing::stats(&b).listening, 0, "a subscription leaked");
 }
 
+/// Report: <https://github.com/redisson/redisson/issues/4662>
 #[tokio::test(start_paused = true)]
 async fn ps_07_a_timed_out_waiter_does_not_delay_later_waiters() {
     let (a, b) = two_clients();

@@ -47,6 +47,8 @@ on_stores! {
 
 on_server! { wd_03_a_lock_is_renewed_after_a_reconnect }
 
+/// Report: <https://github.com/redisson/redisson/issues/2515>
+/// Redisson: `RedissonLockExpirationRenewalTest` (`testLockAfterTimeout`).
 async fn wd_03_a_lock_acquired_after_a_loss_is_renewed(backend: Backend) {
     let client = backend.client().await;
     let mutex = client.mutex("x").ttl(TTL);
@@ -70,6 +72,8 @@ async fn wd_03_a_lock_acquired_after_a_loss_is_renewed(backend: Backend) {
     }
 }
 
+/// Report: <https://github.com/redisson/redisson/issues/7272>
+/// Redisson: `RedissonLockTest` (`testConcurrencyTryLockUnLock`).
 async fn wd_05_concurrent_holds_neither_leak_nor_skip_renewal(backend: Backend) {
     let client = backend.client().await;
     let holders: Arc<[AtomicU32; 4]> = Arc::default();
@@ -122,6 +126,8 @@ async fn wd_05_concurrent_holds_neither_leak_nor_skip_renewal(backend: Backend) 
     );
 }
 
+/// Report: <https://github.com/redisson/redisson/issues/6144>
+/// Redisson: `RedissonLockExpirationRenewalTest` (`testLockReentrantRenew`).
 async fn wd_06_nested_releases_do_not_stop_other_renewals(backend: Backend) {
     let client = backend.client().await;
     let held = async |name: &str| client.mutex(name).ttl(TTL).lock().await.unwrap();
@@ -152,6 +158,7 @@ async fn wd_06_nested_releases_do_not_stop_other_renewals(backend: Backend) {
     }
 }
 
+/// Report: <https://github.com/redisson/redisson/issues/6483>
 async fn wd_07_a_corrupt_lock_does_not_stop_other_renewals(backend: Backend) {
     let client = backend.client().await;
     let mut guards = HashMap::new();
@@ -181,6 +188,7 @@ async fn wd_07_a_corrupt_lock_does_not_stop_other_renewals(backend: Backend) {
     }
 }
 
+/// Report: <https://github.com/redisson/redisson/issues/6303>
 async fn wd_08_ten_thousand_holds_are_renewed_in_batches(backend: Backend) {
     let Backend::Redis(server) = &backend else {
         panic!("this test counts a server's commands")
@@ -233,6 +241,7 @@ async fn wd_08_ten_thousand_holds_are_renewed_in_batches(backend: Backend) {
     assert_eq!(testing::stats(&client).watched, 0);
 }
 
+/// Report: <https://github.com/redisson/redisson/issues/4818>
 async fn wd_09_a_lease_setting_affects_only_its_own_hold(backend: Backend) {
     let client = backend.client().await;
     let mutex = client.mutex("x").ttl(Duration::from_secs(3));
@@ -274,6 +283,7 @@ async fn wd_09_a_lease_setting_affects_only_its_own_hold(backend: Backend) {
     }
 }
 
+/// Related: <https://github.com/redisson/redisson/issues/5623>
 async fn wd_10_a_short_inner_lease_does_not_shorten_the_hold(backend: Backend) {
     let (a, b) = backend.clients().await;
     let mutex = a.mutex("x").owner(&a.owner()).ttl(TTL);
@@ -292,6 +302,7 @@ async fn wd_10_a_short_inner_lease_does_not_shorten_the_hold(backend: Backend) {
     assert!(b.mutex("x").try_lock().await.unwrap().is_some());
 }
 
+/// Related: <https://github.com/redisson/redisson/issues/5623>
 async fn wd_10_a_renewed_reentry_keeps_renewing_until_the_last_release(backend: Backend) {
     let (a, b) = backend.clients().await;
     let mutex = a.mutex("x").owner(&a.owner()).fixed_lease(TTL);
@@ -307,6 +318,7 @@ async fn wd_10_a_renewed_reentry_keeps_renewing_until_the_last_release(backend: 
     assert!(b.mutex("x").try_lock().await.unwrap().is_some());
 }
 
+/// Report: <https://github.com/swarthy/redis-semaphore/issues/205>
 async fn wd_13_a_release_that_races_with_a_renewal_reports_no_loss(backend: Backend) {
     let client = backend.client().await;
     let mut random = Random::seeded("wd_13");
@@ -338,6 +350,7 @@ async fn wd_13_a_release_that_races_with_a_renewal_reports_no_loss(backend: Back
     assert_eq!(stats.watched, 0);
 }
 
+/// Report: <https://github.com/redisson/redisson/issues/2515>
 async fn wd_03_a_lock_is_renewed_after_a_reconnect(server: Server) {
     let client = leasehold::Client::connect(&server.url()).await.unwrap();
     let mutex = client.mutex("x").ttl(TTL);

@@ -24,6 +24,8 @@ fn readers_without_a_hash_tag() -> Cases {
 }
 
 /// Dragonfly runs a script with the flag as a global transaction, so no other script may have it.
+///
+/// Report: <https://github.com/redisson/redisson/issues/6718>
 #[tokio::test]
 async fn exactly_the_scripts_that_use_undeclared_keys_have_dragonflys_flag() {
     let mut harness = Harness::start().await;

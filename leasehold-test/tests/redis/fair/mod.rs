@@ -26,6 +26,7 @@ use tokio::time::{Instant, timeout};
 /// The default wait timeout of a Java client, in ms.
 const DEFAULT_WAIT: i64 = JAVA_WAIT;
 
+/// Redisson: `RedissonFairLockTest` (`testLockAcquiredTimeoutDrift_Descrete`).
 #[tokio::test]
 async fn leasehold_waiters_queue_in_order_without_shifting_scores() {
     let fixture = Fixture::new().await;
@@ -58,6 +59,7 @@ async fn leasehold_waiters_queue_in_order_without_shifting_scores() {
     fixture.assert_no_keys().await;
 }
 
+/// Redisson: `RedissonFairLockTest` (`testAcquireFailedTimeoutDrift_Descrete`).
 #[tokio::test]
 async fn java_and_leasehold_waiters_share_one_fifo_queue() {
     let fixture = Fixture::new().await;
@@ -93,6 +95,7 @@ async fn java_and_leasehold_waiters_share_one_fifo_queue() {
     fixture.assert_no_keys().await;
 }
 
+/// Redisson: `RedissonFairLockTest` (`testAbandonedTimeoutDrift_Descrete`).
 #[tokio::test]
 async fn a_dead_java_waiter_stays_queued_until_its_deadline() {
     let fixture = Fixture::new().await;
@@ -111,6 +114,7 @@ async fn a_dead_java_waiter_stays_queued_until_its_deadline() {
     next.release().await.unwrap();
 }
 
+/// Redisson: `RedissonFairLockTest` (`testLockAcquiredBooleanTimeoutDrift_Descrete`).
 #[tokio::test]
 async fn try_lock_does_not_enqueue() {
     let fixture = Fixture::new().await;
@@ -125,6 +129,7 @@ async fn try_lock_does_not_enqueue() {
     next.expect("the queue is empty").release().await.unwrap();
 }
 
+/// Redisson: `RedissonFairLockTest` (`testLeaseTimeout`).
 #[tokio::test]
 async fn waiters_acquire_in_order_as_leases_expire() {
     const LEASE: Duration = Duration::from_millis(1500);
@@ -154,6 +159,7 @@ async fn waiters_acquire_in_order_as_leases_expire() {
     }
 }
 
+/// Redisson: `RedissonFairLockTest` (`testNameMapper`).
 #[tokio::test]
 async fn every_queue_key_is_prefixed() {
     let fixture = Fixture::new().await;

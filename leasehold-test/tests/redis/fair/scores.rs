@@ -158,6 +158,8 @@ struct JavaWaiter {
     since: i64,
 }
 
+/// Redisson: `RedissonFairLockTest` (`testWaitTimeoutDrift`, `testLockAcquiredTimeoutDrift`,
+/// `testFirstThreadDeathTimeoutDrift`).
 #[tokio::test]
 async fn scores_stay_in_bounds_in_a_random_mixed_queue() {
     let (fixture, mut holder) = held().await;

@@ -156,6 +156,7 @@ async fn a_release_wakes_the_waiter_of_another_client_long_before_the_ttl() {
     .await;
 }
 
+/// Redisson: `RedissonLockTest` (`testSinglePubSub`).
 #[tokio::test]
 async fn waiters_on_many_channels_are_all_woken() {
     let server = Server::start().await;
@@ -270,6 +271,7 @@ async fn a_waiter_is_woken_when_a_disconnect_races_with_the_release() {
     }
 }
 
+/// Redisson: `RedissonLockExpirationRenewalTest` (`testLockAfterTimeout`).
 #[tokio::test]
 async fn a_restart_with_data_loss_is_detected_and_locking_resumes() {
     let mut server = Server::start().await;

@@ -7,6 +7,7 @@ use leasehold::Error;
 use leasehold_test::{Backend, Kind};
 use tokio::task::JoinSet;
 
+/// Redisson: `RedissonAtomicDoubleTest`.
 pub(super) async fn a_missing_float_is_zero(kind: Kind) {
     let store = Backend::start(kind).await;
     let counter = store.client().await.float_counter("f");
@@ -19,6 +20,7 @@ pub(super) async fn a_missing_float_is_zero(kind: Kind) {
     assert!(!counter.delete_if(..).await.unwrap());
 }
 
+/// Redisson: `RedissonAtomicDoubleTest`.
 pub(super) async fn float_addition_matches_f64_arithmetic(kind: Kind) {
     let store = Backend::start(kind).await;
     let counter = store.client().await.float_counter("f");
@@ -32,6 +34,7 @@ pub(super) async fn float_addition_matches_f64_arithmetic(kind: Kind) {
     assert_eq!(counter.load().await.unwrap(), 0.0);
 }
 
+/// Redisson: `RedissonAtomicDoubleTest`.
 pub(super) async fn conditional_float_updates_compare_exactly(kind: Kind) {
     let store = Backend::start(kind).await;
     let counter = store.client().await.float_counter("f");

@@ -6,6 +6,7 @@ use leasehold::Error;
 use leasehold_test::{Backend, Kind};
 use tokio::task::JoinSet;
 
+/// Redisson: `RedissonAtomicLongTest`.
 pub(super) async fn a_missing_integer_is_zero(kind: Kind) {
     let store = Backend::start(kind).await;
     let counter = store.client().await.counter("n");
@@ -19,6 +20,7 @@ pub(super) async fn a_missing_integer_is_zero(kind: Kind) {
     assert_eq!(counter.swap(7).await.unwrap(), 6);
 }
 
+/// Redisson: `RedissonAtomicLongTest`.
 pub(super) async fn fetch_add_and_fetch_sub_return_the_previous_value(kind: Kind) {
     let store = Backend::start(kind).await;
     let counter = store.client().await.counter("n");
@@ -29,6 +31,7 @@ pub(super) async fn fetch_add_and_fetch_sub_return_the_previous_value(kind: Kind
     assert_eq!(counter.load().await.unwrap(), 3);
 }
 
+/// Redisson: `RedissonAtomicLongTest`.
 pub(super) async fn compare_exchange_requires_the_expected_value(kind: Kind) {
     let store = Backend::start(kind).await;
     let counter = store.client().await.counter("n");
@@ -38,6 +41,7 @@ pub(super) async fn compare_exchange_requires_the_expected_value(kind: Kind) {
     assert_eq!(counter.load().await.unwrap(), 2);
 }
 
+/// Redisson: `RedissonAtomicLongTest`.
 pub(super) async fn store_if_requires_a_value_in_range(kind: Kind) {
     let store = Backend::start(kind).await;
     let counter = store.client().await.counter("n");
@@ -52,6 +56,7 @@ pub(super) async fn store_if_requires_a_value_in_range(kind: Kind) {
     assert_eq!(counter.load().await.unwrap(), 1);
 }
 
+/// Redisson: `RedissonAtomicLongTest`.
 pub(super) async fn delete_if_requires_a_value_in_range(kind: Kind) {
     let store = Backend::start(kind).await;
     let counter = store.client().await.counter("n");
@@ -73,6 +78,7 @@ pub(super) async fn fetch_max_and_fetch_min_keep_the_extreme_value(kind: Kind) {
     assert_eq!(counter.load().await.unwrap(), -9);
 }
 
+/// Redisson: `RedissonAtomicLongTest`.
 pub(super) async fn an_overflow_is_an_error_and_changes_nothing(kind: Kind) {
     let store = Backend::start(kind).await;
     let counter = store.client().await.counter("n");
@@ -87,6 +93,7 @@ pub(super) async fn an_overflow_is_an_error_and_changes_nothing(kind: Kind) {
     assert!(matches!(error, Error::Config(_)), "{error:?}");
 }
 
+/// Redisson: `RedissonAtomicLongTest`.
 pub(super) async fn large_integers_compare_exactly(kind: Kind) {
     let store = Backend::start(kind).await;
     let counter = store.client().await.counter("n");

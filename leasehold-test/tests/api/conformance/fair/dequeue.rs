@@ -13,6 +13,7 @@ use crate::timing::{at_once, busy_timeout, settles};
 /// The shortest waiter TTL that is reliable on a busy machine.
 const WAITER_TTL: Duration = Duration::from_secs(2);
 
+/// Redisson: `RedissonFairLockTest` (`testTryLockNonDelayed`).
 pub(super) async fn a_timed_out_waiter_is_dequeued(kind: Kind) {
     let store = Backend::start(kind).await;
     let (one, two) = store.clients().await;
@@ -80,6 +81,7 @@ pub(super) async fn an_unpolled_waiter_loses_its_queue_position(kind: Kind) {
     assert_no_leaks(&store, &two).await;
 }
 
+/// Report: <https://github.com/redisson/redisson/issues/3004>
 pub(super) async fn a_live_waiter_keeps_its_queue_position_past_the_waiter_ttl(kind: Kind) {
     let store = Backend::start(kind).await;
     let (one, two) = store.clients().await;

@@ -9,6 +9,7 @@ use tokio::time::{Instant, timeout};
 use super::{assert_no_leaks, settle, waiter};
 use crate::timing::{LEASE, assert_no_timer_wake, at_once};
 
+/// Redisson: `RedissonFairLockTest` (`testConcurrency_MultiInstance_Ordering`).
 pub(super) async fn waiters_of_several_clients_acquire_in_fifo_order(kind: Kind) {
     const WAITERS: usize = 12;
     let store = Backend::start(kind).await;
@@ -40,6 +41,7 @@ pub(super) async fn waiters_of_several_clients_acquire_in_fifo_order(kind: Kind)
     }
 }
 
+/// Redisson: `RedissonNonReentrantLockTest` (`testContendingThreadBlocksAndAcquiresOnRelease`).
 pub(super) async fn a_release_wakes_only_the_next_waiter(kind: Kind) {
     let store = Backend::start(kind).await;
     let (one, two) = store.clients().await;
@@ -63,6 +65,7 @@ pub(super) async fn a_release_wakes_only_the_next_waiter(kind: Kind) {
     assert_no_leaks(&store, &two).await;
 }
 
+/// Redisson: `RedissonFairLockTest` (`testGetHoldCount`, `testReentrancy`).
 pub(super) async fn an_owner_reenters_while_others_wait(kind: Kind) {
     let store = Backend::start(kind).await;
     let (one, two) = store.clients().await;
@@ -82,6 +85,7 @@ pub(super) async fn an_owner_reenters_while_others_wait(kind: Kind) {
     assert_no_leaks(&store, &two).await;
 }
 
+/// Redisson: `RedissonFairLockTest` (`testForceUnlock`).
 pub(super) async fn force_unlock_passes_the_lock_to_the_first_waiter(kind: Kind) {
     let store = Backend::start(kind).await;
     let (one, two) = store.clients().await;
@@ -119,6 +123,7 @@ pub(super) async fn a_fenced_lock_is_fair_and_its_tokens_increase(kind: Kind) {
     }
 }
 
+/// Redisson: `RedissonFairLockTest` (`testExpire`, `testAutoExpire`).
 pub(super) async fn lease_expiry_passes_the_lock_to_the_first_waiter(kind: Kind) {
     let store = Backend::start(kind).await;
     let (one, two) = store.clients().await;

@@ -3,6 +3,7 @@
 use leasehold::Error;
 use leasehold_test::{Backend, Kind};
 
+/// Redisson: `RedissonCountDownLatchTest` (`testTrySetCount`).
 pub(super) async fn a_latch_is_set_once(kind: Kind) {
     let store = Backend::start(kind).await;
     let (one, two) = store.clients().await;
@@ -11,6 +12,7 @@ pub(super) async fn a_latch_is_set_once(kind: Kind) {
     assert_eq!(two.latch("l").count().await.unwrap(), 1);
 }
 
+/// Redisson: `RedissonCountDownLatchTest` (`testCountDown`).
 pub(super) async fn a_latch_counts_down_to_zero_and_no_further(kind: Kind) {
     let store = Backend::start(kind).await;
     let latch = store.client().await.latch("l");
@@ -25,6 +27,7 @@ pub(super) async fn a_latch_counts_down_to_zero_and_no_further(kind: Kind) {
     assert_eq!(latch.count().await.unwrap(), 1);
 }
 
+/// Redisson: `RedissonCountDownLatchTest` (`testDelete`, `testDeleteFailed`, `testCount`).
 pub(super) async fn a_missing_latch_has_a_count_of_zero(kind: Kind) {
     let store = Backend::start(kind).await;
     let latch = store.client().await.latch("l");
@@ -34,6 +37,7 @@ pub(super) async fn a_missing_latch_has_a_count_of_zero(kind: Kind) {
     assert!(!latch.delete().await.unwrap());
 }
 
+/// Redisson: `RedissonCountDownLatchTest` (`testDelete`, `testDeleteFailed`).
 pub(super) async fn delete_resets_a_latch_to_zero(kind: Kind) {
     let store = Backend::start(kind).await;
     let latch = store.client().await.latch("l");

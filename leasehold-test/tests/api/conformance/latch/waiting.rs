@@ -20,6 +20,7 @@ async fn waiters(client: &Client, count: usize) -> JoinSet<()> {
     waiters
 }
 
+/// Redisson: `RedissonCountDownLatchTest` (`testCountDown`).
 pub(super) async fn an_unset_latch_does_not_block(kind: Kind) {
     let store = Backend::start(kind).await;
     let client = store.client().await;
@@ -34,6 +35,8 @@ pub(super) async fn an_unset_latch_does_not_block(kind: Kind) {
     assert_eq!(testing::stats(&client).left(), 0);
 }
 
+/// Redisson: `RedissonCountDownLatchTest` (`testMultiAwait`), `CountDownLatchPubSubTest`
+/// (`testOnZeroMessageAllListenersExecuted`).
 pub(super) async fn all_waiters_wake_at_zero(kind: Kind) {
     let store = Backend::start(kind).await;
     let (one, two) = store.clients().await;
@@ -52,6 +55,8 @@ pub(super) async fn all_waiters_wake_at_zero(kind: Kind) {
     assert_eq!((seen.left(), seen.woken_by_timer), (0, 0), "{seen:?}");
 }
 
+/// Redisson: `RedissonCountDownLatchConcurrentTest`
+/// (`testSingleCountDownAwait_SingleInstance`).
 pub(super) async fn concurrent_count_downs_wake_all_waiters(kind: Kind) {
     let store = Backend::start(kind).await;
     let clients = [
@@ -74,6 +79,7 @@ pub(super) async fn concurrent_count_downs_wake_all_waiters(kind: Kind) {
     clients.iter().for_each(assert_no_timer_wake);
 }
 
+/// Derived from Redisson's source; no public report is known.
 pub(super) async fn deleting_a_latch_wakes_all_waiters(kind: Kind) {
     let store = Backend::start(kind).await;
     let (one, two) = store.clients().await;
@@ -85,6 +91,7 @@ pub(super) async fn deleting_a_latch_wakes_all_waiters(kind: Kind) {
     assert_no_timer_wake(&two);
 }
 
+/// Redisson: `RedissonCountDownLatchTest` (`testAwaitTimeout`).
 pub(super) async fn try_wait_for_succeeds_if_the_latch_opens_in_time(kind: Kind) {
     let store = Backend::start(kind).await;
     let (one, two) = store.clients().await;
@@ -103,6 +110,7 @@ pub(super) async fn try_wait_for_succeeds_if_the_latch_opens_in_time(kind: Kind)
     assert_no_timer_wake(&two);
 }
 
+/// Redisson: `RedissonCountDownLatchTest` (`testAwaitTimeoutFail`).
 pub(super) async fn try_wait_for_times_out(kind: Kind) {
     let store = Backend::start(kind).await;
     let client = store.client().await;

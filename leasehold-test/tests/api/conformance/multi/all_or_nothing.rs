@@ -10,6 +10,9 @@ use tokio::time::Instant;
 use super::{NAMES, held_count, mutexes, variants};
 use crate::timing::busy_timeout;
 
+/// Redisson: `testMultiLock`, `RedissonMultiLockTest` (`testLockUnlock`),
+/// `RedissonFasterMultiLockTest` (`testIsHeldAndIsLockedByThread`, `testIsHeldByCurrentThread`,
+/// `testIsHeldByCurrentThreadOtherThread`, `testIsLocked`, `testIsLockedOtherThread`).
 pub(super) async fn all_members_are_acquired_and_released(kind: Kind) {
     let store = Backend::start(kind).await;
     let (one, two) = store.clients().await;
@@ -29,6 +32,7 @@ pub(super) async fn all_members_are_acquired_and_released(kind: Kind) {
     assert_eq!(stats(&one).left(), 0);
 }
 
+/// Redisson: `RedissonFasterMultiLockTest` (`testTryLock`).
 pub(super) async fn a_busy_member_leaves_the_others_unlocked(kind: Kind) {
     let store = Backend::start(kind).await;
     let (one, two) = store.clients().await;
@@ -43,6 +47,7 @@ pub(super) async fn a_busy_member_leaves_the_others_unlocked(kind: Kind) {
     assert_eq!(stats(&two).left(), 0);
 }
 
+/// Redisson: `RedissonMultiLockTest` (`testMultiThreads`).
 pub(super) async fn a_waiter_acquires_when_the_last_member_is_released(kind: Kind) {
     let store = Backend::start(kind).await;
     let (one, two) = store.clients().await;
@@ -132,6 +137,7 @@ pub(super) async fn dropping_the_guard_releases_all_members(kind: Kind) {
     }
 }
 
+/// Redisson: `RedissonFasterMultiLockTest` (`testSimpleLock`).
 pub(super) async fn one_command_acquires_all_members_in_a_slot(kind: Kind) {
     let store = Backend::start(kind).await;
     let client = store.client().await;
@@ -148,6 +154,7 @@ pub(super) async fn one_command_acquires_all_members_in_a_slot(kind: Kind) {
     assert_eq!(store.lock_commands().await, Some(before + 1));
 }
 
+/// Redisson: `RedissonMultiLockTest` (`test`).
 pub(super) async fn members_on_different_stores_are_acquired_together(kind: Kind) {
     let (here, there) = (Backend::start(kind).await, Backend::start(kind).await);
     let (one, two) = (here.client().await, there.client().await);

@@ -74,6 +74,8 @@ async fn finish(mut tasks: JoinSet<()>) {
     }
 }
 
+/// Redisson: `RedissonFasterMultiLockTest` (`testConcurrency_SingleInstance`,
+/// `testConcurrencyLoop_MultiInstance`, `testConcurrency_MultiInstance`).
 pub(super) async fn opposite_lock_orders_do_not_deadlock(kind: Kind) {
     let store = Backend::start(kind).await;
     let mut random = Random::seeded("opposite_lock_orders_do_not_deadlock");
@@ -99,6 +101,7 @@ pub(super) async fn opposite_lock_orders_do_not_deadlock(kind: Kind) {
     }
 }
 
+/// Redisson: `RedissonMultiLockTest` (`testWaitAndLeaseTimeouts`).
 pub(super) async fn exactly_one_concurrent_try_lock_succeeds(kind: Kind) {
     let store = Backend::start(kind).await;
     let (one, two) = store.clients().await;

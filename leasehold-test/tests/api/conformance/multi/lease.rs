@@ -13,6 +13,7 @@ fn is_lost(released: &leasehold::Result<()>) -> bool {
     matches!(released, Err(Error::Lost(_)))
 }
 
+/// Redisson: `RedissonFasterMultiLockTest` (`testForceUnLock`).
 pub(super) async fn losing_one_member_loses_the_multi_lock_and_releases_the_rest(kind: Kind) {
     let store = Backend::start(kind).await;
     let (one, two) = store.clients().await;
@@ -36,6 +37,7 @@ pub(super) async fn losing_one_member_loses_the_multi_lock_and_releases_the_rest
     }
 }
 
+/// Redisson: `RedissonFasterMultiLockTest` (`testUnlockFail`).
 pub(super) async fn release_unlocks_all_members_even_if_one_is_lost(kind: Kind) {
     let store = Backend::start(kind).await;
     let client = store.client().await;
@@ -49,6 +51,7 @@ pub(super) async fn release_unlocks_all_members_even_if_one_is_lost(kind: Kind) 
     }
 }
 
+/// Redisson: `RedissonFasterMultiLockTest` (`testRenewExpiration`).
 pub(super) async fn all_members_are_renewed(kind: Kind) {
     let renewed = async |variant: usize| {
         let store = Backend::start(kind).await;
@@ -61,6 +64,8 @@ pub(super) async fn all_members_are_renewed(kind: Kind) {
     tokio::join!(renewed(0), renewed(1), renewed(2));
 }
 
+/// Redisson: `RedissonMultiLockTest` (`testLockUnlock`), `RedissonFasterMultiLockTest`
+/// (`testTryLockWait`, `testExpire`).
 pub(super) async fn a_fixed_lease_expires_for_all_members(kind: Kind) {
     let store = Backend::start(kind).await;
     let (one, two) = store.clients().await;

@@ -51,6 +51,7 @@ pub(super) async fn invalid_members_are_rejected_before_any_request(kind: Kind) 
     assert_eq!(stats(&client).left() + stats(&other).left(), 0);
 }
 
+/// Redisson: `RedissonFasterMultiLockTest` (`testReentrantLock`, `testReentrancy`).
 pub(super) async fn an_owner_reenters_a_member_that_it_holds(kind: Kind) {
     let store = Backend::start(kind).await;
     let client = store.client().await;

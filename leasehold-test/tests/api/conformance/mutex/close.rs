@@ -134,6 +134,7 @@ pub(super) async fn close_and_release_marks_holds_lost_and_unlocks_immediately(k
     guard.release().await.unwrap();
 }
 
+/// Redisson: `RedissonLockTest` (`testAutoExpire`).
 pub(super) async fn renewal_stops_after_close(kind: Kind) {
     let store = Backend::start(kind).await;
     let (one, two) = store.clients().await;

@@ -77,6 +77,7 @@ pub(super) async fn bad_input_is_rejected_before_any_request(kind: Kind) {
     assert_eq!(client.list("*").await.unwrap(), []);
 }
 
+/// Redisson: `RedissonLockTest` (`testRemainTimeToLive`).
 pub(super) async fn a_lease_of_a_hundred_years_is_accepted(kind: Kind) {
     let store = Backend::start(kind).await;
     let client = store.client().await;

@@ -10,6 +10,7 @@ use tokio::time::Instant;
 
 use crate::timing::{at_once, busy_timeout};
 
+/// Redisson: `RedissonLockTest` (`testLockUnlock`), `RedissonFairLockTest` (`testLockUnlock`).
 pub(super) async fn two_clients_exclude_each_other(kind: Kind) {
     let store = Backend::start(kind).await;
     let (one, two) = store.clients().await;
@@ -32,6 +33,9 @@ pub(super) async fn two_callers_of_one_client_exclude_each_other(kind: Kind) {
     assert!(mutex.try_lock().await.unwrap().is_some());
 }
 
+/// Redisson: `RedissonLockTest` (`testConcurrencyLoop_MultiInstance`), `RedissonFairLockTest`
+/// (`testConcurrency_SingleInstance`, `testConcurrencyLoop_MultiInstance`,
+/// `testConcurrency_MultiInstance`).
 pub(super) async fn critical_sections_never_overlap(kind: Kind) {
     const ROUNDS: u64 = 8;
     let store = Backend::start(kind).await;
@@ -59,6 +63,7 @@ pub(super) async fn critical_sections_never_overlap(kind: Kind) {
     assert_eq!(total.load(Ordering::SeqCst), 4 * ROUNDS);
 }
 
+/// Redisson: `RedissonLockTest` (`testConcurrency_MultiInstance`).
 pub(super) async fn a_hundred_clients_each_acquire_once(kind: Kind) {
     let store = Backend::start(kind).await;
     let inside = Arc::new(AtomicU64::new(0));
@@ -77,6 +82,7 @@ pub(super) async fn a_hundred_clients_each_acquire_once(kind: Kind) {
     assert_eq!(tasks.join_all().await.len(), clients);
 }
 
+/// Redisson: `RedissonLockHeavyTest` (`lockUnlockRLock`, `tryLockUnlockRLock`).
 pub(super) async fn mixed_timed_and_untimed_waits_on_many_names_all_finish(kind: Kind) {
     let store = Backend::start(kind).await;
     let mut random = Random::seeded("mixed_timed_and_untimed_waits");
@@ -114,6 +120,7 @@ pub(super) async fn mixed_timed_and_untimed_waits_on_many_names_all_finish(kind:
     .await;
 }
 
+/// Redisson: `RedissonSpinLockTest` (`testTryLockAsyncFailed`, `testTryLockAsyncSucceed`).
 pub(super) async fn try_lock_on_a_busy_lock_returns_none_immediately(kind: Kind) {
     let store = Backend::start(kind).await;
     let (one, two) = store.clients().await;
@@ -124,6 +131,8 @@ pub(super) async fn try_lock_on_a_busy_lock_returns_none_immediately(kind: Kind)
     assert_eq!(leasehold::testing::stats(&two).listening, 0);
 }
 
+/// Redisson: `RedissonLockTest` (`testTryLockWait`), `RedissonFairLockTest`
+/// (`testTryLockWait`).
 pub(super) async fn a_timed_acquire_times_out(kind: Kind) {
     let store = Backend::start(kind).await;
     let (one, two) = store.clients().await;
@@ -163,6 +172,7 @@ pub(super) async fn try_lock_for_with_a_zero_timeout_tries_once(kind: Kind) {
     assert_eq!(leasehold::testing::stats(&two).lines, 0);
 }
 
+/// Report: <https://github.com/spring-projects/spring-integration/issues/11146>
 pub(super) async fn names_do_not_block_each_other(kind: Kind) {
     let store = Backend::start(kind).await;
     let client = store.client().await;
@@ -216,6 +226,8 @@ pub(super) async fn names_with_hash_tags_work_like_other_names(kind: Kind) {
     }
 }
 
+/// Redisson: `RedissonNonReentrantLockTest` (`testSameThreadReacquireThrows`,
+/// `testCrossInstanceSameThreadReentryThrows`).
 pub(super) async fn joined_futures_of_one_task_exclude_each_other(kind: Kind) {
     let store = Backend::start(kind).await;
     let client = store.client().await;

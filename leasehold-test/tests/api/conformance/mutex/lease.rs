@@ -13,6 +13,7 @@ const fn ms(millis: u64) -> Duration {
     Duration::from_millis(millis)
 }
 
+/// Derived from Redisson's source; no public report is known.
 pub(super) async fn a_fixed_lease_expires(kind: Kind) {
     let store = Backend::start(kind).await;
     let (one, two) = store.clients().await;
@@ -64,6 +65,10 @@ pub(super) async fn a_fixed_lease_is_not_renewed(kind: Kind) {
     guard.release().await.unwrap();
 }
 
+/// Report: <https://github.com/redisson/redisson/issues/4869>
+/// Related: <https://github.com/redisson/redisson/issues/2018>
+/// Redisson: `RedissonLockTest` (`testExpire`, `testUnlockFail`), `RedissonFairLockTest`
+/// (`testExpire`, `testUnlockFail`).
 pub(super) async fn a_late_release_returns_lost_and_does_not_affect_the_next_holder(kind: Kind) {
     let store = Backend::start(kind).await;
     let (one, two) = store.clients().await;

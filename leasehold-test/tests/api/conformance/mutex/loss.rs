@@ -9,6 +9,7 @@ use tokio::time::{Instant, timeout};
 
 use crate::timing::assert_held;
 
+/// Redisson: `RedissonLockTest` (`testLockListener`).
 pub(super) async fn a_deleted_lock_is_lost_within_a_third_of_its_ttl(kind: Kind) {
     let store = Backend::start(kind).await;
     let client = store.client().await;
@@ -86,6 +87,7 @@ pub(super) async fn with_and_while_held_return_the_result_if_the_lock_stays_held
     guard.release().await.unwrap();
 }
 
+/// Report: <https://github.com/redisson/redisson/issues/2037>
 pub(super) async fn renewal_never_recreates_a_deleted_lock(kind: Kind) {
     let store = Backend::start(kind).await;
     let client = store.client().await;
@@ -168,6 +170,7 @@ pub(super) async fn a_lock_can_be_reacquired_after_a_loss(kind: Kind) {
     next.release().await.unwrap();
 }
 
+/// Redisson: `RedissonLockTest` (`testForceUnlock`).
 pub(super) async fn force_unlock_frees_the_lock_and_wakes_a_waiter(kind: Kind) {
     let store = Backend::start(kind).await;
     let (one, two) = store.clients().await;

@@ -28,6 +28,7 @@ async fn lock_times(mutex: &Mutex, times: usize) -> Vec<MutexGuard> {
     guards
 }
 
+/// Redisson: `RedissonLockTest` (`testGetHoldCount`, `testReentrancy`).
 pub(super) async fn an_owner_reenters_and_the_store_counts_each_acquisition(kind: Kind) {
     let store = Backend::start(kind).await;
     let (one, two) = store.clients().await;
@@ -78,6 +79,7 @@ pub(super) async fn each_outermost_acquisition_has_a_new_hold_id(kind: Kind) {
     second.release().await.unwrap();
 }
 
+/// Redisson: `testIsHeldByThread`.
 pub(super) async fn two_owners_exclude_each_other(kind: Kind) {
     let store = Backend::start(kind).await;
     let client = store.client().await;
@@ -203,6 +205,7 @@ pub(super) async fn the_hold_count_is_exact_through_a_thousand_reentries(kind: K
     assert!(seen.try_lock().await.unwrap().is_some());
 }
 
+/// Redisson: `RedissonLockTest` (`testReentrancy`).
 pub(super) async fn guards_can_be_dropped_in_any_order(kind: Kind) {
     isolated_async(async {
         let store = Backend::start(kind).await;
@@ -366,6 +369,7 @@ async fn churn(mutex: Mutex, inside: Arc<AtomicU64>, mut random: Random) {
     inside.fetch_sub(guards.len() as u64, Ordering::SeqCst);
 }
 
+/// Redisson: `RedissonLockTest` (`testRemainTimeToLive2`).
 pub(super) async fn reentry_never_shortens_the_lease(kind: Kind) {
     let store = Backend::start(kind).await;
     let client = store.client().await;

@@ -5,6 +5,9 @@ use std::time::Duration;
 use leasehold::{Client, Error};
 use leasehold_test::{Backend, Kind, PAST_TTL, TTL, assert_lost_at_renewal, limit};
 
+/// Redisson: `RedissonLockTest` (`testRemainTimeToLive`), `RedissonFairLockTest`
+/// (`testIsHeldByCurrentThread`, `testIsHeldByCurrentThreadOtherThread`, `testIsLocked`,
+/// `testIsLockedOtherThread`).
 pub(super) async fn status_reports_the_hold_count_and_remaining_ttl(kind: Kind) {
     let store = Backend::start(kind).await;
     let (one, two) = store.clients().await;
@@ -23,6 +26,9 @@ pub(super) async fn status_reports_the_hold_count_and_remaining_ttl(kind: Kind) 
     guard.release().await.unwrap();
 }
 
+/// Redisson: `RedissonLockTest` (`testRemainTimeToLive`, `testIsLocked`,
+/// `testIsLockedOtherThread`), `RedissonFairLockTest` (`testIsHeldByCurrentThread`,
+/// `testIsHeldByCurrentThreadOtherThread`, `testIsLocked`, `testIsLockedOtherThread`).
 pub(super) async fn a_free_lock_has_no_status(kind: Kind) {
     let store = Backend::start(kind).await;
     let client = store.client().await;

@@ -32,6 +32,7 @@ fn assert_acquirable(runtime: &Runtime, client: &Client) {
     runtime.block_on(next.unwrap().unwrap().release()).unwrap();
 }
 
+/// Report: <https://github.com/hexcowboy/rslock/issues/30>
 pub(super) fn dropping_a_guard_on_a_plain_thread_releases_the_lock(kind: Kind) {
     let runtime = runtime();
     let (_store, two, guard) = store_with_held_lock(&runtime, kind);

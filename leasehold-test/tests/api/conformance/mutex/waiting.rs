@@ -50,6 +50,7 @@ fn assert_no_leaks(client: &Client) {
     assert_eq!(seen.left(), 0, "{seen:?}");
 }
 
+/// Redisson: `RedissonNonReentrantLockTest` (`testContendingThreadBlocksAndAcquiresOnRelease`).
 pub(super) async fn a_waiter_is_woken_by_a_release(kind: Kind) {
     let store = Backend::start(kind).await;
     let (one, two) = (store.client().await, untracked_client(&store).await);
@@ -94,6 +95,7 @@ pub(super) async fn dropping_a_guard_releases_the_lock_and_wakes_a_waiter(kind: 
     drop(guard);
 }
 
+/// Redisson: `RedissonLockTest` (`testExpire`).
 pub(super) async fn lease_expiry_wakes_a_waiter(kind: Kind) {
     let store = Backend::start(kind).await;
     let (one, two) = store.clients().await;
@@ -156,6 +158,7 @@ pub(super) async fn waiters_of_one_client_acquire_in_order_and_share_a_subscript
     assert_no_leaks(&two);
 }
 
+/// Redisson: `RedissonSpinLockTest` (`testTryLockAsync`, `testTimedTryLockAsync`).
 pub(super) async fn a_polling_waiter_acquires_without_subscribing(kind: Kind) {
     let store = Backend::start(kind).await;
     let (one, two) = store.clients().await;

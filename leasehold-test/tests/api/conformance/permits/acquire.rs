@@ -9,6 +9,7 @@ use leasehold_test::{Backend, Kind, Random, eventually};
 
 use super::{handle, setup};
 
+/// Redisson: `RedissonPermitExpirableSemaphoreTest` (`testBlockingAcquire`).
 pub(super) async fn no_more_permits_are_granted_than_exist(kind: Kind) {
     let (_store, one, two) = setup(kind, 2).await;
     let first = handle(&one).acquire().await.unwrap();
@@ -24,6 +25,9 @@ pub(super) async fn no_more_permits_are_granted_than_exist(kind: Kind) {
     assert_eq!(handle(&one).available_permits().await.unwrap(), 2);
 }
 
+/// Report: <https://github.com/redisson/redisson/issues/6343>
+/// Redisson: `RedissonPermitExpirableSemaphoreTest` (`testBlockingAcquireMany`,
+/// `testTryAcquireMany`, `testAcquireAsyncMany`, `testRelease`, `testReleaseAsyncMany`).
 pub(super) async fn several_permits_are_acquired_and_released_atomically(kind: Kind) {
     let (_store, one, two) = setup(kind, 5).await;
     let three = handle(&one).acquire_many(3).await.unwrap();
@@ -74,10 +78,14 @@ pub(super) async fn concurrent_holders_never_exceed_the_permit_count(kind: Kind)
     contend(kind, 3, &[1]).await;
 }
 
+/// Redisson: `RedissonPermitExpirableSemaphoreTest` (`testConcurrency_SingleInstance`,
+/// `testConcurrencyLoop_MultiInstance`).
 pub(super) async fn a_single_permit_provides_mutual_exclusion(kind: Kind) {
     contend(kind, 1, &[1]).await;
 }
 
+/// Redisson: `RedissonPermitExpirableSemaphoreTest` (`testConcurrencyMultiPermits`,
+/// `testConcurrencyMultiPermits2`).
 pub(super) async fn concurrent_multi_permit_holders_never_exceed_the_permit_count(kind: Kind) {
     contend(kind, 3, &[1, 2, 3]).await;
 }
@@ -132,6 +140,8 @@ pub(super) async fn a_permit_can_be_adopted_by_its_id(kind: Kind) {
     assert_eq!(handle(&one).available_permits().await.unwrap(), 4);
 }
 
+/// Redisson: `RedissonPermitExpirableSemaphoreTest` (`testReleaseWithoutPermits`,
+/// `testGetLeaseTime`).
 pub(super) async fn adopt_rejects_an_id_that_is_not_a_held_permit(kind: Kind) {
     let (_store, one, _two) = setup(kind, 2).await;
     let unknown = "71b96ce827464f0c9d6e0d7c1f3a5b11";

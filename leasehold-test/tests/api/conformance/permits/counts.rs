@@ -15,6 +15,7 @@ async fn counts(client: &Client) -> (i64, u64, i64) {
     )
 }
 
+/// Redisson: `RedissonPermitExpirableSemaphoreTest` (`testNotExistent`).
 pub(super) async fn an_uninitialized_semaphore_has_no_permits(kind: Kind) {
     let store = Backend::start(kind).await;
     let client = store.client().await;
@@ -23,6 +24,7 @@ pub(super) async fn an_uninitialized_semaphore_has_no_permits(kind: Kind) {
     assert!(!handle(&client).delete().await.unwrap());
 }
 
+/// Redisson: `RedissonPermitExpirableSemaphoreTest` (`testTrySetPermits`).
 pub(super) async fn try_set_permits_succeeds_only_once(kind: Kind) {
     let (_store, one, two) = setup(kind, 2).await;
     assert!(!handle(&two).try_set_permits(9).await.unwrap());
@@ -33,6 +35,7 @@ pub(super) async fn try_set_permits_succeeds_only_once(kind: Kind) {
     held.release().await.unwrap();
 }
 
+/// Redisson: `RedissonPermitExpirableSemaphoreTest` (`testSetPermits`).
 pub(super) async fn the_total_can_change_while_permits_are_held(kind: Kind) {
     let (_store, one, two) = setup(kind, 10).await;
     let three = handle(&one).acquire_many(3).await.unwrap();
@@ -46,6 +49,7 @@ pub(super) async fn the_total_can_change_while_permits_are_held(kind: Kind) {
     assert_eq!(counts(&one).await, (2, 0, 2));
 }
 
+/// Redisson: `RedissonPermitExpirableSemaphoreTest` (`testAddPermits`).
 pub(super) async fn permits_can_be_added_and_removed(kind: Kind) {
     let (_store, one, two) = setup(kind, 10).await;
     for (more, available) in [(5, 15), (-10, 5), (-10, -5)] {

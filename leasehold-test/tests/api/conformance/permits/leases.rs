@@ -11,6 +11,8 @@ use crate::timing::LEASE;
 
 const MILLI: Duration = Duration::from_millis(1);
 
+/// Redisson: `RedissonPermitExpirableSemaphoreTest` (`testAvailablePermits`,
+/// `testAcquiredPermits`, `testGetPermits`).
 pub(super) async fn an_expired_permit_becomes_available(kind: Kind) {
     let (_store, one, two) = setup(kind, 2).await;
     let held = handle(&one).fixed_lease(LEASE).acquire().await.unwrap();
@@ -27,6 +29,8 @@ pub(super) async fn an_expired_permit_becomes_available(kind: Kind) {
     kept.release().await.unwrap();
 }
 
+/// Redisson: `RedissonPermitExpirableSemaphoreTest` (`testExpire`, `testExpireTryAcquire`,
+/// `testReleaseExpired`).
 pub(super) async fn a_late_release_returns_lost_and_adds_no_permit(kind: Kind) {
     let (_store, one, two) = setup(kind, 1).await;
     let late = handle(&one)
@@ -58,6 +62,7 @@ pub(super) async fn a_renewed_permit_outlives_its_ttl(kind: Kind) {
     two_more.release().await.unwrap();
 }
 
+/// Redisson: `RedissonPermitExpirableSemaphoreTest` (`testUpdateLeaseTime`).
 pub(super) async fn extend_affects_only_its_own_permit(kind: Kind) {
     let (_store, one, two) = setup(kind, 2).await;
     let short = handle(&one).fixed_lease(LEASE);
@@ -77,6 +82,8 @@ pub(super) async fn extend_affects_only_its_own_permit(kind: Kind) {
     assert_eq!(handle(&two).available_permits().await.unwrap(), 2);
 }
 
+/// Redisson: `RedissonPermitExpirableSemaphoreTest` (`testReleaseManyExpiredDoesNotThrow`,
+/// `testTryReleaseManyExpired`).
 pub(super) async fn permits_of_one_hold_expire_together(kind: Kind) {
     let (_store, one, two) = setup(kind, 10).await;
     let short = handle(&one).fixed_lease(300 * MILLI);

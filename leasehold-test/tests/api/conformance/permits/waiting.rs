@@ -23,6 +23,8 @@ async fn waiter(client: &Client, permits: u16) -> JoinHandle<Permit> {
     waiter
 }
 
+/// Report: <https://github.com/redisson/redisson/issues/4349>
+/// Redisson: `RedissonPermitExpirableSemaphoreTest` (`testBlockingAcquire`).
 pub(super) async fn a_waiter_is_woken_by_a_release(kind: Kind) {
     let (_store, one, two) = setup(kind, 1).await;
     for waiting in [&one, &two] {
@@ -37,6 +39,7 @@ pub(super) async fn a_waiter_is_woken_by_a_release(kind: Kind) {
     }
 }
 
+/// Redisson: `RedissonPermitExpirableSemaphoreTest` (`testExpire`, `testExpireTryAcquire`).
 pub(super) async fn a_waiter_acquires_a_permit_when_a_lease_expires(kind: Kind) {
     let (_store, one, two) = setup(kind, 2).await;
     let _long = handle(&one).acquire().await.unwrap();
@@ -48,6 +51,7 @@ pub(super) async fn a_waiter_acquires_a_permit_when_a_lease_expires(kind: Kind) 
     next.release().await.unwrap();
 }
 
+/// Redisson: `RedissonPermitExpirableSemaphoreTest` (`testTryAcquire`).
 pub(super) async fn try_acquire_for_times_out(kind: Kind) {
     let (_store, one, two) = setup(kind, 1).await;
     let held = handle(&one).acquire().await.unwrap();
@@ -59,6 +63,7 @@ pub(super) async fn try_acquire_for_times_out(kind: Kind) {
     held.release().await.unwrap();
 }
 
+/// Redisson: `RedissonPermitExpirableSemaphoreTest` (`testTryAcquire`).
 pub(super) async fn try_acquire_for_acquires_a_permit_that_is_released_in_time(kind: Kind) {
     let (_store, one, two) = setup(kind, 1).await;
     let held = handle(&one).acquire().await.unwrap();
@@ -88,6 +93,8 @@ pub(super) async fn setting_or_adding_permits_wakes_a_waiter(kind: Kind) {
     }
 }
 
+/// Redisson: `RedissonPermitExpirableSemaphoreTest` (`testConcurrencyMultiPermits`,
+/// `testConcurrencyMultiPermits2`).
 pub(super) async fn releasing_several_permits_wakes_several_waiters(kind: Kind) {
     let (_store, one, two) = setup(kind, 3).await;
     for wants in [&[1, 1, 1][..], &[2, 1], &[1, 2], &[3]] {
@@ -133,6 +140,7 @@ pub(super) async fn a_waiter_for_one_permit_overtakes_a_waiter_for_several(kind:
     assert!(z.release().await.is_err());
 }
 
+/// Redisson: `RedissonPermitExpirableSemaphoreTest` (`testAcquire`).
 pub(super) async fn an_uncontended_acquire_never_subscribes(kind: Kind) {
     let (store, one, _two) = setup(kind, 2).await;
     let before = store.lock_commands().await;

@@ -15,6 +15,7 @@ async fn assert_expires_with(lock: &RwLock, begun: Instant, longest: Duration) {
     assert!(about.contains(&left), "{left:?} is not about {longest:?}");
 }
 
+/// Redisson: `RedissonReadWriteLockTest` (`testReadLockExpiration`).
 pub(super) async fn a_short_read_lease_does_not_shorten_a_longer_one(kind: Kind) {
     let store = Backend::start(kind).await;
     let (one, two) = store.clients().await;
@@ -34,6 +35,9 @@ pub(super) async fn a_short_read_lease_does_not_shorten_a_longer_one(kind: Kind)
     assert_eq!(long.status().await.unwrap(), None);
 }
 
+/// Derived from a fix in Redisson.
+/// Redisson: `RedissonReadWriteLockTest` (`testReadLockExpiration`,
+/// `testReadLockLeaseTimeoutDiffThreadsRRW`).
 pub(super) async fn the_lock_expires_with_its_longest_remaining_lease(kind: Kind) {
     let store = Backend::start(kind).await;
     let (one, two) = store.clients().await;
@@ -57,6 +61,7 @@ pub(super) async fn the_lock_expires_with_its_longest_remaining_lease(kind: Kind
     assert!(waited >= SECOND * 3 && waited < limit(kind, SECOND * 3));
 }
 
+/// Redisson: `RedissonReadWriteLockTest` (`testReadLockExpirationRenewal`).
 pub(super) async fn renewed_readers_outlive_their_ttl(kind: Kind) {
     let store = Backend::start(kind).await;
     let (one, two) = store.clients().await;
@@ -81,6 +86,7 @@ pub(super) async fn renewed_readers_outlive_their_ttl(kind: Kind) {
         .unwrap();
 }
 
+/// Redisson: `RedissonReadWriteLockTest` (`testWR`).
 pub(super) async fn releasing_a_read_hold_does_not_affect_the_owners_write_hold(kind: Kind) {
     let store = Backend::start(kind).await;
     let (one, two) = store.clients().await;
@@ -95,6 +101,7 @@ pub(super) async fn releasing_a_read_hold_does_not_affect_the_owners_write_hold(
     assert_eq!(lock.status().await.unwrap(), None);
 }
 
+/// Derived from Redisson's source; no public report is known.
 pub(super) async fn the_read_lease_applies_after_a_downgrade(kind: Kind) {
     let store = Backend::start(kind).await;
     let (one, two) = store.clients().await;
@@ -113,6 +120,7 @@ pub(super) async fn the_read_lease_applies_after_a_downgrade(kind: Kind) {
     assert!(begun.elapsed() < limit(kind, SECOND));
 }
 
+/// Redisson: `RedissonReadWriteLockTest` (`testForceUnlock`).
 pub(super) async fn force_unlock_is_a_loss_for_readers_and_writers(kind: Kind) {
     let store = Backend::start(kind).await;
     let (one, two) = store.clients().await;
@@ -143,6 +151,9 @@ pub(super) async fn a_downgrade_fails_after_an_intervening_writer(kind: Kind) {
     }
 }
 
+/// Related: <https://github.com/lukas-krecan/ShedLock/issues/2583>
+/// Redisson: `RedissonReadWriteLockTest` (`testReadLockLeaseTimeoutDiffThreadsWRR`,
+/// `testExpireRead`, `testExpireWrite`).
 pub(super) async fn a_late_read_or_write_release_returns_lost(kind: Kind) {
     let store = Backend::start(kind).await;
     let (one, two) = store.clients().await;

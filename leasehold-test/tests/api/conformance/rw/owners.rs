@@ -7,6 +7,8 @@ use tokio::time::sleep;
 
 use crate::timing::{at_once, busy_timeout};
 
+/// Report: <https://github.com/redisson/redisson/issues/758>
+/// Redisson: `RedissonReadWriteLockTest` (`testWriteReadReentrancy`).
 pub(super) async fn an_owner_can_read_while_it_writes(kind: Kind) {
     let store = Backend::start(kind).await;
     let (one, two) = store.clients().await;
@@ -44,6 +46,9 @@ pub(super) async fn an_owner_that_acquires_the_write_lock_admits_its_waiting_rea
     writer.release().await.unwrap();
 }
 
+/// Report: <https://github.com/redisson/redisson/issues/4796>
+/// Redisson: `RedissonReadWriteLockTest` (`testWriteReadReentrancy`, `testWriteLock`,
+/// `testHoldCount`).
 pub(super) async fn a_reading_owner_cannot_upgrade_to_write(kind: Kind) {
     let store = Backend::start(kind).await;
     let client = store.client().await;
@@ -67,6 +72,8 @@ pub(super) async fn a_reading_owner_cannot_upgrade_to_write(kind: Kind) {
     reader.release().await.unwrap();
 }
 
+/// Redisson: `RedissonReadWriteLockTest` (`testHoldCount`, `testLockUnlock`, `testReentrancy`),
+/// `ReadLockEntryTest`.
 pub(super) async fn read_reentries_are_counted_and_leak_nothing(kind: Kind) {
     let store = Backend::start(kind).await;
     let (one, two) = store.clients().await;
@@ -95,6 +102,8 @@ pub(super) async fn read_reentries_are_counted_and_leak_nothing(kind: Kind) {
     }
 }
 
+/// Report: <https://github.com/redisson/redisson/issues/4217>
+/// Redisson: `RedissonReadWriteLockTest` (`testReadWriteTTL`).
 pub(super) async fn a_read_hold_outlives_the_owners_write_hold(kind: Kind) {
     let store = Backend::start(kind).await;
     let (one, two) = store.clients().await;

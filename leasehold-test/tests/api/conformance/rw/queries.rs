@@ -5,6 +5,9 @@ use std::time::Duration;
 use leasehold::Error;
 use leasehold_test::{Backend, Kind};
 
+/// Report: <https://github.com/redisson/redisson/issues/4400>
+/// Redisson: `RedissonReadWriteLockTest` (`testReadLockIsLocked`, `testIsHeldByCurrentThread`,
+/// `testIsHeldByCurrentThreadOtherThread`, `testIsLocked`, `testIsLockedOtherThread`).
 pub(super) async fn queries_report_readers_and_writers(kind: Kind) {
     let store = Backend::start(kind).await;
     let (one, two) = store.clients().await;
@@ -36,6 +39,7 @@ pub(super) async fn queries_report_readers_and_writers(kind: Kind) {
     assert_eq!(modes().await, (false, false));
 }
 
+/// Redisson: `RedissonReadWriteLockTest` (`testMultiRead`).
 pub(super) async fn a_free_lock_has_no_status(kind: Kind) {
     let store = Backend::start(kind).await;
     let client = store.client().await;
@@ -46,6 +50,7 @@ pub(super) async fn a_free_lock_has_no_status(kind: Kind) {
     assert!(!lock.force_unlock().await.unwrap());
 }
 
+/// Redisson: `RedissonReadWriteLockTest` (`testUnlockFail`).
 pub(super) async fn a_hold_can_be_adopted_only_in_its_own_mode(kind: Kind) {
     let store = Backend::start(kind).await;
     let (one, two) = store.clients().await;

@@ -9,6 +9,7 @@ use leasehold_test::{Backend, Kind, Random};
 
 use crate::timing::busy_timeout;
 
+/// Redisson: `RedissonReadWriteLockTest` (`testMultiRead`).
 pub(super) async fn readers_share_the_lock_and_exclude_writers(kind: Kind) {
     let store = Backend::start(kind).await;
     let (one, two) = store.clients().await;
@@ -27,6 +28,7 @@ pub(super) async fn readers_share_the_lock_and_exclude_writers(kind: Kind) {
     assert_eq!(one.status().await.unwrap(), None);
 }
 
+/// Redisson: `RedissonReadWriteLockTest` (`testWriteLock`).
 pub(super) async fn a_writer_excludes_readers_and_writers(kind: Kind) {
     let store = Backend::start(kind).await;
     let (one, two) = store.clients().await;
@@ -66,6 +68,8 @@ impl Resource {
     }
 }
 
+/// Redisson: `RedissonReadWriteLockTest` (`testConcurrency_SingleInstance`,
+/// `testConcurrencyLoop_MultiInstance`, `testConcurrency_MultiInstance`).
 pub(super) async fn random_readers_and_writers_never_overlap(kind: Kind) {
     let store = Backend::start(kind).await;
     let resource = Arc::new(Resource::default());
@@ -101,6 +105,7 @@ pub(super) async fn random_readers_and_writers_never_overlap(kind: Kind) {
     assert_eq!(clients[0].rw_lock("m").status().await.unwrap(), None);
 }
 
+/// Report: <https://github.com/symfony/symfony/issues/65116>
 pub(super) async fn a_former_reader_does_not_weaken_the_next_write_lock(kind: Kind) {
     let store = Backend::start(kind).await;
     let (one, two) = store.clients().await;

@@ -44,6 +44,8 @@ pub(super) async fn a_writer_is_woken_by_the_last_reader(kind: Kind) {
     assert_woken_only_by_messages(&two);
 }
 
+/// Report: <https://github.com/redisson/redisson/issues/1542>
+/// Redisson: `RedissonReadWriteLockTest` (`testWriteRead`).
 pub(super) async fn all_waiting_readers_acquire_together(kind: Kind) {
     let store = Backend::start(kind).await;
     let (one, two) = store.clients().await;

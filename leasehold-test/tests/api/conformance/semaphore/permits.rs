@@ -14,6 +14,7 @@ async fn free(semaphore: &Semaphore) -> i64 {
     semaphore.available_permits().await.unwrap()
 }
 
+/// Redisson: `RedissonSemaphoreTest` (`testTrySetPermits`).
 pub(super) async fn permits_are_set_once(kind: Kind) {
     let store = Backend::start(kind).await;
     let (one, two) = store.clients().await;
@@ -28,6 +29,7 @@ pub(super) async fn permits_are_set_once(kind: Kind) {
     assert_eq!(free(&semaphore).await, 0);
 }
 
+/// Redisson: `RedissonSemaphoreTest` (`testTrySetPermits`).
 pub(super) async fn a_semaphore_with_a_ttl_expires(kind: Kind) {
     let store = Backend::start(kind).await;
     let semaphore = store.client().await.semaphore("s");
@@ -40,6 +42,7 @@ pub(super) async fn a_semaphore_with_a_ttl_expires(kind: Kind) {
     assert!(semaphore.try_set_permits(1).await.unwrap());
 }
 
+/// Redisson: `RedissonSemaphoreTest` (`testAcquireWithoutSetPermits`).
 pub(super) async fn released_permits_can_be_acquired_without_initialization(kind: Kind) {
     let store = Backend::start(kind).await;
     let semaphore = store.client().await.semaphore("s");
@@ -49,6 +52,8 @@ pub(super) async fn released_permits_can_be_acquired_without_initialization(kind
     assert_eq!(free(&semaphore).await, 0);
 }
 
+/// Report: <https://github.com/redisson/redisson/issues/5066>
+/// Redisson: `RedissonSemaphoreTest` (`testReleaseWithoutPermits`).
 pub(super) async fn a_release_initializes_a_missing_semaphore(kind: Kind) {
     let store = Backend::start(kind).await;
     let semaphore = store.client().await.semaphore("s");
@@ -57,6 +62,7 @@ pub(super) async fn a_release_initializes_a_missing_semaphore(kind: Kind) {
     assert!(!semaphore.try_set_permits(5).await.unwrap());
 }
 
+/// Redisson: `RedissonSemaphoreTest` (`testReleaseAcquire`).
 pub(super) async fn available_permits_tracks_acquires_and_releases(kind: Kind) {
     let store = Backend::start(kind).await;
     let semaphore = store.client().await.semaphore("s");
@@ -71,6 +77,7 @@ pub(super) async fn available_permits_tracks_acquires_and_releases(kind: Kind) {
     assert_eq!(free(&semaphore).await, 10);
 }
 
+/// Redisson: `RedissonSemaphoreTest` (`testAddPermits`).
 pub(super) async fn added_permits_are_available_immediately(kind: Kind) {
     let store = Backend::start(kind).await;
     let semaphore = store.client().await.semaphore("s");
@@ -83,6 +90,7 @@ pub(super) async fn added_permits_are_available_immediately(kind: Kind) {
     assert_eq!(free(&semaphore).await, 9);
 }
 
+/// Redisson: `RedissonSemaphoreTest` (`testReducePermits`).
 pub(super) async fn removing_permits_can_make_the_count_negative(kind: Kind) {
     let store = Backend::start(kind).await;
     let semaphore = store.client().await.semaphore("s");
@@ -97,6 +105,7 @@ pub(super) async fn removing_permits_can_make_the_count_negative(kind: Kind) {
     assert_eq!(free(&semaphore).await, 0);
 }
 
+/// Redisson: `RedissonSemaphoreTest` (`testDrainPermits`).
 pub(super) async fn drain_permits_acquires_all_available_permits(kind: Kind) {
     let store = Backend::start(kind).await;
     let semaphore = store.client().await.semaphore("s");
@@ -109,6 +118,7 @@ pub(super) async fn drain_permits_acquires_all_available_permits(kind: Kind) {
     assert!(!semaphore.try_acquire().await.unwrap());
 }
 
+/// Redisson: `RedissonSemaphoreTest` (`testReleaseIfExists`).
 pub(super) async fn release_if_exists_requires_an_existing_semaphore(kind: Kind) {
     let store = Backend::start(kind).await;
     let semaphore = store.client().await.semaphore("s");
@@ -118,6 +128,7 @@ pub(super) async fn release_if_exists_requires_an_existing_semaphore(kind: Kind)
     assert_eq!(free(&semaphore).await, 1);
 }
 
+/// Redisson: `RedissonSemaphoreTest` (`testTrySetPermits`).
 pub(super) async fn a_deleted_semaphore_can_be_initialized_again(kind: Kind) {
     let store = Backend::start(kind).await;
     let semaphore = store.client().await.semaphore("s");
@@ -129,6 +140,7 @@ pub(super) async fn a_deleted_semaphore_can_be_initialized_again(kind: Kind) {
     assert_eq!(free(&semaphore).await, 4);
 }
 
+/// Redisson: `RedissonSemaphoreTest` (`testZero`).
 pub(super) async fn bad_input_is_rejected_before_any_request(kind: Kind) {
     let store = Backend::start(kind).await;
     let client = store.client().await;
@@ -181,6 +193,7 @@ pub(super) async fn names_do_not_share_permits(kind: Kind) {
     assert!(!one.try_acquire().await.unwrap());
 }
 
+/// Derived from Redisson's source; no public report is known.
 pub(super) async fn a_non_integer_value_is_rejected_and_left_unchanged(kind: Kind) {
     let store = Backend::start(kind).await;
     let client = store.client().await;

@@ -35,6 +35,7 @@ fn assert_no_leaks(client: &Client) {
     assert_eq!(seen.left(), 0, "{seen:?}");
 }
 
+/// Redisson: `RedissonSemaphoreTest` (`testBlockingAcquire`).
 pub(super) async fn a_waiter_is_woken_by_a_release(kind: Kind) {
     let store = Backend::start(kind).await;
     let (one, two) = store.clients().await;
@@ -50,6 +51,8 @@ pub(super) async fn a_waiter_is_woken_by_a_release(kind: Kind) {
     assert_no_leaks(&two);
 }
 
+/// Report: <https://github.com/redisson/redisson/issues/6664>
+/// Redisson: `RedissonSemaphoreTest` (`testBlockingNAcquire`).
 pub(super) async fn a_waiter_for_several_permits_acquires_once_enough_are_available(kind: Kind) {
     let store = Backend::start(kind).await;
     let (one, two) = store.clients().await;
@@ -64,6 +67,7 @@ pub(super) async fn a_waiter_for_several_permits_acquires_once_enough_are_availa
     assert_eq!(semaphore.available_permits().await.unwrap(), 0);
 }
 
+/// Redisson: `RedissonSemaphoreTest` (`testAcquireAfterAddPermits`).
 pub(super) async fn adding_permits_wakes_a_waiter(kind: Kind) {
     let store = Backend::start(kind).await;
     let (one, two) = store.clients().await;
@@ -87,6 +91,7 @@ pub(super) async fn setting_permits_wakes_a_waiter(kind: Kind) {
     assert_notified(kind, &two, waiting).await;
 }
 
+/// Report: <https://github.com/redisson/redisson/issues/4401>
 pub(super) async fn a_timed_acquire_times_out(kind: Kind) {
     let store = Backend::start(kind).await;
     let client = store.client().await;
@@ -98,6 +103,7 @@ pub(super) async fn a_timed_acquire_times_out(kind: Kind) {
     assert_no_leaks(&client);
 }
 
+/// Redisson: `RedissonSemaphoreTest` (`testTryNAcquire`).
 pub(super) async fn try_acquire_for_acquires_permits_that_are_released_in_time(kind: Kind) {
     let store = Backend::start(kind).await;
     let (one, two) = store.clients().await;
@@ -118,6 +124,7 @@ pub(super) async fn try_acquire_for_acquires_permits_that_are_released_in_time(k
     assert_no_timer_wake(&two);
 }
 
+/// Related: <https://github.com/redisson/redisson/issues/2095>
 pub(super) async fn releasing_several_permits_wakes_several_waiters(kind: Kind) {
     let store = Backend::start(kind).await;
     let (one, two) = store.clients().await;
@@ -179,10 +186,13 @@ async fn contend(store: &Backend, permits: u32, takes: fn(usize) -> u32) {
     assert_eq!(free, i64::from(permits));
 }
 
+/// Redisson: `RedissonSemaphoreTest` (`testConcurrency_SingleInstance`,
+/// `testConcurrencyLoop_MultiInstance`, `testConcurrency_MultiInstance_1_permits`).
 pub(super) async fn a_single_permit_provides_mutual_exclusion(kind: Kind) {
     contend(&Backend::start(kind).await, 1, |_| 1).await;
 }
 
+/// Redisson: `RedissonSemaphoreTest` (`testConcurrencyLoopMax_MultiInstance`).
 pub(super) async fn acquiring_all_permits_excludes_single_permit_holders(kind: Kind) {
     let max = i32::MAX.unsigned_abs();
     let takes = |turn| {
