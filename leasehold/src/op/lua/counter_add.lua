@@ -1,4 +1,5 @@
 -- Adds to an integer counter. A missing key counts as 0, and an overflow changes nothing.
+-- Not idempotent.
 -- KEYS[1]  the counter
 -- ARGV[1]  the increment
 -- reply    a string: the previous value | nil: the key was missing

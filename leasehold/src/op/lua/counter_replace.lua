@@ -1,4 +1,5 @@
 -- Replaces or deletes a counter if its value is within an inclusive range.
+-- Not idempotent. The caller infers from the previous value whether it was replaced.
 -- KEYS[1]  the counter; a missing key counts as 0
 -- ARGV[1]  the new value, or empty to delete the key
 -- ARGV[2]  minimum

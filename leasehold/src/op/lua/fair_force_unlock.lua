@@ -1,5 +1,6 @@
 -- Force-unlocks a fair lock and notifies the first waiter. Rejects a key that is not a mutex.
 -- `force_unlock_mutex` runs the mutex script with the given KEYS and ARGV.
+-- Not idempotent: a retry could remove the next holder's lock.
 -- KEYS[1]  to KEYS[4]: the lock and its queue
 -- ARGV[1]  the lock's channel
 -- ARGV[2]  PUBLISH or SPUBLISH

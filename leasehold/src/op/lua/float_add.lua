@@ -1,5 +1,6 @@
 -- Adds to a float counter. A missing key counts as 0.
 -- Other libraries read the value, so it is written without an exponent, in the fewest digits.
+-- Not idempotent.
 -- KEYS[1]  the counter
 -- ARGV[1]  the increment
 -- reply    a string: the previous value | nil: the key was missing

@@ -1,4 +1,5 @@
 -- Deletes the claim and the run record of a job.
+-- Not idempotent: a retry could delete the claim of a run that the first request allowed.
 -- KEYS[1]  the job's last claim
 -- KEYS[2]  the run record
 -- reply    the number of deleted keys

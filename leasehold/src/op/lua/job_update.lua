@@ -1,4 +1,5 @@
 -- Records how a job's run ended, or when a claim without a run was first seen. Idempotent.
+-- It does not check the lock, which the run may have lost.
 -- KEYS[1]  the run record
 -- ARGV[1]  success or failure: replace the run with the value's ID | observed: keep the first value
 --          with this ID

@@ -1,4 +1,5 @@
 -- Acquires several mutexes, or none of them. Idempotent.
+-- If a retry finds that one of the locks has been lost, the caller must release them all.
 -- KEYS     the locks; the caller waits for KEYS[1]
 -- ARGV     one hold ID per lock, then the TTL in ms; a longer TTL is kept
 -- reply    nil: acquired | -3: the caller holds only some of the locks

@@ -1,4 +1,5 @@
 -- Force-unlocks a mutex and notifies the waiters. Rejects a key that is not a mutex.
+-- Not idempotent: a retry could remove the next holder's lock.
 -- KEYS[1]  the lock
 -- ARGV[1]  channel
 -- ARGV[2]  PUBLISH or SPUBLISH

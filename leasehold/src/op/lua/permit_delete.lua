@@ -1,4 +1,5 @@
 -- Deletes a semaphore, including its acquired permits.
+-- Not idempotent.
 -- KEYS[1]  the available count
 -- KEYS[2]  the acquired permits
 -- reply    1: deleted | 0: it did not exist

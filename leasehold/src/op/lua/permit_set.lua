@@ -1,4 +1,5 @@
 -- Sets or changes the total number of permits of a semaphore, and notifies the waiters.
+-- Not idempotent, except in the mode `all`. The count keeps its TTL.
 -- KEYS[1]  the available count
 -- KEYS[2]  the acquired permits
 -- ARGV[1]  new: set it if the semaphore is missing | all: set it | more: add to it

@@ -1,4 +1,5 @@
 -- Force-unlocks a plain lock and notifies the waiters. Rejects a value that is too long for a lock.
+-- Not idempotent: a retry could remove the next holder's lock.
 -- KEYS[1]  the lock
 -- ARGV[1]  channel
 -- ARGV[2]  PUBLISH or SPUBLISH

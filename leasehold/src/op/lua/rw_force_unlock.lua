@@ -1,4 +1,5 @@
 -- Force-unlocks a read-write lock and notifies the waiters. Rejects any other key.
+-- Not idempotent: a retry could remove the next holder's lock.
 -- KEYS[1]  the lock
 -- ARGV[1]  the prefix of the lease keys
 -- ARGV[2]  channel

@@ -1,6 +1,8 @@
 -- Lowers the count of a read or write hold. At 0, releases the hold. Idempotent.
 -- The lock expires with its longest remaining hold. The script only searches for that if the
 -- released hold may have been the longest, so most readers never scan the others.
+-- The TTL is kept if a lease is unknown, or if about 1000 readers do not complete the search.
+-- A reduced TTL is published, because waiters sleep until the old one.
 -- KEYS[1]  the lock
 -- KEYS[2]  the first lease key, for a read hold
 -- ARGV[1]  the hold's field

@@ -1,5 +1,6 @@
 -- Acquires the write lock for the only reader, which keeps its read hold. Idempotent.
 -- The first write of a successful upgrade is one that a server at maxmemory rejects.
+-- A lock with more than 128 fields is busy, even if the other readers have expired.
 -- KEYS[1]  the lock
 -- KEYS[2]  the read hold's first lease key
 -- KEYS[3]  the fencing token counter, if fenced
