@@ -1,5 +1,6 @@
-//! Regression tests for defects reported against other lock libraries. Each name starts with the ID
-//! of its case in `docs/bug-cases.md`.
+//! Regression tests for defects of other lock libraries. Each doc comment names the source:
+//! `Report:` links to the public report, `Related:` to one on the same subject, and `Derived from`
+//! names any other source.
 
 use leasehold::{Client, Mutex, MutexGuard, testing};
 use leasehold_test::{Backend, Kind, eventually, waiters_parked};

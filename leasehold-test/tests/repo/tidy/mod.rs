@@ -14,9 +14,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use rules::{
     ASYNC_ONLY, LAYERS, UNLAYERED, UPWARD_DEPENDENCIES, dependencies, forbidden_words,
-    foreign_types, found, functions, guards, included_scripts, is_case, links, may_use,
-    module_path, named_tests, other_locks, public_methods, roots, script_header, tests_of_suites,
-    too_long, too_wide, used_modules,
+    foreign_types, found, guards, included_scripts, links, may_use, module_path, named_tests,
+    other_locks, public_methods, roots, script_header, tests_without_a_source, too_long, too_wide,
+    used_modules,
 };
 use source::{blank, clean, each, files, read, repository};
 
@@ -327,24 +327,17 @@ fn every_test_that_the_guarantees_name_exists() {
 }
 
 #[test]
-fn the_table_of_bug_cases_is_exact() {
-    let named = tests_of_suites(&read("docs/bug-cases.md"));
-    assert_eq!(missing_tests(&named), Vec::<&String>::new());
-    let page = read("leasehold-test/redisson.md");
-    let redisson_tests = tests_of_suites(&page);
-    assert_eq!(missing_tests(&redisson_tests), Vec::<&String>::new());
-    let mut unnamed = vec![];
-    for (path, text) in files("leasehold-test/tests/redis/bug_cases", "rs") {
-        let cases = functions(&clean(&text))
-            .into_iter()
-            .filter(|name| is_case(name));
-        unnamed.extend(
-            cases
-                .filter(|name| !named.contains(name))
-                .map(|name| (path.clone(), name)),
-        );
-    }
-    assert_eq!(unnamed, vec![], "tests missing from docs/bug-cases.md");
+fn every_bug_case_names_its_source() {
+    each(
+        "leasehold-test/tests/redis/bug_cases",
+        "rs",
+        |path, text| {
+            if path == "mod.rs" {
+                return vec![];
+            }
+            tests_without_a_source(text)
+        },
+    );
 }
 
 #[test]

@@ -1,9 +1,9 @@
 //! Shows that each rule detects a violation.
 
 use super::rules::{
-    LAYERS, UNLAYERED, dependencies, forbidden_words, foreign_types, functions, guards,
-    included_scripts, is_case, links, may_use, named_tests, other_locks, public_methods, roots,
-    script_header, tests_of_suites, too_long, too_wide, used_modules,
+    LAYERS, UNLAYERED, dependencies, forbidden_words, foreign_types, guards, included_scripts,
+    links, may_use, named_tests, other_locks, public_methods, roots, script_header,
+    tests_without_a_source, too_long, too_wide, used_modules,
 };
 use super::source::{clean, code_lines};
 
@@ -153,14 +153,16 @@ fn detects_forbidden_words() {
 fn extracts_test_names_and_links() {
     let page = "`not_a_test`\n## Test index\n| x | `a_b_c`, `appendonly` `Mutex::lock_for_ever` |";
     assert_eq!(named_tests(page), ["a_b_c"]);
-    assert_eq!(
-        tests_of_suites("| X | `a: b_c`, `d`, `e: f` |"),
-        ["b_c", "f"]
-    );
-    assert_eq!(
-        functions("fn a_b() {}\nasync fn c(x: fn()) {}"),
-        ["a_b", "c"]
-    );
-    assert!(is_case("wd_02_it_holds") && !is_case("no_case") && !is_case("hold"));
     assert_eq!(links("[a](b/c.md#d) [e](https://x) [f](#g)"), ["b/c.md"]);
+}
+
+#[test]
+fn detects_a_bug_case_without_a_source() {
+    let text = "on_server! {\n    a,\n    b,\n}\n\nasync fn a() {}\n\n\
+                /// Report: <https://x>\nasync fn b() {}\n\n\
+                #[tokio::test]\nasync fn c() {}\n\nasync fn helper() {}\n";
+    assert_eq!(
+        tests_without_a_source(text),
+        ["a names no source", "c names no source"]
+    );
 }

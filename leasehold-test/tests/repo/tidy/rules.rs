@@ -344,29 +344,24 @@ pub(crate) fn named_tests(page: &str) -> Vec<String> {
     names.map(str::to_owned).collect()
 }
 
-/// Returns the test names that a page writes as `suite: name`.
-pub(crate) fn tests_of_suites(page: &str) -> Vec<String> {
-    let quoted = page.split('`').skip(1).step_by(2);
-    let names = quoted.filter_map(|text| text.split_once(": "));
-    names.map(|(_, name)| name.to_owned()).collect()
-}
-
-/// Returns the names of all functions.
-pub(crate) fn functions(code: &str) -> Vec<String> {
-    let starts = code
-        .match_indices("fn ")
-        .filter(|(at, _)| is_start_of_word(code, *at));
-    starts
-        .map(|(at, _)| word(&code[at + 3..]).to_owned())
-        .collect()
-}
-
-/// Returns `true` if a test name starts with a bug case ID, such as `wd_02_`.
-pub(crate) fn is_case(name: &str) -> bool {
-    let mut parts = name.split('_');
-    let group = parts.next().is_some_and(|group| group.len() == 2);
-    let number = |text: &str| text.len() == 2 && text.bytes().all(|b| b.is_ascii_digit());
-    group && parts.next().is_some_and(number)
+/// Finds the tests whose doc comment names no source. A test is a function that has a test
+/// attribute, or that starts a line in a macro's list.
+pub(crate) fn tests_without_a_source(text: &str) -> Vec<String> {
+    const SOURCES: [&str; 3] = ["/// Report: <", "/// Related: <", "/// Derived from "];
+    let is_listed = |name: &str| {
+        let mut rests = text
+            .lines()
+            .filter_map(|line| line.trim().strip_prefix(name));
+        rests.any(|rest| rest == "," || rest.ends_with("_thread,") || rest.starts_with(" with "))
+    };
+    let unsourced = text.split("\n\n").filter_map(|item| {
+        let (header, rest) = item.split_once("async fn ")?;
+        let name = word(rest);
+        let is_test = header.contains("#[tokio::test") || is_listed(name);
+        let has_source = SOURCES.iter().any(|source| header.contains(source));
+        (is_test && !has_source).then(|| format!("{name} names no source"))
+    });
+    unsourced.collect()
 }
 
 /// Returns a page's links to files in this repository.
