@@ -79,7 +79,7 @@ async fn constant_backoff_has_no_jitter() {
 /// Report: <https://github.com/redisson/redisson/issues/5002>
 /// Redisson: `RedissonSpinLockTest` (`testTryLockWait`).
 #[tokio::test(start_paused = true)]
-async fn sp_02_the_last_delay_is_clamped_to_the_timeout() {
+async fn the_last_delay_is_clamped_to_the_timeout() {
     let backoff = Backoff::exponential(64 * MILLI, 2 * SECOND, 2);
     let delays = delays(backoff, SECOND).await;
     assert!((3..=7).contains(&delays.len()), "{delays:?}");
@@ -166,7 +166,7 @@ async fn a_polling_holders_release_wakes_a_subscribed_waiter() {
 ///
 /// Report: <https://github.com/redisson/redisson/issues/4197>
 #[tokio::test]
-async fn sp_01_a_lock_granted_at_the_deadline_is_returned_or_released() {
+async fn a_lock_granted_at_the_deadline_is_returned_or_released() {
     let server = Server::start().await;
     let proxy = Proxy::start(server.port()).await;
     for direction in [Direction::Requests, Direction::Replies] {
@@ -174,7 +174,7 @@ async fn sp_01_a_lock_granted_at_the_deadline_is_returned_or_released() {
     }
     let far = Client::connect(&proxy.url()).await.unwrap();
     let near = Client::connect(&server.url()).await.unwrap();
-    let mut random = Random::seeded("sp_01_a_lock_granted_at_the_deadline");
+    let mut random = Random::seeded("a_lock_granted_at_the_deadline");
     let mut rounds = tokio::task::JoinSet::new();
     for round in 0..60 {
         let name = format!("m:{round}");

@@ -141,7 +141,7 @@ async fn an_unreplicated_hold_is_lost_after_a_cluster_failover() {
 
 /// Report: <https://github.com/redisson/redisson/issues/7264>
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn ps_08_waiters_are_woken_after_their_master_restarts() {
+async fn waiters_are_woken_after_their_master_restarts() {
     const NAMES: usize = 30;
     let mut cluster = Cluster::start_with(3, &DURABLE).await;
     let (one, two) = (client(&cluster).await, client(&cluster).await);
@@ -261,7 +261,7 @@ async fn the_client_switches_from_a_hung_master_after_failover() {
 ///
 /// Report: <https://github.com/redisson/redisson/issues/1577>
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn cl_03_a_redirect_loop_is_bounded() {
+async fn a_redirect_loop_is_bounded() {
     let cluster = Cluster::start().await;
     let client = client(&cluster).await;
     let from = cluster.master_of("x", None).await;
@@ -284,7 +284,7 @@ async fn cl_03_a_redirect_loop_is_bounded() {
 ///
 /// Report: <https://github.com/redisson/redisson/issues/6867>
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn cl_04_holds_in_many_slots_are_renewed_through_one_endpoint() {
+async fn holds_in_many_slots_are_renewed_through_one_endpoint() {
     let cluster = Cluster::start_with(1, &[]).await;
     let client = connect(&cluster.servers[0].url()).await;
     let ttl = Duration::from_secs(3);
@@ -303,7 +303,7 @@ async fn cl_04_holds_in_many_slots_are_renewed_through_one_endpoint() {
 /// Redisson: `PublishSubscribeTest`
 /// (`testSubscribeNoTimeoutReleasesSemaphoreIfEntryIsMissing`).
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn cl_06_an_unresponsive_master_blocks_only_its_own_slots() {
+async fn an_unresponsive_master_blocks_only_its_own_slots() {
     let cluster = Cluster::start().await;
     let paused = cluster.master_of("x", None).await;
     // Pause the replica too, to prevent a failover.
@@ -336,7 +336,7 @@ async fn cl_06_an_unresponsive_master_blocks_only_its_own_slots() {
 
 /// Report: <https://github.com/conductor-oss/conductor/issues/665>
 #[tokio::test]
-async fn au_04_the_error_names_a_missing_cluster_permission() {
+async fn the_error_names_a_missing_cluster_permission() {
     let cluster = Cluster::start().await;
     for server in &cluster.servers {
         let set = ["ACL", "SETUSER", "default", "-cluster"];

@@ -38,7 +38,7 @@ async fn use_once(mutex: Mutex, scenario: usize) {
 /// Report: <https://github.com/redisson/redisson/issues/6328>
 /// Redisson: `RedissonLockHeavyTest` (`lockUnlockRLock`, `tryLockUnlockRLock`).
 #[tokio::test]
-async fn ps_14_memory_does_not_grow_with_the_number_of_lock_names() {
+async fn memory_does_not_grow_with_the_number_of_lock_names() {
     isolated_async(measure_growth()).await;
 }
 

@@ -37,7 +37,7 @@ fn is_under_replicated(error: &Error) -> bool {
 
 /// Report: <https://github.com/redisson/redisson/issues/4621>
 #[tokio::test]
-async fn fo_04_an_under_replicated_acquire_fails_and_is_rolled_back() {
+async fn an_under_replicated_acquire_fails_and_is_rolled_back() {
     let (master, replicas) = start_servers(1).await;
     let client = short_calls(1).connect(&master.url()).await.unwrap();
     let other = connect(&master.url()).await;
@@ -174,7 +174,7 @@ async fn an_acquire_canceled_while_waiting_for_replicas_is_rolled_back() {
 
 /// Report: <https://github.com/redisson/redisson/issues/3253>
 #[tokio::test]
-async fn fo_05_a_slow_replica_does_not_block_if_enough_others_acknowledge() {
+async fn a_slow_replica_does_not_block_if_enough_others_acknowledge() {
     let (master, replicas) = start_servers(2).await;
     replicas[1].pause();
     let rounds = async |client: &Client| {
@@ -221,7 +221,7 @@ async fn concurrent_acquires_share_wait_commands() {
 
 /// Report: <https://github.com/redisson/redisson/issues/5256>
 #[tokio::test]
-async fn fo_07_failover_to_a_replica_that_did_not_acknowledge_loses_the_hold() {
+async fn failover_to_a_replica_that_did_not_acknowledge_loses_the_hold() {
     let (mut master, replicas) = start_servers(2).await;
     let ports = [&master, &replicas[0], &replicas[1]].map(|server| server.port());
     let url = ports.map(|port| format!("127.0.0.1:{port}")).join(",");

@@ -180,7 +180,7 @@ async fn the_master_is_found_at_any_position_in_a_host_list() {
 
 /// Report: <https://github.com/redisson/redisson/issues/1272>
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn fo_01_the_client_switches_from_a_demoted_master() {
+async fn the_client_switches_from_a_demoted_master() {
     let group = Group::pair().await;
     let (one, two) = (connect(&group.url()).await, connect(&group.url()).await);
     wait_for_replication(&group).await;
@@ -208,7 +208,7 @@ async fn fo_01_the_client_switches_from_a_demoted_master() {
 ///
 /// Derived from Redisson's source; no public report is known.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn fo_02_replies_from_a_stale_replica_are_ignored() {
+async fn replies_from_a_stale_replica_are_ignored() {
     let group = Group::pair().await;
     let (one, two) = (connect(&group.url()).await, connect(&group.url()).await);
     wait_for_replication(&group).await;
@@ -265,7 +265,7 @@ async fn an_unresponsive_host_does_not_block_master_discovery() {
 
 /// Report: <https://github.com/conductor-oss/conductor/issues/665>
 #[tokio::test]
-async fn au_04_the_error_names_a_missing_sentinel_permission() {
+async fn the_error_names_a_missing_sentinel_permission() {
     let group = Group::start().await;
     for sentinel in &group.sentinels {
         let set = ["ACL", "SETUSER", "default", "-sentinel"];

@@ -99,7 +99,7 @@ async fn connections_are_named_after_the_label() {
 
 /// Report: <https://github.com/redisson/redisson/issues/4925>
 #[tokio::test]
-async fn kn_07_each_key_and_channel_is_prefixed_once() {
+async fn each_key_and_channel_is_prefixed_once() {
     use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
     let server = Server::start().await;
     let builder = || Client::builder().prefix("p:");

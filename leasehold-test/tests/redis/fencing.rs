@@ -172,7 +172,7 @@ async fn tokens_share_one_sequence_with_java_clients() {
 
 /// Derived from Redisson's source; no public report is known.
 #[tokio::test]
-async fn at_03_tokens_are_exact_up_to_i64_max() {
+async fn tokens_are_exact_up_to_i64_max() {
     let (server, client) = redis().await;
     for start in [1_u64 << 53, (1 << 53) + 1, i64::MAX.unsigned_abs() - 2] {
         server.query::<()>(&["SET", KEY, &start.to_string()]).await;
@@ -192,7 +192,7 @@ async fn at_03_tokens_are_exact_up_to_i64_max() {
 
 /// Report: <https://github.com/redisson/redisson/issues/6510>
 #[tokio::test]
-async fn fn_03_each_name_has_one_counter_and_deleting_it_is_safe() {
+async fn each_name_has_one_counter_and_deleting_it_is_safe() {
     let (server, client) = redis().await;
     for number in 0..100 {
         let name = format!("m:{number}");

@@ -41,7 +41,7 @@ async fn count_with_lock(servers: &[Server]) -> usize {
 
 /// Report: <https://github.com/go-redsync/redsync/issues/72>
 #[tokio::test]
-async fn mr_08_a_lease_starts_before_the_first_request() {
+async fn a_lease_starts_before_the_first_request() {
     let servers = servers(3, &DURABLE).await;
     let mut proxies = vec![];
     for server in &servers {
@@ -77,7 +77,7 @@ async fn mr_08_a_lease_starts_before_the_first_request() {
 
 /// Report: <https://github.com/go-redsync/redsync/pull/147>
 #[tokio::test]
-async fn mr_10_rolling_restarts_with_data_loss_are_reported_as_a_loss() {
+async fn rolling_restarts_with_data_loss_are_reported_as_a_loss() {
     let mut servers = servers(5, &[]).await;
     let urls = || servers.iter().map(Server::url);
     let (one, two) = (clients(urls()).await, clients(urls()).await);
@@ -109,11 +109,11 @@ async fn mr_10_rolling_restarts_with_data_loss_are_reported_as_a_loss() {
 
 /// Report: <https://github.com/samcook/RedLock.net/pull/64>
 #[tokio::test]
-async fn mr_11_no_renewal_follows_a_release() {
+async fn no_renewal_follows_a_release() {
     let servers = servers(3, &DURABLE).await;
     let urls = || servers.iter().map(Server::url);
     let (one, two) = (clients(urls()).await, clients(urls()).await);
-    let mut random = Random::seeded("mr_11");
+    let mut random = Random::seeded("renewal after a release");
     // Each lock is released at about the time of its first renewal.
     let holds = (0..40).map(|number| (number, TTL / 3 - 10 * MILLI + random.up_to(20 * MILLI)));
     let rounds = holds.map(async |(number, hold)| {
@@ -139,7 +139,7 @@ async fn mr_11_no_renewal_follows_a_release() {
 
 /// Report: <https://github.com/leandromoreira/redlock-rb/issues/129>
 #[tokio::test]
-async fn mr_14_one_failing_server_is_outvoted_and_two_are_reported() {
+async fn one_failing_server_is_outvoted_and_two_are_reported() {
     let servers = servers(3, &DURABLE).await;
     let clients = clients(servers.iter().map(Server::url)).await;
     let lock = red_lock(&clients, "x");
@@ -162,7 +162,7 @@ async fn mr_14_one_failing_server_is_outvoted_and_two_are_reported() {
 
 /// Derived from fixes in rslock, node-redlock and redislock.
 #[tokio::test(start_paused = true)]
-async fn mr_15_extreme_durations_neither_panic_nor_exceed_the_wait_timeout() {
+async fn extreme_durations_neither_panic_nor_exceed_the_wait_timeout() {
     let memories = [(); 3].map(|()| leasehold::Memory::new());
     let clients = || {
         memories
@@ -195,7 +195,7 @@ async fn mr_15_extreme_durations_neither_panic_nor_exceed_the_wait_timeout() {
 
 /// Report: <https://github.com/mike-marcacci/node-redlock/issues/313>
 #[tokio::test]
-async fn mr_17_a_release_after_expiry_terminates() {
+async fn a_release_after_expiry_terminates() {
     let mut servers = servers(3, &DURABLE).await;
     let clients = clients(servers.iter().map(Server::url)).await;
     let lock = RedLock::new(&clients, "x").fixed_lease(200 * MILLI);

@@ -8,9 +8,9 @@ use crate::blocking::support::{Fixture, QUIET_PERIOD, WAIT_TIMEOUT, eventually, 
 use crate::timing::{LEASE, busy_timeout};
 
 on_all_stores! {
-    ac_05_a_plain_lock_ignores_an_interrupt,
-    ac_05_an_interrupted_wait_fails_and_holds_nothing,
-    ac_06_a_multi_lock_wait_acquires_all_locks_or_fails,
+    a_plain_lock_ignores_an_interrupt,
+    an_interrupted_wait_fails_and_holds_nothing,
+    a_multi_lock_wait_acquires_all_locks_or_fails,
     an_interrupted_waiter_does_not_block_the_next,
     a_timed_wait_can_be_interrupted,
     a_pending_interrupt_aborts_the_wait_immediately,
@@ -22,7 +22,7 @@ on_all_stores! {
 /// Report: <https://github.com/redisson/redisson/issues/1593>
 /// Redisson: `RedissonLockTest` (`testLockUninterruptibly`), `RedissonSpinLockTest`
 /// (`testLockUninterruptibly`).
-fn ac_05_a_plain_lock_ignores_an_interrupt(fixture: &Fixture) {
+fn a_plain_lock_ignores_an_interrupt(fixture: &Fixture) {
     let (a, b) = (fixture.client(), fixture.client());
     let guard = a.mutex("m").lock().unwrap();
     let interrupt = Interrupt::new();
@@ -43,7 +43,7 @@ fn ac_05_a_plain_lock_ignores_an_interrupt(fixture: &Fixture) {
 
 /// Report: <https://github.com/redisson/redisson/issues/1593>
 /// Redisson: `RedissonLockTest` (`testLockIsNotRenewedAfterInterruptedTryLock`).
-fn ac_05_an_interrupted_wait_fails_and_holds_nothing(fixture: &Fixture) {
+fn an_interrupted_wait_fails_and_holds_nothing(fixture: &Fixture) {
     let (a, b) = (fixture.client(), fixture.client());
     let guard = a.mutex("m").lock().unwrap();
     let interrupt = Interrupt::new();
@@ -62,7 +62,7 @@ fn ac_05_an_interrupted_wait_fails_and_holds_nothing(fixture: &Fixture) {
 
 /// Derived from Redisson's source; no public report is known.
 /// Redisson: `RedissonFasterMultiLockTest` (`testLockUnInterruptibly`).
-fn ac_06_a_multi_lock_wait_acquires_all_locks_or_fails(fixture: &Fixture) {
+fn a_multi_lock_wait_acquires_all_locks_or_fails(fixture: &Fixture) {
     let (a, b) = (fixture.client(), fixture.client());
     let names = ["m1", "m2", "m3"];
     let busy = a.mutex("m2").lock().unwrap();

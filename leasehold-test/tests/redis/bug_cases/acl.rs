@@ -1,4 +1,4 @@
-//! AU: ACL users with access to a lock's key but not to its channel or helper keys.
+//! ACL users with access to a lock's key but not to its channel or helper keys.
 
 use std::time::Duration;
 
@@ -10,8 +10,8 @@ use crate::bug_cases::keys::assert_idle;
 use crate::bug_cases::{on_server, waiter};
 
 on_server! {
-    au_01_a_release_succeeds_without_permission_to_publish: current_thread,
-    au_02_a_release_needs_access_only_to_the_lock_key: current_thread,
+    a_release_succeeds_without_permission_to_publish: current_thread,
+    a_release_needs_access_only_to_the_lock_key: current_thread,
 }
 
 /// Returns a client restricted by these ACL rules, and an unrestricted one.
@@ -33,7 +33,7 @@ async fn restricted_clients(server: &Server, rules: &[&str]) -> (Client, Client)
 }
 
 /// Report: <https://github.com/redis/redis/issues/12418>
-async fn au_01_a_release_succeeds_without_permission_to_publish(server: Server) {
+async fn a_release_succeeds_without_permission_to_publish(server: Server) {
     let (a, b) = restricted_clients(&server, &["~*"]).await;
     let lease = Duration::from_secs(2);
     let mutex = a.mutex("x").ttl(lease);
@@ -61,7 +61,7 @@ async fn au_01_a_release_succeeds_without_permission_to_publish(server: Server) 
 }
 
 /// Report: <https://github.com/redisson/redisson/issues/5439>
-async fn au_02_a_release_needs_access_only_to_the_lock_key(server: Server) {
+async fn a_release_needs_access_only_to_the_lock_key(server: Server) {
     let (a, b) = restricted_clients(&server, &["~app:*"]).await;
     let guard = a.mutex("app:x").ttl(TTL).lock().await.unwrap();
     let waiting = waiter(&b, &b.mutex("app:x")).await;

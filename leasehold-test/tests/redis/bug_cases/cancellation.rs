@@ -1,4 +1,4 @@
-//! AC: dropped futures, failed releases and unresponsive stores.
+//! Dropped futures, failed releases and unresponsive stores.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -13,20 +13,20 @@ use crate::bug_cases::on_stores;
 
 on_stores! {
     memory: Memory [
-        ac_04_futures_in_one_task_do_not_share_ownership,
-        ac_08_a_cancelled_task_still_releases_its_lock,
+        futures_in_one_task_do_not_share_ownership,
+        a_cancelled_task_still_releases_its_lock,
     ]
     local: Local [
-        ac_04_futures_in_one_task_do_not_share_ownership,
-        ac_08_a_cancelled_task_still_releases_its_lock,
+        futures_in_one_task_do_not_share_ownership,
+        a_cancelled_task_still_releases_its_lock,
     ]
     redis: Redis [
-        ac_02_a_dropped_acquire_is_rolled_back,
-        ac_03_a_dropped_release_completes_in_the_background,
-        ac_04_futures_in_one_task_do_not_share_ownership,
-        ac_08_a_cancelled_task_still_releases_its_lock,
-        ac_11_the_wait_timeout_applies_when_the_server_hangs,
-        ac_11_the_wait_timeout_applies_when_the_server_is_down,
+        a_dropped_acquire_is_rolled_back,
+        a_dropped_release_completes_in_the_background,
+        futures_in_one_task_do_not_share_ownership,
+        a_cancelled_task_still_releases_its_lock,
+        the_wait_timeout_applies_when_the_server_hangs,
+        the_wait_timeout_applies_when_the_server_is_down,
     ]
 }
 
@@ -41,7 +41,7 @@ fn server(backend: &mut Backend) -> &mut Server {
 
 /// Report: <https://github.com/leandromoreira/redlock-rb/issues/76>
 /// Redisson: `RedissonLockTest` (`testLockIsNotRenewedAfterInterruptedTryLock`).
-async fn ac_02_a_dropped_acquire_is_rolled_back(mut backend: Backend) {
+async fn a_dropped_acquire_is_rolled_back(mut backend: Backend) {
     let (a, b) = backend.clients().await;
     // Load the scripts before pausing the server.
     a.mutex("x").lock().await.unwrap().release().await.unwrap();
@@ -62,7 +62,7 @@ async fn ac_02_a_dropped_acquire_is_rolled_back(mut backend: Backend) {
 }
 
 /// Report: <https://github.com/redis/redis-py/issues/3847>
-async fn ac_03_a_dropped_release_completes_in_the_background(mut backend: Backend) {
+async fn a_dropped_release_completes_in_the_background(mut backend: Backend) {
     let (a, b) = backend.clients().await;
     let guard = a
         .mutex("x")
@@ -89,7 +89,7 @@ async fn ac_03_a_dropped_release_completes_in_the_background(mut backend: Backen
 }
 
 /// Report: <https://github.com/NoneGG/aredis/issues/119>
-async fn ac_04_futures_in_one_task_do_not_share_ownership(backend: Backend) {
+async fn futures_in_one_task_do_not_share_ownership(backend: Backend) {
     let client = backend.client().await;
     let mutex = client.mutex("x");
     let inside = AtomicU32::new(0);
@@ -122,7 +122,7 @@ async fn ac_04_futures_in_one_task_do_not_share_ownership(backend: Backend) {
 }
 
 /// Report: <https://github.com/spring-projects/spring-integration/issues/11049>
-async fn ac_08_a_cancelled_task_still_releases_its_lock(backend: Backend) {
+async fn a_cancelled_task_still_releases_its_lock(backend: Backend) {
     let (a, c) = backend.clients().await;
     let (held, wait) = tokio::sync::oneshot::channel();
     let mutex = a.mutex("x").fixed_lease(Duration::from_secs(60));
@@ -155,7 +155,7 @@ async fn ac_08_a_cancelled_task_still_releases_its_lock(backend: Backend) {
 }
 
 /// Report: <https://github.com/redisson/redisson/issues/2801>
-async fn ac_11_the_wait_timeout_applies_when_the_server_hangs(mut backend: Backend) {
+async fn the_wait_timeout_applies_when_the_server_hangs(mut backend: Backend) {
     let client = backend.build(long_timeouts()).await;
     client
         .mutex("x")
@@ -185,7 +185,7 @@ async fn ac_11_the_wait_timeout_applies_when_the_server_hangs(mut backend: Backe
 
 /// Report: <https://github.com/redisson/redisson/issues/2801>
 /// Redisson: `RedissonLockTest` (`testRedisFailed`).
-async fn ac_11_the_wait_timeout_applies_when_the_server_is_down(mut backend: Backend) {
+async fn the_wait_timeout_applies_when_the_server_is_down(mut backend: Backend) {
     let client = backend.build(long_timeouts()).await;
     server(&mut backend).kill();
     let mutex = client.mutex("x");
@@ -202,7 +202,7 @@ async fn ac_11_the_wait_timeout_applies_when_the_server_is_down(mut backend: Bac
 
 /// Report: <https://github.com/redisson/redisson/issues/2801>
 #[tokio::test]
-async fn ac_11_connecting_to_an_unresponsive_server_times_out() {
+async fn connecting_to_an_unresponsive_server_times_out() {
     let unresponsive = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let url = format!("redis://{}/", unresponsive.local_addr().unwrap());
     let builder = long_timeouts().connect_timeout(Duration::from_millis(300));
@@ -218,7 +218,7 @@ async fn ac_11_connecting_to_an_unresponsive_server_times_out() {
 /// Report: <https://github.com/redisson/redisson/issues/2801>
 /// Redisson: `RedissonLockTest` (`testRedisFailed`).
 #[tokio::test]
-async fn ac_11_a_refused_connection_fails_immediately() {
+async fn a_refused_connection_fails_immediately() {
     let closed = Port::reserve();
     let url = format!("redis://127.0.0.1:{}/", closed.number());
     let error = step("the error", long_timeouts().connect(&url))

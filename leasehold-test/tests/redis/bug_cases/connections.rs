@@ -1,4 +1,4 @@
-//! WD, RE, AC: requests and replies that are lost in transit.
+//! Requests and replies that are lost in transit.
 
 use std::time::Duration;
 
@@ -48,7 +48,7 @@ impl Pair {
 
 /// Report: <https://github.com/redisson/redisson/issues/1966>
 #[tokio::test]
-async fn wd_01_renewal_stops_when_a_release_gets_no_reply() {
+async fn renewal_stops_when_a_release_gets_no_reply() {
     for (command, point) in [
         ("HDEL", Point::BeforeExecution),
         ("PUBLISH", Point::AfterExecution),
@@ -82,7 +82,7 @@ async fn wd_01_renewal_stops_when_a_release_gets_no_reply() {
 
 /// Report: <https://github.com/redisson/redisson/issues/6651>
 #[tokio::test]
-async fn re_03_a_release_retried_after_a_lost_reply_reports_no_loss() {
+async fn a_release_retried_after_a_lost_reply_reports_no_loss() {
     for pause in [Duration::ZERO, Duration::from_secs(2)] {
         let pair = Pair::start(Client::builder().call_timeout(HANG)).await;
         let guard = pair.hold().await;
@@ -110,7 +110,7 @@ async fn re_03_a_release_retried_after_a_lost_reply_reports_no_loss() {
 
 /// Report: <https://github.com/leandromoreira/redlock-rb/issues/76>
 #[tokio::test]
-async fn ac_02_a_cancelled_acquire_is_rolled_back_before_its_reply_arrives() {
+async fn a_cancelled_acquire_is_rolled_back_before_its_reply_arrives() {
     let pair = Pair::start(Client::builder()).await;
     let acquire = Trigger::script("mutex_acquire");
     let fault = pair
@@ -133,7 +133,7 @@ async fn ac_02_a_cancelled_acquire_is_rolled_back_before_its_reply_arrives() {
 
 /// Report: <https://github.com/redis/redis-py/issues/3847>
 #[tokio::test]
-async fn ac_03_a_release_is_retried_after_a_disconnect() {
+async fn a_release_is_retried_after_a_disconnect() {
     for point in [
         Point::BeforeExecution,
         Point::HalfSent,
@@ -162,7 +162,7 @@ async fn ac_03_a_release_is_retried_after_a_disconnect() {
 
 /// Report: <https://github.com/redisson/redisson/issues/2801>
 #[tokio::test]
-async fn ac_11_the_wait_timeout_applies_when_all_packets_are_dropped() {
+async fn the_wait_timeout_applies_when_all_packets_are_dropped() {
     let pair = Pair::start(long_timeouts()).await;
     let lanes = [Direction::Requests, Direction::Replies];
     for direction in lanes {

@@ -1,4 +1,4 @@
-//! FQ: fair lock queues, dead waiters and clock skew.
+//! Fair lock queues, dead waiters and clock skew.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -21,17 +21,17 @@ const SCORES: &str = "redisson_lock_timeout:{x}";
 const FOREIGN_HOLD: &str = "0a0f2f5c-93c1-4c53-8a5e-5a4b7a1f6c02:1";
 
 on_server! {
-    fq_02_a_timed_out_waiter_leaves_the_queue,
-    fq_03_each_waiter_times_out_at_its_own_deadline,
-    fq_07_a_deleted_lock_goes_to_the_first_waiter,
-    fq_08_a_mismatch_between_queue_and_scores_does_not_block_the_lock,
-    fq_09_a_lost_reply_leaves_no_stale_queue_entry,
-    fq_12_a_dead_first_waiter_causes_no_busy_polling,
-    fq_14_a_grant_that_races_with_a_timeout_is_released,
-    fq_15_acquisition_is_fifo_except_for_reentry,
-    fq_16_hundreds_of_waiters_do_not_stall_the_queue,
-    fu_01_force_unlock_skips_dead_waiters: current_thread,
-    ck_01_a_java_client_with_clock_skew_blocks_no_waiter,
+    a_timed_out_waiter_leaves_the_queue,
+    each_waiter_times_out_at_its_own_deadline,
+    a_deleted_lock_goes_to_the_first_waiter,
+    a_mismatch_between_queue_and_scores_does_not_block_the_lock,
+    a_lost_reply_leaves_no_stale_queue_entry,
+    a_dead_first_waiter_causes_no_busy_polling,
+    a_grant_that_races_with_a_timeout_is_released,
+    acquisition_is_fifo_except_for_reentry,
+    hundreds_of_waiters_do_not_stall_the_queue,
+    force_unlock_skips_dead_waiters: current_thread,
+    a_java_client_with_clock_skew_blocks_no_waiter,
 }
 
 async fn clients<const N: usize>(server: &Server) -> [Client; N] {
@@ -90,7 +90,7 @@ async fn wait_for_no_lock_keys(server: &Server) {
 }
 
 /// Report: <https://github.com/redisson/redisson/issues/757>
-async fn fq_02_a_timed_out_waiter_leaves_the_queue(server: Server) {
+async fn a_timed_out_waiter_leaves_the_queue(server: Server) {
     let [a, b, c] = clients(&server).await;
     let held = a.fair_mutex("x").lock().await.unwrap();
     let tried = without_timers(&b).try_lock_for(WAIT).await.unwrap();
@@ -106,7 +106,7 @@ async fn fq_02_a_timed_out_waiter_leaves_the_queue(server: Server) {
 }
 
 /// Report: <https://github.com/redisson/redisson/issues/2883>
-async fn fq_03_each_waiter_times_out_at_its_own_deadline(server: Server) {
+async fn each_waiter_times_out_at_its_own_deadline(server: Server) {
     let clients: [Client; 5] = clients(&server).await;
     let held = clients[0].fair_mutex("x").lock().await.unwrap();
     let mut tries = vec![];
@@ -130,7 +130,7 @@ async fn fq_03_each_waiter_times_out_at_its_own_deadline(server: Server) {
 }
 
 /// Report: <https://github.com/redisson/redisson/issues/3829>
-async fn fq_07_a_deleted_lock_goes_to_the_first_waiter(server: Server) {
+async fn a_deleted_lock_goes_to_the_first_waiter(server: Server) {
     let [a, b, c] = clients(&server).await;
     let ttl = 2000 * MILLI;
     let held = a.fair_mutex("x").ttl(ttl).lock().await.unwrap();
@@ -146,7 +146,7 @@ async fn fq_07_a_deleted_lock_goes_to_the_first_waiter(server: Server) {
 }
 
 /// Report: <https://github.com/redisson/redisson/issues/4153>
-async fn fq_08_a_mismatch_between_queue_and_scores_does_not_block_the_lock(server: Server) {
+async fn a_mismatch_between_queue_and_scores_does_not_block_the_lock(server: Server) {
     let [b] = clients(&server).await;
     let entry = &["RPUSH", QUEUE, FOREIGN_HOLD][..];
     let other = &["ZADD", SCORES, "9999999999999", "not queued"][..];
@@ -164,7 +164,7 @@ async fn fq_08_a_mismatch_between_queue_and_scores_does_not_block_the_lock(serve
 
 /// Report: <https://github.com/redisson/redisson/issues/4323>
 /// Redisson: `RedissonFairLockTest` (`testAcquireFailedNotCalledOnRedisTimeout`).
-async fn fq_09_a_lost_reply_leaves_no_stale_queue_entry(server: Server) {
+async fn a_lost_reply_leaves_no_stale_queue_entry(server: Server) {
     let [a, c] = clients(&server).await;
     let builder = Client::builder().response_timeout(200 * MILLI);
     let b = builder.connect(&server.url()).await.unwrap();
@@ -184,7 +184,7 @@ async fn fq_09_a_lost_reply_leaves_no_stale_queue_entry(server: Server) {
 
 /// Related: <https://github.com/redisson/redisson/issues/3202>
 /// Redisson: `RedissonFairLockTest` (`testAbandonedTimeoutDrift_Descrete`).
-async fn fq_12_a_dead_first_waiter_causes_no_busy_polling(server: Server) {
+async fn a_dead_first_waiter_causes_no_busy_polling(server: Server) {
     let [a, b] = clients(&server).await;
     let place = TTL;
     let held = a.fair_mutex("x").lock().await.unwrap();
@@ -200,9 +200,9 @@ async fn fq_12_a_dead_first_waiter_causes_no_busy_polling(server: Server) {
 }
 
 /// Report: <https://github.com/amphp/redis/issues/61>
-async fn fq_14_a_grant_that_races_with_a_timeout_is_released(server: Server) {
+async fn a_grant_that_races_with_a_timeout_is_released(server: Server) {
     let [a, b, c] = clients(&server).await;
-    let mut random = Random::seeded("fq_14");
+    let mut random = Random::seeded("grant at the timeout");
     for round in 0..30 {
         let held = a.fair_mutex("x").lock().await.unwrap();
         let hold = 40 * MILLI;
@@ -228,7 +228,7 @@ async fn fq_14_a_grant_that_races_with_a_timeout_is_released(server: Server) {
 }
 
 /// Derived from Redisson's tests of the fair lock.
-async fn fq_15_acquisition_is_fifo_except_for_reentry(server: Server) {
+async fn acquisition_is_fifo_except_for_reentry(server: Server) {
     let clients: [Client; 3] = clients(&server).await;
     let owner = clients[0].owner();
     let mutex = clients[0].fair_mutex("x").owner(&owner);
@@ -262,7 +262,7 @@ async fn fq_15_acquisition_is_fifo_except_for_reentry(server: Server) {
 
 /// Report: <https://github.com/redisson/redisson/issues/2278>
 /// Redisson: `RedissonFairLockTest` (`testMultipleLocks`).
-async fn fq_16_hundreds_of_waiters_do_not_stall_the_queue(server: Server) {
+async fn hundreds_of_waiters_do_not_stall_the_queue(server: Server) {
     let clients: [Client; 6] = clients(&server).await;
     let inside = Arc::new(AtomicU64::new(0));
     let mut tasks = vec![];
@@ -286,7 +286,7 @@ async fn fq_16_hundreds_of_waiters_do_not_stall_the_queue(server: Server) {
 }
 
 /// Derived from a fix in Redisson.
-async fn fu_01_force_unlock_skips_dead_waiters(server: Server) {
+async fn force_unlock_skips_dead_waiters(server: Server) {
     let [a, b, operator] = clients(&server).await;
     let ttl = 3000 * MILLI;
     let held = a.fair_mutex("x").ttl(ttl).lock().await.unwrap();
@@ -309,7 +309,7 @@ async fn fu_01_force_unlock_skips_dead_waiters(server: Server) {
 }
 
 /// Related: <https://github.com/errorception/redis-lock/issues/30>
-async fn ck_01_a_java_client_with_clock_skew_blocks_no_waiter(server: Server) {
+async fn a_java_client_with_clock_skew_blocks_no_waiter(server: Server) {
     let [a, b] = clients(&server).await;
     let held = a.fair_mutex("x").lock().await.unwrap();
     let mutex = || b.fair_mutex("x").keep_place(TTL);

@@ -1,4 +1,4 @@
-//! FU: force-unlocking a lock whose holder is alive.
+//! Force-unlocking a lock whose holder is alive.
 
 use std::time::Duration;
 
@@ -12,18 +12,18 @@ const TTL: Duration = Duration::from_secs(3);
 
 on_stores! {
     memory: Memory [
-        fu_03_the_old_holder_cannot_affect_the_next_after_force_unlock: current_thread,
+        the_old_holder_cannot_affect_the_next_after_force_unlock: current_thread,
     ]
     local: Local [
-        fu_03_the_old_holder_cannot_affect_the_next_after_force_unlock: current_thread,
+        the_old_holder_cannot_affect_the_next_after_force_unlock: current_thread,
     ]
     redis: Redis [
-        fu_03_the_old_holder_cannot_affect_the_next_after_force_unlock: current_thread,
+        the_old_holder_cannot_affect_the_next_after_force_unlock: current_thread,
     ]
 }
 
 /// Report: <https://github.com/ionelmc/python-redis-lock/issues/26>
-async fn fu_03_the_old_holder_cannot_affect_the_next_after_force_unlock(backend: Backend) {
+async fn the_old_holder_cannot_affect_the_next_after_force_unlock(backend: Backend) {
     let (a, b) = backend.clients().await;
     let operator = backend.client().await;
     let owner = a.owner();

@@ -1,4 +1,4 @@
-//! KN: lock names whose keys hold other data.
+//! Lock names whose keys hold other data.
 
 use leasehold::{Client, Error, HoldId, Mutex, Wire, testing};
 use leasehold_test::server::query;
@@ -8,9 +8,9 @@ use redis::aio::MultiplexedConnection;
 use crate::bug_cases::on_server;
 
 on_server! {
-    kn_01_every_mutex_operation_rejects_a_key_of_another_type,
-    kn_03_a_hash_that_is_not_a_lock_is_rejected_and_preserved,
-    kn_04_a_lock_of_another_kind_is_neither_acquired_nor_force_unlocked,
+    every_mutex_operation_rejects_a_key_of_another_type,
+    a_hash_that_is_not_a_lock_is_rejected_and_preserved,
+    a_lock_of_another_kind_is_neither_acquired_nor_force_unlocked,
 }
 
 /// Returns every kind of mutex for `name`.
@@ -55,7 +55,7 @@ async fn dump(server: &mut MultiplexedConnection, key: &str) -> (Vec<u8>, i64) {
 }
 
 /// Report: <https://github.com/redisson/redisson/issues/229>
-async fn kn_01_every_mutex_operation_rejects_a_key_of_another_type(server: Server) {
+async fn every_mutex_operation_rejects_a_key_of_another_type(server: Server) {
     let client = Client::connect(&server.url()).await.unwrap();
     let mut raw = server.connection().await;
     let foreign: [(&str, &[&str]); 5] = [
@@ -94,7 +94,7 @@ async fn kn_01_every_mutex_operation_rejects_a_key_of_another_type(server: Serve
 }
 
 /// Related: <https://github.com/redisson/redisson/issues/2551>
-async fn kn_03_a_hash_that_is_not_a_lock_is_rejected_and_preserved(server: Server) {
+async fn a_hash_that_is_not_a_lock_is_rejected_and_preserved(server: Server) {
     let client = Client::connect(&server.url()).await.unwrap();
     let mut raw = server.connection().await;
     let field = "71b96ce8-2746-4f0c-9d6e-0d7c1f3a5b11:1";
@@ -137,7 +137,7 @@ async fn kn_03_a_hash_that_is_not_a_lock_is_rejected_and_preserved(server: Serve
 /// Covers Redisson's read-write lock in both modes, and the two mutex formats against each other.
 ///
 /// Report: <https://github.com/redisson/redisson/issues/4023>
-async fn kn_04_a_lock_of_another_kind_is_neither_acquired_nor_force_unlocked(server: Server) {
+async fn a_lock_of_another_kind_is_neither_acquired_nor_force_unlocked(server: Server) {
     let client = Client::connect(&server.url()).await.unwrap();
     let mut raw = server.connection().await;
     let owner = "71b96ce8-2746-4f0c-9d6e-0d7c1f3a5b11:1";

@@ -1,4 +1,4 @@
-//! LC: a closed client sends no more requests and reports its remaining holds accurately.
+//! A closed client sends no more requests and reports its remaining holds accurately.
 
 use leasehold::{Error, testing};
 use leasehold_test::{Backend, TTL, flush_retries, limit};
@@ -9,21 +9,21 @@ use crate::bug_cases::{kind_of, on_stores};
 
 on_stores! {
     memory: Memory [
-        lc_01_close_stops_renewals_and_waiters,
-        lc_04_close_and_release_releases_every_hold,
+        close_stops_renewals_and_waiters,
+        close_and_release_releases_every_hold,
     ]
     local: Local [
-        lc_01_close_stops_renewals_and_waiters,
-        lc_04_close_and_release_releases_every_hold,
+        close_stops_renewals_and_waiters,
+        close_and_release_releases_every_hold,
     ]
     redis: Redis [
-        lc_01_close_stops_renewals_and_waiters,
-        lc_04_close_and_release_releases_every_hold,
+        close_stops_renewals_and_waiters,
+        close_and_release_releases_every_hold,
     ]
 }
 
 /// Report: <https://github.com/redisson/redisson/issues/1090>
-async fn lc_01_close_stops_renewals_and_waiters(backend: Backend) {
+async fn close_stops_renewals_and_waiters(backend: Backend) {
     let (a, b) = backend.clients().await;
     let mut guards = Vec::new();
     for number in 0..30 {
@@ -83,7 +83,7 @@ async fn lc_01_close_stops_renewals_and_waiters(backend: Backend) {
 }
 
 /// Derived from pull request 73 of the underway project.
-async fn lc_04_close_and_release_releases_every_hold(backend: Backend) {
+async fn close_and_release_releases_every_hold(backend: Backend) {
     let (a, b) = backend.clients().await;
     let mut guards = Vec::new();
     for number in 0..10 {

@@ -1,4 +1,4 @@
-//! MR, AC: multi-locks.
+//! Multi-locks.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -13,25 +13,25 @@ use crate::bug_cases::{kind_of, on_stores};
 
 on_stores! {
     memory: Memory [
-        ac_07_a_cancelled_multi_lock_acquire_holds_no_member,
-        mr_01_opposite_lock_orders_do_not_deadlock,
-        mr_02_contending_multi_locks_make_progress,
-        mr_05_a_fixed_lease_without_a_wait_timeout_is_exclusive,
-        mr_09_all_members_are_held_when_the_acquire_returns,
+        a_cancelled_multi_lock_acquire_holds_no_member,
+        opposite_lock_orders_do_not_deadlock,
+        contending_multi_locks_make_progress,
+        a_fixed_lease_without_a_wait_timeout_is_exclusive,
+        all_members_are_held_when_the_acquire_returns,
     ]
     local: Local [
-        ac_07_a_cancelled_multi_lock_acquire_holds_no_member,
-        mr_01_opposite_lock_orders_do_not_deadlock,
-        mr_02_contending_multi_locks_make_progress,
-        mr_05_a_fixed_lease_without_a_wait_timeout_is_exclusive,
-        mr_09_all_members_are_held_when_the_acquire_returns,
+        a_cancelled_multi_lock_acquire_holds_no_member,
+        opposite_lock_orders_do_not_deadlock,
+        contending_multi_locks_make_progress,
+        a_fixed_lease_without_a_wait_timeout_is_exclusive,
+        all_members_are_held_when_the_acquire_returns,
     ]
     redis: Redis [
-        ac_07_a_cancelled_multi_lock_acquire_holds_no_member,
-        mr_01_opposite_lock_orders_do_not_deadlock,
-        mr_02_contending_multi_locks_make_progress,
-        mr_05_a_fixed_lease_without_a_wait_timeout_is_exclusive,
-        mr_09_all_members_are_held_when_the_acquire_returns,
+        a_cancelled_multi_lock_acquire_holds_no_member,
+        opposite_lock_orders_do_not_deadlock,
+        contending_multi_locks_make_progress,
+        a_fixed_lease_without_a_wait_timeout_is_exclusive,
+        all_members_are_held_when_the_acquire_returns,
     ]
 }
 
@@ -52,11 +52,11 @@ async fn join_tasks(mut tasks: JoinSet<()>) {
 
 /// Report: <https://github.com/redisson/redisson/issues/4456>
 /// Redisson: `RedissonFasterMultiLockTest` (`testLockIsNotRenewedAfterInterruptedTryLock`).
-async fn ac_07_a_cancelled_multi_lock_acquire_holds_no_member(backend: Backend) {
+async fn a_cancelled_multi_lock_acquire_holds_no_member(backend: Backend) {
     let (a, b) = backend.clients().await;
     let c = backend.client().await;
     let _busy = a.mutex(NAMES[2]).lock().await.unwrap();
-    let mut random = Random::seeded("ac_07");
+    let mut random = Random::seeded("canceled multi-lock");
     for locks in variants(&b, NAMES) {
         for round in 0..25 {
             let cancel = random.up_to(Duration::from_millis(10));
@@ -75,7 +75,7 @@ async fn ac_07_a_cancelled_multi_lock_acquire_holds_no_member(backend: Backend) 
 }
 
 /// Report: <https://github.com/redisson/redisson/issues/467>
-async fn mr_01_opposite_lock_orders_do_not_deadlock(backend: Backend) {
+async fn opposite_lock_orders_do_not_deadlock(backend: Backend) {
     let inside = Arc::new(AtomicU32::new(0));
     let mut tasks = JoinSet::new();
     let [one, two, three] = NAMES;
@@ -101,9 +101,9 @@ async fn mr_01_opposite_lock_orders_do_not_deadlock(backend: Backend) {
 }
 
 /// Report: <https://github.com/redisson/redisson/issues/4050>
-async fn mr_02_contending_multi_locks_make_progress(backend: Backend) {
+async fn contending_multi_locks_make_progress(backend: Backend) {
     const HOLD: Duration = Duration::from_millis(20);
-    let mut random = Random::seeded("mr_02");
+    let mut random = Random::seeded("contending multi-locks");
     let begun = Instant::now();
     let mut tasks = JoinSet::new();
     for number in 0..6 {
@@ -127,7 +127,7 @@ async fn mr_02_contending_multi_locks_make_progress(backend: Backend) {
 /// Report: <https://github.com/redisson/redisson/issues/2172>
 /// Redisson: `RedissonFasterMultiLockTest` (`testConcurrency_SingleInstance`,
 /// `testConcurrencyLoop_MultiInstance`, `testConcurrency_MultiInstance`).
-async fn mr_05_a_fixed_lease_without_a_wait_timeout_is_exclusive(backend: Backend) {
+async fn a_fixed_lease_without_a_wait_timeout_is_exclusive(backend: Backend) {
     let inside = Arc::new(AtomicU32::new(0));
     let (one, two) = backend.clients().await;
     let mut tasks = JoinSet::new();
@@ -149,7 +149,7 @@ async fn mr_05_a_fixed_lease_without_a_wait_timeout_is_exclusive(backend: Backen
 }
 
 /// Derived from Redisson's source; no public report is known.
-async fn mr_09_all_members_are_held_when_the_acquire_returns(backend: Backend) {
+async fn all_members_are_held_when_the_acquire_returns(backend: Backend) {
     let (a, b) = backend.clients().await;
     let check = async |variant: usize, names: [&str; 3]| {
         let busy = b.mutex(names[2]).lock().await.unwrap();

@@ -1,4 +1,4 @@
-//! KN: names that resemble other names or their derived keys.
+//! Names that resemble other names or their derived keys.
 
 use leasehold::testing;
 use leasehold_test::{Backend, HANG, eventually};
@@ -8,21 +8,21 @@ use crate::bug_cases::{on_stores, waiter};
 
 on_stores! {
     memory: Memory [
-        kn_08_separators_in_names_have_no_special_meaning,
-        kn_09_names_are_compared_byte_for_byte: current_thread,
+        separators_in_names_have_no_special_meaning,
+        names_are_compared_byte_for_byte: current_thread,
     ]
     local: Local [
-        kn_08_separators_in_names_have_no_special_meaning,
-        kn_09_names_are_compared_byte_for_byte: current_thread,
+        separators_in_names_have_no_special_meaning,
+        names_are_compared_byte_for_byte: current_thread,
     ]
     redis: Redis [
-        kn_08_separators_in_names_have_no_special_meaning,
-        kn_09_names_are_compared_byte_for_byte: current_thread,
+        separators_in_names_have_no_special_meaning,
+        names_are_compared_byte_for_byte: current_thread,
     ]
 }
 
 /// Report: <https://github.com/redisson/redisson/issues/1219>
-async fn kn_08_separators_in_names_have_no_special_meaning(backend: Backend) {
+async fn separators_in_names_have_no_special_meaning(backend: Backend) {
     let (a, b) = backend.clients().await;
     let names = [
         "a",
@@ -66,7 +66,7 @@ async fn kn_08_separators_in_names_have_no_special_meaning(backend: Backend) {
 /// Names are `str`, so invalid UTF-8 needs no test.
 ///
 /// Report: <https://github.com/arana-db/kiwi/pull/147>
-async fn kn_09_names_are_compared_byte_for_byte(backend: Backend) {
+async fn names_are_compared_byte_for_byte(backend: Backend) {
     let (a, b) = backend.clients().await;
     let long = "n".repeat(64 << 10);
     let twins = [

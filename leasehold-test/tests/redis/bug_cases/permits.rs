@@ -1,4 +1,4 @@
-//! SM and related cases for semaphores with leased permits.
+//! Semaphores with leased permits.
 
 use std::time::Duration;
 
@@ -19,27 +19,27 @@ const LOG_ALL_COMMANDS: [&str; 4] = [
 
 on_stores! {
     memory: Memory [
-        sm_04_one_concurrent_try_set_permits_succeeds_on_a_permit_semaphore,
-        sm_07_leased_permit_counts_can_exceed_32_bits,
+        one_concurrent_try_set_permits_succeeds_on_a_permit_semaphore,
+        leased_permit_counts_can_exceed_32_bits,
     ]
     local: Local [
-        sm_04_one_concurrent_try_set_permits_succeeds_on_a_permit_semaphore,
-        sm_07_leased_permit_counts_can_exceed_32_bits,
+        one_concurrent_try_set_permits_succeeds_on_a_permit_semaphore,
+        leased_permit_counts_can_exceed_32_bits,
     ]
     redis: Redis [
-        sm_04_one_concurrent_try_set_permits_succeeds_on_a_permit_semaphore,
-        sm_07_leased_permit_counts_can_exceed_32_bits,
+        one_concurrent_try_set_permits_succeeds_on_a_permit_semaphore,
+        leased_permit_counts_can_exceed_32_bits,
     ]
 }
 
 on_server! {
-    tt_01_an_out_of_range_permit_lease_is_rejected,
-    ps_17_an_unexpected_message_causes_at_most_one_permit_attempt: current_thread,
-    ck_02_permit_requests_contain_no_client_timestamp with LOG_ALL_COMMANDS,
+    an_out_of_range_permit_lease_is_rejected,
+    an_unexpected_message_causes_at_most_one_permit_attempt: current_thread,
+    permit_requests_contain_no_client_timestamp with LOG_ALL_COMMANDS,
 }
 
 /// Report: <https://github.com/redisson/redisson/issues/4678>
-async fn sm_04_one_concurrent_try_set_permits_succeeds_on_a_permit_semaphore(backend: Backend) {
+async fn one_concurrent_try_set_permits_succeeds_on_a_permit_semaphore(backend: Backend) {
     let mut racers = tokio::task::JoinSet::new();
     for _ in 0..10 {
         let client = backend.client().await;
@@ -53,7 +53,7 @@ async fn sm_04_one_concurrent_try_set_permits_succeeds_on_a_permit_semaphore(bac
 }
 
 /// Report: <https://github.com/redisson/redisson/issues/3573>
-async fn sm_07_leased_permit_counts_can_exceed_32_bits(backend: Backend) {
+async fn leased_permit_counts_can_exceed_32_bits(backend: Backend) {
     const MANY: u64 = 5_000_000_000;
     let (a, b) = backend.clients().await;
     let (a, b) = (a.permit_semaphore("x"), b.permit_semaphore("x"));
@@ -75,7 +75,7 @@ async fn sm_07_leased_permit_counts_can_exceed_32_bits(backend: Backend) {
 }
 
 /// Related: <https://github.com/redisson/redisson/issues/7089>
-async fn tt_01_an_out_of_range_permit_lease_is_rejected(server: Server) {
+async fn an_out_of_range_permit_lease_is_rejected(server: Server) {
     let client = Client::connect(&server.url()).await.unwrap();
     let semaphore = client.permit_semaphore("x");
     semaphore.set_permits(1).await.unwrap();
@@ -93,7 +93,7 @@ async fn tt_01_an_out_of_range_permit_lease_is_rejected(server: Server) {
 }
 
 /// Derived from Redisson's source; no public report is known.
-async fn ps_17_an_unexpected_message_causes_at_most_one_permit_attempt(server: Server) {
+async fn an_unexpected_message_causes_at_most_one_permit_attempt(server: Server) {
     let client = Client::connect(&server.url()).await.unwrap();
     let semaphore = client.permit_semaphore("x");
     semaphore.set_permits(1).await.unwrap();
@@ -120,7 +120,7 @@ async fn ps_17_an_unexpected_message_causes_at_most_one_permit_attempt(server: S
 /// Permit deadlines use the server's clock, so client clock skew cannot affect them.
 ///
 /// Report: <https://github.com/dv/redis-semaphore/issues/13>
-async fn ck_02_permit_requests_contain_no_client_timestamp(server: Server) {
+async fn permit_requests_contain_no_client_timestamp(server: Server) {
     let client = Client::connect(&server.url()).await.unwrap();
     let semaphore = client.permit_semaphore("x").ttl(TTL);
     semaphore.set_permits(2).await.unwrap();

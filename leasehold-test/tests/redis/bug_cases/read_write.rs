@@ -1,4 +1,4 @@
-//! RW and related cases for read-write locks. The conformance suite covers most of this group.
+//! Read-write locks. The conformance suite covers most of their cases.
 
 use std::time::Duration;
 
@@ -11,31 +11,31 @@ use crate::bug_cases::{on_server, on_stores};
 
 on_stores! {
     memory: Memory [
-        rw_07_nested_write_holds_keep_the_longest_lease,
-        rw_13_renewal_stops_after_the_last_nested_read_release,
+        nested_write_holds_keep_the_longest_lease,
+        renewal_stops_after_the_last_nested_read_release,
     ]
     local: Local [
-        rw_07_nested_write_holds_keep_the_longest_lease,
-        rw_13_renewal_stops_after_the_last_nested_read_release,
+        nested_write_holds_keep_the_longest_lease,
+        renewal_stops_after_the_last_nested_read_release,
     ]
     redis: Redis [
-        rw_07_nested_write_holds_keep_the_longest_lease,
-        rw_13_renewal_stops_after_the_last_nested_read_release,
+        nested_write_holds_keep_the_longest_lease,
+        renewal_stops_after_the_last_nested_read_release,
     ]
 }
 
 on_server! {
-    kn_01_a_read_write_lock_rejects_a_key_of_another_type,
-    kn_07_every_read_lock_key_is_prefixed_once,
-    kn_08_separators_in_read_write_lock_names_have_no_special_meaning,
-    om_01_read_and_write_holds_renew_and_release_when_out_of_memory,
+    a_read_write_lock_rejects_a_key_of_another_type,
+    every_read_lock_key_is_prefixed_once,
+    separators_in_read_write_lock_names_have_no_special_meaning,
+    read_and_write_holds_renew_and_release_when_out_of_memory,
 }
 
 const SECOND: Duration = Duration::from_secs(1);
 
 /// Report: <https://github.com/redisson/redisson/issues/1110>
 /// Redisson: `RedissonReadWriteLockTest` (`testWriteLockExpiration`).
-async fn rw_07_nested_write_holds_keep_the_longest_lease(backend: Backend) {
+async fn nested_write_holds_keep_the_longest_lease(backend: Backend) {
     let client = backend.client().await;
     let lock = client.rw_lock("m").owner(&client.owner());
     let lease = |seconds| lock.clone().fixed_lease(SECOND * seconds);
@@ -51,7 +51,7 @@ async fn rw_07_nested_write_holds_keep_the_longest_lease(backend: Backend) {
 }
 
 /// Report: <https://github.com/redisson/redisson/pull/7251>
-async fn rw_13_renewal_stops_after_the_last_nested_read_release(backend: Backend) {
+async fn renewal_stops_after_the_last_nested_read_release(backend: Backend) {
     let client = backend.client().await;
     let lock = client.rw_lock("m").owner(&client.owner()).ttl(TTL);
     let mut guards = vec![];
@@ -75,7 +75,7 @@ async fn rw_13_renewal_stops_after_the_last_nested_read_release(backend: Backend
 ///
 /// Report: <https://github.com/symfony/symfony/issues/65721>
 #[test]
-fn rw_17_a_hold_id_cannot_be_a_reserved_field() {
+fn a_hold_id_cannot_be_a_reserved_field() {
     let writes = "71b96ce8-2746-4f0c-9d6e-0d7c1f3a5b11:1:write";
     for reserved in ["mode", "read", "write", writes] {
         assert!(reserved.parse::<HoldId>().is_err(), "{reserved}");
@@ -83,7 +83,7 @@ fn rw_17_a_hold_id_cannot_be_a_reserved_field() {
 }
 
 /// Report: <https://github.com/redisson/redisson/issues/229>
-async fn kn_01_a_read_write_lock_rejects_a_key_of_another_type(server: Server) {
+async fn a_read_write_lock_rejects_a_key_of_another_type(server: Server) {
     let client = Client::connect(&server.url()).await.unwrap();
     let lock = client.rw_lock("m");
     for put in [
@@ -113,7 +113,7 @@ async fn kn_01_a_read_write_lock_rejects_a_key_of_another_type(server: Server) {
 }
 
 /// Report: <https://github.com/redisson/redisson/issues/4925>
-async fn kn_07_every_read_lock_key_is_prefixed_once(server: Server) {
+async fn every_read_lock_key_is_prefixed_once(server: Server) {
     let builder = Client::builder().prefix("p:");
     let client = builder.connect(&server.url()).await.unwrap();
     let (lock, plain) = (client.rw_lock("m"), Client::connect(&server.url()).await);
@@ -140,7 +140,7 @@ async fn kn_07_every_read_lock_key_is_prefixed_once(server: Server) {
 
 /// Report: <https://github.com/redisson/redisson/issues/1219>
 /// Redisson: `RedissonReadWriteLockTest` (`testName`).
-async fn kn_08_separators_in_read_write_lock_names_have_no_special_meaning(server: Server) {
+async fn separators_in_read_write_lock_names_have_no_special_meaning(server: Server) {
     let client = Client::connect(&server.url()).await.unwrap();
     let other = Client::connect(&server.url()).await.unwrap();
     let owner = client.owner();
@@ -182,7 +182,7 @@ async fn kn_08_separators_in_read_write_lock_names_have_no_special_meaning(serve
 }
 
 /// Related: <https://github.com/redis/redis/issues/8623>
-async fn om_01_read_and_write_holds_renew_and_release_when_out_of_memory(server: Server) {
+async fn read_and_write_holds_renew_and_release_when_out_of_memory(server: Server) {
     let client = Client::connect(&server.url()).await.unwrap();
     let lock = |name| client.rw_lock(name).ttl(TTL).owner(&client.owner());
     let (both, shared) = (lock("both"), lock("shared"));

@@ -1,4 +1,4 @@
-//! RE: hold counts, repeated releases and expiring leases.
+//! Hold counts, repeated releases and expiring leases.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -12,19 +12,19 @@ use crate::bug_cases::on_stores;
 
 on_stores! {
     memory: Memory [
-        re_03_a_second_release_finds_no_hold,
-        re_04_constantly_expiring_leases_never_overlap,
-        re_06_the_hold_count_is_exact_under_deep_nesting,
+        a_second_release_finds_no_hold,
+        constantly_expiring_leases_never_overlap,
+        the_hold_count_is_exact_under_deep_nesting,
     ]
     local: Local [
-        re_03_a_second_release_finds_no_hold,
-        re_04_constantly_expiring_leases_never_overlap,
-        re_06_the_hold_count_is_exact_under_deep_nesting,
+        a_second_release_finds_no_hold,
+        constantly_expiring_leases_never_overlap,
+        the_hold_count_is_exact_under_deep_nesting,
     ]
     redis: Redis [
-        re_03_a_second_release_finds_no_hold,
-        re_04_constantly_expiring_leases_never_overlap,
-        re_06_the_hold_count_is_exact_under_deep_nesting,
+        a_second_release_finds_no_hold,
+        constantly_expiring_leases_never_overlap,
+        the_hold_count_is_exact_under_deep_nesting,
     ]
 }
 
@@ -53,7 +53,7 @@ fn release(leave: u64) -> Call {
 }
 
 /// Report: <https://github.com/redisson/redisson/issues/6651>
-async fn re_03_a_second_release_finds_no_hold(backend: Backend) {
+async fn a_second_release_finds_no_hold(backend: Backend) {
     let client = backend.client().await;
     assert_eq!(call(&client, &acquire(1)).await.unwrap().text, "Held");
     assert_eq!(
@@ -65,9 +65,9 @@ async fn re_03_a_second_release_finds_no_hold(backend: Backend) {
 }
 
 /// Report: <https://github.com/redisson/redisson/issues/84>
-async fn re_04_constantly_expiring_leases_never_overlap(backend: Backend) {
+async fn constantly_expiring_leases_never_overlap(backend: Backend) {
     type Claims = Arc<Mutex<Vec<(Instant, Instant)>>>;
-    let (claims, mut random) = (Claims::default(), Random::seeded("re_04"));
+    let (claims, mut random) = (Claims::default(), Random::seeded("expiring leases"));
     let mut tasks = Vec::new();
     for _ in 0..2 {
         let client = backend.client().await;
@@ -112,7 +112,7 @@ async fn re_04_constantly_expiring_leases_never_overlap(backend: Backend) {
 }
 
 /// Report: <https://github.com/redisson/redisson/issues/562>
-async fn re_06_the_hold_count_is_exact_under_deep_nesting(backend: Backend) {
+async fn the_hold_count_is_exact_under_deep_nesting(backend: Backend) {
     let (a, b) = backend.clients().await;
     let outer = a.mutex("y").lock().await.unwrap();
     let mut inner: Vec<_> = (1..1000).map(|_| outer.reenter()).collect();

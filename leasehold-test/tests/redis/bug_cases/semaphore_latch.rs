@@ -1,4 +1,4 @@
-//! SM, LT: semaphores and latches.
+//! Semaphores and latches.
 
 use std::time::Duration;
 
@@ -14,34 +14,34 @@ use crate::bug_cases::{on_server, on_stores};
 
 on_stores! {
     memory: Memory [
-        sm_04_one_concurrent_try_set_permits_succeeds,
-        sm_17_a_semaphore_can_be_deleted_while_in_use: current_thread,
-        lt_04_concurrent_countdowns_delete_the_latch_at_zero,
-        lt_06_reusing_a_latch_strands_no_waiter: current_thread,
+        one_concurrent_try_set_permits_succeeds,
+        a_semaphore_can_be_deleted_while_in_use: current_thread,
+        concurrent_countdowns_delete_the_latch_at_zero,
+        reusing_a_latch_strands_no_waiter: current_thread,
     ]
     local: Local [
-        sm_04_one_concurrent_try_set_permits_succeeds,
-        sm_17_a_semaphore_can_be_deleted_while_in_use: current_thread,
-        lt_04_concurrent_countdowns_delete_the_latch_at_zero,
-        lt_06_reusing_a_latch_strands_no_waiter: current_thread,
+        one_concurrent_try_set_permits_succeeds,
+        a_semaphore_can_be_deleted_while_in_use: current_thread,
+        concurrent_countdowns_delete_the_latch_at_zero,
+        reusing_a_latch_strands_no_waiter: current_thread,
     ]
     redis: Redis [
-        sm_04_one_concurrent_try_set_permits_succeeds,
-        sm_17_a_semaphore_can_be_deleted_while_in_use: current_thread,
-        lt_04_concurrent_countdowns_delete_the_latch_at_zero,
-        lt_06_reusing_a_latch_strands_no_waiter: current_thread,
+        one_concurrent_try_set_permits_succeeds,
+        a_semaphore_can_be_deleted_while_in_use: current_thread,
+        concurrent_countdowns_delete_the_latch_at_zero,
+        reusing_a_latch_strands_no_waiter: current_thread,
     ]
 }
 
 on_server! {
-    sm_07_permit_counts_can_exceed_32_bits,
-    om_01_semaphore_release_and_countdown_work_when_out_of_memory,
-    lt_02_a_latch_wait_completes_without_a_subscription,
-    ps_17_unexpected_messages_do_not_complete_a_semaphore_or_latch_wait: current_thread,
+    permit_counts_can_exceed_32_bits,
+    semaphore_release_and_countdown_work_when_out_of_memory,
+    a_latch_wait_completes_without_a_subscription,
+    unexpected_messages_do_not_complete_a_semaphore_or_latch_wait: current_thread,
 }
 
 /// Report: <https://github.com/redisson/redisson/issues/4678>
-async fn sm_04_one_concurrent_try_set_permits_succeeds(backend: Backend) {
+async fn one_concurrent_try_set_permits_succeeds(backend: Backend) {
     let mut racers = JoinSet::new();
     for permits in 1..=10 {
         let semaphore = backend.client().await.semaphore("s");
@@ -60,7 +60,7 @@ async fn sm_04_one_concurrent_try_set_permits_succeeds(backend: Backend) {
 }
 
 /// Report: <https://github.com/redisson/redisson/issues/3573>
-async fn sm_07_permit_counts_can_exceed_32_bits(server: Server) {
+async fn permit_counts_can_exceed_32_bits(server: Server) {
     let [one, two] =
         [server.url(), server.url()].map(|url| async move { Client::connect(&url).await.unwrap() });
     let (one, two) = (one.await, two.await);
@@ -87,7 +87,7 @@ async fn sm_07_permit_counts_can_exceed_32_bits(server: Server) {
 /// As in Redisson, `release` would recreate a deleted semaphore. `release_if_exists` does not.
 ///
 /// Report: <https://github.com/redisson/redisson/issues/3728>
-async fn sm_17_a_semaphore_can_be_deleted_while_in_use(backend: Backend) {
+async fn a_semaphore_can_be_deleted_while_in_use(backend: Backend) {
     let (x, b) = backend.clients().await;
     let semaphore = x.semaphore("s");
     semaphore.try_set_permits(3).await.unwrap();
@@ -105,7 +105,7 @@ async fn sm_17_a_semaphore_can_be_deleted_while_in_use(backend: Backend) {
 }
 
 /// Report: <https://github.com/redisson/redisson/issues/5704>
-async fn lt_02_a_latch_wait_completes_without_a_subscription(server: Server) {
+async fn a_latch_wait_completes_without_a_subscription(server: Server) {
     let proxy = Proxy::start(server.port()).await;
     let b = long_timeouts().connect(&proxy.url()).await.unwrap();
     let a = Client::connect(&server.url()).await.unwrap();
@@ -127,7 +127,7 @@ async fn lt_02_a_latch_wait_completes_without_a_subscription(server: Server) {
 }
 
 /// Derived from a fix in Redisson.
-async fn lt_04_concurrent_countdowns_delete_the_latch_at_zero(backend: Backend) {
+async fn concurrent_countdowns_delete_the_latch_at_zero(backend: Backend) {
     let latch = backend.client().await.latch("l");
     latch.count_down().await.unwrap();
     assert!(
@@ -148,7 +148,7 @@ async fn lt_04_concurrent_countdowns_delete_the_latch_at_zero(backend: Backend) 
 /// A waiter that misses one opening of the latch completes at the next one.
 ///
 /// Derived from a fix in Redisson.
-async fn lt_06_reusing_a_latch_strands_no_waiter(backend: Backend) {
+async fn reusing_a_latch_strands_no_waiter(backend: Backend) {
     let (driver, others) = backend.clients().await;
     let latch = driver.latch("l");
     for _ in 0..20 {
@@ -170,7 +170,7 @@ async fn lt_06_reusing_a_latch_strands_no_waiter(backend: Backend) {
 }
 
 /// Derived from Redisson's source; no public report is known.
-async fn ps_17_unexpected_messages_do_not_complete_a_semaphore_or_latch_wait(server: Server) {
+async fn unexpected_messages_do_not_complete_a_semaphore_or_latch_wait(server: Server) {
     let client = Client::connect(&server.url()).await.unwrap();
     let (semaphore, latch) = (client.semaphore("s"), client.latch("l"));
     latch.try_set(1).await.unwrap();
@@ -197,7 +197,7 @@ async fn ps_17_unexpected_messages_do_not_complete_a_semaphore_or_latch_wait(ser
 }
 
 /// Related: <https://github.com/redis/redis/issues/8623>
-async fn om_01_semaphore_release_and_countdown_work_when_out_of_memory(server: Server) {
+async fn semaphore_release_and_countdown_work_when_out_of_memory(server: Server) {
     let client = Client::connect(&server.url()).await.unwrap();
     let (semaphore, latch) = (client.semaphore("s"), client.latch("l"));
     semaphore.try_set_permits(2).await.unwrap();

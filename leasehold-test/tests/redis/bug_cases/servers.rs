@@ -1,4 +1,4 @@
-//! SC, OM, KN: script flushes, memory exhaustion and multiple databases.
+//! Script flushes, memory exhaustion and multiple databases.
 
 use std::time::Duration;
 
@@ -14,11 +14,11 @@ use crate::bug_cases::keys::{assert_idle, kinds};
 use crate::bug_cases::{on_server, waiter};
 
 on_server! {
-    sc_01_operations_succeed_during_repeated_script_flushes,
-    sc_01_a_lock_is_released_after_a_restart with DURABLE,
-    om_01_every_mutex_kind_renews_and_releases_when_out_of_memory,
-    om_02_every_evicted_lock_is_reported_as_lost,
-    kn_10_a_release_in_another_database_does_not_grant_the_lock: current_thread,
+    operations_succeed_during_repeated_script_flushes,
+    a_lock_is_released_after_a_restart with DURABLE,
+    every_mutex_kind_renews_and_releases_when_out_of_memory,
+    every_evicted_lock_is_reported_as_lost,
+    a_release_in_another_database_does_not_grant_the_lock: current_thread,
 }
 
 async fn client(server: &Server) -> Client {
@@ -57,7 +57,7 @@ async fn run_all_operations(client: Client, mutex: Mutex, other: Mutex) {
 }
 
 /// Report: <https://github.com/leandromoreira/redlock-rb/issues/27>
-async fn sc_01_operations_succeed_during_repeated_script_flushes(server: Server) {
+async fn operations_succeed_during_repeated_script_flushes(server: Server) {
     let clients = [client(&server).await, client(&server).await];
     let mut work = JoinSet::new();
     let [one, two] = clients.each_ref().map(one_of_each);
@@ -91,7 +91,7 @@ async fn sc_01_operations_succeed_during_repeated_script_flushes(server: Server)
 }
 
 /// Report: <https://github.com/leandromoreira/redlock-rb/issues/27>
-async fn sc_01_a_lock_is_released_after_a_restart(mut server: Server) {
+async fn a_lock_is_released_after_a_restart(mut server: Server) {
     let client = client(&server).await;
     let mut held = Vec::new();
     for (kind, mutex) in one_of_each(&client) {
@@ -106,7 +106,7 @@ async fn sc_01_a_lock_is_released_after_a_restart(mut server: Server) {
 }
 
 /// Related: <https://github.com/redis/redis/issues/8623>
-async fn om_01_every_mutex_kind_renews_and_releases_when_out_of_memory(server: Server) {
+async fn every_mutex_kind_renews_and_releases_when_out_of_memory(server: Server) {
     let (client, other) = (client(&server).await, client(&server).await);
     let mut raw = server.connection().await;
     let mut held = Vec::new();
@@ -143,7 +143,7 @@ async fn om_01_every_mutex_kind_renews_and_releases_when_out_of_memory(server: S
 }
 
 /// Report: <https://github.com/samcook/RedLock.net/issues/101>
-async fn om_02_every_evicted_lock_is_reported_as_lost(server: Server) {
+async fn every_evicted_lock_is_reported_as_lost(server: Server) {
     let client = client(&server).await;
     let mut raw = server.connection().await;
     query::<()>(
@@ -204,7 +204,7 @@ async fn om_02_every_evicted_lock_is_reported_as_lost(server: Server) {
 /// Pub/sub channels are shared by all databases.
 ///
 /// Related: <https://github.com/madelson/DistributedLock/issues/66>
-async fn kn_10_a_release_in_another_database_does_not_grant_the_lock(server: Server) {
+async fn a_release_in_another_database_does_not_grant_the_lock(server: Server) {
     let there = async || {
         Client::connect(&format!("{}1", server.url()))
             .await

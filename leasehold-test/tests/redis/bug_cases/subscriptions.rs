@@ -1,4 +1,4 @@
-//! PS: delayed, rejected and interrupted subscriptions on a real server.
+//! Delayed, rejected and interrupted subscriptions on a real server.
 
 use std::time::Duration;
 
@@ -61,7 +61,7 @@ async fn channels(server: &Server) -> usize {
 
 /// Report: <https://github.com/redisson/redisson/issues/1763>
 #[tokio::test]
-async fn ps_01_a_release_during_a_delayed_subscribe_is_not_missed() {
+async fn a_release_during_a_delayed_subscribe_is_not_missed() {
     let pair = Pair::start().await;
     let held = pair.hold("x").await;
     let subscribe = Trigger::command("SUBSCRIBE");
@@ -78,7 +78,7 @@ async fn ps_01_a_release_during_a_delayed_subscribe_is_not_missed() {
 
 /// Report: <https://github.com/redisson/redisson/issues/543>
 #[tokio::test]
-async fn ps_04_try_lock_completes_while_subscribe_hangs() {
+async fn try_lock_completes_while_subscribe_hangs() {
     let pair = Pair::start().await;
     let _held = pair.hold("x").await;
     let subscribe = Trigger::command("SUBSCRIBE");
@@ -100,7 +100,7 @@ async fn ps_04_try_lock_completes_while_subscribe_hangs() {
 /// Report: <https://github.com/redisson/redisson/issues/4662>
 /// Redisson: `PublishSubscribeTest` (`testSubscribeForRaceCondition`).
 #[tokio::test]
-async fn ps_07_a_timeout_during_subscribe_does_not_affect_other_waiters() {
+async fn a_timeout_during_subscribe_does_not_affect_other_waiters() {
     for refused in [false, true] {
         let pair = Pair::start().await;
         let held = pair.hold("x").await;
@@ -138,7 +138,7 @@ async fn ps_07_a_timeout_during_subscribe_does_not_affect_other_waiters() {
 /// Redisson: `PublishSubscribeTest`
 /// (`testSubscribeNoTimeoutReleasesSemaphoreIfEntryIsMissing`).
 #[tokio::test]
-async fn ps_15_a_waiter_polls_when_pub_sub_is_unavailable() {
+async fn a_waiter_polls_when_pub_sub_is_unavailable() {
     let pair = Pair::start().await;
     for _ in 0..20 {
         pair.proxy
@@ -162,7 +162,7 @@ async fn ps_15_a_waiter_polls_when_pub_sub_is_unavailable() {
 
 /// Report: <https://github.com/redisson/redisson/pull/7206>
 #[tokio::test]
-async fn ps_09_timeouts_during_client_pause_leave_the_wait_queue_consistent() {
+async fn timeouts_during_client_pause_leave_the_wait_queue_consistent() {
     let server = Server::start().await;
     let builder = Client::builder().response_timeout(Duration::from_millis(300));
     let client = builder.connect(&server.url()).await.unwrap();
@@ -205,7 +205,7 @@ async fn ps_09_timeouts_during_client_pause_leave_the_wait_queue_consistent() {
 
 /// Report: <https://github.com/StackExchange/StackExchange.Redis/issues/517>
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn ps_12_repeated_disconnects_lose_no_subscription() {
+async fn repeated_disconnects_lose_no_subscription() {
     const NAMES: usize = 300;
     let pair = Pair::start().await;
     let mut held = Vec::new();
@@ -258,9 +258,9 @@ async fn churn(mutexes: Vec<Mutex>, mut random: Random) {
 /// Report: <https://github.com/redisson/redisson/issues/455>
 /// Redisson: `RedissonLockTest` (`testSubscriptionsPerConnection`).
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn ps_03_subscription_churn_loses_no_wakeup() {
+async fn subscription_churn_loses_no_wakeup() {
     let pair = Pair::start().await;
-    let mut random = Random::seeded("ps_03");
+    let mut random = Random::seeded("subscription churn");
     let mutexes = |client: &Client| {
         let names = (0..4).map(|name| client.mutex(&name.to_string()));
         let plain = (4..8).map(|name| client.mutex(&name.to_string()).wire(Wire::Plain));
@@ -296,7 +296,7 @@ async fn ps_03_subscription_churn_loses_no_wakeup() {
 /// Report: <https://github.com/redisson/redisson/issues/3577>
 /// Redisson: `RedissonLockTest` (`testSubscriptionsPerConnection`).
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn ps_06_one_connection_serves_waiters_for_thousands_of_locks() {
+async fn one_connection_serves_waiters_for_thousands_of_locks() {
     const NAMES: usize = 2_000;
     let server = Server::start().await;
     // Scripts simulate another client that holds all locks and releases them at once.
@@ -329,7 +329,7 @@ async fn ps_06_one_connection_serves_waiters_for_thousands_of_locks() {
 
 /// Derived from Redisson's source; no public report is known.
 #[tokio::test]
-async fn ps_17_an_unexpected_message_causes_at_most_one_attempt() {
+async fn an_unexpected_message_causes_at_most_one_attempt() {
     let pair = Pair::start().await;
     let held = pair.hold("x").await;
     let waiter = pair.wait(LEASE);

@@ -1,4 +1,4 @@
-//! TT: locks without a TTL, and the reported remaining time. CK: clock jumps.
+//! Locks without a TTL, the reported remaining time and clock jumps.
 
 use std::time::Duration;
 
@@ -14,22 +14,22 @@ const SECOND: Duration = Duration::from_secs(1);
 
 on_stores! {
     memory: Memory [
-        tt_04_a_waiter_acquires_a_lock_without_a_ttl_once_it_is_freed: current_thread,
-        tt_05_status_distinguishes_a_free_lock_from_one_without_a_ttl,
+        a_waiter_acquires_a_lock_without_a_ttl_once_it_is_freed: current_thread,
+        status_distinguishes_a_free_lock_from_one_without_a_ttl,
     ]
     redis: Redis [
-        tt_04_a_waiter_acquires_a_lock_without_a_ttl_once_it_is_freed: current_thread,
-        tt_05_status_distinguishes_a_free_lock_from_one_without_a_ttl,
+        a_waiter_acquires_a_lock_without_a_ttl_once_it_is_freed: current_thread,
+        status_distinguishes_a_free_lock_from_one_without_a_ttl,
     ]
 }
 
 on_server! {
-    tt_03_a_release_writes_no_key_for_any_timeout_settings: current_thread,
-    ck_03_a_server_clock_jump_never_extends_a_lease,
+    a_release_writes_no_key_for_any_timeout_settings: current_thread,
+    a_server_clock_jump_never_extends_a_lease,
 }
 
 /// Report: <https://github.com/ionelmc/python-redis-lock/issues/73>
-async fn tt_04_a_waiter_acquires_a_lock_without_a_ttl_once_it_is_freed(backend: Backend) {
+async fn a_waiter_acquires_a_lock_without_a_ttl_once_it_is_freed(backend: Backend) {
     let a = backend.build(Client::builder().key_tracking(false)).await;
     let b = backend.client().await;
     let c = backend.client().await;
@@ -63,7 +63,7 @@ async fn tt_04_a_waiter_acquires_a_lock_without_a_ttl_once_it_is_freed(backend: 
 
 /// Report: <https://github.com/ionelmc/python-redis-lock/issues/73>
 #[tokio::test(start_paused = true)]
-async fn tt_04_a_lock_without_a_ttl_is_polled() {
+async fn a_lock_without_a_ttl_is_polled() {
     let memory = Memory::new();
     let client = || Client::builder().memory(&memory);
     let (a, b) = (client(), client());
@@ -82,7 +82,7 @@ async fn tt_04_a_lock_without_a_ttl_is_polled() {
 }
 
 /// Report: <https://github.com/redisson/redisson/pull/6918>
-async fn tt_05_status_distinguishes_a_free_lock_from_one_without_a_ttl(backend: Backend) {
+async fn status_distinguishes_a_free_lock_from_one_without_a_ttl(backend: Backend) {
     let client = backend.client().await;
     for wire in [Wire::Redisson, Wire::Plain] {
         let mutex = client.mutex("x").wire(wire);
@@ -121,7 +121,7 @@ async fn tt_05_status_distinguishes_a_free_lock_from_one_without_a_ttl(backend: 
 /// Redisson records each release in a separate key, with a TTL derived from its timeout settings.
 ///
 /// Report: <https://github.com/redisson/redisson/issues/5392>
-async fn tt_03_a_release_writes_no_key_for_any_timeout_settings(server: Server) {
+async fn a_release_writes_no_key_for_any_timeout_settings(server: Server) {
     let build = |response, call| {
         Client::builder()
             .response_timeout(response)
@@ -156,7 +156,7 @@ async fn jump_clock(server: &Server, name: &str, ahead: i64) {
 }
 
 /// Report: <https://github.com/redis/redis/issues/416>
-async fn ck_03_a_server_clock_jump_never_extends_a_lease(server: Server) {
+async fn a_server_clock_jump_never_extends_a_lease(server: Server) {
     let a = Client::connect(&server.url()).await.unwrap();
     let b = Client::connect(&server.url()).await.unwrap();
     let ttl = 3 * SECOND;

@@ -1,4 +1,4 @@
-//! PS: subscriptions that are confirmed late or never. The tests use the memory store, which can
+//! Subscriptions that are confirmed late or never. The tests use the memory store, which can
 //! delay confirmations, and a paused clock.
 
 use std::time::Duration;
@@ -18,7 +18,7 @@ fn two_clients() -> (Client, Client) {
 
 /// Report: <https://github.com/redisson/redisson/issues/1763>
 #[tokio::test(start_paused = true)]
-async fn ps_01_a_release_before_the_subscription_is_detected_on_confirmation() {
+async fn a_release_before_the_subscription_is_detected_on_confirmation() {
     let (a, b) = two_clients();
     let guard = a
         .mutex("x")
@@ -48,7 +48,7 @@ async fn ps_01_a_release_before_the_subscription_is_detected_on_confirmation() {
 ///
 /// Report: <https://github.com/redisson/redisson/issues/1763>
 #[tokio::test(start_paused = true)]
-async fn ps_01_a_release_while_the_busy_reply_is_in_flight_is_not_missed() {
+async fn a_release_while_the_busy_reply_is_in_flight_is_not_missed() {
     let (a, b) = two_clients();
     let _held = a
         .mutex("x")
@@ -67,7 +67,7 @@ async fn ps_01_a_release_while_the_busy_reply_is_in_flight_is_not_missed() {
 ///
 /// Report: <https://github.com/redisson/redisson/issues/1763>
 #[tokio::test(start_paused = true)]
-async fn ps_01_a_release_and_a_confirmation_during_an_attempt_are_not_missed() {
+async fn a_release_and_a_confirmation_during_an_attempt_are_not_missed() {
     let (a, b) = two_clients();
     let _held = a
         .mutex("x")
@@ -97,7 +97,7 @@ async fn ps_01_a_release_and_a_confirmation_during_an_attempt_are_not_missed() {
 
 /// Report: <https://github.com/redisson/redisson/issues/543>
 #[tokio::test(start_paused = true)]
-async fn ps_04_try_lock_does_not_subscribe() {
+async fn try_lock_does_not_subscribe() {
     let (a, b) = two_clients();
     let _held = a.mutex("x").lock().await.unwrap();
     testing::hold_back_subscriptions(&b, true).unwrap();
@@ -130,7 +130,7 @@ async fn ps_04_try_lock_does_not_subscribe() {
 
 /// Report: <https://github.com/redisson/redisson/issues/4662>
 #[tokio::test(start_paused = true)]
-async fn ps_07_a_timed_out_waiter_does_not_delay_later_waiters() {
+async fn a_timed_out_waiter_does_not_delay_later_waiters() {
     let (a, b) = two_clients();
     let held = a
         .mutex("x")

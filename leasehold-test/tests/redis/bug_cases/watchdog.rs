@@ -1,4 +1,4 @@
-//! WD: the watchdog renews every held lock and nothing else.
+//! The watchdog renews every held lock and nothing else.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -14,42 +14,42 @@ use crate::bug_cases::{on_server, on_stores};
 
 on_stores! {
     memory: Memory [
-        wd_03_a_lock_acquired_after_a_loss_is_renewed,
-        wd_05_concurrent_holds_neither_leak_nor_skip_renewal,
-        wd_06_nested_releases_do_not_stop_other_renewals,
-        wd_07_a_corrupt_lock_does_not_stop_other_renewals,
-        wd_09_a_lease_setting_affects_only_its_own_hold,
-        wd_10_a_short_inner_lease_does_not_shorten_the_hold,
-        wd_10_a_renewed_reentry_keeps_renewing_until_the_last_release,
-        wd_13_a_release_that_races_with_a_renewal_reports_no_loss,
+        a_lock_acquired_after_a_loss_is_renewed,
+        concurrent_holds_neither_leak_nor_skip_renewal,
+        nested_releases_do_not_stop_other_renewals,
+        a_corrupt_lock_does_not_stop_other_renewals,
+        a_lease_setting_affects_only_its_own_hold,
+        a_short_inner_lease_does_not_shorten_the_hold,
+        a_renewed_reentry_keeps_renewing_until_the_last_release,
+        a_release_that_races_with_a_renewal_reports_no_loss,
     ]
     local: Local [
-        wd_03_a_lock_acquired_after_a_loss_is_renewed,
-        wd_05_concurrent_holds_neither_leak_nor_skip_renewal,
-        wd_06_nested_releases_do_not_stop_other_renewals,
-        wd_09_a_lease_setting_affects_only_its_own_hold,
-        wd_10_a_short_inner_lease_does_not_shorten_the_hold,
-        wd_10_a_renewed_reentry_keeps_renewing_until_the_last_release,
-        wd_13_a_release_that_races_with_a_renewal_reports_no_loss,
+        a_lock_acquired_after_a_loss_is_renewed,
+        concurrent_holds_neither_leak_nor_skip_renewal,
+        nested_releases_do_not_stop_other_renewals,
+        a_lease_setting_affects_only_its_own_hold,
+        a_short_inner_lease_does_not_shorten_the_hold,
+        a_renewed_reentry_keeps_renewing_until_the_last_release,
+        a_release_that_races_with_a_renewal_reports_no_loss,
     ]
     redis: Redis [
-        wd_03_a_lock_acquired_after_a_loss_is_renewed,
-        wd_05_concurrent_holds_neither_leak_nor_skip_renewal,
-        wd_06_nested_releases_do_not_stop_other_renewals,
-        wd_07_a_corrupt_lock_does_not_stop_other_renewals,
-        wd_08_ten_thousand_holds_are_renewed_in_batches,
-        wd_09_a_lease_setting_affects_only_its_own_hold,
-        wd_10_a_short_inner_lease_does_not_shorten_the_hold,
-        wd_10_a_renewed_reentry_keeps_renewing_until_the_last_release,
-        wd_13_a_release_that_races_with_a_renewal_reports_no_loss,
+        a_lock_acquired_after_a_loss_is_renewed,
+        concurrent_holds_neither_leak_nor_skip_renewal,
+        nested_releases_do_not_stop_other_renewals,
+        a_corrupt_lock_does_not_stop_other_renewals,
+        ten_thousand_holds_are_renewed_in_batches,
+        a_lease_setting_affects_only_its_own_hold,
+        a_short_inner_lease_does_not_shorten_the_hold,
+        a_renewed_reentry_keeps_renewing_until_the_last_release,
+        a_release_that_races_with_a_renewal_reports_no_loss,
     ]
 }
 
-on_server! { wd_03_a_lock_is_renewed_after_a_reconnect }
+on_server! { a_lock_is_renewed_after_a_reconnect }
 
 /// Report: <https://github.com/redisson/redisson/issues/2515>
 /// Redisson: `RedissonLockExpirationRenewalTest` (`testLockAfterTimeout`).
-async fn wd_03_a_lock_acquired_after_a_loss_is_renewed(backend: Backend) {
+async fn a_lock_acquired_after_a_loss_is_renewed(backend: Backend) {
     let client = backend.client().await;
     let mutex = client.mutex("x").ttl(TTL);
     for release_first in [true, false] {
@@ -74,10 +74,10 @@ async fn wd_03_a_lock_acquired_after_a_loss_is_renewed(backend: Backend) {
 
 /// Report: <https://github.com/redisson/redisson/issues/7272>
 /// Redisson: `RedissonLockTest` (`testConcurrencyTryLockUnLock`).
-async fn wd_05_concurrent_holds_neither_leak_nor_skip_renewal(backend: Backend) {
+async fn concurrent_holds_neither_leak_nor_skip_renewal(backend: Backend) {
     let client = backend.client().await;
     let holders: Arc<[AtomicU32; 4]> = Arc::default();
-    let mut random = Random::seeded("wd_05");
+    let mut random = Random::seeded("concurrent holds");
     let barrier = Arc::new(tokio::sync::Barrier::new(4));
     let mut tasks = JoinSet::new();
     for task in 0..16 {
@@ -128,7 +128,7 @@ async fn wd_05_concurrent_holds_neither_leak_nor_skip_renewal(backend: Backend) 
 
 /// Report: <https://github.com/redisson/redisson/issues/6144>
 /// Redisson: `RedissonLockExpirationRenewalTest` (`testLockReentrantRenew`).
-async fn wd_06_nested_releases_do_not_stop_other_renewals(backend: Backend) {
+async fn nested_releases_do_not_stop_other_renewals(backend: Backend) {
     let client = backend.client().await;
     let held = async |name: &str| client.mutex(name).ttl(TTL).lock().await.unwrap();
     let x = held("x").await;
@@ -159,7 +159,7 @@ async fn wd_06_nested_releases_do_not_stop_other_renewals(backend: Backend) {
 }
 
 /// Report: <https://github.com/redisson/redisson/issues/6483>
-async fn wd_07_a_corrupt_lock_does_not_stop_other_renewals(backend: Backend) {
+async fn a_corrupt_lock_does_not_stop_other_renewals(backend: Backend) {
     let client = backend.client().await;
     let mut guards = HashMap::new();
     for number in 0..50 {
@@ -189,7 +189,7 @@ async fn wd_07_a_corrupt_lock_does_not_stop_other_renewals(backend: Backend) {
 }
 
 /// Report: <https://github.com/redisson/redisson/issues/6303>
-async fn wd_08_ten_thousand_holds_are_renewed_in_batches(backend: Backend) {
+async fn ten_thousand_holds_are_renewed_in_batches(backend: Backend) {
     let Backend::Redis(server) = &backend else {
         panic!("this test counts a server's commands")
     };
@@ -242,7 +242,7 @@ async fn wd_08_ten_thousand_holds_are_renewed_in_batches(backend: Backend) {
 }
 
 /// Report: <https://github.com/redisson/redisson/issues/4818>
-async fn wd_09_a_lease_setting_affects_only_its_own_hold(backend: Backend) {
+async fn a_lease_setting_affects_only_its_own_hold(backend: Backend) {
     let client = backend.client().await;
     let mutex = client.mutex("x").ttl(Duration::from_secs(3));
     let long = mutex.clone().fixed_lease(Duration::from_secs(60));
@@ -284,7 +284,7 @@ async fn wd_09_a_lease_setting_affects_only_its_own_hold(backend: Backend) {
 }
 
 /// Related: <https://github.com/redisson/redisson/issues/5623>
-async fn wd_10_a_short_inner_lease_does_not_shorten_the_hold(backend: Backend) {
+async fn a_short_inner_lease_does_not_shorten_the_hold(backend: Backend) {
     let (a, b) = backend.clients().await;
     let mutex = a.mutex("x").owner(&a.owner()).ttl(TTL);
     let outer = mutex.lock().await.unwrap();
@@ -303,7 +303,7 @@ async fn wd_10_a_short_inner_lease_does_not_shorten_the_hold(backend: Backend) {
 }
 
 /// Related: <https://github.com/redisson/redisson/issues/5623>
-async fn wd_10_a_renewed_reentry_keeps_renewing_until_the_last_release(backend: Backend) {
+async fn a_renewed_reentry_keeps_renewing_until_the_last_release(backend: Backend) {
     let (a, b) = backend.clients().await;
     let mutex = a.mutex("x").owner(&a.owner()).fixed_lease(TTL);
     let outer = mutex.lock().await.unwrap();
@@ -319,9 +319,9 @@ async fn wd_10_a_renewed_reentry_keeps_renewing_until_the_last_release(backend: 
 }
 
 /// Report: <https://github.com/swarthy/redis-semaphore/issues/205>
-async fn wd_13_a_release_that_races_with_a_renewal_reports_no_loss(backend: Backend) {
+async fn a_release_that_races_with_a_renewal_reports_no_loss(backend: Backend) {
     let client = backend.client().await;
-    let mut random = Random::seeded("wd_13");
+    let mut random = Random::seeded("release during a renewal");
     let mut tasks = JoinSet::new();
     for number in 0..60 {
         let mutex = client.mutex(&format!("l{number}")).ttl(TTL);
@@ -351,7 +351,7 @@ async fn wd_13_a_release_that_races_with_a_renewal_reports_no_loss(backend: Back
 }
 
 /// Report: <https://github.com/redisson/redisson/issues/2515>
-async fn wd_03_a_lock_is_renewed_after_a_reconnect(server: Server) {
+async fn a_lock_is_renewed_after_a_reconnect(server: Server) {
     let client = leasehold::Client::connect(&server.url()).await.unwrap();
     let mutex = client.mutex("x").ttl(TTL);
     for _ in 0..2 {
