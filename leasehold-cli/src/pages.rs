@@ -63,6 +63,7 @@ fn main_page(command: clap::Command) -> io::Result<Vec<u8>> {
     man.render_description_section(&mut page)?;
     man.render_options_section(&mut page)?;
     man.render_subcommands_section(&mut page)?;
+    sections(after_options(&command).trim_end_matches(exit::TABLE)).to_writer(&mut page)?;
     exit_status().to_writer(&mut page)?;
     environment(&command).to_writer(&mut page)?;
     see_also(&["flock", "leasehold-run"]).to_writer(&mut page)?;
@@ -73,6 +74,28 @@ fn main_page(command: clap::Command) -> io::Result<Vec<u8>> {
 fn with_synopsis(mut command: clap::Command) -> clap::Command {
     let usage = command.render_usage().to_string();
     command.override_usage(usage.trim_start_matches("Usage: ").to_owned())
+}
+
+fn after_options(command: &clap::Command) -> String {
+    let text = command.get_after_long_help();
+    text.map(ToString::to_string).unwrap_or_default()
+}
+
+/// Converts help text that consists of headings and indented paragraphs.
+fn sections(help: &str) -> Roff {
+    let mut roff = Roff::new();
+    for paragraph in help.split("\n\n") {
+        if paragraph.starts_with(' ') {
+            roff.control("PP", []);
+        }
+        for line in paragraph.lines() {
+            match line.strip_prefix("  ") {
+                Some(text) => roff.text([roman(text)]),
+                None => roff.control("SH", [line.trim_end_matches(':').to_uppercase().as_str()]),
+            };
+        }
+    }
+    roff
 }
 
 fn exit_status() -> Roff {
@@ -126,19 +149,21 @@ fn environment(command: &clap::Command) -> Roff {
 fn subcommand_page(command: clap::Command) -> io::Result<Vec<u8>> {
     let mut page = Vec::new();
     let source = concat!("leasehold ", env!("CARGO_PKG_VERSION"));
-    let examples = command.get_after_long_help().map(ToString::to_string);
+    let help = after_options(&command);
+    let (details, examples) = help.split_once("Examples:\n").unwrap_or((&help, ""));
     // clap_mangen would reflow the examples into one paragraph.
     let command = command
         .after_long_help(None::<&str>)
         .after_help(None::<&str>);
     let man = Man::new(with_synopsis(command.clone())).source(source);
     man.render(&mut page)?;
+    sections(details).to_writer(&mut page)?;
     exit_status().to_writer(&mut page)?;
     environment(&command).to_writer(&mut page)?;
-    if let Some(examples) = examples {
+    if !examples.is_empty() {
         let mut section = Roff::new();
         section.control("SH", ["EXAMPLES"]).control("nf", []);
-        for line in examples.lines().skip(1) {
+        for line in examples.lines() {
             section.text([roman(line.trim_start())]);
         }
         section.control("fi", []).to_writer(&mut page)?;

@@ -8,9 +8,10 @@ pub(super) fn add_to_short_help(command: Command) -> Command {
     command.after_help(first(&examples.unwrap_or_default()))
 }
 
-/// Returns a section with the first command line in `examples`.
-pub(super) fn first(examples: &str) -> String {
-    let mut lines = examples.lines().skip(1);
+/// Returns a section with the first command line of the examples in `help`.
+pub(super) fn first(help: &str) -> String {
+    let (_, examples) = help.rsplit_once("Examples:\n").unwrap_or_default();
+    let mut lines = examples.lines();
     let line = lines.find(|line| !line.trim_start().starts_with('#'));
     format!("Example:\n{}", line.unwrap_or_default())
 }

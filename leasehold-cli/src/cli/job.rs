@@ -13,11 +13,12 @@ pub(crate) struct JobArgs {
     /// Run once per PERIOD, on any host
     ///
     /// Exits as busy if the current period is already claimed or an earlier run is in progress.
-    /// With --wait, it waits for the store and for that run, but never for the next period.
+    /// With --wait, it waits for the store and for that run, but claims only the period in which it
+    /// first reaches the store. See Periods below. For a job that cron starts in local time, set
+    /// --tz.
     ///
-    /// The store's clock decides. Periods are aligned to the Unix epoch, so 1h starts on the hour
-    /// and 1d at midnight UTC. Months and years follow the calendar. For a job that cron starts in
-    /// local time, set --tz. `leasehold job` shows how the last runs ended.
+    /// Takes one name and one URL, and cannot be combined with --lease, --min-hold, --kind,
+    /// --permits, --plain or -s. `leasehold job` shows how the last runs ended.
     #[arg(
         long,
         value_name = "PERIOD",
@@ -50,7 +51,7 @@ pub(crate) struct JobArgs {
     ///
     /// If CMD fails, or its host crashes, the next `run` in the same period repeats it, on any
     /// host. With --wait, a `run` that finds CMD running stands by to repeat it. CMD must be
-    /// idempotent.
+    /// idempotent. One `run` starts it at most once.
     #[arg(long, value_name = "N", value_parser = value_parser!(u32).range(1..))]
     #[arg(requires = "once_per", hide_short_help = true)]
     pub(crate) attempts: Option<u32>,
@@ -129,7 +130,11 @@ pub(crate) struct Job {
     /// Fields: name, now_ms, claimed_until_ms, last_run, previous_run and last_success. Each run is
     /// null, or has period_start_ms, period_end_ms, attempt, host, started_ms, ended_ms, outcome,
     /// exit_code and message. The outcome is running, succeeded, finished, failed, lost or
-    /// abandoned. Times are Unix ms.
+    /// abandoned.
+    ///
+    /// Times are Unix milliseconds on the store's clock, and ended_ms is null until the run reports
+    /// its end. Attempts count from 1 in each period. exit_code and message give the cause of a
+    /// failure, or are null.
     #[arg(long)]
     pub(crate) json: bool,
 }

@@ -14,8 +14,15 @@ pub(crate) const RUN_USAGE: &str = "leasehold run [OPTIONS] <NAME>... -- <CMD>..
 pub(crate) struct Run {
     /// Lock names
     ///
-    /// Several locks are acquired together, all or none. They must be of the same kind, and their
-    /// order does not matter. A name is only a string: unlike flock(1), `run` locks no file.
+    /// Up to 64 locks of one kind are acquired together, all or none. Listing them in different
+    /// orders cannot cause a deadlock. Losing one of them counts as losing all.
+    ///
+    /// A name is only a string: unlike flock(1), `run` locks no file. It warns about a relative
+    /// path, about a path with redundant parts such as a trailing /, and if a name after the first
+    /// is a program, as in `run lock:db ssh db1 -- hostname`.
+    ///
+    /// It rejects a name that looks like the rest of a duration, as in `run --lease 1h 30m
+    /// lock:job`. To use such a name, put it before the option.
     #[arg(required = true, value_name = "NAME", hide_short_help = true)]
     pub(crate) names: Vec<String>,
 
@@ -39,7 +46,8 @@ pub(crate) struct Run {
 
     /// Use a fixed lease instead of renewing
     ///
-    /// CMD is terminated before the lease expires.
+    /// CMD is terminated before the lease expires. `run` does not notice an extension made by
+    /// `renew`.
     #[arg(long, value_name = "TIME", value_parser = duration, hide_short_help = true)]
     pub(crate) lease: Option<Duration>,
 
@@ -51,9 +59,9 @@ pub(crate) struct Run {
 
     /// Hold the lock for at least TIME
     ///
-    /// Applies even if CMD exits sooner, so that a cron job runs only once on hosts whose clocks
-    /// differ. That needs -n: otherwise the other hosts wait, and then run the job too. A
-    /// termination signal releases the lock early.
+    /// `run` waits for TIME even if CMD exits sooner, so that a cron job runs only once on hosts
+    /// whose clocks differ. That needs -n: otherwise the other hosts wait, and then run the job
+    /// too. A termination signal releases the lock early.
     #[arg(long, value_name = "TIME", value_parser = duration, hide_short_help = true)]
     pub(crate) min_hold: Option<Duration>,
 
@@ -94,9 +102,9 @@ pub(crate) struct FlockArgs {
 
     /// Acquire an exclusive lock (the default)
     ///
-    /// Acquires a mutex or, if the name is in use as a read-write lock, its write lock. Without
-    /// -x, `run` waits until that lock is free, and always acquires a mutex. Of -s and -x, the
-    /// last one applies.
+    /// Acquires a mutex or, if the name is in use as a read-write lock, its write lock. Without -x,
+    /// `run` waits until that lock is free and then acquires a mutex, so -s and -x waiters can
+    /// overtake it. Of -s and -x, the last one applies.
     #[arg(
         short = 'x',
         visible_short_alias = 'e',
@@ -173,8 +181,8 @@ pub(crate) struct WaitArgs {
     ///
     /// TIME is a duration such as 500ms, 10s or 1h30m, or a number of seconds. It includes retries
     /// of the initial connection. Without --wait, leasehold fails immediately if it cannot connect,
-    /// and after 30s if the server becomes unreachable later. With it, leasehold exits with 69
-    /// a few seconds after TIME if the server does not reply.
+    /// and after 30s if the server becomes unreachable later. With it, leasehold exits with 69 a
+    /// few seconds after TIME if the server does not reply. See Timeouts in `leasehold --help`.
     ///
     /// As in flock(1), --timeout is an alias.
     #[arg(short, long, alias = "timeout", value_name = "TIME", value_parser = duration)]
@@ -220,12 +228,16 @@ pub(crate) struct LockArgs {
     /// Defaults to mutex, or to semaphore with --permits. A fair mutex serves waiters in FIFO
     /// order. `read` and `write` are the shared and exclusive modes of a read-write lock. If the
     /// name is in use as another kind, leasehold exits with 65.
+    ///
+    /// As an exception, a mutex and a fair mutex exclude each other, but the mutex bypasses the
+    /// queue and does not notify its waiters.
     #[arg(long, value_enum, hide_possible_values = true)]
     pub(crate) kind: Option<Kind>,
 
     /// Acquire one of COUNT semaphore permits
     ///
-    /// All clients of the semaphore must use the same COUNT.
+    /// Takes one name, and exits with 65 if the semaphore has a different total. To resize it, use
+    /// `leasehold semaphore NAME set COUNT`.
     #[arg(long, value_name = "COUNT", allow_negative_numbers = true)]
     pub(crate) permits: Option<u32>,
 

@@ -1,4 +1,6 @@
 //! The command-line syntax. Doc comments in this module are the help text.
+//!
+//! The files in `help/` are the sections that follow the options in `--help` and the man pages.
 
 #[cfg(test)]
 mod compat;
@@ -53,7 +55,8 @@ Options:
 
 /// Distributed locks on Redis or Valkey: flock(1) across hosts
 #[derive(Debug, Parser)]
-#[command(name = "leasehold", version, after_long_help = crate::exit::TABLE)]
+#[command(name = "leasehold", version)]
+#[command(after_long_help = [include_str!("help/leasehold.txt"), crate::exit::TABLE].join("\n"))]
 #[command(help_template = HELP_TEMPLATE, after_help = examples::first(examples::RUN))]
 #[command(max_term_width = 80)]
 #[command(mut_subcommands(examples::add_to_short_help))]
@@ -90,11 +93,11 @@ pub(crate) struct Global {
 
     /// Read the URL from FILE [env: LEASEHOLD_URL_FILE]
     ///
-    /// Keeps the password out of ps(1) and the environment. The file has one URL per line, may
-    /// have blank lines and # comments, and should be readable only by its owner. Takes precedence
-    /// over LEASEHOLD_URL.
+    /// Keeps the password out of ps(1) and the environment. The file has one URL per line.
+    /// leasehold warns if it has a password and is world-readable. LEASEHOLD_URL_FILE takes
+    /// precedence over LEASEHOLD_URL, with a warning if they name different stores.
     ///
-    /// The credentials are read again for every new connection, so they can rotate.
+    /// The credentials can rotate. `leasehold --help` describes that and the file's format.
     #[arg(long, global = true, value_name = "FILE", conflicts_with = "url")]
     pub(crate) url_file: Option<PathBuf>,
 
@@ -172,8 +175,9 @@ pub(crate) struct Global {
 
     /// Accept any server certificate
     ///
-    /// Anyone on the network path can then impersonate the server and read the password. For a
-    /// self-signed certificate, prefer --cacert.
+    /// Anyone on the network path can then impersonate the server and read the password, so
+    /// leasehold prints a warning. For a self-signed certificate, use --cacert instead; the two
+    /// cannot be combined. A nested leasehold inherits this option unless it has its own URL.
     #[arg(
         long,
         global = true,
@@ -216,7 +220,7 @@ pub(crate) struct Global {
     /// Maximum TTL that any client of a RedLock uses [default: 30s]
     ///
     /// A server that restarted within this time may have lost locks, so it does not count toward
-    /// the quorum. All clients of a lock must use the same value.
+    /// the quorum unless it fsyncs every write. All clients of a lock must use the same value.
     #[arg(
         long,
         global = true,
@@ -242,7 +246,8 @@ pub(crate) struct Global {
     /// Print the library's events on stderr, down to LEVEL
     ///
     /// `warn` shows failed renewals and lost connections, `debug` also each acquisition and
-    /// release, and `trace` each renewal. The default is `LEASEHOLD_LOG`.
+    /// release, and `trace` each renewal. The default is LEASEHOLD_LOG, or `off`. An invalid
+    /// variable causes only a warning.
     #[arg(long, global = true, value_name = "LEVEL")]
     #[arg(value_parser = log_level(), ignore_case = true, hide_short_help = true)]
     pub(crate) log: Option<tracing::level_filters::LevelFilter>,
@@ -261,27 +266,13 @@ pub(crate) enum Command {
     /// Acquires the lock, renews it while CMD runs, releases it, and exits with CMD's exit code.
     /// `leasehold --help` lists the other exit codes.
     ///
-    /// CMD receives the lock name in LEASEHOLD_NAME, the hold ID in LEASEHOLD_HOLD and, with
-    /// --fenced, the fencing token in LEASEHOLD_TOKEN. With several locks, each variable has one
-    /// line per lock, sorted by name. If a URL is configured, CMD receives it without its password
-    /// in LEASEHOLD_URL; if it was read from a file, LEASEHOLD_URL_FILE has the path. With
-    /// --once-per, LEASEHOLD_PERIOD_START and LEASEHOLD_PERIOD_END have the period in UTC, as in
-    /// 2027-03-29T00:00:00Z.
-    ///
-    /// As with flock(1), CMD shares the caller's terminal and process group. A signal that would
-    /// end leasehold is forwarded to CMD, unless CMD has received it too.
-    ///
     /// If the lease would expire within the grace period, CMD and its descendants receive SIGTERM,
     /// then SIGKILL before it expires. This happens even if leasehold hangs or is killed.
     ///
-    /// If CMD exits normally, its descendants keep running. On the local store they hold the lock
-    /// until they exit, as with flock(1); on a server they do not. If CMD exits after SIGTERM,
-    /// SIGINT, SIGHUP or SIGQUIT, or is killed by a signal, leasehold renews the lock until all
-    /// descendants have exited, and sends SIGTERM to those that the signal missed.
-    ///
     /// The options of flock(1) work, except for -u, -F and the file descriptor form. Unlike flock,
     /// `run` needs -- before CMD, and exits with 75 instead of 1 if the lock is busy.
-    #[command(after_long_help = examples::RUN, override_usage = RUN_USAGE)]
+    #[command(after_long_help = [include_str!("help/run.txt"), examples::RUN].join("\n"))]
+    #[command(override_usage = RUN_USAGE)]
     Run(Run),
 
     /// Acquire a lock for a fixed time and print its hold ID
@@ -293,20 +284,30 @@ pub(crate) enum Command {
 
     /// Extend the lease of a lock obtained with `acquire`
     ///
-    /// Exits with 76 if the lock was already lost.
+    /// Accepts a hold ID from `acquire` or `run`, but not the token of another library. Exits with
+    /// 76 if the lock was already lost.
     #[command(after_long_help = examples::RENEW)]
     Renew(Renew),
 
     /// Release a lock obtained with `acquire`
     ///
-    /// Exits with 76 if the lock was already lost.
+    /// Accepts a hold ID from `acquire` or `run`, but not the token of another library. Exits with
+    /// 76 if the lock was already lost.
     #[command(after_long_help = examples::RELEASE)]
     Release(Release),
 
     /// Show the holders and waiters of a lock
     ///
     /// Exits with 0 if the lock is held and with 1 if it is free. An existing semaphore, latch or
-    /// counter counts as held. For a RedLock, repeat --url for each server.
+    /// counter counts as held. The store records waiters only for a fair mutex.
+    ///
+    /// A local lock that a descendant of CMD has inherited from `run` does not expire. `status`
+    /// names its hold file, and `fuser FILE` lists the processes that have it open.
+    ///
+    /// For a RedLock, repeat --url for each server. `status` connects to a majority, and then waits
+    /// up to 2s for a server. It exits with 0 if a majority has the lock, with 1 if a majority of
+    /// servers that count report it as free, and with 69 if the replies prove neither. If the keys
+    /// belong to different clients, it still exits with 0, and says that nobody has a majority.
     ///
     /// For a job, it also shows the claim, which does not change the exit code. The JSON then has
     /// claimed_until_ms and last_run, in the format of `job --json`.
@@ -314,31 +315,45 @@ pub(crate) enum Command {
     Status(Status),
 
     /// List held locks, sorted by name
+    ///
+    /// Scans the whole keyspace, up to a thousand keys per round trip, and prints the list at the
+    /// end. If stderr is a terminal, it shows its progress there. It omits locks in the plain
+    /// format. It reports a lock whose key is not UTF-8 in a warning, because no command can name
+    /// it.
+    ///
+    /// Once a scan has made progress, `ls` retries for up to 30s during an outage. After a
+    /// reconnect or a failover, it scans that master again. It exits with 69 after about eight such
+    /// restarts per master.
     #[command(after_long_help = examples::LS)]
     Ls(Ls),
 
     /// Show held locks in a live, interactive view
     ///
-    /// Shows the same locks as `ls`. Press / to filter, s to sort by the next column, S to reverse
-    /// the order, Enter for details, u to force-unlock, r to refresh and q to quit.
-    ///
-    /// Before a force-unlock, top asks for confirmation and checks that the lock has no new holder.
-    /// If the lock is shared, a client that joins right after that check loses the lock too.
-    #[command(after_long_help = top::EXAMPLES)]
+    /// Shows the same locks as `ls`, and keeps the list current. Needs a terminal, and honors
+    /// NO_COLOR.
+    #[command(after_long_help = [include_str!("help/top.txt"), top::EXAMPLES].join("\n"))]
     Top(Top),
 
     /// Wait until a lock is free, without acquiring it
     ///
     /// Polls the lock, backing off to one poll every 250ms. Another client may acquire the lock
     /// before this command exits; use `run` to do work under the lock. For a semaphore or a latch,
-    /// use `leasehold semaphore NAME wait` or `leasehold latch NAME wait`. For a RedLock, repeat
-    /// --url for each server.
+    /// use `leasehold semaphore NAME wait` or `leasehold latch NAME wait`.
+    ///
+    /// For a RedLock, repeat --url for each server. The wait ends once `status` would report the
+    /// lock as free. If --wait expires, leasehold exits with 75 if the lock is busy, and with 69 if
+    /// too few servers reply or count.
     #[command(after_long_help = examples::WAIT)]
     Wait(Wait),
 
     /// Force-unlock a lock, regardless of its holder
     ///
-    /// Prints the holders that it has evicted. For a RedLock, repeat --url for each server.
+    /// Frees a lock of any kind, notifies its waiters, and prints each holder that it evicted. For
+    /// a semaphore, it revokes all leased permits. A reader or permit holder that joins during the
+    /// command may be evicted without being listed.
+    ///
+    /// For a RedLock, repeat --url for each server. `unlock` changes nothing unless a majority
+    /// replies, and warns about each server on which the key may remain.
     #[command(after_long_help = examples::UNLOCK)]
     Unlock(Unlock),
 
@@ -348,9 +363,17 @@ pub(crate) enum Command {
     /// variables, with the term in LEASEHOLD_TOKEN. The term is a fencing token. CMD must stay in
     /// the foreground: as with `run -o`, its background processes do not keep the leadership.
     ///
-    /// If the leadership is lost, leasehold terminates CMD and its descendants, campaigns again,
-    /// and restarts CMD in the next term that it wins. It keeps campaigning through an outage, but
-    /// exits with 69 if it cannot connect at startup.
+    /// If the leadership is lost or about to expire, leasehold terminates CMD and its descendants,
+    /// campaigns again, and restarts CMD in the next term that it wins. It exits with 76 instead if
+    /// it also received a termination signal, if CMD and the wait for its descendants had already
+    /// ended, or if a process could not be killed. A SIGHUP before the loss does not count.
+    ///
+    /// If it cannot connect at startup, leasehold exits with 69. It reports a later outage on
+    /// stderr and keeps retrying, also if TLS fails or the server rejects the credentials. For a
+    /// rejected password, that needs a URL file.
+    ///
+    /// Signal N ends a campaign with exit code 128+N. A campaign ignores the reload signals SIGUSR1
+    /// and SIGUSR2, and also SIGHUP unless leasehold has a terminal.
     ///
     /// When CMD exits by itself or after a termination signal, leasehold resigns and exits with
     /// CMD's exit code.
@@ -359,7 +382,8 @@ pub(crate) enum Command {
 
     /// Show the leader of an election
     ///
-    /// Exits with 1 if there is none. A leader that has crashed is shown until its lease expires.
+    /// Prints the leader's value and term. Exits with 1 if there is none, and with 69 if it cannot
+    /// connect at startup. A leader that has crashed is shown until its lease expires.
     #[command(after_long_help = examples::LEADER)]
     Leader(Leader),
 
@@ -368,6 +392,9 @@ pub(crate) enum Command {
     /// Shows the claimed period, the last two runs and the last success of `run --once-per`, or of
     /// a job of the library. A run that the library reports as finished counts as a success. Exits
     /// with 1 if the job has never run or, with --max-age, has not succeeded recently.
+    ///
+    /// CMD has succeeded if it exited with 0. It has failed if it exited otherwise, could not start
+    /// or exceeded --max-hold.
     #[command(after_long_help = examples::JOB)]
     Job(Job),
 
@@ -376,6 +403,10 @@ pub(crate) enum Command {
     /// Checks eviction, persistence, ACLs, replication, failover and clock skew, without changing
     /// any setting. Exits with 78 if it finds an error, with 1 if the worst finding is a warning,
     /// and with 0 otherwise.
+    ///
+    /// It checks every server behind the URL, including replicas, sentinels and cluster nodes. For
+    /// a RedLock, it also warns on stderr about each server that does not count toward the quorum
+    /// yet.
     #[command(after_long_help = examples::DOCTOR)]
     Doctor(Doctor),
 
@@ -383,10 +414,20 @@ pub(crate) enum Command {
     ///
     /// Anyone can read the value, but only the current exclusive holder of the lock can change it.
     /// A --plain lock, a permit and a RedLock have no value.
+    ///
+    /// A pipe or file gets the exact bytes of the value, with no added newline. A write uses the
+    /// hold of the innermost `run` or `elect`, or --hold. After exit code 69, the write may have
+    /// been applied.
     #[command(after_long_help = examples::VALUE)]
     Value(Value),
 
     /// Manage a counting semaphore
+    ///
+    /// `set`, `add` or the first `run --permits` creates the semaphore. Until then, `acquire`
+    /// waits, and prints a notice after one second.
+    ///
+    /// Do not mix the action `acquire` with `run --permits` on one name. A permit without a lease
+    /// lowers the total, and `run --permits` then rejects the mismatch.
     #[command(after_long_help = examples::SEMAPHORE)]
     Semaphore(Semaphore),
 
@@ -464,6 +505,12 @@ pub(crate) struct Status {
     /// holders), holders, waiting, waiters, number. Each holder and waiter has hold, count,
     /// exclusive, remaining_ms, host, pid, program, label, since_ms (when the client connected),
     /// held_for_ms, hold_file. Unknown values are null.
+    ///
+    /// For a RedLock, held is null if the result is unknown. The other fields of a held lock come
+    /// from the server whose expiry would end the majority. The array servers has one object per
+    /// URL, with address (host and port) and state (held, free, recently_started or unavailable).
+    /// Depending on the state, it has status (this object for that server alone), counts_in_ms (the
+    /// time until the server counts) or error (the cause).
     #[arg(long)]
     pub(crate) json: bool,
 
@@ -480,8 +527,8 @@ pub(crate) struct Wait {
     ///
     /// TIME is a duration such as 500ms, 10s or 1h30m, or a number of seconds. It includes retries
     /// of the initial connection. Without --wait, leasehold fails immediately if it cannot connect,
-    /// and after 30s if the server becomes unreachable later. With it, leasehold exits with 69
-    /// a few seconds after TIME if the server does not reply.
+    /// and after 30s if the server becomes unreachable later. With it, leasehold exits with 69 a
+    /// few seconds after TIME if the server does not reply. See Timeouts in `leasehold --help`.
     ///
     /// As in flock(1), --timeout is an alias.
     #[arg(short, long, alias = "timeout", value_name = "TIME", value_parser = duration)]
@@ -542,9 +589,12 @@ pub(crate) struct Unlock {
 
     /// Evict only this hold, as shown by `status`
     ///
-    /// A client that has acquired the lock since keeps it. Exits with 76 if no given ID holds the
-    /// lock. Repeat the option for several readers, or for the servers of a RedLock, each of which
-    /// has its own ID.
+    /// The eviction is atomic, so a client that has acquired the lock since keeps it. If no given
+    /// ID holds the lock, leasehold names the current holder and exits with 76.
+    ///
+    /// Repeat the option for several readers, or for the servers of a RedLock, each of which has
+    /// its own ID. If the holder may keep a majority, leasehold lists the remaining IDs and exits
+    /// with 75.
     #[arg(long, value_name = "ID", value_delimiter = '\n', value_parser = cleaned_text())]
     pub(crate) hold: Vec<String>,
 

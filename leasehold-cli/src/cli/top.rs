@@ -24,8 +24,7 @@ pub(crate) struct Top {
 
     /// Time between scans
     ///
-    /// A scan reads one page of keys at a time. After each page, top pauses for nine times as long
-    /// as the page took, up to 5s, so a scan of a large database can take longer than this.
+    /// Must be at least 100ms. A scan of a large database can take longer than this.
     #[arg(long, value_name = "TIME", default_value = "2s", value_parser = interval)]
     pub(crate) interval: Duration,
 

@@ -25,6 +25,8 @@ pub(crate) struct Value {
     pub(crate) hold: Option<String>,
 
     /// Read the new value from stdin, up to 1 MiB
+    ///
+    /// Use this for a secret, because arguments are visible in ps(1).
     #[arg(long, conflicts_with = "value")]
     pub(crate) stdin: bool,
 

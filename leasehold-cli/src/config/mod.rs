@@ -260,7 +260,8 @@ mod tests {
         for command in Cli::command().get_subcommands() {
             let name = command.get_name();
             let help = command.get_after_long_help().expect(name).to_string();
-            let examples: Vec<_> = help.split("leasehold ").skip(1).collect();
+            let (_, section) = help.split_once("Examples:\n").expect(name);
+            let examples: Vec<_> = section.split("leasehold ").skip(1).collect();
             assert!(!examples.is_empty(), "{name}");
             for example in examples {
                 let line = example.split(['\n', ')', '|', '>']).next().unwrap();
