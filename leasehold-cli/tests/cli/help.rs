@@ -47,19 +47,6 @@ fn subcommands() -> Vec<String> {
     names
 }
 
-/// Returns the manual's table row whose first cell has `name` in backticks.
-fn manual_row(name: &str) -> Vec<&'static str> {
-    let has_name = |cell: &&str| {
-        cell.split('`')
-            .any(|code| code.split(' ').next() == Some(name))
-    };
-    MANUAL
-        .lines()
-        .map(|line| line.split('|').skip(1).collect::<Vec<_>>())
-        .find(|cells| cells.first().is_some_and(has_name))
-        .unwrap_or_else(|| panic!("the manual has no row for {name}"))
-}
-
 #[test]
 fn short_help_has_one_line_per_option() {
     for name in subcommands() {
@@ -139,18 +126,45 @@ fn every_man_page_has_the_standard_sections() {
 }
 
 #[test]
-fn the_manual_lists_every_subcommand_and_option() {
-    for flag in flags(&output(&["run", "--help"]), "Connection options:") {
-        manual_row(flag);
+fn the_sections_after_the_options_are_in_the_long_help_and_the_man_page() {
+    for (name, heading) in [
+        (&[][..], "Limits"),
+        (&["run"], "Signals"),
+        (&["top"], "Keys"),
+    ] {
+        let help = output(&[name, &["--help"]].concat());
+        let page = output(&[&["man"], name].concat());
+        let first_line = section(&help, &format!("{heading}:"))[0].trim();
+        let expected = format!(".SH {}\n{first_line}\n", heading.to_uppercase());
+        assert!(page.contains(&expected), "{expected}: {page}");
+        // Clap wraps a line that is too long, and leaves its end on a line of its own.
+        let source = format!("src/cli/help/{}.txt", name.first().unwrap_or(&"leasehold"));
+        assert!(
+            help.contains(&std::fs::read_to_string(source).unwrap()),
+            "{help}"
+        );
     }
+}
+
+#[test]
+fn the_manual_lists_every_subcommand() {
+    let cells = MANUAL.lines().filter_map(|line| line.strip_prefix("| `"));
+    let listed = Vec::from_iter(cells.filter_map(|cell| cell.split([' ', '`']).next()));
     for name in subcommands() {
-        manual_row(&name);
-        for flag in flags(&output(&[&name, "--help"]), "Options:") {
-            assert!(
-                manual_row(flag)[1].contains(&format!("`{name}`")),
-                "{name} {flag}"
-            );
-        }
+        assert!(listed.contains(&name.as_str()), "{name}");
+    }
+}
+
+#[test]
+fn every_option_in_the_manual_exists() {
+    let pages = Vec::from_iter(subcommands().iter().map(|name| output(&[name, "--help"])));
+    let mut known = vec!["--help"];
+    for help in &pages {
+        known.extend(flags(help, "Options:").chain(flags(help, "Connection options:")));
+    }
+    for word in MANUAL.split(|c: char| !c.is_alphanumeric() && c != '-') {
+        let is_option = word.starts_with("--") && !word.ends_with('-');
+        assert!(!is_option || known.contains(&word), "{word}");
     }
 }
 
