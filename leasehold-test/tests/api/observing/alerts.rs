@@ -36,7 +36,10 @@ async fn every_alert_of_the_manual_is_quiet_until_an_outage_and_then_fires() {
             lead_and_run_a_job(&client).await;
             let _leader = client.election("e").campaign("").await.unwrap();
             let (_run, running) = client.job("k", LONG).try_start().await.unwrap().unwrap();
-            let red_lock = RedLock::new([&client], "r").answer_timeout(TTL);
+            let others = [Client::memory(), Client::memory()];
+            let red_lock = RedLock::new(others.iter().chain([&client]), "r")
+                .ttl(4 * TTL)
+                .answer_timeout(TTL);
             red_lock.with(async |_| ()).await.unwrap();
             let alerts = manual::alerts();
             for alert in &alerts {
@@ -49,7 +52,7 @@ async fn every_alert_of_the_manual_is_quiet_until_an_outage_and_then_fires() {
                 .try_lock_for(Duration::ZERO)
                 .await
                 .unwrap_err();
-            red_lock.try_lock().await.unwrap_err();
+            red_lock.with(async |_| ()).await.unwrap();
             running.lost().await;
             drop(running);
             for alert in &alerts {

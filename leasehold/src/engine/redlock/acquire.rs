@@ -90,9 +90,7 @@ impl QuorumAcquisition<'_> {
             {
                 Box::pin(self.finish_round(&mut round, started)).await;
             }
-            if timed_out {
-                self.count_timeouts(&round);
-            }
+            self.count_missing_votes(&round, timed_out);
             let (voted, deadline) = (round.replied_ok(), self.round_deadline());
             if let Err(error) = distinct::check_after_round(self.nodes, &voted, deadline).await {
                 self.roll_back(round).await;
@@ -157,9 +155,13 @@ impl QuorumAcquisition<'_> {
         (round, timed_out)
     }
 
-    fn count_timeouts(&self, round: &Round) {
+    /// Counts the servers that had their time, and those that are down although a quorum replied.
+    fn count_missing_votes(&self, round: &Round, timed_out: bool) {
         for (slot, node) in round.0.iter().zip(&self.nodes.all) {
-            if let RoundSlot::Pending(_) = slot {
+            if cfg!(feature = "metrics")
+                && slot.vote().is_none()
+                && (timed_out || !node.engine.shared.store.is_connected())
+            {
                 node.counters.count(&Answer::Silent);
             }
         }

@@ -148,7 +148,10 @@ impl Node {
         match self.await_reply(deadline, vote).await {
             Ok(vote) => *slot = RoundSlot::Voted(vote),
             Err(Answer::Silent) => {}
-            Err(answer) => *slot = RoundSlot::Voted(Vote { answer, hold: None }),
+            Err(answer) => {
+                self.counters.count(&answer);
+                *slot = RoundSlot::Voted(Vote { answer, hold: None });
+            }
         }
     }
 
