@@ -208,9 +208,16 @@ impl ReentrantHold {
         deadline: Timestamp,
         fail_fast: bool,
     ) -> Outcome<bool> {
+        // An earlier request keeps the count locked for as long as it waits for a connection.
+        let is_down = fail_fast && !shared.store.is_connected();
+        let locked_by = if is_down {
+            shared.clock.now()
+        } else {
+            deadline
+        };
         let Some(mut stored) = shared
             .clock
-            .timeout_at(deadline, self.stored_count.lock())
+            .timeout_at(locked_by, self.stored_count.lock())
             .await
         else {
             return Outcome::NotExecuted(earlier_request_pending());
