@@ -10,7 +10,6 @@ use super::status::{Holder, Status};
 use crate::model::job_status::{JobRun, JobStatus, RunOutcome};
 use crate::model::lease::LeaseState;
 use crate::model::{Examined, HoldId, LockKind, Severity, Token, Topic, Wire};
-use crate::store::url::StoreUrl;
 
 /// Serializes types as strings, with `Display` and `FromStr`.
 macro_rules! as_string {
@@ -31,14 +30,6 @@ macro_rules! as_string {
 
 // A token is a string because many JSON parsers round large integers.
 as_string!(HoldId, LeaseState, LockKind, Severity, Token, Topic, Wire);
-
-impl<'de> Deserialize<'de> for StoreUrl {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        String::deserialize(deserializer)?
-            .parse()
-            .map_err(D::Error::custom)
-    }
-}
 
 #[derive(Serialize, Deserialize)]
 #[serde(rename = "Status")]
@@ -117,7 +108,7 @@ impl Serialize for Holder {
             pid: self.pid,
             program: self.program.clone(),
             label: self.label.clone(),
-            since_ms: self.since.map(unix_millis),
+            since_ms: self.since.map(epoch_millis),
             held_for_ms: self.held_for.map(millis),
             hold_file: (self.hold_file.as_ref()).map(|path| path.display().to_string()),
         };
@@ -159,8 +150,8 @@ impl Serialize for Examined {
 impl Serialize for JobStatus {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let mut fields = serializer.serialize_struct("JobStatus", 5)?;
-        fields.serialize_field("now_ms", &unix_millis(self.now))?;
-        fields.serialize_field("claimed_until_ms", &self.claimed_until.map(unix_millis))?;
+        fields.serialize_field("now_ms", &epoch_millis(self.now))?;
+        fields.serialize_field("claimed_until_ms", &self.claimed_until.map(epoch_millis))?;
         fields.serialize_field("last_run", &self.last_run)?;
         fields.serialize_field("previous_run", &self.previous_run)?;
         fields.serialize_field("last_success", &self.last_success)?;
@@ -189,7 +180,7 @@ impl Serialize for JobRun {
     }
 }
 
-fn unix_millis(time: SystemTime) -> u64 {
+fn epoch_millis(time: SystemTime) -> u64 {
     time.duration_since(SystemTime::UNIX_EPOCH)
         .map_or(0, millis)
 }

@@ -7,6 +7,7 @@ use super::lease_set::LeaseSet;
 use crate::engine::base::kind::Kind;
 use crate::engine::base::shared::Shared;
 use crate::model::Name;
+use crate::sync::task_local;
 
 /// The holds behind one guard.
 #[derive(Clone)]
@@ -21,7 +22,7 @@ struct Scope {
     outer: Option<Arc<Self>>,
 }
 
-tokio::task_local! {
+task_local! {
     static SCOPE: Scope;
 }
 

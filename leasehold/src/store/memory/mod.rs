@@ -71,12 +71,72 @@ impl Memory {
     /// or after 2200 counts as that limit.
     #[doc(alias = "set_date")]
     pub fn set_time(&self, time: SystemTime) {
-        let unix = time
+        let since_epoch = time
             .duration_since(UNIX_EPOCH)
             .unwrap_or_default()
             .min(MAX_TIME);
-        let origin = micros(unix) - micros(self.inner.clock.now().since_origin());
+        let origin = micros(since_epoch) - micros(self.inner.clock.now().since_origin());
         self.inner.origin.store(origin, Ordering::Relaxed);
+    }
+
+    /// Starts or ends a simulated outage.
+    ///
+    /// While the store is unavailable, it executes no request. Calls retry as they do with a
+    /// server, and then return [`Unavailable`](crate::Error::Unavailable). Leases become
+    /// uncertain, and expire.
+    pub fn set_available(&self, available: bool) {
+        if self
+            .inner
+            .failures
+            .is_down
+            .swap(!available, Ordering::Relaxed)
+            == available
+        {
+            self.notify_clients();
+        }
+    }
+
+    /// Makes the store execute the next `count` requests, but lose their replies.
+    ///
+    /// Renewals and other background requests count too. The client retries most requests, so pass
+    /// `usize::MAX` to make a call fail with an
+    /// [unknown outcome](crate::Error::outcome_is_unknown), and then 0 to end that.
+    pub fn lose_replies(&self, count: usize) {
+        self.inner
+            .failures
+            .replies_to_lose
+            .store(count, Ordering::Relaxed);
+    }
+
+    /// Deletes everything, as the restart of a server without persistence does.
+    ///
+    /// Holders detect their loss, and waiters retry. The store's date advances by a second, so that
+    /// fencing tokens keep rising on a paused clock.
+    #[doc(alias = "clear", alias = "flush", alias = "restart")]
+    pub fn lose_data(&self) {
+        self.inner.origin.fetch_add(1_000_000, Ordering::Relaxed);
+        *self.inner.failures.data_lost_at.lock() = Some(self.inner.clock.now());
+        self.with(|keyspace, _| {
+            let keys: Vec<_> = keyspace.names().map(str::to_owned).collect();
+            for key in keys {
+                keyspace.remove(&key);
+            }
+        });
+        self.notify_clients();
+    }
+
+    /// Makes waiters and holders send a request, as a change of their connections would.
+    fn notify_clients(&self) {
+        let subscribers = self.inner.subscribers.lock().clone();
+        for (channel, handlers) in &subscribers {
+            for handler in handlers.iter().filter_map(Weak::upgrade) {
+                handler.on_event(Event::Lagged(channel));
+            }
+        }
+        let clients = self.inner.clients.lock().clone();
+        for client in clients.iter().filter_map(Weak::upgrade) {
+            client.on_event(Event::Reconnected);
+        }
     }
 
     /// Returns the store of the URL `memory:NAME`, creating it on first use.
@@ -108,8 +168,11 @@ impl Memory {
 
     fn now(&self) -> Now {
         let now = self.inner.clock.now();
-        let unix = self.inner.origin.load(Ordering::Relaxed) + micros(now.since_origin());
-        Now::new(now, Duration::from_micros(unix.try_into().unwrap_or(0)))
+        let since_epoch = self.inner.origin.load(Ordering::Relaxed) + micros(now.since_origin());
+        Now::new(
+            now,
+            Duration::from_micros(since_epoch.try_into().unwrap_or(0)),
+        )
     }
 
     /// Runs `change` on the keyspace, then delivers the notifications that it published.

@@ -25,6 +25,11 @@ use std::path::PathBuf;
 /// # Ok::<(), leasehold::Error>(())
 /// ```
 #[derive(Clone)]
+#[cfg_attr(
+    feature = "serde",
+    derive(serde::Deserialize),
+    serde(try_from = "String")
+)]
 pub struct StoreUrl {
     pub(crate) target: Target,
     pub(crate) options: Options,
