@@ -17,7 +17,7 @@ const DEFAULT_TTL: Duration = Duration::from_secs(30);
 /// The library's limit on the length of a label.
 const MAX_LABEL_BYTES: usize = 100;
 
-/// The ends of the labels of `run -s` and `run -x`. A plain `run` of release 1d36195 waits for a
+/// The ends of the labels of `run -s` and `run -x`. A plain `run` of the second release waits for a
 /// read-write lock only if it finds one of them.
 const FLOCK_SUFFIXES: [&str; 2] = [" (shared)", " (exclusive)"];
 

@@ -83,7 +83,7 @@ async fn runs(job: &Job) -> bool {
     outcome == JobOutcome::Ran(())
 }
 
-/// Claims the current day in UTC as 1d36195 does, without a run record.
+/// Claims the current day in UTC as the second release does, without a run record.
 async fn runs_as_released(world: &World) -> bool {
     let claim = world.client.counter("{x}:leasehold_job");
     let now = i64::try_from(since_epoch(world.now().await).as_millis()).unwrap();

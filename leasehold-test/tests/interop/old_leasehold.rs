@@ -1,4 +1,4 @@
-//! A client of release 1d36195, which counts the turns of others by their notifications.
+//! A client of the second release, which counts the turns of others by their notifications.
 
 use std::cell::Cell;
 

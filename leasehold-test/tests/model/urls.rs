@@ -49,7 +49,7 @@ fn exposed(text: &str) -> String {
 proptest! {
     #![proptest_config(config())]
 
-    /// Release f087ba1 left single-server URLs to redis-rs.
+    /// The first release left single-server URLs to redis-rs.
     #[test]
     fn single_server_urls_mean_the_same_as_in_redis_rs(
         userinfo in "([a-c%4é+]{0,4}(:[a-c0-4%@:,=&+ é\\[]{0,6})?@)?",

@@ -1,4 +1,4 @@
-//! The keys that release 1d36195 added, in both directions. See `docs/compatibility.md`.
+//! The keys that the second release added, in both directions. See `docs/compatibility.md`.
 //!
 //! The keys and values are those that the release wrote to a server. Only the TTLs and the
 //! intent's expiry differ, so that they outlast the test.

@@ -1,5 +1,5 @@
-//! Opens the records that release 1d36195 stored through `write_local_records.sh`, and checks that
-//! new records have the same format.
+//! Opens the records that the second release stored through `write_local_records.sh`, and checks
+//! that new records have the same format.
 
 use std::fs::{self, File};
 use std::time::{Duration, UNIX_EPOCH};

@@ -1,4 +1,4 @@
-//! Opens the locks and counts that release f087ba1 stored through `write_local_store.sh`.
+//! Opens the locks and counts that the first release stored through `write_local_store.sh`.
 
 use std::fs::File;
 use std::time::Duration;

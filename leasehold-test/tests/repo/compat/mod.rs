@@ -1,4 +1,4 @@
-//! Compatibility with the releases, commits f087ba1 and 1d36195. See `docs/compatibility.md`.
+//! Compatibility with the releases. See `docs/compatibility.md`.
 
 mod api;
 mod fixture;

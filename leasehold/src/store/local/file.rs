@@ -46,7 +46,7 @@ pub(super) struct Record {
     )]
     pub(super) waiters: BTreeMap<String, BTreeSet<String>>,
     /// Whether only clients that read the token floor have written the file. Stored as a newline
-    /// after the JSON, which clients of release f087ba1 accept and omit when they write.
+    /// after the JSON, which clients of the first release accept and omit when they write.
     #[serde(skip)]
     pub(super) uses_floor: bool,
 }
@@ -246,7 +246,8 @@ impl LockedFile {
             .map_err(|error| file_error(path, error))?;
         let header = Header::parse(&bytes).map_err(|error| with_path(path, error))?;
         if metadata.permissions().mode() & 0o7777 == 0o600 {
-            // Release f087ba1 creates files without the sticky bit. Some systems refuse to set it.
+            // The first release creates files without the sticky bit. Some systems refuse to set
+            // it.
             let _ = file.set_permissions(Permissions::from_mode(FILE_MODE));
         }
         Ok(Self {

@@ -79,7 +79,7 @@ enum Phase {
 /// A hold file that no process has locked.
 #[derive(Debug)]
 pub(super) struct StaleHoldFile {
-    /// The lock file that may list the hold. Release f087ba1 does not record it.
+    /// The lock file that may list the hold. The first release does not record it.
     pub(super) lock_file: Option<String>,
 }
 

@@ -396,7 +396,7 @@ mod tests {
 
     #[tokio::test]
     async fn keeps_a_dead_hold_file_until_its_lock_is_released() {
-        // Release f087ba1 does not write the name of the lock file.
+        // The first release does not write the name of the lock file.
         for lock_file in [
             String::new(),
             crate::store::local::file::lock_file_name("x"),

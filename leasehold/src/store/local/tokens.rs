@@ -11,7 +11,7 @@ use crate::error::{Error, Result};
 use crate::model::{Name, Now};
 use crate::op::{Keyspace, Operation, fence};
 
-/// Not a valid lock file name, so listings, sweeps and release f087ba1 ignore it.
+/// Not a valid lock file name, so listings, sweeps and the first release ignore it.
 const FLOOR_FILE: &str = "token.floor";
 const FLOOR_KEY: &str = "floor";
 
@@ -91,7 +91,7 @@ impl TokenFloor {
 
 /// Returns the keys and values of the tokens that the floor can replace.
 ///
-/// Release f087ba1 does not read the floor, but never issues a token below the clock. Tokens that
+/// The first release does not read the floor, but never issues a token below the clock. Tokens that
 /// the clock has not passed are therefore excluded.
 pub(super) fn idle(record: &Record, now: Now) -> Vec<(String, u64)> {
     if !record.uses_floor {
