@@ -53,7 +53,10 @@ fn describe(arg: &Arg) -> impl Iterator<Item = String> {
             .map(|short| format!("short -{short}")),
     );
     properties.extend(arg.get_env().map(|name| format!("env {}", name.display())));
-    properties.extend(arg.get_value_delimiter().map(|c| format!("delimiter {c}")));
+    properties.extend(
+        arg.get_value_delimiter()
+            .map(|c| format!("delimiter {}", c.escape_default())),
+    );
     for (applies, property) in [
         (arg.is_global_set(), "global"),
         (!arg.is_required_set(), "optional"),

@@ -5,7 +5,7 @@ use leasehold_test::{Backend, Kind, isolated_async};
 use super::{Capture, trigger_all_telemetry};
 
 /// Name, type, and `label=value` pairs.
-const RELEASED: [(&str, &str, &str); 8] = [
+const RELEASED: [(&str, &str, &str); 12] = [
     (
         "leasehold_wait_seconds",
         "histogram",
@@ -43,6 +43,15 @@ const RELEASED: [(&str, &str, &str); 8] = [
         "counter",
         "connection=commands connection=announcements",
     ),
+    ("leasehold_connected", "gauge", ""),
+    ("leasehold_hold_seconds", "histogram", "store=redis"),
+    ("leasehold_leader", "gauge", "store=redis lock=e"),
+    (
+        "leasehold_job_runs_total",
+        "counter",
+        "store=redis lock=j outcome=succeeded outcome=finished outcome=failed outcome=lost \
+         outcome=abandoned",
+    ),
 ];
 
 #[tokio::test]
@@ -56,7 +65,8 @@ async fn the_released_metrics_are_still_recorded() {
         })
         .await;
         for (name, kind, labels) in RELEASED {
-            for label in labels.split(' ') {
+            assert_eq!(capture.metrics.registered()[name].0, kind);
+            for label in labels.split_whitespace() {
                 let recorded =
                     capture
                         .metrics

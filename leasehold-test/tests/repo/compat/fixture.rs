@@ -43,7 +43,9 @@ impl Fixture {
             }
             fs::write(store.path().join(name), bytes).unwrap();
         }
-        for (name, bytes) in files(&source.join("holds")) {
+        // Git stores no empty directory.
+        let held = Some(source.join("holds")).filter(|dir| dir.exists());
+        for (name, bytes) in held.iter().flat_map(|dir| files(dir)) {
             fs::write(holds.join(name.replace("%3A", ":")), bytes).unwrap();
         }
         store

@@ -6,3 +6,4 @@ mod local_records;
 mod local_store;
 mod serialized;
 mod urls;
+mod values_and_runs;

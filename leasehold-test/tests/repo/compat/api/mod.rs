@@ -10,6 +10,7 @@
     dropping_references,
     clippy::drop_non_drop,
     clippy::semicolon_if_nothing_returned,
+    clippy::single_match,
     reason = "this code is only type-checked"
 )]
 
@@ -20,6 +21,8 @@ mod jobs;
 mod locks;
 mod spawning;
 mod testing;
+mod v0_1_1;
+mod v0_1_1_blocking;
 mod values;
 
 /// Requires that a future can still be spawned on a multi-threaded runtime.
