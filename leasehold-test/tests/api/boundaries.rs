@@ -119,8 +119,13 @@ async fn a_blocked_runtime_is_named_as_the_cause() {
         client.value_mutex("v"),
         client.latch("l"),
     );
+    let red_lock = leasehold::RedLock::new([&client], "r")
+        .try_lock()
+        .await
+        .unwrap_err();
+    assert!(matches!(red_lock, Error::NoQuorum(_)));
     let (a, b, c) = tokio::join!(mutex.try_lock(), value.get(), latch.count_down());
-    for error in [a.unwrap_err(), b.unwrap_err(), c.unwrap_err()] {
+    for error in [a.unwrap_err(), b.unwrap_err(), c.unwrap_err(), red_lock] {
         assert_eq!(
             error.to_string().matches("runtime that created").count(),
             1,

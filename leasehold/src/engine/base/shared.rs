@@ -190,7 +190,7 @@ impl Shared {
         Box::pin(async move {
             let is_unexplained = match &error {
                 Error::Unavailable { message, .. } => !message.starts_with(RUNTIME_IS_BLOCKED),
-                Error::Timeout(_) | Error::NoQuorum(_) => error.is_retryable(),
+                Error::Timeout(_) => true,
                 _ => false,
             };
             if !is_unexplained || self.reaper.runtime().is_current() {

@@ -53,10 +53,16 @@ pub(crate) async fn acquire(
         avoided: None,
         unresponsive: vec![],
     };
-    match acquisition.run().await {
-        Err(error) => Err(nodes.all[0].engine.shared.diagnose(error).await),
-        acquired => acquired,
-    }
+    let answers = match acquisition.run().await {
+        Err(Error::NoQuorum(answers)) => answers,
+        result => return result,
+    };
+    let answers = nodes
+        .all
+        .iter()
+        .zip(&*answers)
+        .map(|(node, answer)| node.diagnose(answer, node_timeout));
+    Err(Error::NoQuorum(join_all(answers).await.into()))
 }
 
 struct QuorumAcquisition<'a> {
@@ -155,7 +161,7 @@ impl QuorumAcquisition<'_> {
         (round, timed_out)
     }
 
-    /// Counts the servers that had their time, and those that are down although a quorum replied.
+    /// Counts the servers that timed out, and those that are down although a quorum replied.
     fn count_missing_votes(&self, round: &Round, timed_out: bool) {
         for (slot, node) in round.0.iter().zip(&self.nodes.all) {
             if cfg!(feature = "metrics")

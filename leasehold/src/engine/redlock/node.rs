@@ -212,6 +212,17 @@ impl Node {
         }
     }
 
+    /// Replaces a timeout with its cause if that is the client's runtime.
+    pub(super) async fn diagnose(&self, answer: &Answer, timeout: Duration) -> Answer {
+        if let Answer::Silent = answer
+            && let cause @ Error::Unavailable { .. } =
+                self.engine.shared.diagnose(Error::Timeout(timeout)).await
+        {
+            return Answer::Failed(cause);
+        }
+        answer.clone()
+    }
+
     async fn classify(&self, result: Result<Option<Grant>>) -> Vote {
         let (answer, hold) = match result {
             Ok(Some(grant)) => (self.classify_grant().await, Some(grant.hold)),
