@@ -1,8 +1,9 @@
 //! The spans and events of one client's locks.
 
+use std::collections::BTreeSet;
 use std::future::poll_fn;
 use std::pin::Pin;
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
 use tracing::field::Empty;
@@ -18,16 +19,24 @@ use crate::model::job_status::RunOutcome;
 use crate::model::lease::LossReason;
 use crate::model::{HoldId, Name};
 
+/// Limits the series of a client that has a job or an election per tenant.
+const MAX_LABELED_NAMES: usize = 100;
+
 #[derive(Debug)]
 pub(crate) struct Telemetry {
     store: &'static str,
     metrics: Metrics,
+    labeled_names: Mutex<BTreeSet<Name>>,
 }
 
 impl Telemetry {
     pub(crate) fn new(store: &'static str) -> Self {
         let metrics = Metrics::new(store);
-        Self { store, metrics }
+        Self {
+            store,
+            metrics,
+            labeled_names: Mutex::default(),
+        }
     }
 
     pub(crate) fn acquire_span(&self, name: &Name) -> Span {
@@ -137,9 +146,25 @@ impl Telemetry {
         }
     }
 
+    /// Returns the label for a job or election, which is empty once there are too many.
+    fn label<'a>(&self, name: &'a Name) -> &'a str {
+        let mut names = self
+            .labeled_names
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner);
+        if cfg!(feature = "metrics") && names.len() < MAX_LABELED_NAMES {
+            names.insert(name.clone());
+        }
+        if names.contains(name) {
+            name.as_str()
+        } else {
+            ""
+        }
+    }
+
     /// Returns the gauge that a candidate sets while it is the leader.
     pub(crate) fn leader_gauge(&self, name: &Name) -> Presence {
-        Presence::leader(self.store, name.as_str())
+        Presence::leader(self.store, self.label(name))
     }
 
     /// Registers a job's counters at zero, so that its first failure shows as an increase.
@@ -147,13 +172,13 @@ impl Telemetry {
         use RunOutcome::{Abandoned, Finished, Lost, Succeeded};
         let failed = RunOutcome::failed(None, "");
         for outcome in [Succeeded, Finished, failed, Lost, Abandoned] {
-            count_job_runs(self.store, name.as_str(), outcome.as_str(), 0);
+            count_job_runs(self.store, self.label(name), outcome.as_str(), 0);
         }
     }
 
     pub(crate) fn job_ended(&self, name: &Name, outcome: &RunOutcome) {
-        let (store, name, outcome) = (self.store, name.clone(), outcome.as_str());
-        relay(move || count_job_runs(store, name.as_str(), outcome, 1));
+        let (store, label, outcome) = (self.store, self.label(name).to_owned(), outcome.as_str());
+        relay(move || count_job_runs(store, &label, outcome, 1));
     }
 
     /// Returns the counters for the RedLock server at `index`.

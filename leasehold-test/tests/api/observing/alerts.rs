@@ -98,3 +98,22 @@ async fn each_outage_is_reported_once() {
     })
     .await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_job_per_tenant_creates_a_limited_number_of_series() {
+    isolated_async(async {
+        let (capture, client) = Capture::run(async |_| Client::memory()).await;
+        for tenant in 0..150 {
+            client
+                .job(&tenant.to_string(), LONG)
+                .run_next(async |_, _| ())
+                .await
+                .unwrap();
+        }
+        let runs = capture
+            .metrics
+            .select(r#"leasehold_job_runs_total{outcome="finished"}"#);
+        assert_eq!((runs.len(), runs.iter().sum()), (101, 150.0));
+    })
+    .await;
+}
