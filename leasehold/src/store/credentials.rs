@@ -110,6 +110,8 @@ struct ProviderState {
     thread: Thread,
     /// The latest credentials that a server has accepted, unless one has rejected them since.
     accepted: Mutex<Option<Credentials>>,
+    /// The last call for a new connection has failed.
+    is_failing: AtomicBool,
 }
 
 impl Drop for ProviderState {
@@ -131,6 +133,7 @@ impl Provider {
             fetch: Box::new(fetch),
             thread: Thread::new("leasehold-auth"),
             accepted: Mutex::default(),
+            is_failing: AtomicBool::new(false),
         })))
     }
 
@@ -217,14 +220,18 @@ impl Provider {
         };
         let now = Clock::Boot.now();
         let deadline = previous().map_or(deadline, |_| now.after(deadline.since(now) / 3));
-        self.fetch(deadline).await.or_else(|error| {
+        let fetched = self.fetch(deadline).await;
+        let was_failing = self.0.is_failing.swap(fetched.is_err(), Ordering::Relaxed);
+        fetched.or_else(|error| {
             let previous = previous().ok_or_else(|| error.clone())?;
-            log!(
-                warn,
-                credentials_failed,
-                "connecting with the previous credentials",
-                error
-            );
+            if !was_failing {
+                log!(
+                    warn,
+                    credentials_failed,
+                    "connecting with the previous credentials",
+                    error
+                );
+            }
             Ok(previous)
         })
     }

@@ -44,6 +44,8 @@ pub(super) struct Shared {
     subscriptions: Mutex<Subscriptions>,
     /// The lock files whose waiter list a background task is about to update.
     outdated_files: Mutex<BTreeSet<String>>,
+    /// The files whose last poll has failed.
+    failing_files: Mutex<BTreeSet<String>>,
     /// Wakes the polling task when a subscription is added.
     subscribed: Notify,
     /// Wakes the receiving task when the socket file is missing.
@@ -85,6 +87,7 @@ impl Shared {
             events,
             subscriptions: Mutex::default(),
             outdated_files: Mutex::default(),
+            failing_files: Mutex::default(),
             subscribed: Notify::new(),
             rebind_needed: Notify::new(),
             runtime,
@@ -232,13 +235,7 @@ impl Shared {
             Ok(LockAttempt::Locked(locked)) => self.poll(file, locked, periodic),
             Ok(LockAttempt::Missing) => {}
             Ok(LockAttempt::Busy) => return false,
-            Err(error) => log!(
-                warn,
-                local_store_failed,
-                "failed to open a lock file",
-                file,
-                error
-            ),
+            Err(error) => self.on_poll_failure(file, &error),
         }
         true
     }
@@ -254,13 +251,7 @@ impl Shared {
         let (mut record, dead) = match read {
             Ok(read) => read,
             Err(error) => {
-                log!(
-                    warn,
-                    local_store_failed,
-                    "failed to read a lock file",
-                    file,
-                    error
-                );
+                self.on_poll_failure(file, &error);
                 return;
             }
         };
@@ -284,16 +275,11 @@ impl Shared {
         let generation = match self.commit(locked, record, &dead) {
             Ok(generation) => generation,
             Err(CommitError::NotWritten(error) | CommitError::Unknown(error)) => {
-                log!(
-                    warn,
-                    local_store_failed,
-                    "failed to write a lock file",
-                    file,
-                    error
-                );
+                self.on_poll_failure(file, &error);
                 return;
             }
         };
+        self.failing_files.lock().remove(file);
         let mut subscriptions = self.subscriptions.lock();
         for (snapshot, newly_registered, free) in polled {
             let observation = Observation {
@@ -309,6 +295,18 @@ impl Shared {
             if result != PollResult::Unchanged {
                 self.events.on_event(Event::Subscribed(&snapshot.channel));
             }
+        }
+    }
+
+    fn on_poll_failure(&self, file: &str, error: &Error) {
+        if self.failing_files.lock().insert(file.to_owned()) {
+            log!(
+                warn,
+                local_store_failed,
+                "failed to poll a lock file",
+                file,
+                error
+            );
         }
     }
 
