@@ -38,7 +38,7 @@ const UNBOUNDED: WaitLimit = WaitLimit::Unbounded {
     outage: Duration::from_secs(30),
 };
 
-/// A caller whose wait is over still retries its requests, so that a reconnect costs no run.
+/// A caller whose wait is over still retries its requests, so that a reconnect skips no run.
 fn limit_of(wait: Duration) -> WaitLimit {
     if wait.is_zero() {
         WaitLimit::NoWait

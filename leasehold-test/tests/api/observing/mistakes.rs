@@ -10,13 +10,18 @@ use super::Capture;
 const BRIEFLY: Duration = Duration::from_millis(20);
 
 /// Asserts that `test` logs `event` once for each of `locks`, on every store.
-async fn assert_warns(event: &str, locks: &[&str], fix: &str, test: impl AsyncFn(&Client)) {
+async fn assert_warns(
+    event: &str,
+    locks: &[&str],
+    fix: &str,
+    test: impl AsyncFn(&Client, &Capture),
+) {
     let script = async |capture: &Capture| {
         let mut expected = Vec::<&str>::new();
         for kind in [Kind::Memory, Kind::Local, Kind::Redis] {
             let store = Backend::start(kind).await;
             let client = store.client().await;
-            test(&client).await;
+            test(&client, capture).await;
             expected.extend(locks);
             eventually(event, async || {
                 capture.traces.named(event).len() >= expected.len()
@@ -35,7 +40,7 @@ async fn assert_warns(event: &str, locks: &[&str], fix: &str, test: impl AsyncFn
 
 #[tokio::test]
 async fn waiting_for_a_missing_semaphore_warns_once() {
-    let test = async |client: &Client| {
+    let test = async |client: &Client, _: &Capture| {
         let retries = Wait::Poll(Backoff::constant(BRIEFLY / 4));
         assert!(!client.semaphore("no wait").try_acquire().await.unwrap());
         client.semaphore("empty").try_set_permits(0).await.unwrap();
@@ -59,7 +64,7 @@ async fn waiting_for_a_missing_semaphore_warns_once() {
 
 #[tokio::test]
 async fn a_size_that_differs_from_the_total_warns_once() {
-    let test = async |client: &Client| {
+    let test = async |client: &Client, _: &Capture| {
         let mut permits = vec![];
         for size in [5, 5, 2, 2] {
             permits.push(
@@ -75,18 +80,19 @@ async fn a_size_that_differs_from_the_total_warns_once() {
     assert_warns("size_mismatch", &["s"], "set_permits(2)", test).await;
 }
 
-/// Asserts that `wait` is still pending after a while.
-async fn hangs(wait: impl Future) {
-    assert!(
-        tokio::time::timeout(leasehold_test::WAIT, wait)
-            .await
-            .is_err()
-    );
+/// Polls `wait` until it has warned.
+async fn hangs(capture: &Capture, wait: impl Future) {
+    let count = || capture.traces.named("self_deadlock").len();
+    let before = count();
+    tokio::select! {
+        _ = wait => panic!("the wait ended"),
+        () = eventually("the wait warns", async || count() > before) => {}
+    }
 }
 
 #[tokio::test]
 async fn a_wait_within_the_locks_own_scope_warns_once() {
-    let test = async |client: &Client| {
+    let test = async |client: &Client, capture: &Capture| {
         let (mutex, rw) = (client.mutex("m"), client.rw_lock("rw"));
         let reentrant = client.mutex("reentrant").owner(&client.owner());
         let permits = client.permit_semaphore("p").size(1);
@@ -106,10 +112,11 @@ async fn a_wait_within_the_locks_own_scope_warns_once() {
             );
             assert!(client.mutex("tried").try_lock().await.unwrap().is_none());
             drop(rw.read().await.unwrap());
-            tokio::join!(hangs(mutex.lock()), hangs(mutex.lock()));
-            hangs(rw.write()).await;
+            hangs(capture, mutex.lock()).await;
+            assert!(mutex.try_lock_for(BRIEFLY).await.unwrap().is_none());
+            hangs(capture, rw.write()).await;
             permits
-                .with(async |_| hangs(permits.acquire()).await)
+                .with(async |_| hangs(capture, permits.acquire()).await)
                 .await
                 .unwrap();
         };

@@ -43,7 +43,11 @@ pub(in crate::engine) fn check_self_deadlock(
         Kind::Permits(_) if request.size.is_none_or(|size| needed <= size.get()) => return,
         Kind::Permits(_) => {
             "waiting for permits that an enclosing call holds, which cannot succeed; remove the \
-             inner call, or raise `size`"
+             inner call, or raise the total with `set_permits`"
+        }
+        Kind::Write if held.contains(&Kind::Read) => {
+            "waiting to write while an enclosing call reads, which cannot succeed; remove the \
+             inner call, or use the read guard's `try_upgrade`"
         }
         _ => {
             "waiting for a lock that an enclosing call holds, which cannot succeed; remove the \
@@ -53,7 +57,7 @@ pub(in crate::engine) fn check_self_deadlock(
     warn(shared, "self_deadlock", name, message);
 }
 
-/// Compares the request's size with the stored total, in the background and only at its first use.
+/// Compares the request's size with the stored total, in the background, unless it is in use.
 pub(crate) fn check_size(engine: &Engine, request: &AcquireRequest) {
     let is_new = |size: &_| engine.shared.repeats.is_first((&request.name, *size));
     let Some(size) = request.size.filter(is_new) else {
@@ -64,9 +68,14 @@ pub(crate) fn check_size(engine: &Engine, request: &AcquireRequest) {
     let options = RequestOptions::new(shared.call_deadline());
     let response = shared.store.submit(Inspect { keys, hold: None }, options);
     engine.shared.reaper.spawn(async move {
-        if let Outcome::Done(stored) = response.await
-            && u64::try_from(stored.all) != Ok(size.get())
-        {
+        let stored = match response.await {
+            Outcome::Done(stored) => stored,
+            Outcome::NotExecuted(error) if !error.is_retryable() => return,
+            Outcome::NotExecuted(_) | Outcome::Unknown(_) => {
+                return shared.repeats.forget((&name, size));
+            }
+        };
+        if u64::try_from(stored.all) != Ok(size.get()) {
             let message = format!(
                 "ignoring `size({size})`, because the semaphore has a total of {}; to resize it, \
                  call `set_permits({size})`",

@@ -48,6 +48,12 @@ impl Repeats {
         let key = seen.hasher().hash_one(condition);
         !seen.insert(key, now).is_some_and(is_recent)
     }
+
+    /// Makes the next occurrence of `condition` a new one.
+    pub(in crate::engine) fn forget(&self, condition: impl Hash) {
+        let seen = &mut self.state.lock().seen;
+        seen.remove(&seen.hasher().hash_one(condition));
+    }
 }
 
 /// Like `log!(warn, ..)`, but once for as long as the failure of a lock lasts.

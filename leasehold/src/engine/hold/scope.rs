@@ -34,7 +34,7 @@ impl Holds {
         }
     }
 
-    /// Runs `work`, until whose end the holds are kept.
+    /// Runs `work` with these holds recorded as its scope.
     pub(crate) fn scope<F: Future>(&self, work: F) -> impl Future<Output = F::Output> + use<F> {
         SCOPE.scope(self.nested(), work)
     }
