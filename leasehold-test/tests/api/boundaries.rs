@@ -72,6 +72,16 @@ async fn a_zero_timeout_waits_for_a_connection_only_until_that_fails() {
         let result = within("the call fails", mutex.try_lock_for(Duration::ZERO)).await;
         assert!(result.unwrap_err().is_retryable());
     }
+    let both = leasehold::MultiLock::of([Client::memory().mutex("a"), client.mutex("b")]);
+    within("the multi-lock fails", both.try_lock_for(Duration::ZERO))
+        .await
+        .unwrap_err();
+    within(
+        "the latch fails",
+        client.latch("l").try_wait_for(Duration::ZERO),
+    )
+    .await
+    .unwrap_err();
 }
 
 #[tokio::test]

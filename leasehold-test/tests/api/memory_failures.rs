@@ -43,7 +43,11 @@ async fn a_request_whose_reply_is_lost_has_been_executed() {
     assert!(counter.fetch_add(1).await.unwrap_err().outcome_is_unknown());
     assert_eq!(counter.load().await.unwrap(), 1);
     memory.lose_replies(1);
-    mutex.with(async |_| ()).await.unwrap();
+    mutex
+        .try_with_for(Duration::ZERO, async |_| ())
+        .await
+        .unwrap()
+        .unwrap();
     memory.lose_replies(usize::MAX);
     assert!(mutex.try_lock().await.unwrap_err().outcome_is_unknown());
     memory.lose_replies(0);

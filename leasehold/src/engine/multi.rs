@@ -267,6 +267,9 @@ impl<'a> MultiAcquisition<'a> {
                 Some(round) if index > self.blocked_on => {
                     self.wait_limit(HOLD_AND_WAIT.delay(round))
                 }
+                _ if !self.timer.clock.is_before(self.timer.deadline) => {
+                    WaitLimit::Timeout(Duration::ZERO)
+                }
                 Some(_) | None => WaitLimit::NoWait,
             };
             let step = &self.steps[index];

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
 
-use crate::engine::base::request::{AcquireRequest, WaitLimit};
+use crate::engine::base::request::{AcquireRequest, MIN_REQUEST_TIME, WaitLimit};
 use crate::engine::base::retry::Retry;
 use crate::engine::base::shared::Shared;
 use crate::engine::state::Engine;
@@ -47,12 +47,13 @@ impl<'a> Call<'a> {
     /// Returns how long to wait for the reply to a request that is sent `now`.
     pub(super) fn request_deadline(&self, now: Timestamp, outage: Option<&Outage>) -> Timestamp {
         let shared = self.shared();
-        let (mut deadline, minimum) = (self.deadline(), now.after(shared.min_request_time));
-        // A wait that is shorter than a round trip must still acquire a free lock.
-        if deadline < minimum && outage.is_none() {
-            deadline = minimum;
-        }
         let failing_since = outage.map_or(now, |outage| outage.since);
+        // A wait that is shorter than a round trip must still acquire a free lock.
+        let minimum = outage.map_or_else(
+            || now.after(shared.min_request_time),
+            |outage| outage.min_deadline(shared),
+        );
+        let deadline = self.deadline().max(minimum);
         let outage_end = failing_since.after(self.limit.outage());
         // Time out like any other call, so that the queued waiters learn of an unresponsive store.
         deadline.min(outage_end).min(now.after(shared.call_timeout))
@@ -65,13 +66,25 @@ impl Outage {
         Self { since, retry }
     }
 
+    /// Returns until when a retry may run although the caller's wait is over.
+    fn min_deadline(&self, shared: &Shared) -> Timestamp {
+        self.since
+            .after(shared.min_request_time.min(MIN_REQUEST_TIME))
+    }
+
     /// Returns the sleep after a transient failure, or `error` if there is no time for a retry.
     pub(super) fn back_off(
         &mut self,
         call: &Call<'_>,
         error: Error,
     ) -> Result<BoxFuture<'static, ()>> {
-        let deadline = self.since.after(call.limit.outage()).min(call.deadline());
+        // A lost reply, as after a connection reset, does not show that the store is down.
+        let end = if error.outcome_is_unknown() {
+            call.deadline().max(self.min_deadline(call.shared()))
+        } else {
+            call.deadline()
+        };
+        let deadline = self.since.after(call.limit.outage()).min(end);
         self.retry.back_off(call.shared().clock, deadline, error)
     }
 }
