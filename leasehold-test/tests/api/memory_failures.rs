@@ -23,6 +23,7 @@ async fn a_lock_survives_a_short_outage_but_not_a_long_one() {
     let error = client.mutex("new").try_lock().await.unwrap_err();
     assert!(error.is_retryable() && !error.outcome_is_unknown());
     client.check_health().await.unwrap_err();
+    client.examine().await.unwrap_err();
     client.list("*").await.unwrap_err();
     assert_eq!(guard.state(), LeaseState::Uncertain);
 
@@ -50,6 +51,7 @@ async fn a_request_whose_reply_is_lost_has_been_executed() {
         .unwrap();
     memory.lose_replies(usize::MAX);
     assert!(mutex.try_lock().await.unwrap_err().outcome_is_unknown());
+    client.check_health().await.unwrap_err();
     memory.lose_replies(0);
     assert!(!mutex.is_locked().await.unwrap());
 }

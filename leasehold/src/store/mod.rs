@@ -200,7 +200,7 @@ impl Store {
     /// Checks that the store can serve requests now.
     pub(crate) async fn check_health(&self, deadline: Timestamp) -> Result<()> {
         match self {
-            Self::Memory(store) => store.failures().check_available(),
+            Self::Memory(store) => store.failures().ping(),
             Self::Local(store) => store.check_health(),
             Self::Redis(store) => store.get()?.check_health(deadline).await,
         }
@@ -240,7 +240,7 @@ impl Store {
     ) -> Result<KeyPage> {
         match self {
             Self::Memory(store) => {
-                store.failures().check_available()?;
+                store.failures().ping()?;
                 Ok(KeyPage::only(store.scan_keys(pattern)))
             }
             Self::Local(store) => store.scan_keys(pattern, cursor).await,
@@ -251,11 +251,14 @@ impl Store {
     /// Checks whether the store is safe for locks whose names start with `prefix`.
     pub(crate) async fn examine(&self, prefix: &str) -> Result<Vec<Examined>> {
         let (scope, description, impact) = match self {
-            Self::Memory(_) => (
-                "this process",
-                "memory".to_owned(),
-                "in-memory locks are not shared with other processes",
-            ),
+            Self::Memory(store) => {
+                store.failures().ping()?;
+                (
+                    "this process",
+                    "memory".to_owned(),
+                    "in-memory locks are not shared with other processes",
+                )
+            }
             Self::Local(store) => (
                 "this machine",
                 store.directory().display().to_string(),

@@ -18,7 +18,13 @@ impl Failures {
         !self.is_down.load(Ordering::Relaxed)
     }
 
-    pub(in crate::store) fn check_available(&self) -> Result<()> {
+    /// Simulates a request that changes nothing.
+    pub(in crate::store) fn ping(&self) -> Result<()> {
+        self.check_available()?;
+        self.deliver_reply()
+    }
+
+    pub(super) fn check_available(&self) -> Result<()> {
         let outage = || Error::unavailable("the in-memory store simulates an outage");
         self.is_available().then_some(()).ok_or_else(outage)
     }
