@@ -95,7 +95,8 @@ async fn a_wait_within_the_locks_own_scope_warns_once() {
     let test = async |client: &Client, capture: &Capture| {
         let (mutex, rw) = (client.mutex("m"), client.rw_lock("rw"));
         let reentrant = client.mutex("reentrant").owner(&client.owner());
-        let permits = client.permit_semaphore("p").size(1);
+        let permits = client.permit_semaphore("p");
+        permits.set_permits(1).await.unwrap();
         let _elsewhere = client.mutex("other").lock().await.unwrap();
         let inner = async |_| {
             reentrant

@@ -28,60 +28,92 @@ pub(super) fn warn_of_missing_semaphore(shared: &Shared, request: &AcquireReques
 
 /// Warns if a caller that is about to wait for `name` keeps it busy itself.
 pub(in crate::engine) fn check_self_deadlock(
-    shared: &Shared,
+    engine: &Engine,
     request: &AcquireRequest,
     name: &Name,
 ) {
-    let held = enclosing_holds(shared, name);
-    let permits = |kind: &Kind| match kind {
-        Kind::Permits(count) => u64::from(*count),
-        _ => 0,
-    };
-    let needed: u64 = held.iter().chain([&request.kind]).map(permits).sum();
-    let message = match request.kind {
-        _ if held.is_empty() => return,
-        Kind::Permits(_) if request.size.is_none_or(|size| needed <= size.get()) => return,
-        Kind::Permits(_) => {
-            "waiting for permits that an enclosing call holds, which cannot succeed; remove the \
-             inner call, or raise the total with `set_permits`"
-        }
-        Kind::Write if held.contains(&Kind::Read) => {
+    let held = enclosing_holds(&engine.shared, name);
+    let message = match (request.kind, held.last()) {
+        (_, None) => return,
+        (Kind::Permits(_), _) => return check_nested_permits(engine, request, &held),
+        (Kind::Write, Some(Kind::Read)) => {
             "waiting to write while an enclosing call reads, which cannot succeed; remove the \
              inner call, or use the read guard's `try_upgrade`"
+        }
+        (Kind::Read, Some(Kind::Read)) => {
+            "waiting to read behind a writer that waits for an enclosing call, so neither can \
+             continue; remove the inner call, or give both handles the same `owner`"
         }
         _ => {
             "waiting for a lock that an enclosing call holds, which cannot succeed; remove the \
              inner call, or give both handles the same `owner` if the lock can be reentrant"
         }
     };
-    warn(shared, "self_deadlock", name, message);
+    warn(&engine.shared, "self_deadlock", name, message);
 }
 
-/// Compares the request's size with the stored total, in the background, unless it is in use.
+fn check_nested_permits(engine: &Engine, request: &AcquireRequest, held: &[Kind]) {
+    let permits = |kind: &Kind| match kind {
+        Kind::Permits(count) => u64::from(*count),
+        _ => 0,
+    };
+    let needed = held.iter().chain([&request.kind]).map(permits).sum();
+    compare_total(engine, request, "self_deadlock", needed, |needed, total| {
+        (needed > total).then(|| {
+            format!(
+                "this call and the enclosing ones need {needed} of {total} permits, which cannot \
+                 succeed; remove the inner call, or raise the total with `set_permits`"
+            )
+        })
+    });
+}
+
+/// Warns if the request's size differs from the stored total.
 pub(crate) fn check_size(engine: &Engine, request: &AcquireRequest) {
-    let is_new = |size: &_| engine.shared.repeats.is_first((&request.name, *size));
-    let Some(size) = request.size.filter(is_new) else {
+    let Some(size) = request.size.map(u64::from) else {
         return;
     };
+    compare_total(engine, request, "size_mismatch", size, |size, total| {
+        (size != total).then(|| {
+            format!(
+                "ignoring `size({size})`, because the semaphore has a total of {total}; to resize \
+                 it, call `set_permits({size})`"
+            )
+        })
+    });
+}
+
+/// Reads a semaphore's total in the background, and logs the warning that `compare` returns. A
+/// series of equal calls sends one request.
+fn compare_total(
+    engine: &Engine,
+    request: &AcquireRequest,
+    event: &'static str,
+    permits: u64,
+    compare: fn(u64, u64) -> Option<String>,
+) {
+    if !engine
+        .shared
+        .repeats
+        .is_first((event, &request.name, permits))
+    {
+        return;
+    }
     let (shared, name) = (Arc::clone(&engine.shared), request.name.clone());
-    let keys = Keys::sized(name.clone(), Some(size));
+    let keys = Keys::sized(name.clone(), request.size);
     let options = RequestOptions::new(shared.call_deadline());
     let response = shared.store.submit(Inspect { keys, hold: None }, options);
     engine.shared.reaper.spawn(async move {
-        let stored = match response.await {
-            Outcome::Done(stored) => stored,
-            Outcome::NotExecuted(error) if !error.is_retryable() => return,
-            Outcome::NotExecuted(_) | Outcome::Unknown(_) => {
-                return shared.repeats.forget((&name, size));
+        match response.await {
+            Outcome::Done(stored) => {
+                if let Some(message) = compare(permits, stored.all.try_into().unwrap_or(0)) {
+                    shared.telemetry.mistake(event, &name, &message);
+                }
             }
-        };
-        if u64::try_from(stored.all) != Ok(size.get()) {
-            let message = format!(
-                "ignoring `size({size})`, because the semaphore has a total of {}; to resize it, \
-                 call `set_permits({size})`",
-                stored.all
-            );
-            shared.telemetry.mistake("size_mismatch", &name, &message);
+            Outcome::NotExecuted(error) if !error.is_retryable() => {}
+            Outcome::NotExecuted(_) | Outcome::Unknown(_) => {
+                shared.repeats.forget((event, &name, permits));
+            }
         }
     });
 }

@@ -84,7 +84,7 @@ impl<'a> Wait<'a> {
         let Some(waiter) = &mut self.waiter else {
             return Ok(true);
         };
-        check_self_deadlock(shared, call.request, self.blocked_on);
+        check_self_deadlock(call.engine, call.request, self.blocked_on);
         let admitted = {
             let turn = pin!(waiter.admitted(shared.clock, call.deadline(), call.limit.outage()));
             tokio::select! {
@@ -291,7 +291,7 @@ impl<'a> Wait<'a> {
     ) -> bool {
         let (shared, name, deadline) = (self.call.shared(), self.blocked_on, self.call.deadline());
         if self.may_wait && shared.clock.is_before(deadline) {
-            check_self_deadlock(shared, self.call.request, name);
+            check_self_deadlock(self.call.engine, self.call.request, name);
             let alarm = self.next_alarm(busy_until);
             let subscription = self.subscribe(hold);
             let released = async {

@@ -111,7 +111,7 @@ impl Waiter<'_> {
 
     async fn sleep(&mut self, busy_for: Duration) {
         let (shared, name) = (&self.engine.shared, &self.request.name);
-        check_self_deadlock(shared, self.request, name);
+        check_self_deadlock(self.engine, self.request, name);
         let subscription = self.subscription.get_or_insert_with(|| {
             let all = &self.engine.subscriptions;
             Subscription::new(shared, all, name, name.mutex_channel(), Poller::Group)
