@@ -2,6 +2,7 @@
 //!
 //! Each function submits one request. Retries are up to the caller.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use super::kind::Kind;
@@ -85,7 +86,13 @@ pub(crate) fn acquire(
             store.submit(op, options)
         }
         // A read leaves nothing to roll back, so it is not tracked as in flight.
-        Kind::Latch => store.submit(latch::Check(name), RequestOptions::new(options.deadline)),
+        Kind::Latch => store.submit(
+            latch::Check(name),
+            RequestOptions {
+                in_flight: Arc::default(),
+                ..options
+            },
+        ),
     }
 }
 
