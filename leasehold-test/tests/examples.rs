@@ -249,3 +249,68 @@ async fn single_flight_renders_once_for_ten_requests() {
         );
     }
 }
+
+#[tokio::test]
+async fn idempotent_request_charges_once_and_replays_the_response() {
+    for output in run_on_both_stores("idempotent_request").await {
+        let expected = "charging payment 42\nerror: the provider timed out\n\
+                        looking up payment 42\nresponse: receipt 42\nresponse: receipt 42\n";
+        assert_eq!(output, expected);
+    }
+}
+
+#[tokio::test]
+async fn partitions_are_divided_evenly_among_the_running_workers() {
+    for output in run_on_both_stores("partitions").await {
+        let shares = output.lines().map(|line| {
+            let workers: Vec<Vec<u8>> = serde_json::from_str(line).unwrap();
+            let mut all = workers.concat();
+            all.sort_unstable();
+            assert!(all.into_iter().eq(0..12), "{output}");
+            workers.iter().map(Vec::len).collect()
+        });
+        let shares: Vec<Vec<_>> = shares.collect();
+        assert_eq!(shares, [vec![4, 4, 4], vec![6, 6], vec![12]]);
+    }
+}
+
+/// Sends Ctrl-C to an example once it has started its work, and returns its output.
+async fn interrupt_during_work(command: &mut Command) -> String {
+    let mut child = command.stdout(Stdio::piped()).spawn().unwrap();
+    let mut stdout = BufReader::new(child.stdout.take().unwrap());
+    let mut output = String::new();
+    within("the example", async {
+        stdout.read_line(&mut output).await.unwrap();
+        assert!(output.starts_with("started"), "{output}");
+        let pid = Pid::from_raw(child.id().unwrap().cast_signed());
+        kill(pid, Signal::SIGINT).unwrap();
+        stdout.read_to_string(&mut output).await.unwrap();
+        assert!(child.wait().await.unwrap().success(), "{output}");
+    })
+    .await;
+    output
+}
+
+#[tokio::test]
+async fn nightly_job_finishes_and_records_its_run_before_it_exits() {
+    let server = Server::start().await;
+    for url in [None, Some(server.url())] {
+        let mut command = command("nightly_job", url.as_deref());
+        let output = interrupt_during_work(command.arg("* * * * * *")).await;
+        let end = "finished backup\nlast run: succeeded\n";
+        assert!(output.ends_with(end), "{output}");
+    }
+}
+
+#[tokio::test]
+async fn leader_shutdown_finishes_its_batch_and_resigns() {
+    let server = Server::start().await;
+    let url = server.url();
+    let run = async |url| interrupt_during_work(&mut command("leader_shutdown", url)).await;
+    let (alone, first, second) = tokio::join!(run(None), run(Some(&url)), run(Some(&url)));
+    for output in [alone, first, second] {
+        let end = "finished the batch\nshut down\n";
+        assert!(output.ends_with(end), "{output}");
+    }
+    assert!(!server.query::<bool>(&["EXISTS", "lock:consumer"]).await);
+}

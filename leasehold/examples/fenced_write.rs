@@ -1,4 +1,4 @@
-//! Uses fencing tokens to reject a write from a worker whose lock has expired.
+//! Uses fencing tokens to make SQLite reject a write from a worker whose lock has expired.
 //!
 //! ```sh
 //! cargo run -p leasehold --example fenced_write
@@ -7,74 +7,82 @@
 //! Set `LEASEHOLD_URL=redis://127.0.0.1/` to use a server instead of the in-memory store.
 #![allow(clippy::print_stdout, reason = "an example")]
 
+use std::error::Error;
 use std::time::Duration;
 
-use leasehold::{Client, Token};
+use leasehold::{Client, MutexGuard};
+use rusqlite::Connection;
 
-/// Simulates a database row that stores the highest token it has seen. The manual's `fencing` page
-/// has the SQL for both methods.
-struct Account {
-    balance: i64,
-    fence: Token,
-}
+type Result<T> = std::result::Result<T, Box<dyn Error>>;
 
-impl Account {
-    /// Stores the token and returns the balance, or `None` if the token is stale.
-    ///
-    /// If only writes stored the token, an earlier holder could still write after this read, and
-    /// the caller would overwrite that update.
-    fn read(&mut self, token: Token) -> Option<i64> {
-        self.fence = self.fence.max(token);
-        (self.fence == token).then_some(self.balance)
-    }
-
-    /// Sets the balance if the row still has the token.
-    fn write(&mut self, balance: i64, token: Token) {
-        if self.fence == token {
-            self.balance = balance;
-            println!("accepted balance {balance} with token {token}");
-        } else {
-            println!("rejected balance {balance} with stale token {token}");
-        }
-    }
-}
+const SCHEMA: &str = "
+    CREATE TABLE accounts (
+        id BIGINT PRIMARY KEY,
+        balance BIGINT NOT NULL,
+        fence BIGINT NOT NULL DEFAULT 0,
+        fence_uses BIGINT NOT NULL DEFAULT 0
+    );
+    INSERT INTO accounts (id, balance) VALUES (42, 100);";
 
 #[tokio::main]
-async fn main() -> leasehold::Result<()> {
+async fn main() -> Result<()> {
     let client = match std::env::var("LEASEHOLD_URL") {
         Ok(url) => Client::connect(&url).await?,
         Err(_) => Client::memory(),
     };
     let mutex = client.mutex("lock:accounts:42").fenced();
-    let mut account = Account {
-        balance: 100,
-        fence: Token::new(0),
-    };
+    let db = Connection::open_in_memory()?;
+    db.execute_batch(SCHEMA)?;
 
     // The first worker reads the balance and stalls. A fixed lease simulates that, because it is
     // not renewed.
-    let stalled = mutex
-        .clone()
-        .fixed_lease(Duration::from_secs(1))
-        .lock()
-        .await?;
-    let old_token = stalled.token().expect("the mutex is fenced");
-    let old_balance = account.read(old_token).expect("no later holder exists");
+    let expiring = mutex.clone().fixed_lease(Duration::from_secs(1));
+    let stalled = expiring.lock().await?;
+    let old_balance = read(&db, token(&stalled)?)?;
 
     // The second worker acquires the lock when that lease expires, and reads with a higher token.
     let current = mutex.lock().await?;
-    let token = current.token().expect("the mutex is fenced");
-    let balance = account.read(token).expect("no later holder exists");
+    let balance = read(&db, token(&current)?)?;
 
     // The first worker resumes and debits 10 without checking its lock. The row rejects the write,
     // although the second worker has only read so far.
-    account.write(old_balance - 10, old_token);
+    if let Err(error) = write(&db, token(&stalled)?, old_balance - 10) {
+        println!("{error}");
+    }
     drop(stalled);
 
-    account.write(balance - 20, token);
+    write(&db, token(&current)?, balance - 20)?;
+    println!("final balance: {}", read(&db, token(&current)?)?);
     current.release().await?;
-
-    println!("final balance: {}", account.balance);
     client.close().await;
+    Ok(())
+}
+
+fn token(guard: &MutexGuard) -> Result<i64> {
+    let token = guard.token().ok_or("the mutex is not fenced")?;
+    Ok(i64::try_from(token)?)
+}
+
+/// Stores the token, and then returns the balance.
+///
+/// If only writes stored the token, an earlier holder could still write after this read, and the
+/// caller would overwrite that update.
+fn read(db: &Connection, token: i64) -> Result<i64> {
+    let update = "UPDATE accounts SET fence = ?1, fence_uses = fence_uses + 1
+                  WHERE id = 42 AND fence <= ?1";
+    if db.execute(update, [token])? == 0 {
+        return Err(format!("rejected a read with stale token {token}").into());
+    }
+    let select = "SELECT balance FROM accounts WHERE id = 42";
+    Ok(db.query_row(select, [], |row| row.get(0))?)
+}
+
+/// Sets the balance if the row still has the token.
+fn write(db: &Connection, token: i64, balance: i64) -> Result<()> {
+    let update = "UPDATE accounts SET balance = ?2, fence_uses = fence_uses + 1
+                  WHERE id = 42 AND fence = ?1";
+    if db.execute(update, [token, balance])? == 0 {
+        return Err(format!("rejected balance {balance} with stale token {token}").into());
+    }
     Ok(())
 }

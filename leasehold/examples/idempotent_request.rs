@@ -1,0 +1,86 @@
+//! Charges once for a request that arrives three times, although the first attempt times out.
+//!
+//! ```sh
+//! cargo run -p leasehold --example idempotent_request
+//! ```
+//!
+//! Set `LEASEHOLD_URL=redis://127.0.0.1/` to use a server instead of the in-memory store.
+#![allow(clippy::print_stdout, reason = "an example")]
+
+use std::error::Error;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use leasehold::Client;
+
+type Result<T> = std::result::Result<T, Box<dyn Error + Send + Sync>>;
+
+/// Marks a payment that has started, but whose result is unknown.
+const PENDING: &[u8] = b"pending";
+
+#[tokio::main]
+async fn main() -> Result<()> {
+    let client = match std::env::var("LEASEHOLD_URL") {
+        Ok(url) => Client::connect(&url).await?,
+        Err(_) => Client::memory(),
+    };
+    let provider = Provider::default();
+    let request = async || match pay(&client, &provider, 42).await {
+        Ok(receipt) => println!("response: {receipt}"),
+        Err(error) => println!("error: {error}"),
+    };
+
+    // In a real deployment, the retries reach different processes.
+    tokio::join!(request(), request(), request());
+    client.close().await;
+    Ok(())
+}
+
+async fn pay(client: &Client, provider: &Provider, key: u64) -> Result<String> {
+    // The response must be kept for longer than callers retry.
+    let mut guard = client
+        .value_mutex(&format!("lock:payments:{key}"))
+        .value_ttl(Duration::from_secs(24 * 3600))
+        .try_lock_for(Duration::from_secs(5))
+        .await?
+        .ok_or("the request is still being processed")?;
+
+    let earlier_receipt = match guard.value() {
+        None => None,
+        // An earlier attempt failed, crashed or was canceled, possibly after the payment.
+        Some(value) if value == PENDING => provider.find(key).await,
+        Some(response) => return Ok(String::from_utf8(response.clone())?),
+    };
+    let receipt = match earlier_receipt {
+        Some(receipt) => receipt,
+        None => {
+            guard.store(PENDING.into()).await?;
+            guard.lease().while_held(provider.charge(key)).await??
+        }
+    };
+    guard.commit(receipt.clone().into()).await?;
+    Ok(receipt)
+}
+
+/// Simulates a payment provider that charges the card, but whose reply never arrives.
+///
+/// A real provider should deduplicate by the key too. A lock cannot stop a charge that is still in
+/// flight, and the store can lose the marker.
+#[derive(Default)]
+struct Provider {
+    has_charged: AtomicBool,
+}
+
+impl Provider {
+    async fn charge(&self, key: u64) -> Result<String> {
+        println!("charging payment {key}");
+        self.has_charged.store(true, Ordering::Relaxed);
+        Err("the provider timed out".into())
+    }
+
+    async fn find(&self, key: u64) -> Option<String> {
+        println!("looking up payment {key}");
+        let has_charged = self.has_charged.load(Ordering::Relaxed);
+        has_charged.then(|| format!("receipt {key}"))
+    }
+}

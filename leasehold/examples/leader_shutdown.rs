@@ -1,0 +1,51 @@
+//! Processes batches while it is the leader. At Ctrl-C, it finishes its batch and resigns.
+//!
+//! ```sh
+//! cargo run -p leasehold --example leader_shutdown
+//! ```
+//!
+//! Set `LEASEHOLD_URL=redis://127.0.0.1/` and start a second process to see it take over.
+#![allow(clippy::print_stdout, reason = "an example")]
+
+use std::io;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use leasehold::{Client, Leadership, Token};
+
+#[tokio::main]
+async fn main() -> leasehold::Result<()> {
+    let client = match std::env::var("LEASEHOLD_URL") {
+        Ok(url) => Client::connect(&url).await?,
+        Err(_) => Client::memory(),
+    };
+
+    // `run_until` lets the work finish, so the work must learn of the shutdown too.
+    let is_stopping = AtomicBool::new(false);
+    let shutdown = async {
+        // A service should handle SIGTERM too, as the example `axum_orders` does.
+        tokio::signal::ctrl_c().await.expect("cannot handle Ctrl-C");
+        is_stopping.store(true, Ordering::Relaxed);
+    };
+    // After an error, a panic or a lost lease, the process campaigns again.
+    let work = async |leadership: Leadership| {
+        while !is_stopping.load(Ordering::Relaxed) {
+            process_batch(leadership.term()).await?;
+        }
+        io::Result::Ok(())
+    };
+    let name = format!("process {}", std::process::id());
+    let election = client.election("lock:consumer");
+    election.run_until(&name, shutdown, work).await?;
+
+    client.close().await;
+    println!("shut down");
+    Ok(())
+}
+
+async fn process_batch(term: Token) -> io::Result<()> {
+    println!("started a batch in term {term}");
+    tokio::time::sleep(Duration::from_millis(200)).await;
+    println!("finished the batch");
+    Ok(())
+}

@@ -1,0 +1,46 @@
+//! Makes a backup at 02:00 London time on one replica, until Ctrl-C.
+//!
+//! ```sh
+//! cargo run -p leasehold --example nightly_job --features calendar
+//! ```
+//!
+//! To see a run every second, add `-- '* * * * * *'`. Set `LEASEHOLD_URL=redis://127.0.0.1/` to
+//! share the job between several processes.
+#![allow(clippy::print_stdout, reason = "an example")]
+
+use std::time::Duration;
+
+use leasehold::{Calendar, Client};
+
+#[tokio::main]
+async fn main() -> leasehold::Result<()> {
+    let client = match std::env::var("LEASEHOLD_URL") {
+        Ok(url) => Client::connect(&url).await?,
+        Err(_) => Client::memory(),
+    };
+    let cron = std::env::args().nth(1);
+    let calendar = Calendar::cron(cron.as_deref().unwrap_or("0 2 * * *"), "Europe/London")?;
+    let job = client
+        .calendar_job("lock:backup", calendar)
+        // Without this, the first deployment would start a backup at once.
+        .start_within(Duration::from_secs(3600))
+        // Any replica repeats a run that fails or crashes, so the work must be idempotent.
+        .attempts(3);
+
+    // A service should handle SIGTERM too, as the example `axum_orders` does.
+    let work = async |_period, _lease| back_up().await;
+    job.run_until(tokio::signal::ctrl_c(), work).await?;
+
+    if let Some(outcome) = job.status().await?.last_run.and_then(|run| run.outcome) {
+        println!("last run: {}", outcome.as_str());
+    }
+    client.close().await;
+    Ok(())
+}
+
+async fn back_up() -> std::io::Result<()> {
+    println!("started backup");
+    tokio::time::sleep(Duration::from_millis(200)).await;
+    println!("finished backup");
+    Ok(())
+}
