@@ -38,6 +38,10 @@ pub enum Error {
     ///
     /// The usual cause is a name that is already used for application data or for another kind of
     /// lock.
+    ///
+    /// For a key of another type, a hash that is not a lock, or a corrupt count, mode or token, the
+    /// error names the key, and the key is left unchanged. A holder whose renewal finds such a key
+    /// loses the lock.
     #[doc(alias = "WRONGTYPE")]
     Protocol(String),
     /// The server rejected the request, or the TLS handshake failed.

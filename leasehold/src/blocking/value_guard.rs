@@ -31,8 +31,8 @@ impl<T> ValueGuard<T> {
         self.inner.value()
     }
 
-    /// Returns `true` if the previous holder [abandoned](crate::manual::values#abandoned-locks)
-    /// the lock.
+    /// Returns `true` if the previous holder [abandoned](crate::ValueGuard::was_abandoned) the
+    /// lock.
     #[must_use]
     pub fn was_abandoned(&self) -> bool {
         self.inner.was_abandoned()

@@ -153,6 +153,29 @@ impl Client {
     ///
     /// If the future is dropped, scratch keys may remain for up to ten seconds.
     ///
+    /// # The live check
+    ///
+    /// An ordinary client takes these steps:
+    ///
+    /// 1. It acquires 16 mutexes, which fall into different hash slots unless the prefix has a hash
+    ///    tag.
+    /// 2. It tries one of them again, which must be busy.
+    /// 3. It renews them in batches, as the watchdog does.
+    /// 4. It subscribes to one, releases it, waits for the notification, and acquires it again.
+    /// 5. It releases them all.
+    ///
+    /// A step that does not complete fails after the call timeout, or after 3 seconds if it waits
+    /// for pub/sub. Findings of the live check appear in the report of the cluster or the
+    /// sentinels, or else in that of the master.
+    ///
+    /// # Managed services and proxies
+    ///
+    /// `doctor` tests commands by running them, rather than inferring support from the server's
+    /// version. A rejected command never stops it. Without `CONFIG GET`, it reads the eviction
+    /// policy, persistence and replication from `INFO`, and its fixes refer to the provider's
+    /// console or parameter group. The `unseen` note lists the settings that it could not read, for
+    /// you to confirm there.
+    ///
     /// # Examples
     ///
     /// ```

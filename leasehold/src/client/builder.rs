@@ -33,8 +33,7 @@ impl Client {
     /// | `memory:` or `memory:NAME` | An [in-memory store](crate::manual::testing#memory-urls) that the clients of this process share |
     ///
     /// `valkey` and `valkeys` are aliases for `redis` and `rediss`, including in the `-sentinel`
-    /// and `-cluster` schemes. The manual lists the
-    /// [query parameters](crate::manual::connecting#parameters).
+    /// and `-cluster` schemes. A URL can have [query parameters](crate::StoreUrl#parameters).
     ///
     /// # Errors
     ///
@@ -260,12 +259,21 @@ impl ClientBuilder {
     /// therefore stops all clients that require every replica.
     ///
     /// Each acquisition and renewal costs an extra round trip for `WAIT`, plus the replication lag.
-    /// Adopting a lock, removing permits and setting a permit total also wait; counters, latches
-    /// and releases do not. Replicas may lag by up to three quarters of
-    /// [`response_timeout`](Self::response_timeout).
+    /// Adopting a lock, removing permits, setting a permit total, claiming a job's period and
+    /// publishing a leader's value also wait; counters, latches and releases do not. Replicas may
+    /// lag by up to three quarters of [`response_timeout`](Self::response_timeout).
     ///
     /// A client created with [`memory`](Self::memory) ignores this setting. Connecting to a
     /// `local:` or `memory:` URL fails with a nonzero value.
+    ///
+    /// The client makes a no-op write to one of the request's keys and then sends `WAIT`, which
+    /// concurrent calls share. A change to the number of permits that too few replicas acknowledge
+    /// fails with an unknown outcome, and remains applied on the master.
+    ///
+    /// One `WAIT` lasts up to 1.5 s by default. Raise the response timeout if the round trip to a
+    /// replica is longer. While a replica is down, each of the client's other requests to that
+    /// master can be delayed by that long. A replica without an append-only file can still lose an
+    /// acknowledged write when it restarts.
     ///
     /// # Examples
     ///
@@ -292,6 +300,10 @@ impl ClientBuilder {
     ///
     /// Addresses in the URL are not mapped. With TLS, the client verifies the reachable host as
     /// if the server had announced it.
+    ///
+    /// If a cluster node has both a hostname and an IP address, its
+    /// `cluster-preferred-endpoint-type` decides which the client uses. If it announces no host,
+    /// the client uses the host of the node that it queried.
     ///
     /// # Examples
     ///
@@ -378,6 +390,18 @@ impl ClientBuilder {
     /// connection, and lets the locks of a process expire while its runtime is blocked. The client
     /// then starts the thread only if its runtime shuts down before a release has finished. A
     /// client of a [`Memory`] never uses the thread, so that it follows tokio's pausable clock.
+    ///
+    /// # Limits
+    ///
+    /// Two things can still delay a renewal. While the client has only one connection, a renewal
+    /// waits for the requests in flight: 100 to 200 on a slow link, and up to 1,024 just after a
+    /// busy link slows down. And if another crate enables the `logging` feature of rustls, a TLS
+    /// handshake on that thread calls your `log` logger. Filter out the target `rustls` if that
+    /// logger can block.
+    ///
+    /// A lease outlasts a fault of either connection, but not of both at once. The client uses the
+    /// second one only after verifying, with a temporary key under `leasehold:client:`, that both
+    /// reach the same server.
     #[doc(alias = "watchdog")]
     #[must_use]
     pub fn renewal_thread(mut self, enabled: bool) -> Self {
@@ -391,6 +415,11 @@ impl ClientBuilder {
     /// That costs one request when a lock has been held for about a second, and one whenever
     /// another client changes its key. With `false`, the client never sends `CLIENT TRACKING`, and
     /// the next renewal detects a loss.
+    ///
+    /// These checks yield to renewals. A connection checks 100 holds per round trip, and after
+    /// checking a lock, the client waits 1 ms for each hold that it has there, such as each of its
+    /// permits, before it checks that lock again. The local store polls 200 lock files every 40 ms,
+    /// so it takes longer if a client holds more.
     #[doc(alias = "CLIENT TRACKING")]
     #[must_use]
     pub fn key_tracking(mut self, enabled: bool) -> Self {

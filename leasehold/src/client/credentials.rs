@@ -42,6 +42,19 @@ impl ClientBuilder {
     /// [`Error::Unavailable`](crate::Error::Unavailable) with the provider's message, which
     /// therefore must not contain a secret. Connecting fails if a password is set too.
     ///
+    /// A RESP2 pub/sub connection cannot send `AUTH`, and reconnects when the server closes it.
+    ///
+    /// # Rejected credentials
+    ///
+    /// The client keeps reconnecting, and held locks are uncertain. If that server has accepted the
+    /// provider's credentials before, calls keep retrying for 10 s. Then they fail with
+    /// `Refusal::Auth`.
+    ///
+    /// A waiting job, an election's `run` and `run_until`, and a leader observer outlast a
+    /// rejection if a server has accepted this client before and the cause can change: credentials
+    /// from a provider, or a TLS certificate. They log a warning and keep retrying. A rejected
+    /// fixed password ends them.
+    ///
     /// # Examples
     ///
     /// ```no_run

@@ -12,7 +12,11 @@ impl ClientBuilder {
     ///
     /// A server may also present one of these certificates as its own, such as a self-signed one.
     /// That certificate must be within its validity period. If it lists host names or IP addresses
-    /// (`subjectAltName`), one of them must match; otherwise it is valid for any host.
+    /// (`subjectAltName`), one of them must match; otherwise, as is the default of
+    /// `openssl req -x509`, it is valid for any host.
+    ///
+    /// The server must prove that it has the private key of that certificate. The certificate also
+    /// remains a CA, so the client trusts any certificate that its key signs.
     #[doc(alias = "root_certificate")]
     #[doc(alias = "cacert")]
     #[must_use]
@@ -87,6 +91,14 @@ impl ClientBuilder {
     /// Use this to connect through a tunnel or by IP address. It applies to every server, including
     /// sentinels. A server that Sentinel or Cluster announces may instead have a certificate for
     /// its announced host. Connecting fails unless the URL uses TLS, or if it sets another name.
+    ///
+    /// After `map_addresses` is applied, a certificate must be valid for one of these names:
+    ///
+    /// | Server | Without a server name | With a server name |
+    /// |---|---|---|
+    /// | In the URL | Its host | The server name |
+    /// | Announced by host name | That host name | That host name, or the server name |
+    /// | Announced by IP address | That address, or any host in the URL | That address, or the server name |
     ///
     /// # Examples
     ///

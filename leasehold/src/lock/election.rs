@@ -273,6 +273,10 @@ impl Election {
     /// A leader that has crashed is reported until its lease expires. A client that holds the lock
     /// as a [`Mutex`](crate::Mutex) has no value, and is not reported.
     ///
+    /// The value is stored in a second key, which the leader rewrites every 10 s and after a
+    /// reconnect, and which expires a minute after the last write. If that key is deleted, no
+    /// leader is reported until the next write.
+    ///
     /// # Errors
     ///
     /// Returns [`Error::Config`] if the name is invalid, [`Error::Protocol`] if the key is not a

@@ -165,6 +165,15 @@ impl<S: Side> Guard<S> {
     ///
     /// If the future is dropped, the client finishes the release in the background and discards the
     /// result.
+    ///
+    /// # Edge cases
+    ///
+    /// - If the lock is already known to be lost, the client still removes whatever this
+    ///   acquisition left in the store.
+    /// - If an ACL denies publishing the notification, the release succeeds and logs a warning.
+    ///   Waiters notice it up to 2 s late.
+    /// - A read lock that this client renews keeps a write lock of the same name alive. The client
+    ///   retries the release of the write lock for that long, even beyond its TTL.
     #[doc(alias = "unlock")]
     #[doc(alias = "unlockAsync")]
     pub async fn release(self) -> Result<()> {
@@ -209,6 +218,8 @@ impl<S: Side> Guard<S> {
     }
 
     /// Runs `work`, canceling it if the lock is lost first.
+    ///
+    /// Dropping the future cancels `work`, but does not release the lock.
     ///
     /// # Errors
     ///

@@ -179,6 +179,10 @@ impl Job {
     ///
     /// A call that waits delays the first retry by 1 s, and each further one twice as long, up to a
     /// minute or a tenth of the period.
+    ///
+    /// The `try_` methods retry without a delay when you call them again. After a crash, the retry
+    /// starts once the mutex has expired. A claim without a recorded run, as Leasehold 0.1.0 leaves
+    /// it, is never retried.
     #[doc(alias = "retries", alias = "backoffLimit")]
     #[must_use]
     pub fn attempts(mut self, attempts: u32) -> Self {

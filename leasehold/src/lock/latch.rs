@@ -89,7 +89,8 @@ impl Latch {
     ///
     /// - [`Error::Config`] if the name is invalid.
     /// - [`Error::Protocol`] if the key does not contain an integer.
-    /// - [`Error::Unavailable`] or [`Error::Timeout`] if the store stays unreachable for 30 s.
+    /// - [`Error::Unavailable`] or [`Error::Timeout`] if the store stays unreachable for the
+    ///   [outage timeout](Self::outage), 30 s by default.
     /// - [`Error::Refused`] if the server rejects the request, for example because of its ACL.
     /// - [`Error::Closed`] if the client is closed.
     ///

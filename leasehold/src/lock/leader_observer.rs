@@ -24,6 +24,11 @@ use crate::model::leader::Leader;
 /// replaced before it was read. While the store is unavailable it reports nothing and keeps
 /// retrying, so the last leader that it reported may be out of date.
 ///
+/// A notification reports a new leader, a new value, a resignation or a force-unlock. If it is
+/// lost, the observer reports the change after the reconnect, or else within about 2 s. It reports
+/// a crash when the lease expires, or on the local store when the process exits. It may report
+/// `None` between two leaders.
+///
 /// # Examples
 ///
 /// ```

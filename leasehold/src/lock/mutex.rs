@@ -125,6 +125,15 @@ impl Mutex {
     /// Defaults to zero, and must be at most 100 years. It cannot be combined with
     /// [`owner`](Self::owner), [`adopt`](Self::adopt) or a [`MultiLock`](crate::MultiLock).
     ///
+    /// Waiters acquire the lock when the minimum ends, including those of other libraries. The lock
+    /// is freed at once if the acquire is canceled before it returns a guard, if the lock is
+    /// force-unlocked, or if a client that adopted it releases it. On the local store, a reboot
+    /// frees it.
+    ///
+    /// The minimum does not extend the lease: a guard with a shorter `fixed_lease` still loses the
+    /// lock when that ends. After an early release, the lock's status shows the hold ID with a
+    /// negative number, such as `UUID:-7`.
+    ///
     /// # Examples
     ///
     /// ```
@@ -218,6 +227,13 @@ impl<O: Order> Mutex<O> {
         /// Acquiring fails with [`Error::Config`] if `owner` belongs to another client, or if the
         /// handle uses [`max_hold`](Self::max_hold) or [`Wire::Plain`].
         ///
+        /// Nested acquisitions share one hold ID, and each outermost acquisition generates a new
+        /// one. After a loss, the owner's next `lock()` acquires the lock anew. Until the store has
+        /// processed the last release, that call waits like any other caller.
+        ///
+        /// The client sends one increment or decrement at a time, in the background for a dropped
+        /// guard. After a lost reply, it checks the count before the next update.
+        ///
         /// # Examples
         ///
         /// ```
@@ -258,13 +274,29 @@ impl<O: Order> Mutex<O> {
         /// Makes the fencing token counter expire `ttl` after it last issued a token.
         ///
         /// By default the counter is permanent, so a lock per order or user leaves one key each.
-        /// After it has expired, the next token comes from the store's clock. Tokens keep
-        /// increasing unless that clock is set back by more than `ttl`. Do not use this for a lock
-        /// that is shared with Redisson's `RFencedLock`, which restarts at 1. See
-        /// [expiring counters](crate::manual::fencing#expiring-counters).
+        /// After it has expired, the next token comes from the store's clock.
         ///
         /// Requires [`fenced`](Self::fenced). `ttl` must be between 1 s and 100 years, and may be
         /// shorter than the time for which the lock is held.
+        ///
+        /// A holder keeps its token, also when it reenters the lock. If a token is ahead of the
+        /// store's clock, the TTL starts only when the clock has passed it. A `MultiLock` uses the
+        /// setting of each member.
+        ///
+        /// - **The TTL is the clock error that you tolerate.** Once the counter has expired, tokens
+        ///   decrease if the clock is set back by more than the TTL, or a new master's clock is
+        ///   that far behind. Prefer hours to seconds.
+        /// - **Do not share such a lock with Redisson's `RFencedLock`.** It restarts an expired
+        ///   counter at 1, so the resource rejects its tokens until a Leasehold client acquires the
+        ///   lock again.
+        /// - **Use the setting in every Leasehold client of the lock.** A client without it makes
+        ///   the counter permanent again, unless it is ahead of the clock, until the next
+        ///   acquisition with the setting. Of different TTLs, the one that ends last applies.
+        ///   Tokens keep increasing in both cases.
+        /// - **An expiring counter can be lost early.** A `volatile-*` eviction policy can evict
+        ///   it, and the local store drops it at a reboot. That counts as
+        ///   [data loss](crate::manual::fencing#limitations). The local store's default cleanup
+        ///   does not depend on the clock, so prefer it there.
         pub fn token_ttl(..);
     }
 
@@ -289,6 +321,17 @@ impl<O: Order> Mutex<O> {
     ///
     /// Dropping the future does not leak the lock: the client rolls back an in-flight request in
     /// the background. The caller loses its position in the queue.
+    ///
+    /// # Edge cases
+    ///
+    /// - If the server is read-only, the call retries until the outage timeout. If it is out of
+    ///   memory, the call fails immediately.
+    /// - If the lease expires before the grant arrives, the client releases the lock and retries.
+    ///   If it reads a grant after its connection has closed, it sends the acquire again.
+    /// - If a fencing token cannot be issued, the call fails without holding the lock.
+    /// - If the key already has a longer TTL, it keeps that.
+    /// - Another client's lock without a TTL counts as held, and so does any string in the plain
+    ///   key format.
     #[doc(alias = "acquire")]
     #[doc(alias = "lockAsync")]
     pub async fn lock(&self) -> Result<MutexGuard> {
@@ -327,6 +370,10 @@ impl<O: Order> Mutex<O> {
     }
 
     /// Waits up to `wait` to acquire the lock, returning `None` if it is still busy.
+    ///
+    /// The result is `None` only if the lock was seen held during the call. A call that times out
+    /// behind another waiter of the same client returns that waiter's error, or `None` if that
+    /// waiter saw the lock held. Otherwise it sends one request itself.
     ///
     /// # Errors
     ///

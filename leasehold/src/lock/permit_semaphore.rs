@@ -120,6 +120,15 @@ impl PermitSemaphore {
     /// `permits` must be between 1 and 2^53 - 1, and no acquire may request more. Otherwise the
     /// call returns [`Error::Config`].
     ///
+    /// # Data loss
+    ///
+    /// A waiter restores the semaphore at its next request: after a reconnect or a release, or when
+    /// the earliest lease that it saw ends. Holders whose permits were lost keep running until they
+    /// detect the loss, so more than `size` of them can briefly overlap.
+    ///
+    /// If the server evicts the held permits but not the count, the total stays lower by those
+    /// permits until you call `set_permits`.
+    ///
     /// # Examples
     ///
     /// ```

@@ -40,9 +40,9 @@ const DEFAULT_MAX_TTL: Duration = Duration::from_secs(30);
 /// must use the same set of servers.
 ///
 /// Two clients of the same server and database are an error. Two databases of one server are
-/// accepted with a [warning](crate::manual::connecting#warnings), because they fail together. To
-/// recognize one server under two addresses, a client's first acquisition waits up to 250 ms for a
-/// server that replies later than the others.
+/// accepted with a [warning](crate::StoreUrl#warnings), because they fail together. To recognize
+/// one server under two addresses, a client's first acquisition waits up to 250 ms for a server
+/// that replies later than the others.
 ///
 /// # Restarts
 ///
@@ -68,7 +68,8 @@ const DEFAULT_MAX_TTL: Duration = Duration::from_secs(30);
 ///
 /// A `RedLock` is not reentrant: a second `lock()` call waits until the first guard is released.
 /// Independent servers cannot maintain a shared count, so there are also no fair, read-write or
-/// semaphore variants.
+/// semaphore variants. For example, three clients could each get a majority from a semaphore with
+/// two permits.
 ///
 /// # Examples
 ///
@@ -154,6 +155,15 @@ impl RedLock {
         /// adds one round trip. Tokens keep increasing as long as a majority of the servers retain
         /// their data, or the server clocks do not move backward. See
         /// [fencing](crate::manual::fencing).
+        ///
+        /// Each server has its own counter. The client takes the highest token from the servers
+        /// that granted the lock, and updates the remaining servers when they reply. Any two
+        /// majorities overlap, so the next holder gets a higher token.
+        ///
+        /// After data loss, the token order depends on the servers' clocks. A new token can be
+        /// lower than an old one if every server that stored the old token has lost it or is
+        /// unreachable, and the other servers' clocks are behind by more than the time since it was
+        /// issued.
         pub fn fenced(..);
 
         /// Makes each server's fencing token counter expire `ttl` after its last token.

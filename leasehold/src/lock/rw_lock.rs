@@ -51,6 +51,12 @@ use crate::op::rw;
 /// together unless another writer acquires it first. The writers of different clients
 /// [take turns](crate::manual::choosing#waiting-and-fairness).
 ///
+/// # Cost
+///
+/// A read lock takes as many commands as a mutex and somewhat more work on the server. It is
+/// worthwhile for many long-running readers, with idle periods in which a writer can acquire the
+/// lock.
+///
 /// # Examples
 ///
 /// ```
@@ -127,16 +133,28 @@ impl RwLock {
         ///
         /// The current readers finish, and then a writer acquires the lock. Only writers need this
         /// setting: it applies to the readers of every handle and client, except those of Redisson
-        /// and Leasehold 0.1.0. [`try_write`](Self::try_write) does not wait, so it blocks nobody.
+        /// and of the first Leasehold 0.1.0 release, which lacks this method. Those can still
+        /// starve the writer, but mutual exclusion holds. [`try_write`](Self::try_write) does not
+        /// wait, so it blocks nobody.
         ///
-        /// A writer that times out or is canceled unblocks the readers at once. One that crashes,
-        /// or whose future is no longer polled, blocks them for 5 seconds, or for at most 10 if
-        /// another writer gives up meanwhile.
+        /// A writer that times out or is canceled unblocks the readers at once, unless another
+        /// client's writer is waiting too. One that crashes, or whose future is no longer polled,
+        /// blocks them for 5 seconds, or for at most 10 if another writer gives up meanwhile.
         ///
         /// **A task that holds a read lock must not acquire a second one**, because that would wait
         /// for the writer, which waits for the first. Use [`reenter`](crate::guard::Guard::reenter)
-        /// or an [`owner`](Self::owner) for nested reads. The
-        /// [manual](crate::manual::choosing#writer-preference) has the details.
+        /// or an [`owner`](Self::owner) for nested reads.
+        ///
+        /// The preference ends when a writer acquires the lock. After its release, the waiting
+        /// readers and writers compete on equal terms, so constant writers do not lock readers out.
+        /// There is no queue, however: a reader that is always slower to react than the others can
+        /// keep losing, and so can one writer against the others. One slow reader also delays all
+        /// new readers for as long as a writer waits for it, so bound that wait with
+        /// `try_write_for`.
+        ///
+        /// The preference does not affect `try_upgrade`. A member of a `MultiLock` has it only
+        /// while the `MultiLock` waits for that member. Two such members whose readers each take
+        /// more than 2 s can keep the `MultiLock` waiting.
         ///
         /// # Examples
         ///
@@ -163,6 +181,9 @@ impl RwLock {
         /// Without waiting, the owner can re-enter a read or write lock that it holds, and can
         /// acquire a read lock while it holds the write lock. See
         /// [`Mutex::owner`](crate::Mutex::owner).
+        ///
+        /// Read and write acquisitions are counted separately, so the read lock stays held after
+        /// the write lock is released.
         ///
         /// # Examples
         ///

@@ -152,6 +152,10 @@ impl Status {
 /// Leasehold client writes to the store. They are `None` if the holder uses another library, if the
 /// record cannot be read, or if it expired after the client crashed. Records are not verified, so
 /// use them only for diagnostics.
+///
+/// The client writes the record when it connects, refreshes it while it holds a lock, and deletes
+/// it on `close` unless a lock outlives the client. Its TTL is one minute or the client's longest
+/// lease, whichever is longer, so the record of a killed process expires on its own.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Holder {
@@ -174,8 +178,12 @@ pub struct Holder {
     pub label: Option<String>,
     /// When the client connected, by the store's clock. It may have acquired the lock later.
     pub since: Option<SystemTime>,
-    /// How long ago the client acquired the lock, if it has
-    /// [recorded that](crate::manual::operations#identifying-clients-and-holders).
+    /// How long ago the client acquired the lock, if it has recorded that.
+    ///
+    /// Each refresh of the client record stores how long the client has had its 100 oldest holds.
+    /// Refreshes are a third of the record's TTL apart, but one is sent early when the client's
+    /// oldest hold is 2 s old and not recorded yet. A shorter hold causes no such request, and its
+    /// age is usually unknown.
     #[doc(alias = "age")]
     pub held_for: Option<Duration>,
     /// On the local store, the file of a hold that does not expire while any process has that file

@@ -47,7 +47,19 @@ impl<T> ValueGuard<T> {
 
     /// Returns `true` if the previous holder may have left its work half done.
     ///
-    /// See [abandoned locks](crate::manual::values#abandoned-locks) for what counts.
+    /// | The previous holder | Abandoned |
+    /// |---|---|
+    /// | Crashed, or lost the lock, also through `close_and_release` | yes |
+    /// | Panicked while it had the guard or computed | yes |
+    /// | Dropped its guard after a failed write, or failed to commit | yes |
+    /// | Completed `commit` or `release`, or stored the result of `get_or_compute` | no |
+    /// | Otherwise dropped its guard, also through `?` or cancellation | unchanged |
+    /// | Got no guard, or its computation returned an error or was canceled | unchanged |
+    ///
+    /// This method cannot see the crash of a `Mutex`, Redisson or `leasehold run` holder, and those
+    /// do not reset it. It misses an abandonment whose record the store has lost. It reports a
+    /// false one if a release did not reach the store in time. An abandoned lock leaves one small
+    /// key until the next `commit` or `release`.
     #[doc(alias = "is_poisoned", alias = "EOWNERDEAD")]
     #[must_use]
     pub fn was_abandoned(&self) -> bool {
@@ -67,6 +79,15 @@ impl<T> ValueGuard<T> {
     /// # Cancel safety
     ///
     /// If the future is dropped, the value may or may not be stored.
+    ///
+    /// # Failed writes
+    ///
+    /// The client retries a write whose reply is lost, and the store applies it once. If the client
+    /// cannot find out whether it was applied, the error's `outcome_is_unknown` returns `true`.
+    /// Acquire the lock again and look at the value before you repeat the change. Such a write,
+    /// like that of a killed process, can still take effect until its hold ends. If several
+    /// processes write under one hold at the same time, a retry of one can replace the write of
+    /// another.
     #[doc(alias = "set", alias = "checkpoint")]
     pub async fn store(&mut self, value: T) -> Result<()> {
         self.update(Some(value)).await

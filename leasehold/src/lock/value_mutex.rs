@@ -119,6 +119,10 @@ impl<T> ValueMutex<T> {
 
     /// Acquires the lock, waiting until it is available. The same request reads the value.
     ///
+    /// A stored value that cannot be decoded causes an error that names its key. To repair it,
+    /// `store` or `clear` it through a handle for bytes, or run
+    /// `leasehold run NAME -- leasehold value NAME delete`.
+    ///
     /// # Errors
     ///
     /// Returns the same errors as [`Mutex::lock`](crate::Mutex::lock). If the value cannot be

@@ -33,58 +33,114 @@ impl fmt::Display for Severity {
 }
 
 /// The category of a [`Finding`].
-///
-/// The [manual](crate::manual::operations) lists the checks in each category.
 #[doc(alias = "category")]
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 #[non_exhaustive]
 pub enum Topic {
     /// Connectivity: a server is unreachable, or the store is limited to one host or process.
+    ///
+    /// This is an error for a Sentinel or Cluster master. It is a note for a limited store, and for
+    /// a replica that the client would never use. Otherwise it is a warning.
     #[doc(alias = "connectivity")]
     Reach,
     /// The URL leads to no master or to several, or treats a cluster node as a standalone server.
+    ///
+    /// This is an error. A `redis:` URL for a cluster node or a sentinel is only a warning if the
+    /// live check passes.
     Role,
     /// The master rejects writes.
+    ///
+    /// This is an error. The cause is a lack of memory, a disk error or too few replicas.
     Writes,
     /// The server's `maxmemory-policy` allows it to evict locks.
+    ///
+    /// This is an error if `maxmemory` is set, a warning if it is unknown, and otherwise a note.
     #[doc(alias = "maxmemory-policy")]
     Eviction,
     /// Memory usage is close to `maxmemory`.
+    ///
+    /// A usage of at least 90% is a warning.
     Memory,
     /// A restart or power failure can lose locks.
+    ///
+    /// This is a note for `appendfsync everysec`, and a warning for `no` or without an append-only
+    /// file.
     #[doc(alias = "AOF", alias = "durability")]
     Persistence,
     /// The number of connections is close to `maxclients`.
+    ///
+    /// A usage of at least 90% is a warning.
     Connections,
     /// A failover can lose locks that have not been replicated.
+    ///
+    /// For a master with replicas, this is a warning if `min-replicas-to-write` is 0, and otherwise
+    /// a note.
     Failover,
     /// A master has no replica, or a replica is out of sync.
+    ///
+    /// This is a warning. It applies to a Sentinel or Cluster master without a replica, and to a
+    /// replica that is disconnected, syncing or lagging by 10 s or more.
     Replicas,
     /// The server's clock differs from this host's or from its master's.
+    ///
+    /// A difference of more than 500 ms is a warning.
     #[doc(alias = "skew")]
     Clock,
     /// The server does not support a required command.
+    ///
+    /// The server is too old, the command was renamed, or a proxy rejects it. The severity is that
+    /// of `Rights`, but on a single server at most a warning if the live check passes.
     Commands,
     /// The ACL user lacks a required permission.
+    ///
+    /// This is an error if most locks need it, and otherwise a warning or a note.
     #[doc(alias = "ACL", alias = "permissions")]
     Rights,
     /// The sentinels are unreachable, disagree on the master, or are too few for a failover.
+    ///
+    /// Disagreement is an error. Fewer than three sentinels, no quorum, or one that cannot be
+    /// queried is a warning. A URL that lists only one of several gets a note.
     Sentinels,
     /// A cluster has unassigned hash slots or fewer than three masters.
+    ///
+    /// The first is an error, and the second a warning.
     Slots,
     /// Release notifications do not arrive, or sharded pub/sub is unavailable in a cluster.
+    ///
+    /// The first is a warning, and the second a note.
     #[doc(alias = "pubsub", alias = "notifications")]
     Announcements,
     /// Some checks were skipped because the server rejected a command, such as `CONFIG GET`, or
     /// omitted a value.
+    ///
+    /// This is a note.
     #[doc(alias = "skipped", alias = "unchecked")]
     Unseen,
     /// Connecting a client, or acquiring, renewing or releasing a scratch lock, failed.
+    ///
+    /// This is an error, or a note if the server renews locks one by one but rejects a batch.
     Locking,
     /// The server can grant a lock twice: it is active-active, or its scripts are not atomic.
+    ///
+    /// This is an error if the server granted a held lock or its scripts are not atomic, and a
+    /// warning if it accepts conflicting writes.
+    ///
+    /// | Server | Risk | How `doctor` detects it |
+    /// |---|---|---|
+    /// | KeyDB with active replicas, including multi-master | Each server grants the lock | `ROLE` or `INFO` reports `active-replica`, or that setting is `yes` |
+    /// | Active-Active (CRDB) databases of Redis Enterprise | Each instance grants the lock | `INFO` has a `crdt` section |
+    /// | Upstash | After a partition, conflicting writes are resolved by last-writer-wins | `INFO` has `upstash_version` |
+    /// | Garnet without `--lua-transaction-mode`, or any server whose scripts are not atomic | Concurrent acquires can all succeed | Three connections run scripts on one key, and one script sees another's write |
+    ///
+    /// These checks are tested against imitations of the servers' replies, not against the servers.
+    /// A report without such a finding is no proof: a proxy can hide `INFO` and `ROLE`, and the
+    /// racing scripts may happen not to overlap. Garnet therefore always gets at least a note. The
+    /// race runs 15 scripts of a few milliseconds each on every master.
     #[doc(alias = "active-active", alias = "atomicity")]
     Exclusion,
     /// TLS certificate verification is disabled.
+    ///
+    /// This is a warning.
     #[doc(alias = "insecure")]
     Tls,
 }

@@ -11,6 +11,8 @@ pub enum Wait {
     /// Waits for a release notification, or for the holder's lease to expire. This is the default.
     ///
     /// In case a notification is missed, the client also polls the lock every 1.5 to 2 seconds.
+    ///
+    /// A waiter tries again after it has subscribed, in case the lock was released in between.
     #[doc(alias = "pubsub")]
     #[default]
     Notify,

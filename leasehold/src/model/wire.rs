@@ -6,6 +6,8 @@ use std::fmt;
 ///
 /// All clients must use the same format for a given name. An operation on a key in the other format
 /// returns [`Error::Protocol`](crate::Error::Protocol) and leaves the key unchanged.
+///
+/// Switch formats only while the lock is free.
 #[doc(alias = "KeyFormat")]
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
 #[non_exhaustive]
@@ -19,6 +21,8 @@ pub enum Wire {
     /// This is the format of redsync, node-redlock, redis-py's `Lock`, redislock and many others.
     /// Those libraries do not publish release notifications, so waiters also poll, with a backoff
     /// from 20 ms to 250 ms. Requires Redis 6.2 or later, or Valkey, when used with a server.
+    ///
+    /// With `Wait::Poll`, a waiter polls at your intervals and does not subscribe.
     #[doc(alias = "SETNX")]
     Plain,
 }

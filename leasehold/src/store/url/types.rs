@@ -15,6 +15,65 @@ use std::path::PathBuf;
 /// [`Client::connect_to`](crate::Client::connect_to), not with their output. For the same reason,
 /// the `serde` feature implements only `Deserialize`.
 ///
+/// # Connection strings of other clients
+///
+/// Surrounding whitespace and quotation marks, a prefix such as `REDIS_URL=`, and the case of a
+/// server's scheme are ignored. These forms are accepted too:
+///
+/// | Source | Example |
+/// |---|---|
+/// | Azure, StackExchange.Redis | `host:6380,password=PASSWORD,ssl=True`, with one host, its port and an `ssl` option |
+/// | Lettuce | `redis-sentinel://host/0#SERVICE`, `redis+ssl://`, `redis+tls://`, `redis-socket://` |
+/// | fred | `redis-cluster://host?node=host2`, `redis-sentinel://host/0?sentinelServiceName=SERVICE` |
+/// | redis-rs, Python libraries | `redis+unix://`, `redis+socket://`, `redis+sentinel://` |
+///
+/// If a string leaves the topology, TLS or credentials open, the error shows the most likely URL,
+/// with `PASSWORD` in place of the password. This applies to a bare `host:port`, a `redis-cli`
+/// command line, Upstash's `https:` URL, several URLs in one string, and the Sentinel and Cluster
+/// forms of go-redis, Celery and Symfony.
+///
+/// # Parameters
+///
+/// Every server URL accepts query parameters, as in `redis://host?db=3&ssl=true`. Case, `_` and `-`
+/// are ignored in parameter names. A `local:` URL has no parameters: everything after the scheme is
+/// the path.
+///
+/// | Parameter | Sets |
+/// |---|---|
+/// | `db`, `database`, `dbindex`, `defaultDatabase`, `virtual_host` | The database number |
+/// | `username`, `user`; `password`, `pass`, `auth` | The credentials for the Redis servers |
+/// | `sentinel_username`, `sentinel_password` | The credentials for the sentinels |
+/// | `sentinels=user:password` | Both sentinel credentials at once. The value extends to the next supported parameter, and `+` is literal |
+/// | `ssl`, `tls`, `use_ssl`, `use_tls` | TLS: `true` (also `1`, `yes`, `on`) makes `redis:` mean `rediss:` |
+/// | `ssl_ca_certs` | A PEM file of trusted CAs, like `ca_certificate` |
+/// | `ssl_certfile`, `ssl_keyfile` | PEM files with the client certificate and its key. The key may be in the certificate's file |
+/// | `tls_server_name`, `servername`, `sslHost`, `sni` | The name that server certificates must be valid for, instead of the host |
+///
+/// A TLS URL that ends with `#insecure`
+/// [disables certificate verification](crate::manual::connecting#tls).
+///
+/// Conflicting settings return `Error::Config`: `/2?db=3`, `rediss:` with `ssl=false`, two
+/// different passwords, a TLS setting without TLS, or different certificates in the URL and the
+/// builder. So does an unsupported parameter that selects servers, such as `host` or `port`.
+///
+/// # Warnings
+///
+/// In the following cases the client connects, but logs a `tracing` warning with the target
+/// `leasehold::config`. The CLI prints these warnings to stderr.
+///
+/// | Configuration | Effect |
+/// |---|---|
+/// | Disabling verification with `ssl_cert_reqs`, `ssl_check_hostname`, `verifyPeer`, `rejectUnauthorized`, `skip_verify` or `insecure` | Ignored: only `#insecure` disables verification |
+/// | `protocol=2` | Ignored: the client negotiates the protocol |
+/// | `prefix`, `keyPrefix` or `namespace` | Ignored: set the [key prefix](crate::manual::connecting#key-prefix) instead |
+/// | An unknown parameter, an empty value, or a .NET option such as `abortConnect` | Ignored |
+/// | Credentials in the builder for a store without servers, or sentinel credentials without sentinels | Ignored |
+/// | `map_addresses` or `sharded_pubsub` with a `memory:` URL | Ignored: there are no servers |
+/// | Two databases of one server in a `RedLock` | Both count toward the quorum, but they fail together |
+///
+/// A warning shows a parameter's name, never its value. An unknown parameter that follows a
+/// password or has no `=` could be part of a password, so only its position is shown.
+///
 /// # Examples
 ///
 /// ```
