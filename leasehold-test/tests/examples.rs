@@ -56,12 +56,15 @@ fn peak_concurrency(output: &str) -> i32 {
 }
 
 #[test]
-fn every_example_has_a_test() {
+fn every_example_has_a_test_and_is_in_the_cookbook() {
+    let cookbook = include_str!("../../leasehold/src/manual/cookbook.md");
     let examples = concat!(env!("CARGO_MANIFEST_DIR"), "/../leasehold/examples");
     for entry in fs::read_dir(examples).unwrap() {
         let path = entry.unwrap().path();
         let test = format!("fn {}_", path.file_stem().unwrap().display());
         assert!(include_str!("examples.rs").contains(&test), "{path:?}");
+        let link = format!("[{}]", path.file_name().unwrap().display());
+        assert!(cookbook.contains(&link), "{path:?}");
     }
 }
 

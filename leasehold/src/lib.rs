@@ -1,3 +1,4 @@
+#![doc = include_str!("manual/rustdoc_links.txt")]
 #![doc = include_str!("manual/overview.md")]
 #![forbid(unsafe_code)]
 #![cfg_attr(docsrs, feature(doc_cfg))]

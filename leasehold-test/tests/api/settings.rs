@@ -56,7 +56,6 @@ async fn rejected_pairs<L: Clone>(
 fn manual() -> impl Iterator<Item = &'static str> {
     let manual = include_str!("../../../leasehold/src/manual/choosing.md");
     let rows = manual.split("## Incompatible settings").nth(1).unwrap();
-    let rows = rows.split("## Compatible settings").next().unwrap();
     rows.lines().filter(|line| line.starts_with("| "))
 }
 

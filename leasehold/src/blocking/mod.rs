@@ -1,3 +1,4 @@
+#![doc = include_str!("../manual/rustdoc_links.txt")]
 #![doc = include_str!("../manual/blocking.md")]
 
 mod active_run;
