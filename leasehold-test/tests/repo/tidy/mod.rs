@@ -5,6 +5,7 @@
 //! that shows that it detects one. `cycles` has to resolve names, so it parses the sources instead.
 
 mod cycles;
+mod links;
 mod mutants;
 mod proof;
 mod rules;
@@ -14,11 +15,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use rules::{
     ASYNC_ONLY, LAYERS, UNLAYERED, UPWARD_DEPENDENCIES, dependencies, forbidden_words,
-    foreign_types, found, guards, included_scripts, links, may_use, module_path, named_tests,
-    other_locks, public_methods, roots, script_header, tests_without_a_source, too_long, too_wide,
-    used_modules,
+    foreign_types, found, guards, included_scripts, may_use, module_path, named_tests, other_locks,
+    public_methods, roots, script_header, tests_without_a_source, too_long, too_wide, used_modules,
 };
-use source::{blank, clean, each, files, read, repository};
+use source::{blank, clean, each, files, read};
 
 /// The files that spawn the blocking client's thread and define how the engine spawns tasks.
 const OTHER_SPAWNERS: [&str; 4] = [
@@ -338,20 +338,6 @@ fn every_bug_case_names_its_source() {
             tests_without_a_source(text)
         },
     );
-}
-
-#[test]
-fn every_file_that_a_page_links_to_exists() {
-    for (path, text) in files(".", "md") {
-        // Rustdoc checks the links of the pages that it includes.
-        if path.starts_with("leasehold/src/") {
-            continue;
-        }
-        let folder = repository().join(&path).with_file_name("");
-        for link in links(&text) {
-            assert!(folder.join(&link).exists(), "{path} links to {link}");
-        }
-    }
 }
 
 #[test]

@@ -2,7 +2,7 @@
 
 use super::rules::{
     LAYERS, UNLAYERED, dependencies, forbidden_words, foreign_types, guards, included_scripts,
-    links, may_use, named_tests, other_locks, public_methods, roots, script_header,
+    may_use, named_tests, other_locks, public_methods, roots, script_header,
     tests_without_a_source, too_long, too_wide, used_modules,
 };
 use super::source::{clean, code_lines};
@@ -150,10 +150,9 @@ fn detects_forbidden_words() {
 }
 
 #[test]
-fn extracts_test_names_and_links() {
+fn extracts_test_names() {
     let page = "`not_a_test`\n## Test index\n| x | `a_b_c`, `appendonly` `Mutex::lock_for_ever` |";
     assert_eq!(named_tests(page), ["a_b_c"]);
-    assert_eq!(links("[a](b/c.md#d) [e](https://x) [f](#g)"), ["b/c.md"]);
 }
 
 #[test]

@@ -363,15 +363,3 @@ pub(crate) fn tests_without_a_source(text: &str) -> Vec<String> {
     });
     unsourced.collect()
 }
-
-/// Returns a page's links to files in this repository.
-pub(crate) fn links(page: &str) -> Vec<String> {
-    let targets = page
-        .split("](")
-        .skip(1)
-        .filter_map(|rest| rest.split(')').next());
-    let files = targets.filter(|target| !target.contains("://") && !target.starts_with('#'));
-    files
-        .map(|target| target.split('#').next().unwrap_or_default().to_owned())
-        .collect()
-}
