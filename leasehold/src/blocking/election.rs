@@ -260,8 +260,8 @@ impl Election {
         self.driver.call(self.inner.status())
     }
 
-    /// Removes the leader, and returns `true` if there was one. It continues until it detects the
-    /// loss, so its work can overlap the next leader's.
+    /// Removes the leader, and returns `true` if there was one. The old leader keeps working until
+    /// it detects the loss, so its work can overlap the next leader's.
     ///
     /// # Errors
     ///

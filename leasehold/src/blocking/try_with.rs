@@ -24,7 +24,7 @@ macro_rules! try_with {
         ///
         /// Always match on the `Option`, as in
         #[doc = concat!("`let Some(output) = lock.", stringify!($name), "(..)? else {..};`.")]
-        /// The compiler does not warn if you discard it, and with it any error of `work`.
+        /// The compiler does not warn if you discard it, which also discards any error of `work`.
         ///
         /// Returns `None`, without calling `work`, if the lock is busy. Otherwise behaves like
         #[doc = concat!("[`", stringify!($with), "`](Self::", stringify!($with), ").")]

@@ -301,8 +301,8 @@ impl Election {
         Status::read_expecting(&self.options, &[LockKind::Mutex]).await
     }
 
-    /// Removes the leader, and returns `true` if there was one. It continues until it detects the
-    /// loss, so its work can overlap the next leader's.
+    /// Removes the leader, and returns `true` if there was one. The old leader keeps working until
+    /// it detects the loss, so its work can overlap the next leader's.
     ///
     /// # Errors
     ///

@@ -274,7 +274,8 @@ impl Job {
     /// busy mutex, and for a run in progress that it would have to repeat.
     ///
     /// It claims only the period in which it first reaches the store, so the wait for the mutex
-    /// also ends with that period.
+    /// also ends with that period. However short `wait` is, each request is retried for the call
+    /// timeout, so that a reconnect skips no run.
     ///
     /// # Errors
     ///

@@ -358,7 +358,7 @@ impl<O: Order> Mutex<O> {
     ///
     /// Returns the same errors as [`lock`](Self::lock), but retries for the
     /// [call timeout](crate::ClientBuilder::call_timeout) instead of the outage timeout. To fail
-    /// at once if the store is down, pass zero to [`try_lock_for`](Self::try_lock_for).
+    /// as soon as connecting has failed, pass zero to [`try_lock_for`](Self::try_lock_for).
     ///
     /// # Cancel safety
     ///

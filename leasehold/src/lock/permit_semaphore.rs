@@ -114,7 +114,8 @@ impl PermitSemaphore {
     /// this size.
     ///
     /// An existing total is never changed. If it differs from `permits`, the client logs a warning
-    /// at its first acquire, for which it sends one more request. To resize a semaphore, call
+    /// at its first acquire. That check is one more request, which the client repeats after a
+    /// reconnect or a minute without an acquire. To resize a semaphore, call
     /// [`set_permits`](Self::set_permits) and update the size in every program.
     ///
     /// `permits` must be between 1 and 2^53 - 1, and no acquire may request more. Otherwise the
