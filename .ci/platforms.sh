@@ -13,6 +13,8 @@ use_cross_toolchain() {
         rust-std-{"$host",aarch64-apple-darwin,x86_64-pc-windows-msvc}"=$cross_version"
     # Cargo prefers the subcommands in its home directory unless that is on PATH.
     export PATH=$prefix/bin:$PATH:${CARGO_HOME:-$HOME/.cargo}/bin CARGO_TARGET_DIR=$cross_dir
+    # Only an example uses SQLite, and it is never linked, so do not compile SQLite's C code.
+    export LIBSQLITE3_SYS_USE_PKG_CONFIG=1
 }
 
 part_platforms() (
