@@ -201,6 +201,10 @@ async fn measure(
     let mut report = Report::begin(&run).await?;
     run_scenarios(&what, &run, &mut report).await?;
     report.print();
+    // These sections are for users, whereas the targets are for contributors.
+    if matches!(what, What::All { .. } | What::Beside { .. }) {
+        report.remove_targets();
+    }
     page.as_ref()
         .map_or(Ok(()), |page| report.write_section(page, section))
 }

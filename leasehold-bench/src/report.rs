@@ -115,6 +115,12 @@ impl Report {
         );
     }
 
+    /// Leaves only the measurements.
+    pub(crate) fn remove_targets(&mut self) {
+        self.targets.clear();
+        self.last_targets.clear();
+    }
+
     /// Prints the results.
     #[expect(clippy::print_stdout, reason = "the report is the program's output")]
     pub(crate) fn print(&self) {
