@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 use leasehold::{Client, Error, Memory};
-use leasehold_test::{App, Backend, Kind, LONG, Server, WAIT, within};
+use leasehold_test::{App, Backend, Kind, LONG, Server, TTL, WAIT, within};
 use tokio::time::Instant;
 
 #[tokio::test(start_paused = true)]
@@ -154,4 +154,36 @@ async fn adopting_neither_shortens_the_lease_nor_excludes_other_adopters() {
     let second = mutex().adopt(hold).await.unwrap();
     assert!(first.is_held() && second.is_held());
     assert_eq!(mutex().remaining().await.unwrap(), Some(LONG));
+}
+
+#[tokio::test]
+async fn a_guard_that_outlives_its_runtime_is_lost() {
+    for kind in [Kind::Memory, Kind::Local, Kind::Redis] {
+        let (store, app) = (Backend::start(kind).await, App::start());
+        let url = store.url().unwrap_or_else(|| "memory:outlived".to_owned());
+        let other = Client::connect(&url).await.unwrap().mutex("x");
+        let guard = app
+            .run(async move {
+                Client::connect(&url)
+                    .await?
+                    .mutex("x")
+                    .ttl(TTL)
+                    .lock()
+                    .await
+            })
+            .await
+            .unwrap();
+        app.exit().await;
+        within("the lease ends", guard.lost()).await;
+        if matches!(kind, Kind::Local) {
+            assert!(other.try_lock().await.unwrap().is_none());
+            drop(guard);
+        }
+        assert!(
+            within("the lock is free", other.lock())
+                .await
+                .unwrap()
+                .is_held()
+        );
+    }
 }
