@@ -24,6 +24,8 @@ async fn main() -> leasehold::Result<()> {
         .calendar_job("lock:backup", calendar)
         // Without this, the first deployment would start a backup at once.
         .start_within(Duration::from_secs(3600))
+        // Without this, a backup that hangs would block every later one.
+        .max_hold(Duration::from_secs(4 * 3600))
         // Any replica repeats a run that fails or crashes, so the work must be idempotent.
         .attempts(3);
 

@@ -15,6 +15,7 @@ use leasehold::{Client, MutexGuard, PermitSemaphore};
 use tokio::sync::watch;
 
 const PARTITIONS: usize = 12;
+/// Each round can send a request per partition, so a real service waits for seconds.
 const REBALANCE_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The partitions of each worker. Only this example's output needs them in one place.
@@ -64,7 +65,7 @@ async fn consume(
     let mut owned = BTreeMap::<usize, MutexGuard>::new();
     loop {
         let workers = usize::try_from(members.acquired_permits().await?).unwrap_or(PARTITIONS);
-        // Rounding up leaves no partition without a worker, but can leave a worker with fewer.
+        // Rounding up leaves no partition without a worker, but can leave one with fewer or none.
         let share = PARTITIONS.div_ceil(workers.max(1));
 
         owned.retain(|_, guard| guard.is_held());

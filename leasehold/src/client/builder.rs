@@ -128,7 +128,7 @@ impl Default for ClientBuilder {
 }
 
 impl ClientBuilder {
-    /// Sets the total timeout for DNS resolution, connecting and authentication.
+    /// Sets the total timeout for DNS resolution, connecting, the TLS handshake and authentication.
     ///
     /// Defaults to 3 seconds.
     #[doc(alias = "connectTimeout")]
@@ -259,9 +259,10 @@ impl ClientBuilder {
     /// therefore stops all clients that require every replica.
     ///
     /// Each acquisition and renewal costs an extra round trip for `WAIT`, plus the replication lag.
-    /// Adopting a lock, removing permits, setting a permit total, claiming a job's period and
-    /// publishing a leader's value also wait; counters, latches and releases do not. Replicas may
-    /// lag by up to three quarters of [`response_timeout`](Self::response_timeout).
+    /// Adopting a lock, removing permits, setting a permit total, claiming a job's period,
+    /// recording its outcome, and writing a lock's or a leader's value also wait; counters, latches
+    /// and releases do not. Replicas may lag by up to three quarters of
+    /// [`response_timeout`](Self::response_timeout).
     ///
     /// A client created with [`memory`](Self::memory) ignores this setting. Connecting to a
     /// `local:` or `memory:` URL fails with a nonzero value.
@@ -387,7 +388,8 @@ impl ClientBuilder {
     /// about a second.
     ///
     /// With `false`, all of that uses the client's runtime and its main connection. That saves a
-    /// connection, and lets the locks of a process expire while its runtime is blocked. The client
+    /// connection, and lets the locks of a process expire while its runtime is blocked. A task that
+    /// blocks just one worker thread can be enough for that. The client
     /// then starts the thread only if its runtime shuts down before a release has finished. A
     /// client of a [`Memory`] never uses the thread, so that it follows tokio's pausable clock.
     ///

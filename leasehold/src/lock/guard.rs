@@ -176,6 +176,7 @@ impl<S: Side> Guard<S> {
     ///   retries the release of the write lock for that long, even beyond its TTL.
     #[doc(alias = "unlock")]
     #[doc(alias = "unlockAsync")]
+    #[doc(alias = "tryRelease")]
     pub async fn release(self) -> Result<()> {
         match Arc::into_inner(self.owned) {
             Some(last) => last.release().await,

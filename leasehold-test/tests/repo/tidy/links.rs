@@ -86,7 +86,11 @@ fn is_same_target(file: &str, rustdoc: &str) -> bool {
         return false;
     };
     let source = fs::read_to_string(repository().join(MANUAL).join(file)).unwrap_or_default();
-    let declares = |keyword| source.contains(&format!("{keyword} {name}"));
+    let declares = |keyword| {
+        let declaration = format!("{keyword} {name}");
+        let mut rests = source.split(&declaration).skip(1);
+        rests.any(|rest| rest.starts_with([' ', '(', '<']))
+    };
     ["struct", "enum", "type", "fn"].into_iter().any(declares)
 }
 
