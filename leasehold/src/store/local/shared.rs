@@ -233,7 +233,7 @@ impl Shared {
         let lock = |()| LockedFile::try_lock(&self.dir.path().join(file), create);
         match self.restore_directory().and_then(lock) {
             Ok(LockAttempt::Locked(locked)) => self.poll(file, locked, periodic),
-            Ok(LockAttempt::Missing) => {}
+            Ok(LockAttempt::Missing) => drop(self.failing_files.lock().remove(file)),
             Ok(LockAttempt::Busy) => return false,
             Err(error) => self.on_poll_failure(file, &error),
         }
