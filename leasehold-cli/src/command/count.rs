@@ -165,9 +165,7 @@ async fn acquire(
 ) -> Result<bool, Error> {
     match wait_limit {
         WaitLimit::Unbounded => semaphore.acquire_many(permits).await.map(|()| true),
-        WaitLimit::NoWait | WaitLimit::Timeout(Duration::ZERO) => {
-            semaphore.try_acquire_many(permits).await
-        }
+        WaitLimit::NoWait => semaphore.try_acquire_many(permits).await,
         WaitLimit::Timeout(wait) => semaphore.try_acquire_many_for(permits, wait).await,
     }
 }
@@ -175,7 +173,7 @@ async fn acquire(
 async fn wait(latch: &Latch, wait_limit: WaitLimit) -> Result<bool, Error> {
     match wait_limit {
         WaitLimit::Unbounded => latch.wait().await.map(|()| true),
-        WaitLimit::NoWait | WaitLimit::Timeout(Duration::ZERO) => Ok(latch.count().await? == 0),
+        WaitLimit::NoWait => Ok(latch.count().await? == 0),
         WaitLimit::Timeout(wait) => latch.try_wait_for(wait).await,
     }
 }

@@ -44,7 +44,7 @@ macro_rules! acquire_within {
     ($lock:expr, $wait_limit:expr, $unbounded:ident, $no_wait:ident, $timeout:ident) => {
         match $wait_limit {
             WaitLimit::Unbounded => $lock.$unbounded().await.map(Some),
-            WaitLimit::NoWait | WaitLimit::Timeout(Duration::ZERO) => $lock.$no_wait().await,
+            WaitLimit::NoWait => $lock.$no_wait().await,
             WaitLimit::Timeout(wait) => $lock.$timeout(wait).await,
         }
     };

@@ -131,7 +131,7 @@ impl WaitLimit {
 impl From<&cli::WaitArgs> for WaitLimit {
     fn from(args: &cli::WaitArgs) -> Self {
         match (args.no_wait, args.wait) {
-            (true, _) => Self::NoWait,
+            (true, _) | (_, Some(Duration::ZERO)) => Self::NoWait,
             (false, Some(wait)) => Self::Timeout(wait),
             (false, None) => Self::Unbounded,
         }

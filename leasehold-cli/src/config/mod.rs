@@ -243,7 +243,11 @@ mod tests {
 
     #[test]
     fn a_duration_has_units_or_is_a_number_of_seconds() {
-        for (text, millis) in [("5", 5000), ("0.5", 500), ("0", 0), ("1m30s", 90_000)] {
+        assert_eq!(
+            run("--url local: run -w 0 n -- true").wait_limit,
+            WaitLimit::NoWait
+        );
+        for (text, millis) in [("5", 5000), ("0.5", 500), ("1m30s", 90_000)] {
             let run = run(&format!("--url local: run -w {text} n -- true"));
             let wait = Duration::from_millis(millis);
             assert_eq!(run.wait_limit, WaitLimit::Timeout(wait), "{text}");
