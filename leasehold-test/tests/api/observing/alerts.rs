@@ -117,3 +117,16 @@ async fn a_job_per_tenant_creates_a_limited_number_of_series() {
     })
     .await;
 }
+
+#[tokio::test]
+async fn dropping_a_client_reports_no_lost_connection() {
+    isolated_async(async {
+        let (capture, server) = Capture::run(async |_| Server::start().await).await;
+        for _ in 0..200 {
+            let client = Client::connect(&server.url()).await.unwrap();
+            client.mutex("x").with(async |_| ()).await.unwrap();
+        }
+        assert_eq!(capture.traces.named("disconnected"), []);
+    })
+    .await;
+}

@@ -126,7 +126,10 @@ impl Drop for Node {
     fn drop(&mut self) {
         // A request may still have a session, but its server is no longer the master.
         self.renewal.close();
-        if let Some(session) = self.try_session() {
+        let session = self.try_session();
+        // This tells the supervisor, which may be running, that the connection is not lost.
+        self.state = watch::channel(State::New).1;
+        if let Some(session) = session {
             session.connection.close();
         }
     }
@@ -181,6 +184,9 @@ impl Supervisor {
                 backoff.connected();
                 self.start_renewals(&active.session);
                 let reason = self.wait_for_loss(&active.session.connection).await;
+                if self.state.is_closed() {
+                    return;
+                }
                 ConnectionKind::Commands.disconnected(&server, reason);
                 let error = format!("the connection to {server} was lost: {reason}");
                 self.state
