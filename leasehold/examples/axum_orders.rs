@@ -69,7 +69,7 @@ async fn pay(
     Path(id): Path<u64>,
 ) -> Result<(StatusCode, &'static str), LockError> {
     let mutex = client.mutex(&format!("lock:orders:{id}"));
-    // The wait also limits how long an outage delays the response.
+    // The wait also limits how long the call retries during an outage.
     let Some(guard) = mutex.try_lock_for(Duration::from_secs(2)).await? else {
         return Ok((StatusCode::CONFLICT, "the order is being processed\n"));
     };

@@ -33,7 +33,10 @@ async fn main() -> leasehold::Result<()> {
     let work = async |_period, _lease| back_up().await;
     job.run_until(tokio::signal::ctrl_c(), work).await?;
 
-    if let Some(outcome) = job.status().await?.last_run.and_then(|run| run.outcome) {
+    if client.check_health().await.is_ok()
+        && let Ok(status) = job.status().await
+        && let Some(outcome) = status.last_run.and_then(|run| run.outcome)
+    {
         println!("last run: {}", outcome.as_str());
     }
     client.close().await;

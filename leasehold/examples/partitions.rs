@@ -4,7 +4,8 @@
 //! cargo run -p leasehold --example partitions
 //! ```
 //!
-//! Set `LEASEHOLD_URL=redis://127.0.0.1/` to use a server instead of the in-memory store.
+//! Set `LEASEHOLD_URL=redis://127.0.0.1/` to use a server instead of the in-memory store. Run
+//! only one copy, because `main` waits until its own workers have every partition.
 #![allow(clippy::print_stdout, reason = "an example")]
 
 use std::collections::BTreeMap;

@@ -219,6 +219,11 @@ impl Election {
     /// `work` cannot change what it has captured. Keep mutable state, such as the receiver of a
     /// channel, behind a mutex.
     ///
+    /// `work` must be `Clone` so that the future can be spawned. Borrow a value that is not
+    /// `Clone`, or put it into an `Arc`.
+    ///
+    /// If the store is down, resigning delays a shutdown by the call timeout.
+    ///
     /// # Errors
     ///
     /// Returns the same errors as [`run`](Self::run).

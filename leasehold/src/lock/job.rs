@@ -340,6 +340,13 @@ impl Job {
     ///
     /// `work` cannot change what it has captured. Keep mutable state behind a mutex.
     ///
+    /// `work` must be `Clone` so that the future can be spawned. Borrow a value that is not
+    /// `Clone`, or put it into an `Arc`.
+    ///
+    /// If the store is down when a run ends, recording its outcome and releasing its lock each
+    /// delay a shutdown by the call timeout. With `attempts` left, the former takes up to three
+    /// quarters of the remaining lease, because another replica would repeat the run.
+    ///
     /// # Errors
     ///
     /// Returns the errors of [`run_next`](Self::run_next), except for [`Error::Lost`].

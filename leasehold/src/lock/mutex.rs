@@ -398,6 +398,9 @@ impl<O: Order> Mutex<O> {
     /// the lock is lost, `work` is canceled by dropping its future. To tell canceled work from work
     /// that finished without the lock, use [`MutexGuard::run`].
     ///
+    /// If the store is down when `work` ends, the release delays the result by up to the call
+    /// timeout.
+    ///
     /// # Errors
     ///
     /// Returns the same errors as [`lock`](Self::lock), and [`Error::Lost`] if the lock is lost
