@@ -74,29 +74,34 @@ pub(crate) fn acquire<'a>(
             started: trace.started,
         };
         let mut acquisition = Acquisition::new(&call);
-        let result = {
-            let run = pin!(acquisition.run());
-            let run = pin!(in_span(&trace.span, run));
-            engine.shared.shutdown.while_open(run).await
-        };
-        trace.finish(&result);
-        let grant = match result {
-            Err(AcquireError::Other(error)) => {
-                return Err(engine.shared.diagnose(error).await.into());
+        // The block keeps the result out of this future's state.
+        let diagnosis = {
+            let result = {
+                let run = pin!(acquisition.run());
+                let run = pin!(in_span(&trace.span, run));
+                engine.shared.shutdown.while_open(run).await
+            };
+            trace.finish(&result);
+            match result {
+                Err(AcquireError::Other(error)) => engine.shared.diagnose(error),
+                result => return Ok(require_token(&call, result?)?),
             }
-            result => result?,
         };
-        // A reentrant acquisition shares the token of the first one.
-        let lacks_token = |grant: &Grant| grant.hold.hold().token().is_none();
-        if request.fenced && grant.as_ref().is_some_and(lacks_token) {
-            return Err(AcquireError::Other(Error::config(format!(
-                "the owner already holds lock {:?} without a fencing token; set `fenced` on its \
-                 first acquisition too",
-                engine.strip_prefix(&request.name)
-            ))));
-        }
-        Ok(grant)
+        Err(diagnosis.await.into())
     })
+}
+
+/// A reentrant acquisition shares the token of the first one, which may have none.
+fn require_token(call: &Call<'_>, grant: Option<Grant>) -> Result<Option<Grant>> {
+    let lacks_token = |grant: &Grant| grant.hold.hold().token().is_none();
+    if call.request.fenced && grant.as_ref().is_some_and(lacks_token) {
+        return Err(Error::config(format!(
+            "the owner already holds lock {:?} without a fencing token; set `fenced` on its first \
+             acquisition too",
+            call.engine.strip_prefix(&call.request.name)
+        )));
+    }
+    Ok(grant)
 }
 
 /// The state of one call.

@@ -178,11 +178,11 @@ impl Shared {
         &self,
         requests: Pin<&mut impl Future<Output = Result<T>>>,
     ) -> Result<T> {
-        let error = match self.shutdown.while_open(requests).await {
+        let diagnosis = match self.shutdown.while_open(requests).await {
             Ok(reply) => return Ok(reply),
-            Err(error) => error,
+            Err(error) => self.diagnose(error),
         };
-        Err(self.diagnose(error).await)
+        Err(diagnosis.await)
     }
 
     /// Names the client's runtime as the cause of an outage if it runs no tasks, and so no I/O.
