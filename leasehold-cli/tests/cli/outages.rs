@@ -297,3 +297,15 @@ fn the_warning_of_a_fair_waiter_does_not_assume_a_grant() {
         assert!(stderr.contains(case), "{stderr}");
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_zero_wait_retries_a_request_but_a_used_up_wait_does_not() {
+    let fixture = Fixture::redis();
+    for (wait, code) in [("-n", 0), ("-w 0", 0), ("-w 1us", 69)] {
+        let proxy = proxy(&fixture).await;
+        proxy.reject(Trigger::script("mutex_acquire"), "LOADING the dataset");
+        let line = format!("run --url {} --fenced {wait} x -- true", proxy.url());
+        let result = start(&fixture, &line).wait();
+        assert_eq!(result.code, code, "{wait}: {result:?}");
+    }
+}
