@@ -22,6 +22,7 @@ mod latency;
 mod leases;
 mod memory_growth;
 mod merged;
+mod merged_readers;
 mod migration;
 mod multi_lock;
 mod one_view;

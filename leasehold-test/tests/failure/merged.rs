@@ -18,7 +18,7 @@ fn merged() -> Trigger {
     Trigger::matching(|words| words[0] == "EVALSHA" && words[2] == "3")
 }
 
-async fn connect(url: &str) -> Client {
+pub(super) async fn connect(url: &str) -> Client {
     let builder = long_timeouts().ttl(LONG).key_tracking(false);
     builder.connect(url).await.unwrap()
 }

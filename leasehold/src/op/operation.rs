@@ -78,6 +78,10 @@ pub(crate) enum Merge {
     AcquireMutex,
     /// Releases a held plain lock and publishes.
     ReleasePlain,
+    /// Adds a new reader, who has no write hold, to the same lock as its neighbors.
+    AcquireReaders,
+    /// Releases a reader of the same lock as its neighbors.
+    ReleaseReaders,
     /// Releases a mutex for the [`Merge::TakeOver`] of the same lock, without publishing.
     HandOff(Wire),
     /// Acquires a mutex for the local waiter that a release has woken.

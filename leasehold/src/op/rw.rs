@@ -16,7 +16,7 @@ use super::keyspace::Fields;
 use super::mutex;
 use super::renew::{self, Renewal, extends_any};
 use super::reply::{Acquired, Released, held, remaining, unexpected};
-use super::{Args, KeyList, Keyspace, Operation, Raw, Script, scripts};
+use super::{Args, KeyList, Keyspace, Merge, Operation, Raw, Script, scripts};
 use crate::error::Result;
 use crate::model::{HoldId, Name, Now, Ttl};
 
@@ -92,6 +92,10 @@ impl Operation for Read {
             .number(self.ttl.as_millis())
             .text(self.write_hold.as_ref().map_or("", HoldId::as_str))
             .text(self.name.lease_key_prefix());
+    }
+
+    fn merge(&self, _is_hand_off: bool) -> Option<Merge> {
+        (self.count == 1 && self.write_hold.is_none()).then_some(Merge::AcquireReaders)
     }
 
     fn parse(raw: Raw) -> Result<Acquired> {
@@ -283,6 +287,10 @@ impl Operation for Release {
             .text(self.name.rw_channel())
             .publish()
             .text(self.payload());
+    }
+
+    fn merge(&self, _is_hand_off: bool) -> Option<Merge> {
+        (self.target == 0 && self.first.is_some()).then_some(Merge::ReleaseReaders)
     }
 
     fn parse(raw: Raw) -> Result<Released> {

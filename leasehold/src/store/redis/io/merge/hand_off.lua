@@ -1,6 +1,6 @@
 -- Releases a mutex and acquires it for another hold. Notifies the waiters only if the lock is free
 -- afterwards, or expires earlier than before.
--- Follows the definitions of `is_plain`, and of `acquire` as the key format's acquire script.
+-- Follows the definitions of `is_plain`, and of `own_script` as the key format's acquire script.
 -- KEYS     the lock, then the keys of the acquire script
 -- ARGV     the arguments of the release script, then those of the acquire script
 -- reply    the release's: its script's positive reply | -4: handed off silently | 0: skipped,
@@ -23,7 +23,7 @@ end
 if deleted ~= 1 then
     return {0, 0}
 end
-local has_returned, token = pcall(acquire, {lock, KEYS[3]}, {unpack(ARGV, last + 1)})
+local has_returned, token = pcall(own_script, {lock, KEYS[3]}, {unpack(ARGV, last + 1)})
 local grant = has_returned and (not token or type(token) == 'string') and (token or -1)
 if grant and tonumber(new_ttl) >= old_ttl then
     return {-4, grant}

@@ -9,7 +9,7 @@ use std::time::Duration;
 use smallvec::SmallVec;
 
 use crate::model::{Timestamp, Wire};
-use crate::op::{Merge, Operation, Raw, mutex, plain};
+use crate::op::{Merge, Operation, Raw, Script, mutex, plain, rw};
 use crate::store::Clock;
 use crate::store::redis::resp::{Commands, Value, Words, parse_digits};
 use crate::store::redis::script::{self, Source};
@@ -17,11 +17,16 @@ use crate::store::redis::script::{self, Source};
 /// The position of the number of keys in an `EVALSHA`. The keys follow it.
 const KEY_COUNT: usize = 2;
 /// The number of merged scripts.
-const SCRIPT_COUNT: usize = 4;
+const SCRIPT_COUNT: usize = 6;
 
 /// How long nothing is merged after the server has rejected a merged script. Whatever the reason,
 /// such as one denied key, the other callers then lose a round trip only once.
 const PAUSE: Duration = Duration::from_secs(10);
+/// Dragonfly reads the flags of the readers' scripts only from the first line.
+const READER_HEADER: &str = concat!(
+    "--!df flags=allow-undeclared-keys\n",
+    include_str!("../../../../op/fragments/rw_hint.lua"),
+);
 
 /// Tells which requests can be merged.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -49,6 +54,9 @@ impl Entry<'_> {
         let lock = |entry: Self| Words::new(entry.encoded).nth(KEY_COUNT + 1);
         self.key.is_some_and(|key| match key.script {
             Merge::AcquireMutex | Merge::ReleasePlain => next.key == self.key,
+            Merge::AcquireReaders | Merge::ReleaseReaders => {
+                next.key == self.key && lock(next) == lock(self)
+            }
             Merge::HandOff(wire) => {
                 next.key
                     .is_some_and(|key| key.script == Merge::TakeOver(wire))
@@ -74,16 +82,31 @@ fn source(kind: Merge) -> (usize, Source<'static>) {
             ],
         ),
         Merge::ReleasePlain => (1, &[include_str!("release_plain.lua")]),
+        Merge::AcquireReaders => (
+            2,
+            &around(
+                READER_HEADER,
+                rw::Read::SCRIPT,
+                include_str!("acquire_readers.lua"),
+            ),
+        ),
+        Merge::ReleaseReaders => (
+            3,
+            &around(
+                READER_HEADER,
+                rw::Release::SCRIPT,
+                include_str!("release_readers.lua"),
+            ),
+        ),
         Merge::HandOff(wire) | Merge::TakeOver(wire) => {
             let (index, format, acquire) = match wire {
-                Wire::Redisson => (2, "local is_plain = false\n", mutex::Acquire::SCRIPT),
-                Wire::Plain => (3, "local is_plain = true\n", plain::Acquire::SCRIPT),
+                Wire::Redisson => (4, "local is_plain = false\n", mutex::Acquire::SCRIPT),
+                Wire::Plain => (5, "local is_plain = true\n", plain::Acquire::SCRIPT),
             };
-            let (start, rest) = (
-                "local function acquire(KEYS, ARGV)\n",
-                include_str!("hand_off.lua"),
-            );
-            (index, &[format, start, acquire.text, "end\n", rest])
+            (
+                index,
+                &around(format, acquire, include_str!("hand_off.lua")),
+            )
         }
     };
     let (hash, text) = SCRIPTS[index].get_or_init(|| {
@@ -93,12 +116,20 @@ fn source(kind: Merge) -> (usize, Source<'static>) {
     (index, Source { text, hash })
 }
 
+/// Returns the parts of a script whose `body` can call `own` as the function `own_script`.
+fn around(header: &'static str, own: Script, body: &'static str) -> [&'static str; 5] {
+    let start = "local function own_script(KEYS, ARGV)\n";
+    [header, start, own.text, "end\n", body]
+}
+
 /// Returns the name of each script that can be merged, and the text of a merged form.
 #[cfg(feature = "test-util")]
 pub(crate) fn merged_scripts() -> [(&'static str, &'static str); SCRIPT_COUNT] {
     let kinds = [
         ("mutex_acquire", Merge::AcquireMutex),
         ("plain_release", Merge::ReleasePlain),
+        ("rw_read", Merge::AcquireReaders),
+        ("rw_release", Merge::ReleaseReaders),
         ("mutex_acquire", Merge::TakeOver(Wire::Redisson)),
         ("plain_acquire", Merge::TakeOver(Wire::Plain)),
     ];
