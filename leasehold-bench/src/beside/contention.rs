@@ -15,7 +15,7 @@ pub(super) const PROCESSES: usize = 3;
 pub(super) const WORKERS: u32 = 4;
 /// The length of a run as a multiple of `--seconds`. It must span many poll intervals.
 pub(super) const DURATION_FACTOR: u32 = 4;
-const MAX_ROUNDS: u32 = 3;
+const MAX_ROUNDS: u32 = 7;
 
 /// The `kind` of a driver request.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]

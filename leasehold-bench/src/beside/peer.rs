@@ -172,13 +172,17 @@ impl Peer {
             connect["key_tracking"] = false.into();
         }
         driver.ask(connect).await?;
-        let time = TTL + Duration::from_millis(500);
+        // Leasehold and Redisson renew after each third of the TTL. A measurement that starts and
+        // ends between two renewals includes three for both.
+        let offset = TTL / 5;
+        let time = offset + TTL + Duration::from_millis(500);
         let mut keep = json!({ "do": "keep", "client": 1, "name": name, "count": KEPT });
         keep["seconds"] = time.as_secs_f64().into();
         driver.send(keep)?;
         bench
             .all_held(&format!("{}{name}", self.library.key_prefix))
             .await?;
+        sleep(offset).await;
 
         let (begun, before) = (Instant::now(), server.cpu_time().await?);
         let client = driver.cpu_time()?;
