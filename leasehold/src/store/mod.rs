@@ -184,6 +184,14 @@ impl Store {
         }
     }
 
+    /// Returns `true` if the latest attempt to connect to the server of `name` has failed.
+    pub(crate) fn is_down(&self, name: &Name) -> bool {
+        match self {
+            Self::Memory(_) | Self::Local(_) => !self.is_connected(),
+            Self::Redis(store) => store.get().is_ok_and(|store| store.is_down(name)),
+        }
+    }
+
     /// Returns `true` if every slot has a master, and every master is connected.
     pub(crate) fn is_fully_connected(&self) -> bool {
         match self {

@@ -4,7 +4,7 @@ use std::future::pending;
 use std::time::Duration;
 
 use leasehold::{Client, Memory, RedLock};
-use leasehold_test::{DURABLE, LONG, Server, TTL, eventually, isolated_async};
+use leasehold_test::{DURABLE, LONG, Server, TTL, eventually, isolated_async, long_timeouts};
 use tokio::time::sleep;
 
 use super::{Capture, lead_and_run_a_job, manual};
@@ -52,6 +52,7 @@ async fn every_alert_of_the_manual_is_quiet_until_an_outage_and_then_fires() {
                 .try_lock_for(Duration::ZERO)
                 .await
                 .unwrap_err();
+            client.check_health().await.unwrap_err();
             red_lock.with(async |_| ()).await.unwrap();
             running.lost().await;
             drop(running);
@@ -127,6 +128,22 @@ async fn dropping_a_client_reports_no_lost_connection() {
             client.mutex("x").with(async |_| ()).await.unwrap();
         }
         assert_eq!(capture.traces.named("disconnected"), []);
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn a_red_lock_server_that_is_still_connecting_is_not_silent() {
+    isolated_async(async {
+        let (capture, server) = Capture::run(async |_| Server::start().await).await;
+        server.pause();
+        let lazy = long_timeouts().lazy().connect(&server.url()).await.unwrap();
+        let red_lock = RedLock::new(&[Client::memory(), Client::memory(), lazy], "r");
+        red_lock.with(async |_| ()).await.unwrap();
+        let silent = capture
+            .metrics
+            .select(r#"leasehold_votes_total{answer="silent"}"#);
+        assert_eq!(silent, [0.0; 3]);
     })
     .await;
 }

@@ -166,7 +166,7 @@ impl QuorumAcquisition<'_> {
         for (slot, node) in round.0.iter().zip(&self.nodes.all) {
             if cfg!(feature = "metrics")
                 && slot.vote().is_none()
-                && (timed_out || !node.engine.shared.store.is_connected())
+                && (timed_out || node.engine.shared.store.is_down(&node.request.name))
             {
                 node.counters.count(&Answer::Silent);
             }

@@ -124,6 +124,13 @@ impl RedisStore {
         (self.discovery.get()).is_some_and(|topology| !topology.open_sessions().is_empty())
     }
 
+    pub(super) fn is_down(&self, name: &Name) -> bool {
+        match self.discovery.get() {
+            Some(topology) => topology.is_down(topology.route(|| Some(name.as_str()))),
+            None => self.discovery.has_failed(),
+        }
+    }
+
     pub(super) fn is_fully_connected(&self) -> bool {
         let Some(Topology::Cluster(cluster)) = self.discovery.get().map(Arc::as_ref) else {
             return self.is_connected();

@@ -82,6 +82,11 @@ impl Discovery {
         self.state.topology.get()
     }
 
+    /// Returns `true` if the latest attempt has failed.
+    pub(crate) fn has_failed(&self) -> bool {
+        matches!(*self.attempts.borrow(), Some(Err(_)))
+    }
+
     /// Waits for the topology until the request's deadline, unless discovery fails permanently.
     pub(crate) fn wait(
         &self,

@@ -138,7 +138,7 @@ impl Topology {
         }
     }
 
-    fn is_down(&self, slot: u16) -> bool {
+    pub(crate) fn is_down(&self, slot: u16) -> bool {
         match self {
             Self::Single { node, .. } => node.is_down(),
             Self::Cluster(cluster) => cluster.is_down(slot),
