@@ -84,6 +84,22 @@ async fn a_zero_timeout_waits_for_a_connection_only_until_that_fails() {
     .unwrap_err();
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_multi_lock_reports_the_outage_of_a_later_store_within_its_wait() {
+    let (memory, wait) = (Memory::new(), Duration::from_millis(100));
+    let (first, second) = (
+        Client::memory().mutex("a"),
+        Client::builder().memory(&memory).mutex("b"),
+    );
+    memory.set_available(false);
+    let cause = second.try_lock_for(wait).await.unwrap_err();
+    let start = Instant::now();
+    let both = leasehold::MultiLock::of([first, second]);
+    let error = both.try_lock_for(wait).await.unwrap_err();
+    assert_eq!(error.to_string(), cause.to_string());
+    assert!(start.elapsed() <= wait);
+}
+
 #[tokio::test]
 async fn a_latch_whose_count_is_not_positive_can_be_set() {
     for kind in [Kind::Memory, Kind::Local, Kind::Redis] {

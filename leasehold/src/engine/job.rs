@@ -41,7 +41,7 @@ const UNBOUNDED: WaitLimit = WaitLimit::Unbounded {
 /// A caller whose wait is over still retries its requests, so that a reconnect skips no run.
 fn limit_of(wait: Duration) -> WaitLimit {
     if wait.is_zero() {
-        WaitLimit::NoWait
+        WaitLimit::NO_WAIT
     } else {
         WaitLimit::Timeout(wait)
     }
@@ -185,7 +185,7 @@ impl Job<'_> {
         };
         let grant = match planner.plan() {
             _ if self.has_passed(wanted, &planner) => None,
-            Plan::StandBy if limit == WaitLimit::NoWait => None,
+            Plan::StandBy if limit == WaitLimit::NO_WAIT => None,
             Plan::Run(_) | Plan::StandBy => acquire(self.engine, &self.mutex, limit).await?,
             Plan::RetryIn(_) | Plan::Done | Plan::Overlapped | Plan::TooLate => None,
         };
@@ -297,7 +297,7 @@ impl Job<'_> {
                     self.report_missing_record(&error);
                     is_recorded = false;
                 }
-                Err(error) if limit != WaitLimit::NoWait => self.back_off(error).await?,
+                Err(error) if limit != WaitLimit::NO_WAIT => self.back_off(error).await?,
                 Err(error) => return Err(error),
             }
         }

@@ -22,7 +22,7 @@ use super::hold::lease_set::LeaseSet;
 use super::release::owned_hold::OwnedHold;
 use super::state::Engine;
 use crate::error::{Error, Result};
-use crate::model::{Backoff, LeaseTerm, Timestamp};
+use crate::model::{Backoff, LeaseTerm};
 use crate::store::{Outcome, RequestOptions};
 use crate::sync::{Mutex, task};
 
@@ -69,30 +69,9 @@ impl Member<'_> {
         })
     }
 
-    /// Acquires this step within `limit`. A request that does not wait for the lock is retried
-    /// until the caller's deadline, but for at least the minimum request time.
-    async fn acquire(
-        &self,
-        limit: WaitLimit,
-        timer: &WaitTimer,
-    ) -> Result<Option<Vec<OwnedHold>>, AcquireError> {
-        let deadline = match limit {
-            WaitLimit::NoWait => timer
-                .clock
-                .now()
-                .after(self.engine.shared.min_request_time)
-                .max(timer.deadline),
-            WaitLimit::Timeout(_) | WaitLimit::Unbounded { .. } => Timestamp::NEVER,
-        };
-        let acquired = acquire_one(self.engine, &self.request, limit);
-        let Some(grant) = timer.clock.timeout_at(deadline, acquired).await else {
-            return Err(Error::unavailable(format!(
-                "the store of lock {:?} did not reply before the wait ended",
-                self.name()
-            ))
-            .into());
-        };
-        Ok(grant?.map(|grant| std::iter::once(grant.hold).chain(grant.extra).collect()))
+    async fn acquire(&self, limit: WaitLimit) -> Result<Option<Vec<OwnedHold>>, AcquireError> {
+        let grant = acquire_one(self.engine, &self.request, limit).await?;
+        Ok(grant.map(|grant| std::iter::once(grant.hold).chain(grant.extra).collect()))
     }
 }
 
@@ -193,7 +172,7 @@ impl<'a> MultiAcquisition<'a> {
 
     /// Returns the limit for a wait of up to `wait` that ends by the caller's deadline.
     fn wait_limit(&self, wait: Duration) -> WaitLimit {
-        WaitLimit::Timeout(wait.min(self.timer.deadline.since(self.timer.clock.now())))
+        WaitLimit::Timeout(wait.min(self.timer.remaining()))
     }
 
     /// Runs rounds until all locks are held. When the caller's time is up, returns `false` if the
@@ -207,7 +186,7 @@ impl<'a> MultiAcquisition<'a> {
                 WaitLimit::Timeout(wait) => self.wait_limit(wait),
                 limit => limit,
             };
-            match first.acquire(limit, &self.timer).await? {
+            match first.acquire(limit).await? {
                 Some(holds) => self.held.extend(holds),
                 None if self.timer.is_expired() || first.request.extra_locks.is_empty() => {
                     return Ok(false);
@@ -267,13 +246,12 @@ impl<'a> MultiAcquisition<'a> {
                 Some(round) if index > self.blocked_on => {
                     self.wait_limit(HOLD_AND_WAIT.delay(round))
                 }
-                _ if !self.timer.clock.is_before(self.timer.deadline) => {
-                    WaitLimit::Timeout(Duration::ZERO)
-                }
-                Some(_) | None => WaitLimit::NoWait,
+                Some(_) | None => WaitLimit::NoWait {
+                    retry: self.timer.remaining(),
+                },
             };
             let step = &self.steps[index];
-            match step.acquire(limit, &self.timer).await {
+            match step.acquire(limit).await {
                 Ok(Some(holds)) => self.held.extend(holds),
                 Ok(None) => {
                     self.check_not_held_here(step).await?;

@@ -134,7 +134,7 @@ impl Election {
     ///
     /// Same as [`campaign`](Self::campaign).
     pub async fn try_campaign(&self, value: &str) -> Result<Option<LeaderGuard>> {
-        self.campaign_within(value, WaitLimit::NoWait).await
+        self.campaign_within(value, WaitLimit::NO_WAIT).await
     }
 
     /// Waits up to `wait` to become the leader, returning `None` if the lock is still held.

@@ -192,7 +192,7 @@ impl MultiLock {
     /// See [`lock`](Self::lock).
     #[doc(alias = "tryLock")]
     pub async fn try_lock(&self) -> Result<Option<MultiGuard>> {
-        self.acquire(Some(WaitLimit::NoWait)).await
+        self.acquire(Some(WaitLimit::NO_WAIT)).await
     }
 
     /// Acquires all locks, waiting up to `wait`. Returns `None` if a lock is still busy by then.

@@ -366,7 +366,7 @@ impl<O: Order> Mutex<O> {
     #[doc(alias = "tryLock")]
     #[doc(alias = "try_acquire")]
     pub async fn try_lock(&self) -> Result<Option<MutexGuard>> {
-        self.acquire(WaitLimit::NoWait).await
+        self.acquire(WaitLimit::NO_WAIT).await
     }
 
     /// Waits up to `wait` to acquire the lock, returning `None` if it is still busy.

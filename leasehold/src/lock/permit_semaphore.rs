@@ -273,7 +273,7 @@ impl PermitSemaphore {
     ///
     /// See [`acquire`](Self::acquire).
     pub async fn try_acquire_many(&self, permits: u16) -> Result<Option<Permit>> {
-        self.acquire_permits(permits, WaitLimit::NoWait).await
+        self.acquire_permits(permits, WaitLimit::NO_WAIT).await
     }
 
     /// Acquires the given number of permits atomically, waiting up to `wait`.

@@ -283,7 +283,7 @@ impl RedLock {
     /// See [`lock`](Self::lock).
     #[doc(alias = "tryLock")]
     pub async fn try_lock(&self) -> Result<Option<RedLockGuard>> {
-        self.acquire(Some(WaitLimit::NoWait)).await
+        self.acquire(Some(WaitLimit::NO_WAIT)).await
     }
 
     /// Acquires the lock, waiting up to `wait`. Returns `None` if it stays busy.

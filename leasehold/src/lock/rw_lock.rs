@@ -272,7 +272,7 @@ impl RwLock {
     /// Same as [`read`](Self::read).
     #[doc(alias = "tryLock")]
     pub async fn try_read(&self) -> Result<Option<ReadGuard>> {
-        self.acquire_read(WaitLimit::NoWait).await
+        self.acquire_read(WaitLimit::NO_WAIT).await
     }
 
     /// Attempts to acquire the write lock without waiting, returning `None` if there is another
@@ -289,7 +289,7 @@ impl RwLock {
     /// Same as [`read`](Self::read).
     #[doc(alias = "tryLock")]
     pub async fn try_write(&self) -> Result<Option<WriteGuard>> {
-        self.acquire_write(WaitLimit::NoWait).await
+        self.acquire_write(WaitLimit::NO_WAIT).await
     }
 
     /// Waits up to `wait` to acquire a read lock, returning `None` if the lock is still busy.

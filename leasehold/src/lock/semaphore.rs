@@ -161,7 +161,7 @@ impl Semaphore {
     ///
     /// See [`acquire`](Self::acquire).
     pub async fn try_acquire_many(&self, permits: u32) -> Result<bool> {
-        self.acquire_permits(permits, WaitLimit::NoWait).await
+        self.acquire_permits(permits, WaitLimit::NO_WAIT).await
     }
 
     /// Acquires a permit, waiting up to `wait`. Returns `false` on timeout.

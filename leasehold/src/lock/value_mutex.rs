@@ -144,7 +144,7 @@ impl<T> ValueMutex<T> {
     ///
     /// Returns the same errors as [`lock`](Self::lock).
     pub async fn try_lock(&self) -> Result<Option<ValueGuard<T>>> {
-        self.acquire(WaitLimit::NoWait).await
+        self.acquire(WaitLimit::NO_WAIT).await
     }
 
     /// Waits up to `wait` to acquire the lock, returning `None` if it is still busy.

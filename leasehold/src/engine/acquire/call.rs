@@ -32,7 +32,9 @@ impl<'a> Call<'a> {
 
     pub(super) fn deadline(&self) -> Timestamp {
         match self.limit {
-            WaitLimit::NoWait => self.started.after(self.shared().call_timeout),
+            WaitLimit::NoWait { retry } => {
+                self.started.after(retry.min(self.shared().call_timeout))
+            }
             WaitLimit::Timeout(wait) => self.started.after(wait),
             WaitLimit::Unbounded { .. } => Timestamp::NEVER,
         }

@@ -131,7 +131,7 @@ pub(crate) async fn downgrade(writer: Arc<OwnedHold>) -> Result<OwnedHold> {
         downgrades: Some(hold.id().clone()),
         ..AcquireRequest::new(Kind::Read, hold.name().clone(), term)
     };
-    let grant = acquire(engine, &request, WaitLimit::NoWait).await?;
+    let grant = acquire(engine, &request, WaitLimit::NO_WAIT).await?;
     let reader = grant.ok_or(LossReason::NotInStore)?.hold;
     // The read request also succeeds on a free lock, so it does not prove that the write hold
     // lasted until then. The release does, but it sends no request while other guards share the

@@ -40,7 +40,7 @@ pub(crate) async fn try_upgrade(
         upgrades: Some(hold.id().clone()),
         ..AcquireRequest::new(Kind::Write, hold.name().clone(), term)
     };
-    let result = acquire(engine, &request, WaitLimit::NoWait)
+    let result = acquire(engine, &request, WaitLimit::NO_WAIT)
         .await
         .map_err(Error::from);
     if let Err(Error::Lost(_)) = result {

@@ -144,7 +144,7 @@ impl LiveCheck<'_> {
             max_hold: None,
         };
         let request = AcquireRequest::new(Kind::Mutex, name.clone(), term);
-        let grant = acquire(self.engine, &request, WaitLimit::NoWait).await?;
+        let grant = acquire(self.engine, &request, WaitLimit::NO_WAIT).await?;
         Ok(grant.map(|grant| grant.hold))
     }
 

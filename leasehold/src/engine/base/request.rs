@@ -83,8 +83,8 @@ impl AcquireRequest {
 /// How long an acquisition waits.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum WaitLimit {
-    /// Does not wait for a busy lock. Retries failed requests until the call timeout.
-    NoWait,
+    /// Does not wait for a busy lock. Retries failed requests for `retry`, within the call timeout.
+    NoWait { retry: Duration },
     /// Waits this long in total, for a busy lock or an unavailable store.
     Timeout(Duration),
     /// Waits for a busy lock without limit, but fails if the store is unavailable for `outage`.
@@ -92,16 +92,20 @@ pub(crate) enum WaitLimit {
 }
 
 impl WaitLimit {
+    pub(crate) const NO_WAIT: Self = Self::NoWait {
+        retry: Duration::MAX,
+    };
+
     /// Returns `false` if the first reply ends the call.
     pub(in crate::engine) fn may_wait(self) -> bool {
-        !matches!(self, Self::NoWait | Self::Timeout(Duration::ZERO))
+        !matches!(self, Self::NoWait { .. } | Self::Timeout(Duration::ZERO))
     }
 
     /// Returns how long the store may be unavailable, if no other deadline applies.
     pub(in crate::engine) fn outage(self) -> Duration {
         match self {
             Self::Unbounded { outage } => outage,
-            Self::NoWait | Self::Timeout(_) => Duration::MAX,
+            Self::NoWait { .. } | Self::Timeout(_) => Duration::MAX,
         }
     }
 }
@@ -118,7 +122,7 @@ impl WaitTimer {
     pub(crate) fn start(clock: Clock, limit: WaitLimit) -> Self {
         let deadline = match limit {
             WaitLimit::Timeout(wait) => clock.now().after(wait),
-            WaitLimit::NoWait | WaitLimit::Unbounded { .. } => Timestamp::NEVER,
+            WaitLimit::NoWait { .. } | WaitLimit::Unbounded { .. } => Timestamp::NEVER,
         };
         Self {
             clock,
@@ -129,7 +133,11 @@ impl WaitTimer {
 
     /// Returns `true` if the caller does not want another round.
     pub(crate) fn is_expired(&self) -> bool {
-        self.limit == WaitLimit::NoWait || !self.clock.is_before(self.deadline)
+        !self.limit.may_wait() || !self.clock.is_before(self.deadline)
+    }
+
+    pub(crate) fn remaining(&self) -> Duration {
+        self.deadline.since(self.clock.now())
     }
 
     /// Returns the time after `timeout`, or the caller's deadline if that is earlier.

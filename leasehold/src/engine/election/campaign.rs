@@ -58,7 +58,7 @@ pub(crate) async fn campaign(
             let (terms, client) = (&engine.ended_terms, &engine.shared);
             (terms.let_others_go_first(client, &request.name, timer.deadline)).await;
             if let WaitLimit::Timeout(_) = limit {
-                limit = WaitLimit::Timeout(timer.deadline.since(timer.clock.now()));
+                limit = WaitLimit::Timeout(timer.remaining());
             }
         }
         let Some(grant) = acquire(engine, request, limit).await? else {
@@ -66,7 +66,7 @@ pub(crate) async fn campaign(
         };
         let (timeout, may_retry) = match limit {
             WaitLimit::Unbounded { outage } => (outage, true),
-            WaitLimit::NoWait | WaitLimit::Timeout(_) => (engine.shared.call_timeout, false),
+            WaitLimit::NoWait { .. } | WaitLimit::Timeout(_) => (engine.shared.call_timeout, false),
         };
         match Elected::start(grant.hold, value, timeout).await {
             Err(Error::Lost(_)) if may_retry => {}

@@ -42,7 +42,7 @@ impl ValueHold {
             }
             // A late copy of the request could revive this hold ID, and so admit a late write.
             if let WaitLimit::Timeout(wait) = &mut limit {
-                *wait = timer.deadline.since(timer.clock.now());
+                *wait = timer.remaining();
             }
         };
         let hold = Self {

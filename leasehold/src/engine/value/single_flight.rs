@@ -71,7 +71,7 @@ impl Waiter<'_> {
         }
         if busy_for.is_none()
             && let Some((hold, found)) =
-                ValueHold::acquire(self.engine, self.request, WaitLimit::NoWait).await?
+                ValueHold::acquire(self.engine, self.request, WaitLimit::NO_WAIT).await?
         {
             return Ok(Some(
                 found.value.map_or(Flight::Missing(hold), Flight::Stored),
