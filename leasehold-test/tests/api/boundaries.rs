@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 use leasehold::{Client, Error, Memory};
-use leasehold_test::{App, Backend, Kind, LONG, Server, TTL, WAIT, within};
+use leasehold_test::proxy::{Action, Point, Trigger};
+use leasehold_test::{App, Backend, DURABLE, Kind, LONG, Proxy, Server, TTL, WAIT, within};
 use tokio::time::Instant;
 
 #[tokio::test(start_paused = true)]
@@ -98,6 +99,22 @@ async fn a_multi_lock_reports_the_outage_of_a_later_store_within_its_wait() {
     let error = both.try_lock_for(wait).await.unwrap_err();
     assert_eq!(error.to_string(), cause.to_string());
     assert!(start.elapsed() <= wait);
+}
+
+#[tokio::test]
+async fn a_red_lock_with_a_zero_timeout_awaits_its_rollback() {
+    let server = Server::start_with(&DURABLE).await;
+    let proxy = Proxy::start(server.port()).await;
+    let clients = [
+        Client::memory(),
+        Client::connect(&proxy.url()).await.unwrap(),
+    ];
+    let _busy = clients[0].mutex("x").lock().await.unwrap();
+    let release = Trigger::matching(|words| words[0] == "HDEL" && words[1] == "x");
+    let rollback = proxy.inject(release, Point::BeforeExecution, Action::Disconnect);
+    let lock = leasehold::RedLock::new(&clients, "x");
+    assert!(lock.try_lock_for(Duration::ZERO).await.unwrap().is_none());
+    assert!(rollback.has_fired());
 }
 
 #[tokio::test]

@@ -255,8 +255,10 @@ impl QuorumAcquisition<'_> {
         });
         let mut releases: FuturesUnordered<_> = holds.map(OwnedHold::release).collect();
         let all = async { while releases.next().await.is_some() {} };
-        let deadline = self.timer.after(self.node_timeout);
-        self.nodes.clock.timeout_at(deadline, all).await;
+        self.nodes
+            .clock
+            .timeout_at(self.round_deadline(), all)
+            .await;
         finish_releases(self.nodes, releases);
     }
 
