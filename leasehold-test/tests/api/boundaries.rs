@@ -73,6 +73,12 @@ async fn a_zero_timeout_waits_for_a_connection_only_until_that_fails() {
         let result = within("the call fails", mutex.try_lock_for(Duration::ZERO)).await;
         assert!(result.unwrap_err().is_retryable());
     }
+    let cause = client.check_health().await.unwrap_err().to_string();
+    let owned = client.mutex("z").owner(&client.owner());
+    let mut earlier = Box::pin(owned.try_lock());
+    assert!((&mut earlier).now_or_never().is_none());
+    let later = within("the owner's call fails", owned.try_lock_for(Duration::ZERO)).await;
+    assert_eq!(later.unwrap_err().to_string(), cause);
     let both = leasehold::MultiLock::of([Client::memory().mutex("a"), client.mutex("b")]);
     within("the multi-lock fails", both.try_lock_for(Duration::ZERO))
         .await

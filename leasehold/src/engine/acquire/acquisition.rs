@@ -233,7 +233,9 @@ impl<'a> Acquisition<'a> {
             unreachable!("the call has an owner");
         };
         let (slot, clock) = (Arc::clone(&reentry.slot), call.shared().clock);
-        let first_acquire = match slot.lock_first_acquire(clock, deadline).await {
+        let first_acquire =
+            slot.lock_first_acquire(call.shared(), deadline, call.fails_fast(deadline));
+        let first_acquire = match first_acquire.await {
             Ok(guard) => guard,
             Err(error) => return self.back_off(began, error),
         };

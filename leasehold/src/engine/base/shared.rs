@@ -92,6 +92,16 @@ impl Shared {
         self.clock.now().after(self.call_timeout)
     }
 
+    /// Waits until a store without a connection has failed to open one. Otherwise never returns.
+    pub(crate) async fn connect_error(&self) -> Error {
+        if !self.store.is_connected()
+            && let Err(error) = self.store.check_health(self.call_deadline()).await
+        {
+            return error;
+        }
+        std::future::pending().await
+    }
+
     /// Spawns a task that keeps holds alive: on the renewal thread if the client uses it, and on
     /// the client's runtime otherwise.
     pub(crate) fn spawn_renewal(&self, task: impl Future<Output = ()> + Send + 'static) {

@@ -19,7 +19,7 @@ use crate::error::{Error, Result};
 use crate::model::lease::LossReason;
 use crate::model::{HoldId, LeaseTerm, Name, Owner, Timestamp};
 use crate::op::reply::{Acquired, Released};
-use crate::store::{Clock, Outcome, RequestOptions};
+use crate::store::{Outcome, RequestOptions};
 use crate::sync::Mutex;
 
 /// The maximum number of requests that may find an unexpected count before the call fails.
@@ -79,11 +79,11 @@ impl OwnerSlot {
     /// second would find the lock busy instead of re-entering it.
     pub(crate) async fn lock_first_acquire(
         &self,
-        clock: Clock,
+        shared: &Shared,
         deadline: Timestamp,
+        fail_fast: bool,
     ) -> Result<tokio::sync::MutexGuard<'_, ()>> {
-        let guard = clock.timeout_at(deadline, self.first_acquire.lock()).await;
-        guard.ok_or_else(earlier_request_pending)
+        lock_in_order(shared, &self.first_acquire, deadline, fail_fast).await
     }
 
     fn current(&self) -> Option<Arc<ReentrantHold>> {
@@ -208,19 +208,10 @@ impl ReentrantHold {
         deadline: Timestamp,
         fail_fast: bool,
     ) -> Outcome<bool> {
-        // An earlier request keeps the count locked for as long as it waits for a connection.
-        let is_down = fail_fast && !shared.store.is_connected();
-        let locked_by = if is_down {
-            shared.clock.now()
-        } else {
-            deadline
-        };
-        let Some(mut stored) = shared
-            .clock
-            .timeout_at(locked_by, self.stored_count.lock())
-            .await
-        else {
-            return Outcome::NotExecuted(earlier_request_pending());
+        let mut stored = match lock_in_order(shared, &self.stored_count, deadline, fail_fast).await
+        {
+            Ok(stored) => stored,
+            Err(error) => return Outcome::NotExecuted(error),
         };
         let (store, spec, ttl) = (&shared.store, &self.hold.spec, term.ttl());
         let options = RequestOptions {
@@ -298,12 +289,9 @@ impl ReentrantHold {
 
     /// Decrements the stored count until it matches the entries, but never to 0.
     async fn decrement(&self, shared: &Shared, deadline: Timestamp) -> Outcome<()> {
-        let Some(mut stored) = shared
-            .clock
-            .timeout_at(deadline, self.stored_count.lock())
-            .await
-        else {
-            return Outcome::NotExecuted(earlier_request_pending());
+        let mut stored = match lock_in_order(shared, &self.stored_count, deadline, false).await {
+            Ok(stored) => stored,
+            Err(error) => return Outcome::NotExecuted(error),
         };
         let (store, spec) = (&shared.store, &self.hold.spec);
         let mut conflicts = 0;
@@ -342,8 +330,22 @@ impl ReentrantHold {
     }
 }
 
-fn earlier_request_pending() -> Error {
-    Error::unavailable("an earlier request by this owner is still waiting for a reply")
+/// Waits for the owner's earlier request, which keeps `state` locked even while it waits for a
+/// connection. The limits are those of [`RequestOptions`].
+async fn lock_in_order<'a, T>(
+    shared: &Shared,
+    state: &'a tokio::sync::Mutex<T>,
+    deadline: Timestamp,
+    fail_fast: bool,
+) -> Result<tokio::sync::MutexGuard<'a, T>> {
+    tokio::select! {
+        biased;
+        guard = state.lock() => Ok(guard),
+        error = async { Box::pin(shared.connect_error()).await }, if fail_fast => Err(error),
+        () = shared.clock.sleep_until(deadline) => Err(Error::unavailable(
+            "an earlier request by this owner is still waiting for a reply",
+        )),
+    }
 }
 
 fn count_conflict() -> Error {

@@ -1,6 +1,5 @@
 //! The servers of a RedLock, and their votes.
 
-use std::future::pending;
 use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
@@ -163,19 +162,11 @@ impl Node {
         reply: impl Future<Output = T>,
     ) -> Result<T, Answer> {
         let shared = &self.engine.shared;
-        let connect_error = async {
-            if !shared.store.is_connected()
-                && let Err(error) = shared.store.check_health(shared.call_deadline()).await
-            {
-                return error;
-            }
-            pending().await
-        };
         let result = async {
             tokio::select! {
                 biased;
                 reply = reply => Ok(reply),
-                error = connect_error => Err(Answer::Failed(error)),
+                error = shared.connect_error() => Err(Answer::Failed(error)),
             }
         };
         let result = shared.clock.timeout_at(deadline, result).await;
