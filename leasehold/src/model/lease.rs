@@ -226,6 +226,10 @@ impl Tracker {
         self.end = self.end(now).or(Some(end));
     }
 
+    pub(crate) fn confirmed_at(&self) -> Timestamp {
+        self.confirmed_at
+    }
+
     pub(crate) fn deadline(&self) -> Timestamp {
         self.deadline
     }

@@ -147,3 +147,25 @@ async fn a_red_lock_server_that_is_still_connecting_is_not_silent() {
     })
     .await;
 }
+
+#[tokio::test]
+async fn a_second_outage_on_the_same_connection_is_reported() {
+    isolated_async(async {
+        let (capture, server) = Capture::run(async |_| Server::start().await).await;
+        let client = long_timeouts().connect(&server.url()).await.unwrap();
+        let require = async |replicas| {
+            server
+                .query::<()>(&["CONFIG", "SET", "min-replicas-to-write", replicas])
+                .await;
+        };
+        for outages in 1..=2 {
+            let guard = client.mutex("x").ttl(TTL).lock().await.unwrap();
+            require("1").await;
+            guard.lost().await;
+            require("0").await;
+            let is_reported = async || capture.traces.named("uncertain").len() == outages;
+            eventually("one event for each outage", is_reported).await;
+        }
+    })
+    .await;
+}

@@ -197,6 +197,15 @@ impl Hold {
         self.state.lock().renewal_error.as_deref().cloned()
     }
 
+    /// Returns when the store last confirmed the hold, if a renewal has failed since.
+    pub(super) fn failing_since(&self) -> Option<Timestamp> {
+        let state = self.state.lock();
+        state
+            .renewal_error
+            .is_some()
+            .then(|| state.lease.confirmed_at())
+    }
+
     /// Returns the TTL that a renewal must set now, or `None` if it must only check the hold.
     pub(super) fn renewal_ttl(&self) -> Option<Ttl> {
         self.update(|state, now| state.lease.renewal_ttl(now))

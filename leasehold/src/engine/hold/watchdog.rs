@@ -40,6 +40,7 @@ pub(crate) struct Watchdog {
     record: Arc<RecordRefresher>,
     schedule: Mutex<Schedule>,
     alarm_advanced: tokio::sync::Notify,
+    outage_reported_at: Mutex<Option<Timestamp>>,
 }
 
 impl Watchdog {
@@ -54,6 +55,7 @@ impl Watchdog {
             record: Arc::clone(record),
             schedule: Mutex::new(Schedule::new(shared.key_tracking)),
             alarm_advanced: tokio::sync::Notify::new(),
+            outage_reported_at: Mutex::default(),
         });
         let (reconnects, subscriptions) = (subscriptions.reconnects(), Arc::clone(subscriptions));
         shared.spawn_renewal(Arc::clone(&watchdog).run(reconnects, subscriptions));
@@ -270,7 +272,7 @@ impl Watchdog {
                 vec![error; holds.len()]
             }
         };
-        span.finish(&errors, || self.shared.repeats.is_first("uncertain"));
+        span.finish(&errors, || self.is_new_outage(&holds));
         // The watchdog's task reads the new schedule when it joins this one.
         let now = self.shared.clock.now();
         let mut schedule = self.schedule.lock();
@@ -281,6 +283,17 @@ impl Watchdog {
                 schedule.update(hold, now);
             }
         }
+    }
+
+    /// Returns `true` if the store has confirmed one of the failing `holds` since the last report.
+    fn is_new_outage(&self, holds: &[Arc<Hold>]) -> bool {
+        let since = holds.iter().filter_map(|hold| hold.failing_since()).max();
+        let mut reported_at = self.outage_reported_at.lock();
+        let is_new = since > *reported_at;
+        if is_new {
+            *reported_at = Some(self.shared.clock.now());
+        }
+        is_new
     }
 
     /// Renews one hold of a rejected batch. Returns the error if that fails too.
