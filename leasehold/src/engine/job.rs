@@ -105,6 +105,7 @@ impl Skipped {
 impl Job<'_> {
     /// Claims the current period. Waits up to `wait` for the store and the mutex.
     pub(crate) async fn try_start(&self, wait: Duration) -> Result<Result<Started, Skipped>> {
+        self.engine.shared.telemetry.job_scheduled(&self.mutex.name);
         let clock = self.engine.shared.clock;
         let (deadline, mut wanted) = (clock.now().after(wait), None);
         loop {
@@ -130,6 +131,7 @@ impl Job<'_> {
         &self,
         mut stop: Pin<&mut impl Future>,
     ) -> Result<Option<Started>> {
+        self.engine.shared.telemetry.job_scheduled(&self.mutex.name);
         loop {
             let due = tokio::select! {
                 biased;
@@ -171,7 +173,6 @@ impl Job<'_> {
         limit: WaitLimit,
         wanted: Option<&mut Option<Period>>,
     ) -> Result<Result<Due, Skipped>> {
-        self.engine.shared.telemetry.job_scheduled(&self.mutex.name);
         let planner = self.read(limit).await?;
         let (clock, asked_at) = (self.engine.shared.clock, self.engine.shared.clock.now());
         let wanted = wanted.map(|wanted| *wanted.get_or_insert(planner.period));
