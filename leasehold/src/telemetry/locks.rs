@@ -125,9 +125,9 @@ impl Telemetry {
     }
 
     /// Warns of a mistake in the application. The message says how to fix it.
-    pub(crate) fn mistake(&self, event: &str, name: &Name, message: &str) {
-        let (lock, store) = (name.as_str(), self.store);
-        tracing::warn!(target: CONFIG_TARGET, event, lock, store, "{message}");
+    pub(crate) fn mistake(&self, event: &'static str, name: &Name, message: &str) {
+        let (lock, store, message) = (name.as_str().to_owned(), self.store, message.to_owned());
+        emit(move || tracing::warn!(target: CONFIG_TARGET, event, lock, store, "{message}"));
     }
 
     pub(crate) fn hold_started(&self) {

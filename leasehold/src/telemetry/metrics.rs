@@ -123,6 +123,8 @@ impl Presence {
 impl Drop for Presence {
     fn drop(&mut self) {
         self.set(false);
+        let gauge = std::mem::replace(&mut self.gauge, Gauge::noop());
+        relay(move || drop(gauge));
     }
 }
 

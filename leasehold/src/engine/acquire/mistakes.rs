@@ -11,7 +11,7 @@ use crate::model::Name;
 use crate::op::permit::{Inspect, Keys};
 use crate::store::{Outcome, RequestOptions};
 
-fn warn(shared: &Shared, event: &str, name: &Name, message: &str) {
+fn warn(shared: &Shared, event: &'static str, name: &Name, message: &str) {
     if shared.repeats.is_first((event, name)) {
         shared.telemetry.mistake(event, name, message);
     }
