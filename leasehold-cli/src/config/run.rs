@@ -78,10 +78,10 @@ impl TryFrom<cli::Run> for Run {
         let explicit = run.flock.shared || run.flock.exclusive;
         let (mode, wait_limit) = match (run.job.once_per, run.names.len()) {
             (Some(period), 1) => {
-                let wait = run
-                    .wait_args
-                    .wait
-                    .map_or(WaitLimit::NoWait, WaitLimit::Timeout);
+                let wait = match (&run.wait_args).into() {
+                    WaitLimit::Unbounded => WaitLimit::NoWait,
+                    limit => limit,
+                };
                 (Mode::OncePer(JobSpec::new(period, &run.job)?), wait)
             }
             (Some(_), count) => return Err(format!("--once-per takes one name, got {count}")),
