@@ -126,12 +126,6 @@ impl<T> ValueGuard<T> {
         self.lease().state()
     }
 
-    /// Returns the name of the lock, without the client's prefix.
-    #[must_use]
-    pub fn name(&self) -> &str {
-        self.inner.name()
-    }
-
     /// Blocks until the lock is lost.
     ///
     /// # Panics
@@ -140,12 +134,6 @@ impl<T> ValueGuard<T> {
     #[track_caller]
     pub fn lost(&self) {
         self.lease().lost();
-    }
-
-    /// Returns the ID of this hold.
-    #[must_use]
-    pub fn hold_id(&self) -> &HoldId {
-        self.inner.hold_id()
     }
 
     /// Blocks for up to `wait` until the lock is lost, and returns `true` if it was lost.
@@ -157,6 +145,18 @@ impl<T> ValueGuard<T> {
     #[must_use]
     pub fn lost_for(&self, wait: Duration) -> bool {
         self.lease().lost_for(wait)
+    }
+
+    /// Returns the name of the lock, without the client's prefix.
+    #[must_use]
+    pub fn name(&self) -> &str {
+        self.inner.name()
+    }
+
+    /// Returns the ID of this hold.
+    #[must_use]
+    pub fn hold_id(&self) -> &HoldId {
+        self.inner.hold_id()
     }
 
     /// Returns the fencing token, if the mutex is fenced.

@@ -172,12 +172,6 @@ impl<T> ValueGuard<T> {
         self.lease().state()
     }
 
-    /// Returns the name of the lock, without the client's prefix.
-    #[must_use]
-    pub fn name(&self) -> &str {
-        self.hold.owned.name()
-    }
-
     /// Waits until the lock is lost, returning immediately if it already is.
     ///
     /// # Cancel safety
@@ -185,6 +179,12 @@ impl<T> ValueGuard<T> {
     /// This method is cancel safe.
     pub async fn lost(&self) {
         self.lease().lost().await;
+    }
+
+    /// Returns the name of the lock, without the client's prefix.
+    #[must_use]
+    pub fn name(&self) -> &str {
+        self.hold.owned.name()
     }
 
     /// Returns the ID of this hold.
