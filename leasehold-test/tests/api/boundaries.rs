@@ -4,8 +4,9 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 use leasehold::{Client, Error, Memory};
-use leasehold_test::proxy::{Action, Point, Trigger};
-use leasehold_test::{App, Backend, DURABLE, Kind, LONG, Proxy, Server, TTL, WAIT, within};
+use leasehold_test::{
+    App, Backend, DURABLE, HANG, Kind, LONG, Server, TTL, WAIT, long_timeouts, within,
+};
 use tokio::time::Instant;
 
 #[tokio::test(start_paused = true)]
@@ -108,19 +109,38 @@ async fn a_multi_lock_reports_the_outage_of_a_later_store_within_its_wait() {
 }
 
 #[tokio::test]
-async fn a_red_lock_with_a_zero_timeout_awaits_its_rollback() {
+async fn a_caller_that_blocks_after_a_zero_timeout_keeps_no_part_of_the_lock() {
     let server = Server::start_with(&DURABLE).await;
-    let proxy = Proxy::start(server.port()).await;
-    let clients = [
+    let builder = long_timeouts()
+        .ttl(LONG)
+        .min_request_time(LONG)
+        .renewal_thread(false);
+    let (free, busy) = (
+        builder.connect(&server.url()).await.unwrap(),
         Client::memory(),
-        Client::connect(&proxy.url()).await.unwrap(),
-    ];
-    let _busy = clients[0].mutex("x").lock().await.unwrap();
-    let release = Trigger::matching(|words| words[0] == "HDEL" && words[1] == "x");
-    let rollback = proxy.inject(release, Point::BeforeExecution, Action::Disconnect);
-    let lock = leasehold::RedLock::new(&clients, "x");
-    assert!(lock.try_lock_for(Duration::ZERO).await.unwrap().is_none());
-    assert!(rollback.has_fired());
+    );
+    let _busy = busy.multi_lock(["a", "b"]).lock().await.unwrap();
+    let url = server.url();
+    let block_until_free = || {
+        let other = || {
+            let client = leasehold::blocking::Client::connect(&url).unwrap();
+            let guard = client.mutex("a").try_lock_for(HANG).unwrap();
+            guard.expect("the rollback was sent").release().unwrap();
+        };
+        std::thread::scope(|scope| drop(scope.spawn(other)));
+    };
+    let multi = leasehold::MultiLock::of([free.mutex("a"), busy.mutex("b")]);
+    assert!(multi.try_lock_for(Duration::ZERO).await.unwrap().is_none());
+    block_until_free();
+    let red_lock = leasehold::RedLock::new([&free, &busy], "a").ttl(LONG);
+    assert!(
+        red_lock
+            .try_lock_for(Duration::ZERO)
+            .await
+            .unwrap()
+            .is_none()
+    );
+    block_until_free();
 }
 
 #[tokio::test]

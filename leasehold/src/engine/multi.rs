@@ -306,7 +306,10 @@ impl<'a> MultiAcquisition<'a> {
     async fn release_all(&mut self) {
         let releases = join_all(self.held.drain(..).rev().map(OwnedHold::release));
         let timer = &self.timer;
-        timer.clock.timeout_at(timer.deadline, releases).await;
+        timer
+            .clock
+            .timeout_at(timer.rollback_deadline(), releases)
+            .await;
     }
 }
 

@@ -2,11 +2,10 @@
 
 use std::iter::once;
 use std::sync::Arc;
-use std::time::Duration;
 
 use crate::engine::base::dispatch::{self, AcquireArgs};
 use crate::engine::base::reaper::InFlightGuard;
-use crate::engine::base::request::AcquireRequest;
+use crate::engine::base::request::{AcquireRequest, MIN_ROLLBACK_TIME};
 use crate::engine::base::spec::HoldSpec;
 use crate::engine::hold::Hold;
 use crate::engine::release::background::roll_back;
@@ -19,9 +18,6 @@ use crate::model::{HoldId, Name, Timestamp, Token, WaiterTtl};
 use crate::op::fair::NOT_FIRST_WAIT;
 use crate::op::reply::Acquired;
 use crate::store::{Outcome, Response};
-
-/// How long a waiter that gives up waits for the removal of its queue entry or intent.
-const DEQUEUE_TIMEOUT: Duration = Duration::from_millis(250);
 
 /// The holds that one request acquired.
 #[derive(Debug)]
@@ -232,7 +228,9 @@ impl<'a> Attempt<'a> {
             return;
         }
         let shared = &self.engine.shared;
-        let options = self.spec.options(shared.clock.now().after(DEQUEUE_TIMEOUT));
+        let options = self
+            .spec
+            .options(shared.clock.now().after(MIN_ROLLBACK_TIME));
         if let Outcome::Done(_) = dispatch::release(&shared.store, &self.spec, options).await {
             (self.queue_entry, self.intent) = (None, None);
         }

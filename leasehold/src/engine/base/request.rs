@@ -10,6 +10,9 @@ use crate::store::Clock;
 /// The default time that a request gets for its reply, even if the caller's wait ends earlier.
 pub(crate) const MIN_REQUEST_TIME: Duration = Duration::from_secs(1);
 
+/// How long a call whose wait is over still waits for the store to undo its requests.
+pub(crate) const MIN_ROLLBACK_TIME: Duration = Duration::from_millis(250);
+
 /// The validated settings of one acquisition.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct AcquireRequest {
@@ -143,6 +146,11 @@ impl WaitTimer {
     /// Returns the time after `timeout`, or the caller's deadline if that is earlier.
     pub(crate) fn after(&self, timeout: Duration) -> Timestamp {
         self.clock.now().after(timeout).min(self.deadline)
+    }
+
+    /// Returns until when a failed round waits for its releases.
+    pub(crate) fn rollback_deadline(&self) -> Timestamp {
+        self.clock.now().after(MIN_ROLLBACK_TIME).max(self.deadline)
     }
 
     pub(crate) async fn sleep(&self, delay: Duration) {

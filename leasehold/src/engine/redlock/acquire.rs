@@ -255,10 +255,9 @@ impl QuorumAcquisition<'_> {
         });
         let mut releases: FuturesUnordered<_> = holds.map(OwnedHold::release).collect();
         let all = async { while releases.next().await.is_some() {} };
-        self.nodes
-            .clock
-            .timeout_at(self.round_deadline(), all)
-            .await;
+        let timeout = self.nodes.clock.now().after(self.node_timeout);
+        let deadline = timeout.min(self.timer.rollback_deadline());
+        self.nodes.clock.timeout_at(deadline, all).await;
         finish_releases(self.nodes, releases);
     }
 
