@@ -17,7 +17,7 @@ use super::shutdown::Shutdown;
 use super::turns::Turns;
 use super::value_reads::ValueReads;
 use crate::error::{Error, Result};
-use crate::model::Timestamp;
+use crate::model::{Name, Timestamp};
 use crate::store::{Clock, Outcome, Purpose, RequestOptions, Response, Store};
 use crate::sync::Runtime;
 use crate::telemetry::{Telemetry, WakeCause};
@@ -92,9 +92,9 @@ impl Shared {
         self.clock.now().after(self.call_timeout)
     }
 
-    /// Waits until a store without a connection has failed to open one. Otherwise never returns.
-    pub(crate) async fn connect_error(&self) -> Error {
-        if !self.store.is_connected()
+    /// Waits until connecting has failed. Never returns if `name` has, or gets, a connection.
+    pub(crate) async fn connect_error(&self, name: &Name) -> Error {
+        if !self.store.queues_at_once(name)
             && let Err(error) = self.store.check_health(self.call_deadline()).await
         {
             return error;

@@ -83,7 +83,8 @@ impl OwnerSlot {
         deadline: Timestamp,
         fail_fast: bool,
     ) -> Result<tokio::sync::MutexGuard<'_, ()>> {
-        lock_in_order(shared, &self.first_acquire, deadline, fail_fast).await
+        let (_, _, name) = &self.key;
+        wait_for_earlier_request(shared, name, &self.first_acquire, deadline, fail_fast).await
     }
 
     fn current(&self) -> Option<Arc<ReentrantHold>> {
@@ -208,7 +209,14 @@ impl ReentrantHold {
         deadline: Timestamp,
         fail_fast: bool,
     ) -> Outcome<bool> {
-        let mut stored = match lock_in_order(shared, &self.stored_count, deadline, fail_fast).await
+        let mut stored = match wait_for_earlier_request(
+            shared,
+            self.hold.name(),
+            &self.stored_count,
+            deadline,
+            fail_fast,
+        )
+        .await
         {
             Ok(stored) => stored,
             Err(error) => return Outcome::NotExecuted(error),
@@ -289,7 +297,15 @@ impl ReentrantHold {
 
     /// Decrements the stored count until it matches the entries, but never to 0.
     async fn decrement(&self, shared: &Shared, deadline: Timestamp) -> Outcome<()> {
-        let mut stored = match lock_in_order(shared, &self.stored_count, deadline, false).await {
+        let mut stored = match wait_for_earlier_request(
+            shared,
+            self.hold.name(),
+            &self.stored_count,
+            deadline,
+            false,
+        )
+        .await
+        {
             Ok(stored) => stored,
             Err(error) => return Outcome::NotExecuted(error),
         };
@@ -332,8 +348,9 @@ impl ReentrantHold {
 
 /// Waits for the owner's earlier request, which keeps `state` locked even while it waits for a
 /// connection. The limits are those of [`RequestOptions`].
-async fn lock_in_order<'a, T>(
+async fn wait_for_earlier_request<'a, T>(
     shared: &Shared,
+    name: &Name,
     state: &'a tokio::sync::Mutex<T>,
     deadline: Timestamp,
     fail_fast: bool,
@@ -341,7 +358,7 @@ async fn lock_in_order<'a, T>(
     tokio::select! {
         biased;
         guard = state.lock() => Ok(guard),
-        error = async { Box::pin(shared.connect_error()).await }, if fail_fast => Err(error),
+        error = async { Box::pin(shared.connect_error(name)).await }, if fail_fast => Err(error),
         () = shared.clock.sleep_until(deadline) => Err(Error::unavailable(
             "an earlier request by this owner is still waiting for a reply",
         )),

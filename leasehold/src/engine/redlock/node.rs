@@ -166,7 +166,7 @@ impl Node {
             tokio::select! {
                 biased;
                 reply = reply => Ok(reply),
-                error = shared.connect_error() => Err(Answer::Failed(error)),
+                error = shared.connect_error(&self.request.name) => Err(Answer::Failed(error)),
             }
         };
         let result = shared.clock.timeout_at(deadline, result).await;
