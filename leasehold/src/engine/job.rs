@@ -186,7 +186,7 @@ impl Job<'_> {
         };
         let grant = match planner.plan() {
             _ if self.has_passed(wanted, &planner) => None,
-            Plan::StandBy if limit == WaitLimit::NO_WAIT => None,
+            Plan::StandBy if !limit.may_wait() => None,
             Plan::Run(_) | Plan::StandBy => acquire(self.engine, &self.mutex, limit).await?,
             Plan::RetryIn(_) | Plan::Done | Plan::Overlapped | Plan::TooLate => None,
         };
@@ -298,7 +298,7 @@ impl Job<'_> {
                     self.report_missing_record(&error);
                     is_recorded = false;
                 }
-                Err(error) if limit != WaitLimit::NO_WAIT => self.back_off(error).await?,
+                Err(error) if limit.may_wait() => self.back_off(error).await?,
                 Err(error) => return Err(error),
             }
         }

@@ -52,6 +52,7 @@ async fn every_alert_of_the_manual_is_quiet_until_an_outage_and_then_fires() {
                 .try_lock_for(Duration::ZERO)
                 .await
                 .unwrap_err();
+            // Returns once connecting has failed.
             client.check_health().await.unwrap_err();
             red_lock.with(async |_| ()).await.unwrap();
             running.lost().await;

@@ -221,6 +221,7 @@ impl Request {
         if !matches!(self.options.purpose, Purpose::Check(_))
             && let Some(session) = self.open_session(call)
         {
+            // After an error, `finish` tries again and reports it.
             self.sent = self.send(call, session).ok();
         }
     }

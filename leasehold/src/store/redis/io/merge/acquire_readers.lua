@@ -26,7 +26,7 @@ while #results < count do
         break
     end
     results[i] = reply or -1
-    -- The late copy of a request also finds its hold beside a writer.
+    -- A delayed duplicate can succeed while a writer holds the lock or waits for it.
     if not reply and try('hget', lock, 'mode') == 'read' and try('pttl', intents) == -2 then
         local size = read_hint(lock, prefix)
         while #results < count and join(#results + 1, ARGV[5 * i - 2]) do

@@ -84,7 +84,7 @@ fn source(kind: Merge) -> (usize, Source<'static>) {
         Merge::ReleasePlain => (1, &[include_str!("release_plain.lua")]),
         Merge::AcquireReaders => (
             2,
-            &around(
+            &wrap_script(
                 READER_HEADER,
                 rw::Read::SCRIPT,
                 include_str!("acquire_readers.lua"),
@@ -92,7 +92,7 @@ fn source(kind: Merge) -> (usize, Source<'static>) {
         ),
         Merge::ReleaseReaders => (
             3,
-            &around(
+            &wrap_script(
                 READER_HEADER,
                 rw::Release::SCRIPT,
                 include_str!("release_readers.lua"),
@@ -105,7 +105,7 @@ fn source(kind: Merge) -> (usize, Source<'static>) {
             };
             (
                 index,
-                &around(format, acquire, include_str!("hand_off.lua")),
+                &wrap_script(format, acquire, include_str!("hand_off.lua")),
             )
         }
     };
@@ -117,7 +117,7 @@ fn source(kind: Merge) -> (usize, Source<'static>) {
 }
 
 /// Returns the parts of a script whose `body` can call `own` as the function `own_script`.
-fn around(header: &'static str, own: Script, body: &'static str) -> [&'static str; 5] {
+fn wrap_script(header: &'static str, own: Script, body: &'static str) -> [&'static str; 5] {
     let start = "local function own_script(KEYS, ARGV)\n";
     [header, start, own.text, "end\n", body]
 }
