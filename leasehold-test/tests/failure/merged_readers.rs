@@ -137,18 +137,14 @@ async fn every_call_succeeds_after_a_lost_request_or_reply() {
     }
 }
 
-/// The first reader of the batch has retried and upgraded by the time the batch arrives.
+/// The first reader of the batch has acquired the lock with a retry, and a writer has followed.
 #[tokio::test]
-async fn a_late_batch_adds_no_reader_beside_a_writer() {
+async fn a_late_batch_adds_no_reader_while_a_writer_holds_or_waits() {
     let server = Server::start().await;
     let reader = read_all(&connect(&server.url()).await, &[1])
         .await
         .remove(0);
     let (hold, key) = (reader.hold_id().as_str(), &*lease_key(&reader));
-    let writer = format!("{hold}0:write");
-    server
-        .query::<()>(&["HSET", "x", "mode", "write", &writer, "1"])
-        .await;
     let mut scripts = leasehold::testing::merged_scripts();
     let (_, script) = scripts.find(|(name, _)| *name == "rw_read").unwrap();
     let mut eval = vec!["EVAL", script, "8"];
@@ -158,6 +154,13 @@ async fn a_late_batch_adds_no_reader_beside_a_writer() {
     for hold in [hold, "other:1"] {
         eval.extend([hold, "1", "1000", "", "{x}:"]);
     }
-    let replies: Vec<i64> = server.query(&eval).await;
-    assert!(matches!(replies[..], [-1, ttl] if ttl > 0), "{replies:?}");
+    let writer = format!("{hold}0:write");
+    let waiting = ["SET", "{x}:leasehold_writers", "1", "EX", "600"];
+    let writing = ["HSET", "x", "mode", "write", &writer, "1"];
+    for change in [&waiting[..], &writing] {
+        server.query::<()>(change).await;
+        let replies: Vec<i64> = server.query(&eval).await;
+        assert!(matches!(replies[..], [-1, ttl] if ttl > 0), "{replies:?}");
+        server.query::<()>(&["DEL", "{x}:leasehold_writers"]).await;
+    }
 }
