@@ -80,6 +80,14 @@ async fn a_zero_timeout_waits_for_a_connection_only_until_that_fails() {
     assert!((&mut earlier).now_or_never().is_none());
     let later = within("the owner's call fails", owned.try_lock_for(Duration::ZERO)).await;
     assert_eq!(later.unwrap_err().to_string(), cause);
+    let queued = client.mutex("q");
+    tokio::select! {
+        biased;
+        head = queued.lock() => panic!("{head:?}"),
+        later = queued.try_lock_for(Duration::from_millis(300)) => {
+            assert_eq!(later.unwrap_err().to_string(), cause);
+        }
+    }
     let both = leasehold::MultiLock::of([Client::memory().mutex("a"), client.mutex("b")]);
     within("the multi-lock fails", both.try_lock_for(Duration::ZERO))
         .await
@@ -132,7 +140,9 @@ async fn a_caller_that_blocks_after_a_zero_timeout_keeps_no_part_of_the_lock() {
     let multi = leasehold::MultiLock::of([free.mutex("a"), busy.mutex("b")]);
     assert!(multi.try_lock_for(Duration::ZERO).await.unwrap().is_none());
     block_until_free();
-    let red_lock = leasehold::RedLock::new([&free, &busy], "a").ttl(LONG);
+    let red_lock = leasehold::RedLock::new([&free, &busy], "a")
+        .ttl(LONG)
+        .longest_lease(LONG);
     assert!(
         red_lock
             .try_lock_for(Duration::ZERO)

@@ -90,13 +90,21 @@ impl<'a> Wait<'a> {
             tokio::select! {
                 biased;
                 () = owner_acquired(reentry) => None,
-                admitted = shared.telemetry.waiting(self.blocked_on, turn) => Some(admitted?),
+                admitted = shared.telemetry.waiting(self.blocked_on, turn) => Some(admitted),
             }
         };
-        if admitted.is_none() {
-            self.leave_queue();
+        match admitted {
+            None => self.leave_queue(),
+            // The head is waiting for a connection. A last request fails at once, with the cause.
+            Some(Err(Error::Timeout(_)))
+                if shared.store.is_down(self.blocked_on)
+                    && !shared.clock.is_before(call.deadline()) =>
+            {
+                self.may_wait = false;
+            }
+            Some(admitted) => return Ok(admitted? || self.on_deadline()),
         }
-        Ok(admitted != Some(false) || self.on_deadline())
+        Ok(true)
     }
 
     /// Ends the wait. Returns `false` if the call is over, because it has seen the lock busy.
