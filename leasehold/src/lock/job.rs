@@ -451,7 +451,8 @@ impl Job {
     }
 
     /// Takes the job's lock from a run in progress, and returns `true` if there was one. The period
-    /// stays claimed until you [`reset`](Self::reset) it.
+    /// stays claimed until you [`reset`](Self::reset) it, but its remaining
+    /// [`attempts`](Self::attempts) still run.
     ///
     /// # Errors
     ///

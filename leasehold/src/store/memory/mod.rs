@@ -66,7 +66,7 @@ impl Memory {
     /// Sets the store's date and time, which then advance with tokio's clock.
     ///
     /// Use it to test a [`Job`](crate::Job) on a given day. Set it before acquiring anything: like
-    /// a step of a server's clock, it moves the expiry of permits, and a step back can lower new
+    /// a step of a server's clock, it can reorder fair waiters, and a step back can lower new
     /// fencing tokens. A job that is already waiting notices it within a minute. A time before 1970
     /// or after 2200 counts as that limit.
     #[doc(alias = "set_date")]
