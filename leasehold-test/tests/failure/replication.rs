@@ -9,7 +9,9 @@ use futures_util::future::{join_all, join3};
 use futures_util::{FutureExt, TryFutureExt};
 use leasehold::{Client, ClientBuilder, Error, HoldId, Result, Wire};
 use leasehold_test::proxy::{Action, Point, Trigger};
-use leasehold_test::{Cluster, LONG, NO_SYNC_DELAY, Proxy, Server, WAIT, long_timeouts, step};
+use leasehold_test::{
+    Cluster, LONG, NO_SYNC_DELAY, Proxy, Server, WAIT, eventually, long_timeouts, step,
+};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{mpsc, watch};
@@ -274,4 +276,34 @@ async fn a_replica_500_ms_away_works_with_default_settings() {
     let _guards = [a, b].map(|guard| guard.unwrap().unwrap());
     extended.unwrap();
     assert_eq!(replica.keys().await, ["a", "b", "held"]);
+}
+
+#[tokio::test]
+async fn a_demotion_before_or_during_wait_is_an_outage() {
+    let new_master = Server::start().await;
+    for is_during in [false, true] {
+        let server = Server::start().await;
+        let proxy = Proxy::start(server.port()).await;
+        let builder = long_timeouts().min_request_time(LONG).replicas(1);
+        let mutex = builder.connect(&proxy.url()).await.unwrap().mutex("x");
+        let wait = Trigger::matching(|words| words[0] == "WAIT");
+        let stall = proxy.inject(wait, Point::BeforeExecution, Action::Stall);
+        let demote = async {
+            stall.fired().await;
+            if is_during {
+                stall.resume();
+                let is_blocked = async || {
+                    let info: String = server.query(&["INFO", "clients"]).await;
+                    info.contains("blocked_clients:1")
+                };
+                eventually("WAIT blocks", is_blocked).await;
+            }
+            let port = new_master.port().to_string();
+            server.query::<()>(&["REPLICAOF", "127.0.0.1", &port]).await;
+            stall.resume();
+        };
+        let (result, ()) = tokio::join!(mutex.try_lock_for(Duration::ZERO), demote);
+        let error = result.unwrap_err();
+        assert!(error.is_retryable(), "{error:?}");
+    }
 }

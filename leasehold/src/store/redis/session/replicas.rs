@@ -13,6 +13,7 @@ use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 
 use super::connection::Connection;
+use super::master;
 use crate::error::{Error, Refusal, Result};
 use crate::model::Timestamp;
 use crate::store::Clock;
@@ -167,7 +168,12 @@ async fn write_and_wait(
     let mut replies = connection
         .send_pipeline(&pipeline, Timestamp::NEVER)
         .await?;
-    let count = parse_count(replies.pop().unwrap_or_default())?;
+    let count = parse_count(replies.pop().unwrap_or_default());
+    if let Err(Error::Protocol(_)) = count {
+        // A server that has become a replica rejects or interrupts `WAIT`.
+        master::verify(connection, Timestamp::NEVER).await?;
+    }
+    let count = count?;
     let unwritten = waiters.iter_mut().filter(|waiter| !waiter.is_written);
     for (waiter, position) in unwritten.zip(positions) {
         match replies.get(position).unwrap_or(&Value::Nil) {
