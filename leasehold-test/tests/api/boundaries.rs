@@ -5,7 +5,7 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use leasehold::{Client, Error, Memory};
 use leasehold_test::{
-    App, Backend, DURABLE, HANG, Kind, LONG, Server, TTL, WAIT, long_timeouts, within,
+    App, Backend, Cluster, DURABLE, HANG, Kind, LONG, Server, TTL, WAIT, long_timeouts, within,
 };
 use tokio::time::Instant;
 
@@ -151,6 +151,29 @@ async fn a_caller_that_blocks_after_a_zero_timeout_keeps_no_part_of_the_lock() {
             .is_none()
     );
     block_until_free();
+}
+
+#[tokio::test]
+async fn an_owners_call_reports_the_outage_of_its_own_master() {
+    let mut cluster = Cluster::without_replicas(3, &["--cluster-node-timeout", "15000"]).await;
+    let builder = long_timeouts().min_request_time(LONG);
+    let client = builder.connect(&cluster.url()).await.unwrap();
+    let mut dead = vec![];
+    // The slots of these names are on different masters.
+    for name in ["b", "a"] {
+        dead.push((name, cluster.master_of(name, None).await));
+    }
+    for (name, master) in dead {
+        cluster.servers[master].kill();
+        let port = format!(":{}", cluster.servers[master].port());
+        let mutex = client.mutex(name).owner(&client.owner());
+        mutex.try_lock_for(Duration::ZERO).await.unwrap_err();
+        let mut earlier = Box::pin(mutex.try_lock());
+        assert!((&mut earlier).now_or_never().is_none());
+        let later = within("the call fails", mutex.try_lock_for(Duration::ZERO)).await;
+        let error = later.unwrap_err().to_string();
+        assert!(error.contains(&port), "{error}");
+    }
 }
 
 #[tokio::test]

@@ -192,6 +192,15 @@ impl Store {
         }
     }
 
+    /// Waits until the server of `name` is connected, or an attempt to connect to it has failed.
+    pub(crate) async fn wait_for_connection(&self, name: &Name, deadline: Timestamp) -> Result<()> {
+        match self {
+            Self::Memory(store) => store.failures().check_available(),
+            Self::Local(_) => Ok(()),
+            Self::Redis(store) => store.get()?.wait_for_connection(name, deadline).await,
+        }
+    }
+
     /// Returns `true` if every slot has a master, and every master is connected.
     pub(crate) fn is_fully_connected(&self) -> bool {
         match self {

@@ -94,12 +94,14 @@ impl Shared {
 
     /// Waits until connecting has failed. Never returns if `name` has, or gets, a connection.
     pub(crate) async fn connect_error(&self, name: &Name) -> Error {
-        if !self.store.queues_at_once(name)
-            && let Err(error) = self.store.check_health(self.call_deadline()).await
+        match self
+            .store
+            .wait_for_connection(name, self.call_deadline())
+            .await
         {
-            return error;
+            Ok(()) => std::future::pending().await,
+            Err(error) => error,
         }
-        std::future::pending().await
     }
 
     /// Spawns a task that keeps holds alive: on the renewal thread if the client uses it, and on

@@ -24,7 +24,7 @@ impl Failures {
         self.deliver_reply()
     }
 
-    pub(super) fn check_available(&self) -> Result<()> {
+    pub(in crate::store) fn check_available(&self) -> Result<()> {
         let outage = || Error::unavailable("the in-memory store simulates an outage");
         self.is_available().then_some(()).ok_or_else(outage)
     }

@@ -131,6 +131,14 @@ impl RedisStore {
         }
     }
 
+    pub(super) async fn wait_for_connection(&self, name: &Name, deadline: Timestamp) -> Result<()> {
+        let mut options = RequestOptions::new(deadline);
+        options.fail_fast = true;
+        let topology = self.discovery.wait(&options).await?;
+        let slot = topology.route(|| Some(name.as_str()));
+        topology.session_for(slot, &options).await.map(drop)
+    }
+
     pub(super) fn is_fully_connected(&self) -> bool {
         let Some(Topology::Cluster(cluster)) = self.discovery.get().map(Arc::as_ref) else {
             return self.is_connected();
