@@ -198,7 +198,7 @@ impl MultiLock {
     /// Acquires all locks, waiting up to `wait`. Returns `None` if a lock is still busy by then.
     ///
     /// Free locks are acquired however short `wait` is, so the call can take longer than `wait` by
-    /// the time of one attempt.
+    /// the time of one attempt, plus up to 250 ms to release the locks that the attempt acquired.
     ///
     /// # Errors
     ///

@@ -293,6 +293,7 @@ impl RedLock {
     /// See [`lock`](Self::lock). If too few servers are available for a quorum when `wait` elapses,
     /// this method returns an error instead of `None`. Finding that out can take up to the
     /// [per-node timeout](Self::answer_timeout) longer than `wait`, and about a second at most.
+    /// Releasing a minority of grants can add 250 ms.
     ///
     /// # Cancel safety
     ///
