@@ -8,7 +8,7 @@ use std::io::{BufRead, BufReader, Write};
 use std::path::Path;
 use std::process::{Child, ChildStdin, ChildStdout, Command, Stdio};
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, LazyLock, Mutex, PoisonError};
+use std::sync::{Arc, LazyLock, Mutex, PoisonError, Weak};
 use std::time::Duration;
 
 use nix::sys::signal::Signal;
@@ -93,14 +93,16 @@ pub struct Reply {
     error: Option<String>,
 }
 
-type Pending = Arc<Mutex<HashMap<u64, oneshot::Sender<Reply>>>>;
+/// The callers that wait for a reply. Only the dispatching thread owns them, so they fail when it
+/// ends.
+type Pending = Mutex<HashMap<u64, oneshot::Sender<Reply>>>;
 
 /// A running driver. Killed when dropped.
 #[derive(Debug)]
 pub struct Driver {
     child: Mutex<Child>,
     stdin: Mutex<ChildStdin>,
-    pending: Pending,
+    pending: Weak<Pending>,
     next_id: AtomicU64,
 }
 
@@ -136,8 +138,8 @@ impl Driver {
         });
         let stdin = child.stdin.take().expect("stdin is not piped");
         let stdout = child.stdout.take().expect("stdout is not piped");
-        let pending = Pending::default();
-        let waiting = Arc::clone(&pending);
+        let waiting = Arc::<Pending>::default();
+        let pending = Arc::downgrade(&waiting);
         std::thread::spawn(move || dispatch_replies(stdout, &waiting));
         Arc::new(Self {
             child: Mutex::new(child),
@@ -208,13 +210,13 @@ impl Driver {
         let id = self.allocate_id();
         request["id"] = id.into();
         let (sender, reply) = oneshot::channel();
-        let pending = || self.pending.lock().unwrap_or_else(PoisonError::into_inner);
-        pending().insert(id, sender);
-        let mut stdin = self.stdin.lock().unwrap_or_else(PoisonError::into_inner);
-        if stdin.write_all(format!("{request}\n").as_bytes()).is_err() {
-            // The driver has exited, and the thread that dispatches its replies may have too.
-            pending().remove(&id);
+        if let Some(pending) = self.pending.upgrade() {
+            let mut pending = pending.lock().unwrap_or_else(PoisonError::into_inner);
+            pending.insert(id, sender);
         }
+        let mut stdin = self.stdin.lock().unwrap_or_else(PoisonError::into_inner);
+        // A driver that has exited also ends the dispatching thread.
+        let _ = stdin.write_all(format!("{request}\n").as_bytes());
         reply
     }
 }
@@ -247,8 +249,6 @@ fn dispatch_replies(stdout: ChildStdout, pending: &Pending) {
             let _ = sender.send(reply);
         }
     }
-    let mut pending = pending.lock().unwrap_or_else(PoisonError::into_inner);
-    pending.clear();
 }
 
 /// The prefix that Pottery adds to every name.
