@@ -25,7 +25,7 @@ const PAUSE: Duration = Duration::from_secs(10);
 /// Dragonfly reads the flags of the readers' scripts only from the first line.
 const READER_HEADER: &str = concat!(
     "--!df flags=allow-undeclared-keys\n",
-    include_str!("../../../../op/fragments/rw_hint.lua"),
+    include_str!("../../../op/fragments/rw_hint.lua"),
 );
 
 /// Tells which requests can be merged.
@@ -75,19 +75,19 @@ fn source(kind: Merge) -> (usize, Source<'static>) {
         Merge::AcquireMutex => (
             0,
             &[
-                include_str!("../../../../op/fragments/probe_hash.lua"),
-                include_str!("../../../../op/fragments/hold_count.lua"),
-                include_str!("../../../../op/fragments/hold.lua"),
-                include_str!("acquire_mutex.lua"),
+                include_str!("../../../op/fragments/probe_hash.lua"),
+                include_str!("../../../op/fragments/hold_count.lua"),
+                include_str!("../../../op/fragments/hold.lua"),
+                include_str!("../../../op/merged/acquire_mutex.lua"),
             ],
         ),
-        Merge::ReleasePlain => (1, &[include_str!("release_plain.lua")]),
+        Merge::ReleasePlain => (1, &[include_str!("../../../op/merged/release_plain.lua")]),
         Merge::AcquireReaders => (
             2,
             &wrap_script(
                 READER_HEADER,
                 rw::Read::SCRIPT,
-                include_str!("acquire_readers.lua"),
+                include_str!("../../../op/merged/acquire_readers.lua"),
             ),
         ),
         Merge::ReleaseReaders => (
@@ -95,7 +95,7 @@ fn source(kind: Merge) -> (usize, Source<'static>) {
             &wrap_script(
                 READER_HEADER,
                 rw::Release::SCRIPT,
-                include_str!("release_readers.lua"),
+                include_str!("../../../op/merged/release_readers.lua"),
             ),
         ),
         Merge::HandOff(wire) | Merge::TakeOver(wire) => {
@@ -105,7 +105,11 @@ fn source(kind: Merge) -> (usize, Source<'static>) {
             };
             (
                 index,
-                &wrap_script(format, acquire, include_str!("hand_off.lua")),
+                &wrap_script(
+                    format,
+                    acquire,
+                    include_str!("../../../op/merged/hand_off.lua"),
+                ),
             )
         }
     };
