@@ -36,4 +36,4 @@ pub(crate) use check::wrong_type;
 pub(crate) use keyspace::Keyspace;
 pub(crate) use operation::{Args, KeyList, Merge, Native, Operation};
 pub(crate) use reply::Raw;
-pub(crate) use scripts::{SCRIPTS, Script};
+pub(crate) use scripts::{MERGED_SCRIPTS, SCRIPTS, Script};

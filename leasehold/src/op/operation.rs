@@ -2,7 +2,7 @@
 
 use super::keyspace::Keyspace;
 use super::reply::Raw;
-use super::scripts::Script;
+use super::scripts::{self, Script};
 use crate::error::Result;
 use crate::model::{Name, Now, Ttl, Wire};
 
@@ -86,6 +86,21 @@ pub(crate) enum Merge {
     HandOff(Wire),
     /// Acquires a mutex for the local waiter that a release has woken.
     TakeOver(Wire),
+}
+
+impl Merge {
+    pub(crate) fn script(self) -> Script {
+        match self {
+            Self::AcquireMutex => scripts::ACQUIRE_MUTEXES,
+            Self::ReleasePlain => scripts::RELEASE_PLAIN_LOCKS,
+            Self::AcquireReaders => scripts::ACQUIRE_READERS,
+            Self::ReleaseReaders => scripts::RELEASE_READERS,
+            Self::HandOff(wire) | Self::TakeOver(wire) => match wire {
+                Wire::Redisson => scripts::HAND_OFF_MUTEX,
+                Wire::Plain => scripts::HAND_OFF_PLAIN,
+            },
+        }
+    }
 }
 
 /// Writes the arguments of a script call in order.

@@ -8,7 +8,7 @@ use crate::client::Client;
 use crate::error::Result;
 use crate::model::{HoldId, Name, Ttl};
 use crate::op::fence::TokenKey;
-use crate::op::{SCRIPTS, any, multi, mutex, renew};
+use crate::op::{MERGED_SCRIPTS, SCRIPTS, any, multi, mutex, renew};
 
 /// Runs one raw operation on the client's store.
 ///
@@ -116,7 +116,9 @@ fn any_inspected(state: &Option<any::Inspected>) -> Reply {
 
 /// Returns the source of each merged script, with the name of a script that it replaces.
 pub fn merged_scripts() -> impl Iterator<Item = (&'static str, &'static str)> {
-    crate::store::redis::merged_scripts().into_iter()
+    MERGED_SCRIPTS
+        .iter()
+        .map(|script| (script.name, script.text))
 }
 
 /// Returns the name and source of every Lua script.

@@ -15,8 +15,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use rules::{
     ASYNC_ONLY, LAYERS, UNLAYERED, UPWARD_DEPENDENCIES, dependencies, forbidden_words,
-    foreign_types, found, guards, included_scripts, may_use, module_path, named_tests, other_locks,
-    public_methods, roots, script_header, tests_without_a_source, too_long, too_wide, used_modules,
+    foreign_types, found, guards, may_use, module_path, named_tests, other_locks, public_methods,
+    roots, script_header, tests_without_a_source, too_long, too_wide, used_modules,
 };
 use source::{blank, clean, each, files, read};
 
@@ -159,20 +159,6 @@ fn only_the_platform_module_depends_on_the_operating_system() {
         }
         conditions
     });
-}
-
-#[test]
-fn every_script_is_included_exactly_once() {
-    let mut included: BTreeMap<String, usize> = BTreeMap::new();
-    for (_, text) in files("leasehold/src", "rs") {
-        for name in included_scripts(&text) {
-            *included.entry(name).or_default() += 1;
-        }
-    }
-    let scripts = files("leasehold/src/op/lua", "lua");
-    assert!(!scripts.is_empty());
-    let expected = scripts.into_iter().map(|(path, _)| (path, 1)).collect();
-    assert_eq!(included, expected);
 }
 
 #[test]

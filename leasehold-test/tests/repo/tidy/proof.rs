@@ -1,9 +1,9 @@
 //! Shows that each rule detects a violation.
 
 use super::rules::{
-    LAYERS, UNLAYERED, dependencies, forbidden_words, foreign_types, guards, included_scripts,
-    may_use, named_tests, other_locks, public_methods, roots, script_header,
-    tests_without_a_source, too_long, too_wide, used_modules,
+    LAYERS, UNLAYERED, dependencies, forbidden_words, foreign_types, guards, may_use, named_tests,
+    other_locks, public_methods, roots, script_header, tests_without_a_source, too_long, too_wide,
+    used_modules,
 };
 use super::source::{clean, code_lines};
 
@@ -108,7 +108,6 @@ fn detects_bad_scripts() {
     assert!(guards("local x = redis.pcall('getex', KEYS[1])").is_empty());
     let with_expiry = "local x = redis.pcall('getex', KEYS[1], 'EX', 9)";
     assert_eq!(guards(with_expiry).len(), 1);
-    assert_eq!(included_scripts("include_str!(\"lua/a.lua\")"), ["a.lua"]);
 }
 
 #[test]

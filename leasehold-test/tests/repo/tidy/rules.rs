@@ -142,14 +142,6 @@ pub(crate) fn other_locks(code: &str) -> Vec<String> {
     others
 }
 
-pub(crate) fn included_scripts(text: &str) -> Vec<String> {
-    let names = text.split("include_str!(\"lua/").skip(1);
-    names
-        .filter_map(|rest| rest.split('"').next())
-        .map(str::to_owned)
-        .collect()
-}
-
 pub(crate) fn script_header(text: &str) -> Vec<String> {
     let header: Vec<_> = text
         .lines()

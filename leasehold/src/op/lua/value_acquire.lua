@@ -3,7 +3,7 @@
 -- KEYS[2]  the value
 -- KEYS[3]  the holder record
 -- KEYS[4]  the fencing token counter, if fenced
--- ARGV[1]  hold ID; the other arguments are also those of a mutex
+-- ARGV     those of a mutex, with the hold ID in ARGV[1]
 -- reply    an array: acquired, with the token or nil, the value or nil, and 1 if the previous
 --          holder abandoned the lock | else as for a mutex
 local lock, value_key, holder_key, hold = KEYS[1], KEYS[2], KEYS[3], ARGV[1]
@@ -15,7 +15,7 @@ for index = 2, 3 do
     end
 end
 local previous = redis.call('hget', holder_key, 'hold')
-local token = acquire_mutex({lock, KEYS[4]})
+local token = acquire_mutex({lock, KEYS[4]}, ARGV)
 if token and type(token) ~= 'string' then
     return token
 end

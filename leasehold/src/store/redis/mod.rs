@@ -41,8 +41,6 @@ use crate::op::Operation;
 
 pub(crate) use connect::settings::Settings;
 use doctor::Doctor;
-#[cfg(feature = "test-util")]
-pub(crate) use io::merge::merged_scripts;
 use session::{epoch, replicas};
 pub(crate) use tls::TlsConfig;
 use topology::discovery::Discovery;

@@ -6,10 +6,11 @@ use super::error::{self, ErrorClass};
 use super::pubsub_mode::PubSubMode;
 use super::resp::{Commands, ServerError, Value, cmd};
 use crate::error::{Error, Refusal, Result};
-use crate::op::{Args, Operation, Raw, SCRIPTS, Script, check};
+use crate::op::{Args, MERGED_SCRIPTS, Operation, Raw, SCRIPTS, Script, check};
 
 /// The hash of each script that this process has used.
-static HASHES: [OnceLock<String>; SCRIPTS.len()] = [const { OnceLock::new() }; SCRIPTS.len()];
+static HASHES: [OnceLock<String>; SCRIPTS.len() + MERGED_SCRIPTS.len()] =
+    [const { OnceLock::new() }; _];
 
 /// How a connection calls scripts.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
