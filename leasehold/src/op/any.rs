@@ -5,9 +5,9 @@ use std::time::Duration;
 use super::check::{self, Expected};
 use super::keyspace::Value;
 use super::permit::NEVER;
-use super::reply::{optional_string, remaining, unexpected};
-use super::{Args, KeyList, Keyspace, Operation, Raw, Script, scripts};
-use crate::error::{Error, Result};
+use super::reply::{remaining, unexpected};
+use super::{Args, KeyList, Keyspace, Operation, Raw, Reply, Script, scripts};
+use crate::error::Result;
 use crate::model::{HoldId, LockKind, Name, Now};
 
 /// The most holders, and the most waiters, that a reply lists.
@@ -212,6 +212,26 @@ impl HolderEntry {
     }
 }
 
+impl Reply for Option<Inspected> {
+    fn parse(raw: Raw) -> Result<Self> {
+        let [pttl, text, expired, acquired, permits, rest @ ..] = raw.array::<11>()?;
+        let [mode, size, fields, waiting, line, key] = rest;
+        let found = Snapshot {
+            pttl: pttl.int()?,
+            text: text.parse()?,
+            expired: expired.int()?,
+            acquired: acquired.parse()?,
+            permits: pairs(permits, permit, Raw::int)?,
+            mode: mode.parse()?,
+            size: size.parse()?,
+            fields: pairs(fields, Raw::text, Raw::text)?,
+            waiting: waiting.parse()?,
+            line: line.parse()?,
+        };
+        found.classify(&key.text()?)
+    }
+}
+
 impl Operation for Inspect {
     const SCRIPT: Script = scripts::ANY_INSPECT;
     type Reply = Option<Inspected>;
@@ -222,41 +242,6 @@ impl Operation for Inspect {
 
     fn args(&self, out: &mut Args<'_>) {
         out.text(MAX_ENTRIES.to_string());
-    }
-
-    fn parse(raw: Raw) -> Result<Option<Inspected>> {
-        let reply = raw.list()?;
-        let [
-            pttl,
-            text,
-            expired,
-            acquired,
-            permits,
-            mode,
-            size,
-            fields,
-            waiting,
-            line,
-            key,
-        ] = reply.as_slice()
-        else {
-            return Err(Error::protocol(format!(
-                "the inspect script returned {reply:?}"
-            )));
-        };
-        let found = Snapshot {
-            pttl: pttl.int()?,
-            text: optional_string(text)?,
-            expired: expired.int()?,
-            acquired: acquired.int()?.unsigned_abs(),
-            permits: pairs(permits, permit, Raw::int)?,
-            mode: optional_string(mode)?,
-            size: size.int()?.unsigned_abs(),
-            fields: pairs(fields, Raw::text, Raw::text)?,
-            waiting: waiting.int()?.unsigned_abs(),
-            line: items(line)?.iter().map(Raw::text).collect::<Result<_>>()?,
-        };
-        found.classify(&key.text()?)
     }
 
     fn apply(&self, state: &mut Keyspace, now: Now) -> Result<Option<Inspected>> {
@@ -307,15 +292,6 @@ fn is_number(text: &str) -> bool {
     !integer.is_empty() && text.len() <= MAX_VALUE_LEN && all(integer) && all(fraction)
 }
 
-fn items(raw: &Raw) -> Result<&[Raw]> {
-    match raw {
-        Raw::List(items) => Ok(items),
-        other => Err(Error::protocol(format!(
-            "the inspect script returned {other:?}"
-        ))),
-    }
-}
-
 /// Parses a 16-byte permit ID. Any other ID is put in brackets, because a string of 32 digits would
 /// look like the ID of a different permit.
 fn permit(raw: &Raw) -> Result<PermitId> {
@@ -328,10 +304,10 @@ fn permit(raw: &Raw) -> Result<PermitId> {
 }
 
 fn pairs<K, V>(
-    raw: &Raw,
+    raw: Raw,
     key: impl Fn(&Raw) -> Result<K>,
     value: impl Fn(&Raw) -> Result<V>,
 ) -> Result<Vec<(K, V)>> {
     let pair = |pair: &[Raw]| Ok((key(&pair[0])?, value(&pair[1])?));
-    items(raw)?.chunks_exact(2).map(pair).collect()
+    raw.list()?.chunks_exact(2).map(pair).collect()
 }

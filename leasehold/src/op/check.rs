@@ -1,6 +1,7 @@
 //! Validation of stored values, and the errors for damaged keys.
 
 use crate::error::Error;
+use crate::model::Token;
 
 /// The largest read-write lock that an operation reads in full, as in `rw_fields.lua`.
 pub(super) const MAX_FIELDS: usize = 100_000;
@@ -86,6 +87,10 @@ pub(super) fn integer(text: &str) -> Option<i64> {
     let digits = text.strip_prefix('-').unwrap_or(text);
     let canonical = text == "0" || !digits.starts_with(['0', '+']);
     text.parse().ok().filter(|_| canonical)
+}
+
+pub(super) fn parse_token(text: &str) -> Option<Token> {
+    u64::try_from(integer(text)?).ok().map(Token::new)
 }
 
 /// Parses a hold count, which Redisson reads as a Java `int`.

@@ -8,8 +8,7 @@ use std::time::Duration;
 use super::check::{self, Expected};
 use super::keyspace::Value;
 use super::number::{parse_integer, stored_integer, stored_number};
-use super::reply::optional_string;
-use super::{Args, KeyList, Keyspace, Operation, Raw, Script, scripts};
+use super::{Args, KeyList, Keyspace, Operation, Raw, Reply, Script, scripts};
 use crate::error::Result;
 use crate::model::{HoldId, Name, Now, Ttl};
 
@@ -57,10 +56,14 @@ pub(super) fn previous_count(text: &str) -> Option<Option<i64>> {
     }
 }
 
-/// Parses a reply that is the previous count, or empty if there was none.
-pub(super) fn parse_previous(raw: &Raw) -> Result<Option<i64>> {
-    let text = optional_string(raw)?.filter(|text| !text.is_empty());
-    text.as_deref().map(parse_integer).transpose()
+/// A count is a string, which is nil or empty if the key does not exist.
+impl Reply for Option<i64> {
+    fn parse(raw: Raw) -> Result<Self> {
+        let text = raw
+            .parse::<Option<String>>()?
+            .filter(|text| !text.is_empty());
+        text.as_deref().map(parse_integer).transpose()
+    }
 }
 
 /// Reads a number.
@@ -82,10 +85,6 @@ impl Operation for Read {
 
     fn args(&self, out: &mut Args<'_>) {
         out.number((!self.float).into());
-    }
-
-    fn parse(raw: Raw) -> Result<Option<String>> {
-        optional_string(&raw)
     }
 
     fn apply(&self, state: &mut Keyspace, _now: Now) -> Result<Option<String>> {
@@ -139,10 +138,6 @@ impl Operation for Put {
         let payload = self.payload.as_deref().unwrap_or_default();
         out.text(&self.channel).text(payload);
         out.publish_on(&self.channel);
-    }
-
-    fn parse(raw: Raw) -> Result<Option<i64>> {
-        parse_previous(&raw)
     }
 
     fn needs_replication(&self, _reply: &Self::Reply) -> bool {

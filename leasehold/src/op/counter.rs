@@ -5,8 +5,7 @@
 use super::check::overflow;
 use super::keyspace::Value;
 use super::number::{parse_float, parse_integer, stored_integer, stored_number};
-use super::reply::optional_string;
-use super::{Args, KeyList, Keyspace, Operation, Raw, Script, scripts};
+use super::{Args, KeyList, Keyspace, Operation, Script, scripts};
 use crate::error::Result;
 use crate::model::{Name, Now};
 
@@ -49,10 +48,6 @@ impl Operation for Add {
         out.text(self.number.to_string());
     }
 
-    fn parse(raw: Raw) -> Result<Option<String>> {
-        optional_string(&raw)
-    }
-
     fn apply(&self, state: &mut Keyspace, _now: Now) -> Result<Option<String>> {
         let key = self.name.as_str();
         let previous = stored_integer(state, key)?;
@@ -82,10 +77,6 @@ impl Operation for AddFloat {
 
     fn args(&self, out: &mut Args<'_>) {
         out.text(write_float(self.number));
-    }
-
-    fn parse(raw: Raw) -> Result<Option<String>> {
-        optional_string(&raw)
     }
 
     fn apply(&self, state: &mut Keyspace, _now: Now) -> Result<Option<String>> {
@@ -138,10 +129,6 @@ impl Operation for Replace {
         out.text(self.number.as_deref().unwrap_or_default());
         out.text(&self.min).text(&self.max);
         out.number((!self.float).into());
-    }
-
-    fn parse(raw: Raw) -> Result<Option<String>> {
-        optional_string(&raw)
     }
 
     fn apply(&self, state: &mut Keyspace, _now: Now) -> Result<Option<String>> {

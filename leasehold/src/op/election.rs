@@ -6,10 +6,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::check::{Expected, integer};
+use super::check::{Expected, integer, parse_token};
 use super::mutex::is_mutex;
-use super::reply::{remaining, unexpected};
-use super::{Args, KeyList, Keyspace, Native, Operation, Raw, Script, scripts};
+use super::reply::remaining;
+use super::{Args, KeyList, Keyspace, Native, Operation, Raw, Reply, Script, scripts};
 use crate::error::Result;
 use crate::model::leader::{Leader, MAX_VALUE_LEN};
 use crate::model::{HoldId, Name, Now, Token};
@@ -64,10 +64,6 @@ impl Operation for Write {
         out.text(self.keys.lock.leader_channel()).publish();
     }
 
-    fn parse(raw: Raw) -> Result<bool> {
-        Ok(raw.int()? == 1)
-    }
-
     fn needs_replication(&self, is_held: &bool) -> bool {
         *is_held
     }
@@ -118,12 +114,23 @@ pub(crate) struct Current {
 impl Current {
     /// Returns `None` if `term` is not a token. The leader's next write repairs such a record.
     fn new(pttl: i64, hold: &str, term: &str, value: String) -> Option<Self> {
-        let term = Token::new(u64::try_from(integer(term)?).ok()?);
+        let term = parse_token(term)?;
         let hold = HoldId::found(hold);
         Some(Self {
             leader: Leader { value, term, hold },
             remaining: remaining(pttl),
         })
+    }
+}
+
+impl Reply for Option<Current> {
+    fn parse(raw: Raw) -> Result<Self> {
+        if raw == Raw::List(vec![]) {
+            return Ok(None);
+        }
+        let [pttl, hold, term, value] = raw.array()?;
+        let (hold, term) = (hold.text()?, term.text()?);
+        Ok(Current::new(pttl.int()?, &hold, &term, value.text()?))
     }
 }
 
@@ -136,17 +143,6 @@ impl Operation for Read {
     }
 
     fn args(&self, _out: &mut Args<'_>) {}
-
-    fn parse(raw: Raw) -> Result<Option<Current>> {
-        match raw.list()?.as_slice() {
-            [] => Ok(None),
-            [pttl, hold, term, value] => {
-                let (hold, term) = (hold.text()?, term.text()?);
-                Ok(Current::new(pttl.int()?, &hold, &term, value.text()?))
-            }
-            [first, ..] => Err(unexpected(first)),
-        }
-    }
 
     fn apply(&self, state: &mut Keyspace, now: Now) -> Result<Option<Current>> {
         let lock = self.0.lock.as_str();

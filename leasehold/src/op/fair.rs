@@ -8,7 +8,7 @@ use super::fence::TokenKey;
 use super::mutex::{self, UNLOCKED};
 use super::queue::{Keys, Queue};
 use super::reply::{Acquired, Released, unexpected};
-use super::{Args, KeyList, Keyspace, Operation, Raw, Script, scripts};
+use super::{Args, KeyList, Keyspace, Operation, Raw, Reply, Script, scripts};
 use crate::error::Result;
 use crate::model::{ClientId, HoldId, Name, Now};
 
@@ -63,12 +63,8 @@ impl Operation for Acquire {
         match raw {
             Raw::Int(NOT_FIRST) => Ok(not_first(None)),
             Raw::List(ids) if ids.len() == 1 => Ok(not_first(Some(HoldId::found(&ids[0].text()?)))),
-            other => mutex::Acquire::parse(other),
+            other => other.parse(),
         }
-    }
-
-    fn needs_replication(&self, reply: &Acquired) -> bool {
-        reply.is_held()
     }
 
     fn apply(&self, state: &mut Keyspace, now: Now) -> Result<Acquired> {
@@ -120,10 +116,6 @@ impl Operation for Release {
         self.mutex.args(out);
     }
 
-    fn parse(raw: Raw) -> Result<Released> {
-        mutex::Release::parse(raw)
-    }
-
     fn reports_loss(&self, released: &Released) -> bool {
         *released == Released::Gone
     }
@@ -171,10 +163,6 @@ impl Operation for ForceUnlock {
         out.text(self.keys.lock.mutex_channel()).publish();
     }
 
-    fn parse(raw: Raw) -> Result<bool> {
-        mutex::ForceUnlock::parse(raw)
-    }
-
     fn apply(&self, state: &mut Keyspace, now: Now) -> Result<bool> {
         state.hash(self.keys.lock.as_str())?;
         let mut queue = Queue::take(state, &self.keys, now)?;
@@ -205,6 +193,17 @@ pub(crate) struct Heartbeat {
     pub(crate) waiter_ttl: Duration,
 }
 
+impl Reply for WaiterState {
+    fn parse(raw: Raw) -> Result<Self> {
+        match raw.int()? {
+            0 => Ok(Self::Missing),
+            1 => Ok(Self::Queued),
+            2 => Ok(Self::MayAcquire),
+            _ => Err(unexpected(&raw)),
+        }
+    }
+}
+
 impl Operation for Heartbeat {
     const SCRIPT: Script = scripts::FAIR_HEARTBEAT;
     type Reply = Vec<WaiterState>;
@@ -219,16 +218,6 @@ impl Operation for Heartbeat {
         for hold in &self.holds {
             out.text(hold.as_str());
         }
-    }
-
-    fn parse(raw: Raw) -> Result<Vec<WaiterState>> {
-        let state = |item: &Raw| match item.int()? {
-            0 => Ok(WaiterState::Missing),
-            1 => Ok(WaiterState::Queued),
-            2 => Ok(WaiterState::MayAcquire),
-            _ => Err(unexpected(item)),
-        };
-        raw.list()?.iter().map(state).collect()
     }
 
     fn apply(&self, state: &mut Keyspace, now: Now) -> Result<Vec<WaiterState>> {

@@ -1,9 +1,8 @@
 //! Fencing token counters, and the in-memory specification of `fencing_token.lua`.
 
-use super::check::{Expected, integer};
+use super::check::{Expected, integer, parse_token};
 use super::keyspace::Value;
-use super::reply::unexpected;
-use super::{Args, KeyList, Keyspace, Operation, Raw, Script, scripts};
+use super::{Args, KeyList, Keyspace, Operation, Script, scripts};
 use crate::error::Result;
 use crate::model::{Name, Now, Token, Ttl};
 
@@ -52,16 +51,6 @@ impl TokenKey {
                 .div_ceil(TOKENS_PER_MS);
             state.extend_ttl(&self.key, ttl.as_millis() + ahead_ms, now.mono_ms);
         }
-    }
-}
-
-/// Parses the token in a reply, which is nil for an acquire without fencing.
-pub(crate) fn parse(raw: &Raw) -> Result<Option<Token>> {
-    match raw {
-        Raw::Nil => Ok(None),
-        other => parse_token(&other.text()?)
-            .map(Some)
-            .ok_or_else(|| unexpected(other)),
     }
 }
 
@@ -119,10 +108,6 @@ impl Operation for Raise {
         self.counter.ttl_arg(out);
     }
 
-    fn parse(raw: Raw) -> Result<bool> {
-        Ok(raw.int()? == 1)
-    }
-
     fn apply(&self, state: &mut Keyspace, now: Now) -> Result<bool> {
         let (key, token) = (self.counter.as_str(), self.token.get());
         let stored = state.parsed(key, integer, Expected::Token);
@@ -133,10 +118,6 @@ impl Operation for Raise {
         }
         Ok(is_lower)
     }
-}
-
-fn parse_token(text: &str) -> Option<Token> {
-    u64::try_from(integer(text)?).ok().map(Token::new)
 }
 
 #[cfg(test)]

@@ -4,8 +4,8 @@
 
 use super::job_record::{encode, push_run};
 use super::number::{parse_integer, stored_integer};
-use super::{Args, KeyList, Keyspace, Operation, Raw, Script, scripts};
-use crate::error::{Error, Result};
+use super::{Args, KeyList, Keyspace, Operation, Raw, Reply, Script, scripts};
+use crate::error::Result;
 use crate::model::job_status::JobRun;
 use crate::model::schedule::Progress;
 use crate::model::{HoldId, Name, Now};
@@ -23,6 +23,13 @@ impl Read {
     }
 }
 
+impl Reply for Progress {
+    fn parse(raw: Raw) -> Result<Self> {
+        let [now, end] = raw.array()?;
+        Ok(Self::new(now.int()?, parse_integer(&end.text()?)?))
+    }
+}
+
 impl Operation for Read {
     const SCRIPT: Script = scripts::JOB_READ;
     type Reply = Progress;
@@ -32,13 +39,6 @@ impl Operation for Read {
     }
 
     fn args(&self, _out: &mut Args<'_>) {}
-
-    fn parse(raw: Raw) -> Result<Progress> {
-        match raw.list()?.as_slice() {
-            [Raw::Int(now), end] => Ok(Progress::new(*now, parse_integer(&end.text()?)?)),
-            other => Err(Error::protocol(format!("a script returned {other:?}"))),
-        }
-    }
 
     fn apply(&self, state: &mut Keyspace, now: Now) -> Result<Progress> {
         let claimed_until = stored_integer(state, &self.claim)?.unwrap_or(0);
@@ -95,10 +95,6 @@ impl Operation for Claim {
         if let Some((_, value)) = &self.run {
             out.text(value);
         }
-    }
-
-    fn parse(raw: Raw) -> Result<bool> {
-        Ok(raw.int()? == 1)
     }
 
     fn needs_replication(&self, claimed: &bool) -> bool {

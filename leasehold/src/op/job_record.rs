@@ -6,8 +6,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::number::{parse_integer, stored_integer};
-use super::reply::unexpected;
-use super::{Args, KeyList, Keyspace, Operation, Raw, Script, scripts};
+use super::{Args, KeyList, Keyspace, Operation, Raw, Reply, Script, scripts};
 use crate::error::Result;
 use crate::model::job_status::{JobRun, RunOutcome, RunRecord};
 use crate::model::schedule::{Period, Progress, clamp_time};
@@ -135,6 +134,16 @@ fn run_record([last, previous, success, observed]: [String; 4], has_lock: bool) 
     }
 }
 
+impl Reply for (Progress, RunRecord) {
+    fn parse(raw: Raw) -> Result<Self> {
+        let [now, claim, has_lock, runs @ ..] = raw.array::<7>()?;
+        let progress = Progress::new(now.int()?, parse_integer(&claim.text()?)?);
+        let [last, previous, success, observed] = runs.map(String::parse);
+        let runs = [last?, previous?, success?, observed?];
+        Ok((progress, run_record(runs, has_lock.parse()?)))
+    }
+}
+
 impl Operation for Inspect {
     const SCRIPT: Script = scripts::JOB_INSPECT;
     type Reply = (Progress, RunRecord);
@@ -144,22 +153,6 @@ impl Operation for Inspect {
     }
 
     fn args(&self, _out: &mut Args<'_>) {}
-
-    fn parse(raw: Raw) -> Result<Self::Reply> {
-        match raw.list()?.as_slice() {
-            [now, claim, has_lock, last, previous, success, observed] => {
-                let progress = Progress::new(now.int()?, parse_integer(&claim.text()?)?);
-                let runs = [
-                    last.text()?,
-                    previous.text()?,
-                    success.text()?,
-                    observed.text()?,
-                ];
-                Ok((progress, run_record(runs, has_lock.int()? == 1)))
-            }
-            other => Err(unexpected(&Raw::List(other.to_vec()))),
-        }
-    }
 
     fn apply(&self, state: &mut Keyspace, now: Now) -> Result<Self::Reply> {
         let claimed_until = stored_integer(state, &self.0.claim)?.unwrap_or(0);
@@ -228,10 +221,6 @@ impl Operation for Update {
         out.text(&self.value);
     }
 
-    fn parse(raw: Raw) -> Result<()> {
-        raw.int().map(drop)
-    }
-
     /// A failover that lost a success would cause a retry.
     fn needs_replication(&self, (): &()) -> bool {
         self.kind == UpdateKind::Success
@@ -279,10 +268,6 @@ impl Operation for Reset {
     }
 
     fn args(&self, _out: &mut Args<'_>) {}
-
-    fn parse(raw: Raw) -> Result<bool> {
-        Ok(raw.int()? > 0)
-    }
 
     fn needs_replication(&self, _: &bool) -> bool {
         true

@@ -1,9 +1,9 @@
 //! Latches in Redisson's format: the remaining count under the name.
 
-use super::count::{IdempotencyKey, parse_previous, previous_count, result_ttl_ms};
+use super::count::{IdempotencyKey, previous_count, result_ttl_ms};
 use super::keyspace::Value;
-use super::number::{parse_integer, stored_integer};
-use super::reply::{Acquired, optional_string};
+use super::number::stored_integer;
+use super::reply::Acquired;
 use super::{Args, KeyList, Keyspace, Operation, Raw, Script, scripts};
 use crate::error::Result;
 use crate::model::{Name, Now};
@@ -32,19 +32,23 @@ impl Operation for Check {
     }
 
     fn parse(raw: Raw) -> Result<Acquired> {
-        let count = optional_string(&raw)?
-            .as_deref()
-            .map(parse_integer)
-            .transpose()?;
-        Ok(match count {
-            Some(1..) => Acquired::Busy(None),
-            Some(_) | None => Acquired::Held(None),
-        })
+        raw.parse().map(open_unless_positive)
+    }
+
+    /// An open latch is reported as held, but the check writes nothing.
+    fn needs_replication(&self, _reply: &Acquired) -> bool {
+        false
     }
 
     fn apply(&self, state: &mut Keyspace, _now: Now) -> Result<Acquired> {
-        let text = stored_integer(state, self.0.as_str())?.map(|count| count.to_string());
-        Self::parse(text.map_or(Raw::Nil, |text| Raw::Bytes(text.into())))
+        stored_integer(state, self.0.as_str()).map(open_unless_positive)
+    }
+}
+
+fn open_unless_positive(count: Option<i64>) -> Acquired {
+    match count {
+        Some(1..) => Acquired::Busy(None),
+        Some(_) | None => Acquired::Held(None),
     }
 }
 
@@ -68,10 +72,6 @@ impl Operation for CountDown {
         out.number(result_ttl_ms());
         let channel = self.name.latch_channel();
         out.text(&channel).publish_on(&channel);
-    }
-
-    fn parse(raw: Raw) -> Result<Option<i64>> {
-        parse_previous(&raw)
     }
 
     fn apply(&self, state: &mut Keyspace, now: Now) -> Result<Option<i64>> {

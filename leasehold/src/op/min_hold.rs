@@ -5,7 +5,7 @@
 
 use super::mutex::UNLOCKED;
 use super::reply::Released;
-use super::{Args, KeyList, Keyspace, Operation, Raw, Script, scripts};
+use super::{Args, KeyList, Keyspace, Operation, Script, scripts};
 use crate::error::Result;
 use crate::model::{HoldId, Name, Now, Ttl};
 
@@ -48,10 +48,6 @@ impl Operation for MutexRelease {
         self.0.args(out, self.0.name.mutex_channel());
     }
 
-    fn parse(raw: Raw) -> Result<Released> {
-        Released::parse(&raw, "release")
-    }
-
     fn reports_loss(&self, released: &Released) -> bool {
         *released == Released::Gone
     }
@@ -84,10 +80,6 @@ impl Operation for PlainRelease {
 
     fn args(&self, out: &mut Args<'_>) {
         self.0.args(out, self.0.name.plain_channel());
-    }
-
-    fn parse(raw: Raw) -> Result<Released> {
-        Released::parse(&raw, "release")
     }
 
     fn reports_loss(&self, released: &Released) -> bool {

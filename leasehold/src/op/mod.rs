@@ -35,5 +35,5 @@ pub(crate) mod value;
 pub(crate) use check::wrong_type;
 pub(crate) use keyspace::Keyspace;
 pub(crate) use operation::{Args, KeyList, Merge, Native, Operation};
-pub(crate) use reply::Raw;
+pub(crate) use reply::{Raw, Reply};
 pub(crate) use scripts::{MERGED_SCRIPTS, SCRIPTS, Script};

@@ -4,7 +4,7 @@ use super::check::Expected;
 use super::mutex::is_mutex;
 use super::reply::{Acquired, GONE, remaining};
 use super::{Args, KeyList, Keyspace, Operation, Raw, Script, scripts};
-use crate::error::{Error, Result};
+use crate::error::Result;
 use crate::model::{HoldId, Name, Now, Ttl};
 
 /// Acquires every lock under its own hold ID, or reports the first one that is busy.
@@ -31,23 +31,12 @@ impl Operation for Acquire {
     }
 
     fn parse(raw: Raw) -> Result<Acquired> {
-        match raw {
-            Raw::Nil => Ok(Acquired::Held(None)),
-            Raw::Int(GONE) => Ok(Acquired::Gone),
-            other => match other.list()?.as_slice() {
-                [index, pttl] => Ok(busy(
-                    usize::try_from(index.int()?).unwrap_or(usize::MAX),
-                    pttl.int()?,
-                )),
-                _ => Err(Error::protocol(
-                    "the multi-lock script did not return a two-element array",
-                )),
-            },
+        if let Raw::Nil | Raw::Int(GONE) = raw {
+            return raw.parse();
         }
-    }
-
-    fn needs_replication(&self, reply: &Acquired) -> bool {
-        reply.is_held()
+        let [index, pttl] = raw.array()?;
+        let index = usize::try_from(index.int()?).unwrap_or(usize::MAX);
+        Ok(busy(index, pttl.int()?))
     }
 
     fn apply(&self, state: &mut Keyspace, now: Now) -> Result<Acquired> {

@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use super::check::{self, Expected};
-use super::fence::{TokenKey, parse, token};
+use super::fence::{TokenKey, token};
 use super::number::parse_integer;
-use super::reply::{Acquired, GONE, Released, remaining};
-use super::{Args, KeyList, Keyspace, Merge, Native, Operation, Raw, Script, scripts};
-use crate::error::{Error, Result};
+use super::reply::{Acquired, Released, remaining, unexpected};
+use super::{Args, KeyList, Keyspace, Merge, Native, Operation, Raw, Reply, Script, scripts};
+use crate::error::Result;
 use crate::model::{HoldId, Name, Now, Ttl, Wire};
 
 /// The payload that is published when a lock is released.
@@ -60,18 +60,6 @@ impl Operation for Acquire {
             return Some(Merge::TakeOver(Wire::Redisson));
         }
         (self.count == 1 && self.token_key.is_none()).then_some(Merge::AcquireMutex)
-    }
-
-    fn parse(raw: Raw) -> Result<Acquired> {
-        match raw {
-            Raw::Int(GONE) => Ok(Acquired::Gone),
-            Raw::Int(ttl) => Ok(Acquired::Busy(remaining(ttl))),
-            other => parse(&other).map(Acquired::Held),
-        }
-    }
-
-    fn needs_replication(&self, reply: &Acquired) -> bool {
-        reply.is_held()
     }
 
     fn apply(&self, state: &mut Keyspace, now: Now) -> Result<Acquired> {
@@ -130,13 +118,6 @@ impl Operation for Release {
         (is_hand_off && self.target == 0).then_some(Merge::HandOff(Wire::Redisson))
     }
 
-    fn parse(raw: Raw) -> Result<Released> {
-        match raw {
-            Raw::Int(0) => Ok(Released::StillHeld),
-            other => Released::parse(&other, "release"),
-        }
-    }
-
     fn reports_loss(&self, released: &Released) -> bool {
         *released == Released::Gone
     }
@@ -188,16 +169,6 @@ impl Operation for ForceUnlock {
 
     fn args(&self, out: &mut Args<'_>) {
         out.text(self.name.mutex_channel()).publish();
-    }
-
-    fn parse(raw: Raw) -> Result<bool> {
-        match raw.int()? {
-            1.. => Ok(true),
-            0 => Ok(false),
-            other => Err(Error::protocol(format!(
-                "the force-unlock script returned {other}"
-            ))),
-        }
     }
 
     fn apply(&self, state: &mut Keyspace, _now: Now) -> Result<bool> {
@@ -263,6 +234,17 @@ impl Inspected {
     }
 }
 
+impl Reply for Inspected {
+    fn parse(raw: Raw) -> Result<Self> {
+        let (pttl, fields) = match raw.list()?.as_slice() {
+            [pttl] => (pttl.int()?, vec![]),
+            [pttl, field, count] => (pttl.int()?, vec![(field.text()?, count.text()?)]),
+            other => return Err(unexpected(other)),
+        };
+        Ok(Self { pttl, fields })
+    }
+}
+
 impl Operation for Inspect {
     const SCRIPT: Script = scripts::MUTEX_INSPECT;
     type Reply = Inspected;
@@ -272,15 +254,6 @@ impl Operation for Inspect {
     }
 
     fn args(&self, _out: &mut Args<'_>) {}
-
-    fn parse(raw: Raw) -> Result<Inspected> {
-        let (pttl, fields) = match raw.list()?.as_slice() {
-            [pttl] => (pttl.int()?, vec![]),
-            [pttl, field, count] => (pttl.int()?, vec![(field.text()?, count.text()?)]),
-            other => return Err(Error::protocol(format!("a script returned {other:?}"))),
-        };
-        Ok(Inspected { pttl, fields })
-    }
 
     fn apply(&self, state: &mut Keyspace, now: Now) -> Result<Inspected> {
         let key = self.name.as_str();

@@ -1,7 +1,7 @@
 //! The [`Operation`] trait, and the writer for script arguments.
 
 use super::keyspace::Keyspace;
-use super::reply::Raw;
+use super::reply::{Raw, Reply};
 use super::scripts::{self, Script};
 use crate::error::Result;
 use crate::model::{Name, Now, Ttl, Wire};
@@ -14,7 +14,7 @@ pub(crate) trait Operation: Clone + Send + Sync + 'static {
     /// The script that a server runs.
     const SCRIPT: Script;
     /// The parsed result.
-    type Reply: Send + Sync + 'static;
+    type Reply: Reply;
     /// Whether the request may be retried when its reply is missing.
     const IDEMPOTENT: bool = true;
 
@@ -22,8 +22,10 @@ pub(crate) trait Operation: Clone + Send + Sync + 'static {
     fn keys(&self) -> KeyList<'_>;
     /// Writes the script's `ARGV`.
     fn args(&self, out: &mut Args<'_>);
-    /// Parses the script's reply.
-    fn parse(raw: Raw) -> Result<Self::Reply>;
+    /// Parses the script's reply. Override this unless it has the usual form of its [`Reply`].
+    fn parse(raw: Raw) -> Result<Self::Reply> {
+        raw.parse()
+    }
     /// Returns the native equivalent of the script's common case, if there is one. If that does not
     /// apply, the store runs the script, which must therefore be idempotent.
     fn native(&self) -> Option<Native<'_>> {
@@ -35,8 +37,8 @@ pub(crate) trait Operation: Clone + Send + Sync + 'static {
         None
     }
     /// Returns `true` if this write must reach the configured replicas before success is reported.
-    fn needs_replication(&self, _reply: &Self::Reply) -> bool {
-        false
+    fn needs_replication(&self, reply: &Self::Reply) -> bool {
+        reply.is_held()
     }
     /// Returns `true` if the reply says that a hold is lost. Only a master is trusted with that.
     fn reports_loss(&self, _reply: &Self::Reply) -> bool {

@@ -8,9 +8,9 @@ use std::time::Duration;
 use super::check::{self, Expected, overflow};
 use super::keyspace::Value;
 use super::renew::{Renewal, extends_any};
-use super::reply::{Acquired, Released, held, remaining};
-use super::{Args, KeyList, Keyspace, Operation, Raw, Script, scripts};
-use crate::error::{Error, Result};
+use super::reply::{Acquired, Released, remaining};
+use super::{Args, KeyList, Keyspace, Operation, Raw, Reply, Script, scripts};
+use crate::error::Result;
 use crate::model::{HoldId, Name, Now, Ttl};
 
 /// How many more expired permits one acquire removes than it acquires.
@@ -222,14 +222,9 @@ impl Operation for Acquire {
 
     fn parse(raw: Raw) -> Result<Acquired> {
         match raw {
-            Raw::Nil => Ok(Acquired::Held(None)),
             Raw::Int(MISSING) => Ok(Acquired::Missing),
-            other => Ok(Acquired::Busy(remaining(other.int()?))),
+            other => other.parse(),
         }
-    }
-
-    fn needs_replication(&self, reply: &Acquired) -> bool {
-        reply.is_held()
     }
 
     fn apply(&self, state: &mut Keyspace, now: Now) -> Result<Acquired> {
@@ -288,10 +283,6 @@ impl Operation for Release {
     fn args(&self, out: &mut Args<'_>) {
         out.text(self.keys.name.semaphore_channel()).publish();
         ids(&self.hold, out);
-    }
-
-    fn parse(raw: Raw) -> Result<Released> {
-        Released::parse(&raw, "release")
     }
 
     fn reports_loss(&self, released: &Released) -> bool {
@@ -354,10 +345,6 @@ impl Operation for Batch {
         }
     }
 
-    fn parse(raw: Raw) -> Result<Vec<bool>> {
-        held(raw)
-    }
-
     fn needs_replication(&self, held: &Vec<bool>) -> bool {
         extends_any(self.0.iter().map(|(_, renewal)| renewal), held)
     }
@@ -416,6 +403,18 @@ impl Inspected {
     }
 }
 
+impl Reply for Inspected {
+    fn parse(raw: Raw) -> Result<Self> {
+        let [available, acquired, all, left] = raw.array()?;
+        Ok(Self {
+            available: available.int()?,
+            acquired: acquired.int()?,
+            all: all.int()?,
+            left: left.int()?,
+        })
+    }
+}
+
 impl Operation for Inspect {
     const SCRIPT: Script = scripts::PERMIT_INSPECT;
     type Reply = Inspected;
@@ -427,25 +426,6 @@ impl Operation for Inspect {
     fn args(&self, out: &mut Args<'_>) {
         out.number(self.keys.size_arg());
         self.hold.iter().for_each(|hold| ids(hold, out));
-    }
-
-    fn parse(raw: Raw) -> Result<Inspected> {
-        match raw.list()?.as_slice() {
-            &[
-                Raw::Int(available),
-                Raw::Int(acquired),
-                Raw::Int(all),
-                Raw::Int(left),
-            ] => Ok(Inspected {
-                available,
-                acquired,
-                all,
-                left,
-            }),
-            other => Err(Error::protocol(format!(
-                "the inspect script returned {other:?}"
-            ))),
-        }
     }
 
     fn apply(&self, state: &mut Keyspace, now: Now) -> Result<Inspected> {
@@ -502,10 +482,6 @@ macro_rules! sets {
                 }
             }
 
-            fn parse(raw: Raw) -> Result<bool> {
-                done(&raw)
-            }
-
             fn needs_replication(&self, _reply: &Self::Reply) -> bool {
                 true
             }
@@ -521,16 +497,6 @@ sets!(SetAll, "all", true);
 // A retry could not tell its first attempt from another client's request.
 sets!(SetNew, "new", false);
 sets!(Add, "more", false);
-
-fn done(raw: &Raw) -> Result<bool> {
-    match raw.int()? {
-        1 => Ok(true),
-        0 => Ok(false),
-        other => Err(Error::protocol(format!(
-            "the semaphore script returned {other}"
-        ))),
-    }
-}
 
 fn set(state: &mut Keyspace, keys: &Keys, mode: &str, number: i64) -> Result<bool> {
     let mut pool = Pool::read(state, keys)?;
@@ -571,10 +537,6 @@ impl Operation for Delete {
     }
 
     fn args(&self, _out: &mut Args<'_>) {}
-
-    fn parse(raw: Raw) -> Result<bool> {
-        done(&raw)
-    }
 
     fn apply(&self, state: &mut Keyspace, _now: Now) -> Result<bool> {
         Pool::read(state, &self.0)?;

@@ -3,12 +3,12 @@
 use std::time::Duration;
 
 use super::check::Expected;
-use super::fence::{TokenKey, parse, token};
+use super::fence::{TokenKey, token};
 use super::mutex::UNLOCKED;
 use super::renew::{Renewal, extends_any};
-use super::reply::{Acquired, Released, held, remaining};
-use super::{Args, KeyList, Keyspace, Merge, Native, Operation, Raw, Script, scripts};
-use crate::error::{Error, Result};
+use super::reply::{Acquired, Released, remaining, unexpected};
+use super::{Args, KeyList, Keyspace, Merge, Native, Operation, Raw, Reply, Script, scripts};
+use crate::error::Result;
 use crate::model::{HoldId, Name, Now, Ttl, Wire};
 
 /// A longer string is application data, not a lock.
@@ -50,17 +50,6 @@ impl Operation for Acquire {
 
     fn merge(&self, is_hand_off: bool) -> Option<Merge> {
         is_hand_off.then_some(Merge::TakeOver(Wire::Plain))
-    }
-
-    fn parse(raw: Raw) -> Result<Acquired> {
-        match raw {
-            Raw::Int(ttl) => Ok(Acquired::Busy(remaining(ttl))),
-            other => parse(&other).map(Acquired::Held),
-        }
-    }
-
-    fn needs_replication(&self, reply: &Acquired) -> bool {
-        reply.is_held()
     }
 
     fn apply(&self, state: &mut Keyspace, now: Now) -> Result<Acquired> {
@@ -114,10 +103,6 @@ impl Operation for Release {
         })
     }
 
-    fn parse(raw: Raw) -> Result<Released> {
-        Released::parse(&raw, "release")
-    }
-
     fn reports_loss(&self, released: &Released) -> bool {
         *released == Released::Gone
     }
@@ -148,10 +133,6 @@ impl Operation for Batch {
 
     fn args(&self, out: &mut Args<'_>) {
         self.0.iter().for_each(|renewal| renewal.args(out));
-    }
-
-    fn parse(raw: Raw) -> Result<Vec<bool>> {
-        held(raw)
     }
 
     fn needs_replication(&self, held: &Vec<bool>) -> bool {
@@ -194,10 +175,6 @@ impl Operation for ForceUnlock {
 
     fn args(&self, out: &mut Args<'_>) {
         out.text(self.name.plain_channel()).publish();
-    }
-
-    fn parse(raw: Raw) -> Result<bool> {
-        super::mutex::ForceUnlock::parse(raw)
     }
 
     fn apply(&self, state: &mut Keyspace, _now: Now) -> Result<bool> {
@@ -254,6 +231,16 @@ impl Inspected {
     }
 }
 
+impl Reply for Inspected {
+    fn parse(raw: Raw) -> Result<Self> {
+        match raw.list()?.as_slice() {
+            [Raw::Int(pttl)] => Ok(Self::of(*pttl, None)),
+            [Raw::Int(pttl), Raw::Bytes(value)] => Ok(Self::of(*pttl, Some(value))),
+            other => Err(unexpected(other)),
+        }
+    }
+}
+
 impl Operation for Inspect {
     const SCRIPT: Script = scripts::PLAIN_INSPECT;
     type Reply = Inspected;
@@ -263,16 +250,6 @@ impl Operation for Inspect {
     }
 
     fn args(&self, _out: &mut Args<'_>) {}
-
-    fn parse(raw: Raw) -> Result<Inspected> {
-        match raw.list()?.as_slice() {
-            [Raw::Int(pttl)] => Ok(Inspected::of(*pttl, None)),
-            [Raw::Int(pttl), Raw::Bytes(value)] => Ok(Inspected::of(*pttl, Some(value))),
-            other => Err(Error::protocol(format!(
-                "the inspect script returned {other:?}"
-            ))),
-        }
-    }
 
     fn apply(&self, state: &mut Keyspace, now: Now) -> Result<Inspected> {
         let key = self.name.as_str();

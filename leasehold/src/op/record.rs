@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::{Args, KeyList, Keyspace, Operation, Raw, Script, scripts};
+use super::{Args, KeyList, Keyspace, Operation, Raw, Reply, Script, scripts};
 use crate::error::Result;
 use crate::model::{ClientId, HoldId, Now, Ttl};
 
@@ -130,10 +130,6 @@ impl Operation for DeleteRecord {
 
     fn args(&self, _out: &mut Args<'_>) {}
 
-    fn parse(raw: Raw) -> Result<bool> {
-        Ok(raw.int()? == 1)
-    }
-
     fn apply(&self, state: &mut Keyspace, _now: Now) -> Result<bool> {
         state.hash(&self.0)?;
         Ok(state.remove(&self.0))
@@ -194,6 +190,12 @@ impl Record {
     }
 }
 
+impl Reply for Record {
+    fn parse(raw: Raw) -> Result<Self> {
+        raw.parse::<Vec<String>>().map(Self::of)
+    }
+}
+
 impl Operation for ReadRecord {
     const SCRIPT: Script = scripts::RECORD_READ;
     type Reply = Record;
@@ -203,12 +205,6 @@ impl Operation for ReadRecord {
     }
 
     fn args(&self, _out: &mut Args<'_>) {}
-
-    fn parse(raw: Raw) -> Result<Record> {
-        let fields = raw.list()?;
-        let fields = fields.iter().map(Raw::text).collect::<Result<Vec<_>>>()?;
-        Ok(Record::of(fields))
-    }
 
     fn apply(&self, state: &mut Keyspace, now: Now) -> Result<Record> {
         let hash = state.hash(&self.0)?;

@@ -1,7 +1,6 @@
 //! Batch renewal of holds.
 
-use super::reply::held;
-use super::{Args, KeyList, Keyspace, Operation, Raw, Script, scripts};
+use super::{Args, KeyList, Keyspace, Operation, Script, scripts};
 use crate::error::{Error, Result};
 use crate::model::{HoldId, Name, Now, Ttl};
 
@@ -48,10 +47,6 @@ impl Operation for Batch {
 
     fn args(&self, out: &mut Args<'_>) {
         self.0.iter().for_each(|renewal| renewal.args(out));
-    }
-
-    fn parse(raw: Raw) -> Result<Vec<bool>> {
-        held(raw)
     }
 
     fn needs_replication(&self, held: &Vec<bool>) -> bool {

@@ -1,7 +1,9 @@
 //! Script replies, and the results that several operations share.
 
+use std::fmt::Debug;
 use std::time::Duration;
 
+use super::check::parse_token;
 use crate::error::{Error, Result};
 use crate::model::Token;
 
@@ -14,7 +16,7 @@ const UNPUBLISHED: i64 = 1;
 /// The reply of a release, to which the number of notified subscribers is added.
 const PUBLISHED: i64 = 2;
 
-/// A script's reply, independent of the Redis client library.
+/// A script's reply, independent of the protocol version.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Raw {
     Nil,
@@ -38,6 +40,16 @@ impl Raw {
         }
     }
 
+    pub(super) fn parse<T: Reply>(self) -> Result<T> {
+        T::parse(self)
+    }
+
+    /// Returns the items of a list that must have `N`. The error omits them: one may be a secret.
+    pub(super) fn array<const N: usize>(self) -> Result<[Self; N]> {
+        let wrong_length = |_| Error::protocol("a script returned an array of the wrong length");
+        self.list()?.try_into().map_err(wrong_length)
+    }
+
     pub(crate) fn list(self) -> Result<Vec<Self>> {
         match self {
             Self::List(items) => Ok(items),
@@ -46,7 +58,69 @@ impl Raw {
     }
 }
 
-pub(super) fn unexpected(raw: &Raw) -> Error {
+/// The result of an operation, or a part of one.
+pub(crate) trait Reply: Sized + Send + Sync + 'static {
+    /// Parses the form in which scripts normally return this type.
+    fn parse(raw: Raw) -> Result<Self>;
+
+    /// Returns `true` if the caller now holds a lock, in which case the write must be replicated.
+    fn is_held(&self) -> bool {
+        false
+    }
+}
+
+impl Reply for () {
+    fn parse(raw: Raw) -> Result<Self> {
+        raw.int().map(drop)
+    }
+}
+
+impl Reply for bool {
+    fn parse(raw: Raw) -> Result<Self> {
+        Ok(u64::parse(raw)? > 0)
+    }
+}
+
+impl Reply for u64 {
+    fn parse(raw: Raw) -> Result<Self> {
+        raw.int()?.try_into().map_err(|_| unexpected(&raw))
+    }
+}
+
+impl Reply for String {
+    fn parse(raw: Raw) -> Result<Self> {
+        raw.text()
+    }
+}
+
+impl Reply for Vec<u8> {
+    fn parse(raw: Raw) -> Result<Self> {
+        match raw {
+            Raw::Bytes(bytes) => Ok(bytes),
+            other => Err(unexpected(&other)),
+        }
+    }
+}
+
+impl<T: Reply> Reply for Option<T> {
+    fn parse(raw: Raw) -> Result<Self> {
+        (raw != Raw::Nil).then(|| raw.parse()).transpose()
+    }
+}
+
+impl<T: Reply> Reply for Vec<T> {
+    fn parse(raw: Raw) -> Result<Self> {
+        raw.list()?.into_iter().map(T::parse).collect()
+    }
+}
+
+impl Reply for Token {
+    fn parse(raw: Raw) -> Result<Self> {
+        parse_token(&raw.text()?).ok_or_else(|| unexpected(&raw))
+    }
+}
+
+pub(super) fn unexpected(raw: &(impl Debug + ?Sized)) -> Error {
     Error::protocol(format!("a script returned {raw:?}"))
 }
 
@@ -67,8 +141,16 @@ pub(crate) enum Acquired {
     Gone,
 }
 
-impl Acquired {
-    pub(crate) fn is_held(&self) -> bool {
+impl Reply for Acquired {
+    fn parse(raw: Raw) -> Result<Self> {
+        match raw {
+            Raw::Int(GONE) => Ok(Self::Gone),
+            Raw::Int(ttl) => Ok(Self::Busy(remaining(ttl))),
+            token => token.parse().map(Self::Held),
+        }
+    }
+
+    fn is_held(&self) -> bool {
         matches!(self, Self::Held(_))
     }
 }
@@ -112,36 +194,20 @@ impl Released {
             Self::Gone => GONE,
         })
     }
+}
 
-    /// Parses the reply of a script that releases a hold in full. `script` names it in an error.
-    pub(super) fn parse(raw: &Raw, script: &str) -> Result<Self> {
+impl Reply for Released {
+    fn parse(raw: Raw) -> Result<Self> {
         match raw.int()? {
+            0 => Ok(Self::StillHeld),
             UNPUBLISHED => Ok(Self::Freed { subscribers: None }),
             reply @ PUBLISHED.. => Ok(Self::notified(
                 u32::try_from(reply - PUBLISHED).unwrap_or(u32::MAX),
             )),
             HANDED_OFF => Ok(Self::HandedOff),
             GONE => Ok(Self::Gone),
-            other => Err(Error::protocol(format!(
-                "the {script} script returned {other}"
-            ))),
+            _ => Err(unexpected(&raw)),
         }
-    }
-}
-
-/// Parses the reply to a batch: whether each entry is held.
-pub(super) fn held(raw: Raw) -> Result<Vec<bool>> {
-    raw.list()?
-        .iter()
-        .map(|item| Ok(item.int()? == 1))
-        .collect()
-}
-
-/// Parses a reply that is a string or nil.
-pub(super) fn optional_string(raw: &Raw) -> Result<Option<String>> {
-    match raw {
-        Raw::Nil => Ok(None),
-        other => other.text().map(Some),
     }
 }
 

@@ -13,10 +13,10 @@ use std::time::Duration;
 use self::leases::{EXPIRED, MAX_LEASES, MODE, NO_TTL, READING, TOLERANCE, UNKNOWN, lease_key};
 use super::check::{self, Expected};
 use super::keyspace::Fields;
-use super::mutex;
 use super::renew::{self, Renewal, extends_any};
-use super::reply::{Acquired, Released, held, remaining, unexpected};
+use super::reply::{Acquired, Released, remaining, unexpected};
 use super::{Args, KeyList, Keyspace, Merge, Operation, Raw, Script, scripts};
+use super::{Reply, mutex};
 use crate::error::Result;
 use crate::model::{HoldId, Name, Now, Ttl};
 
@@ -98,14 +98,6 @@ impl Operation for Read {
         (self.count == 1 && self.write_hold.is_none()).then_some(Merge::AcquireReaders)
     }
 
-    fn parse(raw: Raw) -> Result<Acquired> {
-        mutex::Acquire::parse(raw)
-    }
-
-    fn needs_replication(&self, reply: &Acquired) -> bool {
-        reply.is_held()
-    }
-
     fn apply(&self, state: &mut Keyspace, now: Now) -> Result<Acquired> {
         let (lock, [first, this]) = (self.name.as_str(), &self.keys);
         let fields = state.hash(lock)?;
@@ -171,14 +163,6 @@ impl Operation for Write {
         self.0.args_with(out, |out| {
             out.text(WRITING);
         });
-    }
-
-    fn parse(raw: Raw) -> Result<Acquired> {
-        mutex::Acquire::parse(raw)
-    }
-
-    fn needs_replication(&self, reply: &Acquired) -> bool {
-        reply.is_held()
     }
 
     fn apply(&self, state: &mut Keyspace, now: Now) -> Result<Acquired> {
@@ -293,10 +277,6 @@ impl Operation for Release {
         (self.target == 0 && self.first.is_some()).then_some(Merge::ReleaseReaders)
     }
 
-    fn parse(raw: Raw) -> Result<Released> {
-        mutex::Release::parse(raw)
-    }
-
     fn reports_loss(&self, released: &Released) -> bool {
         *released == Released::Gone
     }
@@ -400,10 +380,6 @@ impl Operation for Batch {
 
     fn args(&self, out: &mut Args<'_>) {
         self.renewals.iter().for_each(|renewal| renewal.args(out));
-    }
-
-    fn parse(raw: Raw) -> Result<Vec<bool>> {
-        held(raw)
     }
 
     fn needs_replication(&self, held: &Vec<bool>) -> bool {
@@ -518,10 +494,6 @@ impl Operation for ForceUnlock {
             .publish();
     }
 
-    fn parse(raw: Raw) -> Result<bool> {
-        mutex::ForceUnlock::parse(raw)
-    }
-
     fn apply(&self, state: &mut Keyspace, _now: Now) -> Result<bool> {
         let lock = self.name.as_str();
         let fields = validated_fields(state, lock)?;
@@ -606,6 +578,16 @@ impl Inspected {
     }
 }
 
+impl Reply for Inspected {
+    fn parse(raw: Raw) -> Result<Self> {
+        let items = raw.list()?;
+        let pttl = items.first().ok_or_else(|| unexpected(&Raw::Nil))?.int()?;
+        let field = |field: &[Raw]| Ok((field[0].text()?, field[1].text()?, field[2].int()?));
+        let fields = items[1..].chunks_exact(3).map(field);
+        Ok(Self::read(pttl, fields.collect::<Result<_>>()?))
+    }
+}
+
 impl Operation for Inspect {
     const SCRIPT: Script = scripts::RW_INSPECT;
     type Reply = Inspected;
@@ -616,14 +598,6 @@ impl Operation for Inspect {
 
     fn args(&self, out: &mut Args<'_>) {
         out.text(self.name.lease_key_prefix());
-    }
-
-    fn parse(raw: Raw) -> Result<Inspected> {
-        let items = raw.list()?;
-        let pttl = items.first().ok_or_else(|| unexpected(&Raw::Nil))?.int()?;
-        let field = |field: &[Raw]| Ok((field[0].text()?, field[1].text()?, field[2].int()?));
-        let fields = items[1..].chunks_exact(3).map(field);
-        Ok(Inspected::read(pttl, fields.collect::<Result<_>>()?))
     }
 
     fn apply(&self, state: &mut Keyspace, now: Now) -> Result<Inspected> {

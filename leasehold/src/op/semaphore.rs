@@ -1,7 +1,7 @@
 //! Semaphores in Redisson's format: the number of available permits under the name.
 
 use super::check::{self, overflow};
-use super::count::{IdempotencyKey, parse_previous, result_ttl_ms};
+use super::count::{IdempotencyKey, result_ttl_ms};
 use super::keyspace::Value;
 use super::number::stored_integer;
 use super::reply::{Acquired, GONE, Released};
@@ -33,17 +33,11 @@ impl Operation for Acquire {
     }
 
     fn parse(raw: Raw) -> Result<Acquired> {
-        match raw {
-            Raw::Nil => Ok(Acquired::Held(None)),
-            Raw::Int(GONE) => Ok(Acquired::Gone),
-            other => {
-                Ok(parse_previous(&other)?.map_or(Acquired::Missing, |_| Acquired::Busy(None)))
-            }
+        if let Raw::Nil | Raw::Int(GONE) = raw {
+            return raw.parse();
         }
-    }
-
-    fn needs_replication(&self, reply: &Acquired) -> bool {
-        reply.is_held()
+        let available: Option<i64> = raw.parse()?;
+        Ok(available.map_or(Acquired::Missing, |_| Acquired::Busy(None)))
     }
 
     fn apply(&self, state: &mut Keyspace, now: Now) -> Result<Acquired> {
@@ -87,10 +81,6 @@ impl Operation for Undo {
     fn args(&self, out: &mut Args<'_>) {
         out.number(result_ttl_ms());
         out.text(self.name.semaphore_channel()).publish();
-    }
-
-    fn parse(raw: Raw) -> Result<Released> {
-        Released::parse(&raw, "rollback")
     }
 
     fn apply(&self, state: &mut Keyspace, now: Now) -> Result<Released> {
@@ -142,10 +132,6 @@ impl Operation for Add {
         out.text(self.permits.to_string());
         out.number(self.if_exists.into()).number(result_ttl_ms());
         out.text(self.name.semaphore_channel()).publish();
-    }
-
-    fn parse(raw: Raw) -> Result<Released> {
-        Released::parse(&raw, "semaphore")
     }
 
     fn needs_replication(&self, _reply: &Self::Reply) -> bool {

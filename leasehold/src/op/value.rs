@@ -10,9 +10,9 @@ use percent_encoding::{AsciiSet, CONTROLS, percent_decode_str, percent_encode};
 
 use super::count::{IdempotencyKey, result_ttl_ms};
 use super::mutex::{self, UNLOCKED};
-use super::reply::{Acquired, Released, remaining, unexpected};
-use super::{Args, KeyList, Keyspace, Operation, Raw, Script, scripts};
-use crate::error::{Error, Result};
+use super::reply::{Acquired, Released, remaining};
+use super::{Args, KeyList, Keyspace, Operation, Raw, Reply, Script, scripts};
+use crate::error::Result;
 use crate::model::{ClientId, HoldId, Name, Now, Ttl};
 
 /// The size limit of a value, as in `read_value.lua`.
@@ -51,19 +51,6 @@ fn field<'a>(state: &'a Keyspace, key: &str, name: &str) -> Result<Option<&'a st
     Ok(state.hash(key)?.get(name).map(String::as_str))
 }
 
-fn optional_bytes(raw: Raw) -> Result<Option<Vec<u8>>> {
-    match raw {
-        Raw::Nil => Ok(None),
-        Raw::Bytes(bytes) => Ok(Some(bytes)),
-        other => Err(unexpected(&other)),
-    }
-}
-
-fn array<const N: usize>(raw: Raw) -> Result<[Raw; N]> {
-    let wrong_length = |_| Error::protocol("a script returned an array of the wrong length");
-    raw.list()?.try_into().map_err(wrong_length)
-}
-
 /// What a new holder finds. It has no `Debug`, because the value may be a secret.
 #[derive(Default)]
 pub(crate) struct Found {
@@ -78,6 +65,24 @@ pub(crate) struct Acquire {
     pub(crate) mutex: mutex::Acquire,
 }
 
+impl Reply for (Acquired, Found) {
+    fn parse(raw: Raw) -> Result<Self> {
+        if let Raw::Int(_) = raw {
+            return Ok((raw.parse()?, Found::default()));
+        }
+        let [token, value, abandoned] = raw.array()?;
+        let found = Found {
+            value: value.parse()?,
+            was_abandoned: abandoned.parse()?,
+        };
+        Ok((token.parse()?, found))
+    }
+
+    fn is_held(&self) -> bool {
+        self.0.is_held()
+    }
+}
+
 impl Operation for Acquire {
     const SCRIPT: Script = scripts::VALUE_ACQUIRE;
     type Reply = (Acquired, Found);
@@ -89,25 +94,6 @@ impl Operation for Acquire {
 
     fn args(&self, out: &mut Args<'_>) {
         self.mutex.args(out);
-    }
-
-    fn parse(raw: Raw) -> Result<Self::Reply> {
-        if let Raw::Int(_) = raw {
-            return Ok((mutex::Acquire::parse(raw)?, Found::default()));
-        }
-        let [token, value, abandoned] = array(raw)?;
-        let (value, was_abandoned) = (optional_bytes(value)?, abandoned.int()? == 1);
-        Ok((
-            mutex::Acquire::parse(token)?,
-            Found {
-                value,
-                was_abandoned,
-            },
-        ))
-    }
-
-    fn needs_replication(&self, (acquired, _): &Self::Reply) -> bool {
-        acquired.is_held()
     }
 
     fn apply(&self, state: &mut Keyspace, now: Now) -> Result<Self::Reply> {
@@ -162,6 +148,13 @@ impl Current {
     }
 }
 
+impl Reply for Current {
+    fn parse(raw: Raw) -> Result<Self> {
+        let [value, pttl] = raw.array()?;
+        Ok(Self::new(value.parse()?, pttl.int()?))
+    }
+}
+
 impl Operation for Read {
     const SCRIPT: Script = scripts::VALUE_READ;
     type Reply = Current;
@@ -172,11 +165,6 @@ impl Operation for Read {
     }
 
     fn args(&self, _out: &mut Args<'_>) {}
-
-    fn parse(raw: Raw) -> Result<Current> {
-        let [value, pttl] = array(raw)?;
-        Ok(Current::new(optional_bytes(value)?, pttl.int()?))
-    }
 
     fn needs_replication(&self, current: &Current) -> bool {
         self.mode != ReadMode::Inspect && current.value.is_some()
@@ -212,10 +200,6 @@ impl Operation for Release {
     fn args(&self, out: &mut Args<'_>) {
         out.text(self.hold.as_str()).number(self.is_undo.into());
         out.text(self.keys.lock.mutex_channel()).publish();
-    }
-
-    fn parse(raw: Raw) -> Result<Released> {
-        Released::parse(&raw, "release")
     }
 
     fn reports_loss(&self, released: &Released) -> bool {
@@ -315,10 +299,6 @@ impl Operation for Write {
         if let Some(value) = &self.update.value {
             out.bytes(value);
         }
-    }
-
-    fn parse(raw: Raw) -> Result<Released> {
-        mutex::Release::parse(raw)
     }
 
     fn needs_replication(&self, reply: &Released) -> bool {

@@ -11,7 +11,7 @@ use crate::error::Result;
 use crate::model::{HoldId, Name, Now};
 use crate::op::keyspace::Value;
 use crate::op::reply::{Acquired, Released};
-use crate::op::{Args, KeyList, Keyspace, Operation, Raw, Script, mutex, scripts};
+use crate::op::{Args, KeyList, Keyspace, Operation, Script, mutex, scripts};
 
 /// One writer's entry in the intents of a lock.
 #[derive(Clone, Debug)]
@@ -69,14 +69,6 @@ impl Operation for WriteOrWait {
         }
     }
 
-    fn parse(raw: Raw) -> Result<Acquired> {
-        Write::parse(raw)
-    }
-
-    fn needs_replication(&self, reply: &Acquired) -> bool {
-        reply.is_held()
-    }
-
     fn apply(&self, state: &mut Keyspace, now: Now) -> Result<Acquired> {
         let Intent { key, member } = &self.intent;
         let mut intents = state.sorted(key)?;
@@ -132,10 +124,6 @@ impl Operation for Withdraw {
             .text(&self.intent.member)
             .text(self.name.rw_channel())
             .publish();
-    }
-
-    fn parse(raw: Raw) -> Result<Released> {
-        Released::parse(&raw, "withdraw")
     }
 
     fn apply(&self, state: &mut Keyspace, now: Now) -> Result<Released> {

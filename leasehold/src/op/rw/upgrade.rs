@@ -6,7 +6,7 @@ use crate::error::Result;
 use crate::model::{HoldId, Now};
 use crate::op::keyspace::Fields;
 use crate::op::reply::{Acquired, remaining};
-use crate::op::{Args, KeyList, Keyspace, Operation, Raw, Script, fence, mutex, scripts};
+use crate::op::{Args, KeyList, Keyspace, Operation, Script, fence, mutex, scripts};
 
 /// A lock with more fields counts as busy without a search for expired readers.
 const MAX_FIELDS: usize = 128;
@@ -66,14 +66,6 @@ impl Operation for Upgrade {
         if let Some(counter) = &self.write.token_key {
             counter.ttl_arg(out);
         }
-    }
-
-    fn parse(raw: Raw) -> Result<Acquired> {
-        mutex::Acquire::parse(raw)
-    }
-
-    fn needs_replication(&self, reply: &Acquired) -> bool {
-        reply.is_held()
     }
 
     fn reports_loss(&self, reply: &Acquired) -> bool {
