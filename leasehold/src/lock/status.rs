@@ -9,7 +9,7 @@ use crate::engine::{Engine, MutexHolder};
 use crate::error::{Error, Result};
 use crate::model::{ClientId, HoldId, LockKind};
 use crate::op::record::Record;
-use crate::op::{any, rw};
+use crate::op::{HolderEntry, Inspected, rw};
 
 /// A snapshot of a lock's holders and waiters, or of the value of a semaphore, latch or counter.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -94,9 +94,9 @@ impl Status {
         })
     }
 
-    pub(super) fn from_any(name: String, state: any::Inspected) -> Self {
+    pub(super) fn from_any(name: String, state: Inspected) -> Self {
         let waiter = |hold: HoldId| Holder::new(hold, 0);
-        let holder = |entry: any::HolderEntry| Holder {
+        let holder = |entry: HolderEntry| Holder {
             exclusive: entry.exclusive,
             remaining: entry.remaining,
             ..Holder::new(entry.id, entry.count)

@@ -1,12 +1,12 @@
 //! Inspection of a name whose kind of lock is unknown.
 
-use std::time::Duration;
-
 use super::check::{self, Expected};
 use super::keyspace::Value;
 use super::permit::NEVER;
 use super::reply::{remaining, unexpected};
-use super::{Args, KeyList, Keyspace, Operation, Raw, Reply, Script, scripts};
+use super::{
+    Args, HolderEntry, Inspected, KeyList, Keyspace, Operation, Raw, Reply, Script, scripts,
+};
 use crate::error::Result;
 use crate::model::{HoldId, LockKind, Name, Now};
 
@@ -35,45 +35,6 @@ impl Inspect {
             permits: name.permits_key(),
         }
     }
-}
-
-/// The state of a lock of any kind.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) struct Inspected {
-    pub(crate) kind: LockKind,
-    /// The remaining TTL that all holds share, if there is one.
-    pub(crate) remaining: Option<Duration>,
-    /// The first [`MAX_ENTRIES`] holds.
-    pub(crate) holds: Vec<HolderEntry>,
-    /// The total number of holds.
-    pub(crate) holder_count: u64,
-    /// The first [`MAX_ENTRIES`] waiters of a fair lock.
-    pub(crate) waiters: Vec<HoldId>,
-    /// The total number of waiters.
-    pub(crate) waiter_count: u64,
-    /// The value of a number, as a string so that no digit is lost.
-    pub(crate) number: Option<String>,
-}
-
-impl Inspected {
-    pub(crate) fn is_truncated(&self) -> bool {
-        self.holder_count > self.holds.len() as u64
-    }
-
-    pub(crate) fn may_have(&self, hold: &HoldId) -> bool {
-        self.is_truncated() || self.holds.iter().any(|entry| entry.id == *hold)
-    }
-}
-
-/// One hold of a lock of any kind.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) struct HolderEntry {
-    pub(crate) id: HoldId,
-    pub(crate) count: u64,
-    /// Whether the hold excludes all others.
-    pub(crate) exclusive: bool,
-    /// The remaining TTL, if the hold has one of its own.
-    pub(crate) remaining: Option<Duration>,
 }
 
 /// The script's reply, before the kind of lock is inferred.

@@ -11,6 +11,7 @@ pub(crate) mod counter;
 pub(crate) mod election;
 pub(crate) mod fair;
 pub(crate) mod fence;
+mod inspected;
 pub(crate) mod job;
 pub(crate) mod job_record;
 pub(crate) mod keyspace;
@@ -33,6 +34,7 @@ pub(crate) mod semaphore;
 pub(crate) mod value;
 
 pub(crate) use check::wrong_type;
+pub(crate) use inspected::{HolderEntry, Inspected};
 pub(crate) use keyspace::Keyspace;
 pub(crate) use operation::{Args, KeyList, Merge, Native, Operation};
 pub(crate) use reply::{Raw, Reply};

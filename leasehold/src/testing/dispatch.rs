@@ -8,7 +8,7 @@ use crate::client::Client;
 use crate::error::Result;
 use crate::model::{HoldId, Name, Ttl};
 use crate::op::fence::TokenKey;
-use crate::op::{MERGED_SCRIPTS, SCRIPTS, any, multi, mutex, renew};
+use crate::op::{Inspected, MERGED_SCRIPTS, SCRIPTS, any, multi, mutex, renew};
 
 /// Runs one raw operation on the client's store.
 ///
@@ -101,7 +101,7 @@ async fn acquire(
     run(client, &op, acquired).await
 }
 
-fn any_inspected(state: &Option<any::Inspected>) -> Reply {
+fn any_inspected(state: &Option<Inspected>) -> Reply {
     let Some(state) = state else {
         return debug_reply(state);
     };

@@ -16,7 +16,7 @@ use crate::engine::state::Engine;
 use crate::error::{Error, Refusal, Result};
 use crate::model::{Examined, HoldId, LeaseTerm, LockKind, Name, Ttl};
 use crate::op::reply::Released;
-use crate::op::{any, permit, rw};
+use crate::op::{HolderEntry, Inspected, any, permit, rw};
 use crate::store::{Outcome, RequestOptions, Store};
 
 pub(crate) use records::Records;
@@ -24,7 +24,7 @@ pub(crate) use scan::Scanner;
 pub(crate) use wait::wait_until_free;
 
 /// Reads a lock whose kind is not known.
-pub(crate) async fn inspect(engine: &Engine, name: &Name) -> Result<Option<any::Inspected>> {
+pub(crate) async fn inspect(engine: &Engine, name: &Name) -> Result<Option<Inspected>> {
     let mut found = engine.execute(any::Inspect::new(name)).await?;
     if let Some(lock) = &mut found {
         omit_expired_readers(engine, name, lock).await?;
@@ -34,11 +34,7 @@ pub(crate) async fn inspect(engine: &Engine, name: &Name) -> Result<Option<any::
 
 /// An expired reader stays in the lock's key while another hold keeps that alive. Finding it reads
 /// every lease, so a lock with a truncated list of holds is left as it is.
-async fn omit_expired_readers(
-    engine: &Engine,
-    name: &Name,
-    lock: &mut any::Inspected,
-) -> Result<()> {
+async fn omit_expired_readers(engine: &Engine, name: &Name, lock: &mut Inspected) -> Result<()> {
     if lock.kind != LockKind::ReadWrite || lock.holder_count < 2 || lock.is_truncated() {
         return Ok(());
     }
@@ -50,7 +46,7 @@ async fn omit_expired_readers(
     if live.is_empty() {
         return Ok(());
     }
-    let entry = |hold: rw::HoldState| any::HolderEntry {
+    let entry = |hold: rw::HoldState| HolderEntry {
         id: hold.hold,
         count: hold.count,
         exclusive: hold.writes,
@@ -157,7 +153,7 @@ pub(crate) async fn force_unlock_hold(engine: &Engine, name: &Name, hold: &HoldI
 
 /// Releases as many permits as `semaphore` had acquired, one page of holders at a time. The limit
 /// makes the call end even if other clients keep acquiring permits.
-async fn release_permits(engine: &Engine, name: &Name, semaphore: any::Inspected) -> Result<()> {
+async fn release_permits(engine: &Engine, name: &Name, semaphore: Inspected) -> Result<()> {
     let (mut remaining, mut page) = (semaphore.holder_count, semaphore.holds);
     while remaining > 0 && !page.is_empty() {
         if let Some(foreign) = page.iter().find(|holder| holder.id.permits().is_none()) {

@@ -10,7 +10,7 @@ use crate::engine::base::retry::retry;
 use crate::engine::state::Engine;
 use crate::error::{Error, Result};
 use crate::model::{ClientId, LockKind};
-use crate::op::any::Inspected;
+use crate::op::Inspected;
 use crate::store::{Cursor, KeyPage, Masters, Outcome, PAGE_SIZE, glob};
 use crate::sync::task;
 
