@@ -7,7 +7,7 @@ use crate::engine::admin;
 #[cfg(doc)]
 use crate::error::Error;
 use crate::error::Result;
-use crate::lock::{Scan, Status, add_client_details};
+use crate::lock::{Scan, Status};
 use crate::model::{Examined, HoldId};
 
 impl Client {
@@ -42,9 +42,7 @@ impl Client {
     #[doc(alias = "isExists")]
     #[doc(alias = "inspect")]
     pub async fn status(&self, name: &str) -> Result<Option<Status>> {
-        let mut status = Status::read(self.engine(), name).await?;
-        add_client_details(self.engine(), status.as_mut_slice()).await?;
-        Ok(status)
+        Status::read(self.engine(), name).await
     }
 
     /// Lists the held locks whose names match `pattern`, sorted by name.

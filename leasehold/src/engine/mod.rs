@@ -30,7 +30,6 @@ pub(crate) use acquire::existing_hold::{adopt, downgrade, extend};
 pub(crate) use acquire::mistakes::check_size;
 pub(crate) use acquire::upgrade::try_upgrade;
 pub(crate) use admin::live_check;
-pub(crate) use base::dispatch::MutexHolder;
 pub(crate) use base::kind::Kind;
 pub(crate) use base::request::{AcquireRequest, MIN_REQUEST_TIME, WaitLimit};
 pub(crate) use base::value_state::Ending;

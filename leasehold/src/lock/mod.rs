@@ -54,7 +54,6 @@ pub use repeated_work::WorkResult;
 pub use rw_lock::RwLock;
 pub use scan::Scan;
 pub use semaphore::Semaphore;
-pub(crate) use status::add_client_details;
 pub use status::{Holder, Status};
 pub use value_guard::ValueGuard;
 pub use value_mutex::ValueMutex;

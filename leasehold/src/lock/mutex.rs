@@ -10,7 +10,7 @@ use super::guard::MutexGuard;
 use super::lease::Lease;
 use super::options::{LockOptions, WAIT_ENDED};
 use super::setters::setters;
-use super::status::{Holder, Status, add_client_details};
+use super::status::{Holder, Status};
 use super::try_with::try_with;
 use crate::engine::{self, AcquireRequest, Engine, Kind, WaitLimit, admin};
 use crate::error::{Error, Result};
@@ -468,7 +468,7 @@ impl<O: Order> Mutex<O> {
     /// Returns the same errors as [`status`](Self::status).
     #[doc(alias = "isLocked")]
     pub async fn is_locked(&self) -> Result<bool> {
-        Ok(self.inspect().await?.is_some())
+        Ok(!self.options.inspect(self.kind).await?.holds.is_empty())
     }
 
     /// Queries the store and returns `true` if `who`, a [`HoldId`] or [`Owner`], holds the lock.
@@ -493,9 +493,8 @@ impl<O: Order> Mutex<O> {
     #[doc(alias = "getHoldCount")]
     pub async fn hold_count(&self, who: &impl Identity) -> Result<u64> {
         let hold = self.options.hold_id(self.kind, who)?;
-        let holders = self.inspect().await?.map(|status| status.holders);
-        let mut holders = holders.into_iter().flatten();
-        let held = holders.find(|holder| Some(&holder.hold) == hold.as_ref());
+        let mut holds = self.options.inspect(self.kind).await?.holds.into_iter();
+        let held = holds.find(|entry| Some(&entry.id) == hold.as_ref());
         Ok(held.map_or(0, |holder| holder.count))
     }
 
@@ -569,7 +568,7 @@ impl<O: Order> Mutex<O> {
     #[doc(alias = "remainTimeToLive")]
     #[doc(alias = "PTTL")]
     pub async fn remaining(&self) -> Result<Option<Duration>> {
-        Ok(self.inspect().await?.and_then(|status| status.remaining))
+        Ok(self.options.inspect(self.kind).await?.remaining)
     }
 
     /// Returns the lock's holder and remaining TTL, or `None` if it is free.
@@ -589,9 +588,7 @@ impl<O: Order> Mutex<O> {
             let kinds = [LockKind::Mutex, LockKind::Fair];
             return Status::read_expecting(&self.options, &kinds).await;
         }
-        let mut status = self.inspect().await?;
-        add_client_details(&self.options.engine, status.as_mut_slice()).await?;
-        Ok(status)
+        Status::read_as(&self.options, self.kind).await
     }
 
     /// Returns the lock's holders and their client details, or an empty list if it is free.
@@ -621,17 +618,6 @@ impl<O: Order> Mutex<O> {
     pub async fn holders(&self) -> Result<Vec<Holder>> {
         let status = self.status().await?;
         Ok(status.map_or_else(Vec::new, |status| status.holders))
-    }
-
-    async fn inspect(&self) -> Result<Option<Status>> {
-        let holder =
-            admin::mutex_holder(&self.options.engine, self.kind, &self.options.key()?).await?;
-        let kind = if self.kind == Kind::Plain {
-            LockKind::Plain
-        } else {
-            LockKind::Mutex
-        };
-        Ok(holder.map(|holder| Status::from_mutex(&self.options.name, kind, holder)))
     }
 
     async fn acquire(&self, limit: WaitLimit) -> Result<Option<MutexGuard>> {

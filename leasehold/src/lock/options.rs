@@ -9,8 +9,8 @@ use crate::error::{Error, Result};
 use crate::model::{
     Backoff, HoldId, Identity, IdentityRef, LeaseTerm, Name, Owner, Ttl, WaiterTtl,
 };
-use crate::op::Operation;
 use crate::op::count::IDEMPOTENCY_TTL;
+use crate::op::{Inspected, Operation};
 
 /// The error for a wait without a timeout that ends without a grant.
 pub(super) const WAIT_ENDED: Error = Error::Closed("the wait ended before it succeeded");
@@ -112,6 +112,10 @@ impl LockOptions {
     ) -> Result<Option<OwnedHold>> {
         let grant = engine::acquire(&self.engine, request, limit).await?;
         Ok(grant.map(|grant| grant.hold))
+    }
+
+    pub(super) async fn inspect(&self, kind: Kind) -> Result<Inspected> {
+        engine::admin::inspect_as(&self.engine, kind, &self.key()?).await
     }
 
     /// Returns the limit of a call that has no timeout.

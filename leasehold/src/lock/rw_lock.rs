@@ -8,14 +8,14 @@ use super::guard::{ReadGuard, WriteGuard};
 use super::lease::Lease;
 use super::options::{LockOptions, WAIT_ENDED};
 use super::setters::setters;
-use super::status::{Holder, Status, add_client_details};
+use super::status::{Holder, Status};
 use super::try_with::try_with;
 use crate::engine::{self, Engine, Kind, OwnedHold, WaitLimit, admin};
 use crate::error::{Error, Result};
 #[cfg(doc)]
 use crate::model::Owner;
 use crate::model::{HoldId, Identity};
-use crate::op::rw;
+use crate::op::Inspected;
 
 /// A distributed lock that allows many readers or one writer, across processes and hosts.
 ///
@@ -386,7 +386,8 @@ impl RwLock {
     /// Returns the same errors as [`status`](Self::status).
     #[doc(alias = "isLocked")]
     pub async fn is_read_locked(&self) -> Result<bool> {
-        Ok(self.inspect().await?.holds.iter().any(|hold| !hold.writes))
+        let holds = self.inspect().await?.holds;
+        Ok(holds.iter().any(|hold| !hold.exclusive))
     }
 
     /// Returns `true` if the write lock is currently held.
@@ -396,7 +397,8 @@ impl RwLock {
     /// Returns the same errors as [`status`](Self::status).
     #[doc(alias = "isLocked")]
     pub async fn is_write_locked(&self) -> Result<bool> {
-        Ok(self.inspect().await?.holds.iter().any(|hold| hold.writes))
+        let holds = self.inspect().await?.holds;
+        Ok(holds.iter().any(|hold| hold.exclusive))
     }
 
     /// Returns the reentrant read lock count of `who`, a [`HoldId`] or [`Owner`].
@@ -473,10 +475,7 @@ impl RwLock {
     /// Returns [`Error::Protocol`] if the key is not a read-write lock, or another [`Error`] if the
     /// request fails.
     pub async fn status(&self) -> Result<Option<Status>> {
-        let state = self.inspect().await?;
-        let mut status = Status::from_rw(&self.options.name, state);
-        add_client_details(&self.options.engine, status.as_mut_slice()).await?;
-        Ok(status)
+        Status::read_as(&self.options, Kind::Write).await
     }
 
     /// Returns the lock's holders with the writer first, or an empty list if it is free.
@@ -489,8 +488,8 @@ impl RwLock {
         Ok(status.map_or_else(Vec::new, |status| status.holders))
     }
 
-    async fn inspect(&self) -> Result<rw::Inspected> {
-        self.options.execute(|name| rw::Inspect { name }).await
+    async fn inspect(&self) -> Result<Inspected> {
+        self.options.inspect(Kind::Write).await
     }
 
     async fn count(&self, kind: Kind, who: &impl Identity) -> Result<u64> {

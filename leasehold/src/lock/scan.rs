@@ -44,16 +44,9 @@ impl Scan {
     ///
     /// This method is cancel safe: if the future is dropped, the next call repeats its work.
     pub async fn next_page(&mut self) -> Result<Option<Vec<Status>>> {
-        let Some(locks) = self.0.next_page().await? else {
-            return Ok(None);
-        };
-        let mut page = Vec::with_capacity(locks.len());
-        for (name, lock) in locks {
-            let mut status = Status::from_any(name, lock);
-            status.set_clients(self.0.engine(), self.0.records());
-            page.push(status);
-        }
-        Ok(Some(page))
+        let page = self.0.next_page().await?;
+        let status = |(name, lock)| Status::new(name, lock, self.0.engine(), self.0.records());
+        Ok(page.map(|locks| locks.into_iter().map(status).collect()))
     }
 
     /// Returns an estimate of the number of keys visited so far, for a progress display.

@@ -5,11 +5,11 @@ use std::time::{Duration, SystemTime};
 
 use super::options::LockOptions;
 use crate::engine::admin::{self, Records};
-use crate::engine::{Engine, MutexHolder};
+use crate::engine::{Engine, Kind};
 use crate::error::{Error, Result};
-use crate::model::{ClientId, HoldId, LockKind};
+use crate::model::{HoldId, LockKind};
 use crate::op::record::Record;
-use crate::op::{HolderEntry, Inspected, rw};
+use crate::op::{HolderEntry, Inspected};
 
 /// A snapshot of a lock's holders and waiters, or of the value of a semaphore, latch or counter.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -47,10 +47,10 @@ impl Status {
         self.holding == 0
     }
 
-    /// Reads the status of a lock of any kind, without client details.
+    /// Reads a lock of any kind, with the details of its holders and waiters.
     pub(crate) async fn read(engine: &Engine, name: &str) -> Result<Option<Self>> {
-        let state = admin::inspect(engine, &engine.name(name)?).await?;
-        Ok(state.map(|state| Self::from_any(name.to_owned(), state)))
+        let lock = admin::inspect(engine, &engine.name(name)?).await?;
+        Self::with_clients(engine, name, lock).await
     }
 
     /// Reads the status of a handle's lock, with client details. Fails unless it is one of `kinds`.
@@ -58,7 +58,7 @@ impl Status {
         options: &LockOptions,
         kinds: &[LockKind],
     ) -> Result<Option<Self>> {
-        let mut status = Self::read(&options.engine, &options.name).await?;
+        let status = Self::read(&options.engine, &options.name).await?;
         if let Some(Self { name, kind, .. }) = &status
             && !kinds.contains(kind)
         {
@@ -67,81 +67,48 @@ impl Status {
                  name for each kind"
             )));
         }
-        add_client_details(&options.engine, status.as_mut_slice()).await?;
         Ok(status)
     }
 
-    pub(super) fn from_mutex(name: &str, kind: LockKind, holder: MutexHolder) -> Self {
-        let remaining = holder.remaining;
-        Self::with_holder(name, kind, Holder::new(holder.id, holder.count), remaining)
+    /// Reads a mutex or a read-write lock, with the details of its holders. A writer comes first.
+    pub(super) async fn read_as(options: &LockOptions, kind: Kind) -> Result<Option<Self>> {
+        let mut lock = options.inspect(kind).await?;
+        lock.holds.sort_by_key(|hold| !hold.exclusive);
+        let lock = Some(lock).filter(|lock| !lock.holds.is_empty());
+        Self::with_clients(&options.engine, &options.name, lock).await
     }
 
-    /// Returns `None` if the lock is free. The writer is listed first.
-    pub(super) fn from_rw(name: &str, state: rw::Inspected) -> Option<Self> {
-        let holder = |state: rw::HoldState| Holder {
-            exclusive: state.writes,
-            // A writer shares the lock's TTL.
-            remaining: state.remaining.filter(|_| !state.writes),
-            ..Holder::new(state.hold, state.count)
-        };
-        let mut holders: Vec<_> = state.holds.into_iter().map(holder).collect();
-        holders.sort_by_key(|holder| !holder.exclusive);
-        let first = holders.first().cloned()?;
-        Some(Self {
-            holding: holders.len() as u64,
-            holders,
-            ..Self::with_holder(name, LockKind::ReadWrite, first, state.remaining)
-        })
+    async fn with_clients(
+        engine: &Engine,
+        name: &str,
+        lock: Option<Inspected>,
+    ) -> Result<Option<Self>> {
+        let mut records = Records::default();
+        records
+            .load(engine, lock.iter().flat_map(Inspected::clients).collect())
+            .await?;
+        Ok(lock.map(|lock| Self::new(name.to_owned(), lock, engine, &records)))
     }
 
-    pub(super) fn from_any(name: String, state: Inspected) -> Self {
-        let waiter = |hold: HoldId| Holder::new(hold, 0);
+    pub(super) fn new(name: String, lock: Inspected, engine: &Engine, records: &Records) -> Self {
+        let waiter = |hold| Holder::new(hold, records);
         let holder = |entry: HolderEntry| Holder {
+            count: entry.count,
             exclusive: entry.exclusive,
             remaining: entry.remaining,
-            ..Holder::new(entry.id, entry.count)
+            held_for: records.age(engine, &entry.id),
+            hold_file: admin::sustaining_file(engine, &entry.id),
+            ..waiter(entry.id)
         };
         Self {
             name,
-            kind: state.kind,
-            holders: state.holds.into_iter().map(holder).collect(),
-            holding: state.holder_count,
-            remaining: state.remaining,
-            waiters: state.waiters.into_iter().map(waiter).collect(),
-            waiting: state.waiter_count,
-            number: state.number,
-        }
-    }
-
-    /// Copies the client details of the holders and waiters from `records`.
-    pub(super) fn set_clients(&mut self, engine: &Engine, records: &Records) {
-        for holder in &mut self.holders {
-            holder.held_for = records.age(engine, &holder.hold);
-            holder.hold_file = admin::sustaining_file(engine, &holder.hold);
-        }
-        for holder in self.holders.iter_mut().chain(&mut self.waiters) {
-            if let Some(record) = records.get(&holder.hold) {
-                holder.set_client(record);
-            }
-        }
-    }
-
-    /// Creates the status of a lock with one holder.
-    fn with_holder(
-        name: &str,
-        kind: LockKind,
-        holder: Holder,
-        remaining: Option<Duration>,
-    ) -> Self {
-        Self {
-            name: name.to_owned(),
-            kind,
-            holders: vec![holder],
-            holding: 1,
-            remaining,
-            waiters: vec![],
-            waiting: 0,
-            number: None,
+            kind: lock.kind,
+            holders: lock.holds.into_iter().map(holder).collect(),
+            holding: lock.holder_count,
+            remaining: lock.remaining,
+            waiters: lock.waiters.into_iter().map(waiter).collect(),
+            waiting: lock.waiter_count,
+            number: lock.number,
         }
     }
 }
@@ -192,43 +159,23 @@ pub struct Holder {
 }
 
 impl Holder {
-    fn new(hold: HoldId, count: u64) -> Self {
+    /// Describes the client of `hold`, with the count of a waiter.
+    fn new(hold: HoldId, records: &Records) -> Self {
+        let unknown = Record::default();
+        let client = records.get(&hold).unwrap_or(&unknown);
+        let to_time = |ms| SystemTime::UNIX_EPOCH.checked_add(Duration::from_millis(ms));
         Self {
             hold,
-            count,
+            count: 0,
             exclusive: true,
             remaining: None,
-            host: None,
-            pid: None,
-            program: None,
-            label: None,
-            since: None,
+            host: client.host.clone(),
+            pid: client.pid,
+            program: client.program.clone(),
+            label: client.label.clone(),
+            since: client.since.and_then(to_time),
             held_for: None,
             hold_file: None,
         }
     }
-
-    /// Copies the client details from its record.
-    fn set_client(&mut self, record: &Record) {
-        let to_time = |ms| SystemTime::UNIX_EPOCH.checked_add(Duration::from_millis(ms));
-        self.host.clone_from(&record.host);
-        self.pid = record.pid;
-        self.program.clone_from(&record.program);
-        self.label.clone_from(&record.label);
-        self.since = record.since.and_then(to_time);
-    }
-}
-
-/// Fills in the client details of all holders and waiters, reading each client's record once.
-pub(crate) async fn add_client_details(engine: &Engine, statuses: &mut [Status]) -> Result<()> {
-    let clients = (statuses.iter())
-        .flat_map(|status| status.holders.iter().chain(&status.waiters))
-        .filter_map(|holder| ClientId::of(&holder.hold))
-        .collect();
-    let mut records = Records::default();
-    records.load(engine, clients).await?;
-    for status in statuses {
-        status.set_clients(engine, &records);
-    }
-    Ok(())
 }

@@ -4,9 +4,7 @@ use super::check::{self, Expected};
 use super::keyspace::Value;
 use super::permit::NEVER;
 use super::reply::{remaining, unexpected};
-use super::{
-    Args, HolderEntry, Inspected, KeyList, Keyspace, Operation, Raw, Reply, Script, scripts,
-};
+use super::{Args, HolderEntry, Inspected, KeyList, Keyspace, Operation, Raw, Script, scripts};
 use crate::error::Result;
 use crate::model::{HoldId, LockKind, Name, Now};
 
@@ -86,7 +84,7 @@ impl Snapshot {
             (Some(text), _) => (
                 LockKind::Plain,
                 1,
-                vec![HolderEntry::exclusive(text, "1").ok_or_else(not_a_lock)?],
+                vec![HolderEntry::of_field(text, "1").ok_or_else(not_a_lock)?],
             ),
             (None, Some("read" | "write")) => {
                 let holds = self.fields.iter().filter(|(field, _)| field != "mode");
@@ -102,7 +100,7 @@ impl Snapshot {
                     _ => LockKind::Fair,
                 };
                 let holds = self.fields.iter();
-                let holds = holds.map(|(field, count)| HolderEntry::exclusive(field, count));
+                let holds = holds.map(|(field, count)| HolderEntry::of_field(field, count));
                 (
                     kind,
                     self.size,
@@ -125,16 +123,11 @@ impl Snapshot {
 
 impl HolderEntry {
     /// Parses an exclusive hold.
-    fn exclusive(field: &str, count: &str) -> Option<Self> {
+    fn of_field(field: &str, count: &str) -> Option<Self> {
         // The script truncates a longer field.
         let is_hold = field.len() <= MAX_VALUE_LEN && HoldId::is_lock_hold(field);
         let count = check::hold_count(count).filter(|_| is_hold)?;
-        Some(Self {
-            id: HoldId::found(field),
-            count,
-            exclusive: true,
-            remaining: None,
-        })
+        Some(Self::exclusive(HoldId::found(field), count))
     }
 
     /// Parses a read or write hold.
@@ -142,7 +135,7 @@ impl HolderEntry {
         let writer = field.strip_suffix(WRITE_SUFFIX);
         Some(Self {
             exclusive: writer.is_some(),
-            ..Self::exclusive(writer.unwrap_or(field), count)?
+            ..Self::of_field(writer.unwrap_or(field), count)?
         })
     }
 
@@ -154,6 +147,7 @@ impl HolderEntry {
             exclusive: false,
             // A score this late means that the permit never expires.
             remaining: remaining(left).filter(|_| left < NEVER / 2),
+            is_certain: true,
         };
         let mut runs: Vec<(u128, u16, i64)> = vec![];
         let mut others = vec![];
@@ -173,8 +167,19 @@ impl HolderEntry {
     }
 }
 
-impl Reply for Option<Inspected> {
-    fn parse(raw: Raw) -> Result<Self> {
+impl Operation for Inspect {
+    const SCRIPT: Script = scripts::ANY_INSPECT;
+    type Reply = Option<Inspected>;
+
+    fn keys(&self) -> KeyList<'_> {
+        KeyList::from_slice(&[self.name.as_str(), &self.queue, &self.permits])
+    }
+
+    fn args(&self, out: &mut Args<'_>) {
+        out.text(MAX_ENTRIES.to_string());
+    }
+
+    fn parse(raw: Raw) -> Result<Option<Inspected>> {
         let [pttl, text, expired, acquired, permits, rest @ ..] = raw.array::<11>()?;
         let [mode, size, fields, waiting, line, key] = rest;
         let found = Snapshot {
@@ -190,19 +195,6 @@ impl Reply for Option<Inspected> {
             line: line.parse()?,
         };
         found.classify(&key.text()?)
-    }
-}
-
-impl Operation for Inspect {
-    const SCRIPT: Script = scripts::ANY_INSPECT;
-    type Reply = Option<Inspected>;
-
-    fn keys(&self) -> KeyList<'_> {
-        KeyList::from_slice(&[self.name.as_str(), &self.queue, &self.permits])
-    }
-
-    fn args(&self, out: &mut Args<'_>) {
-        out.text(MAX_ENTRIES.to_string());
     }
 
     fn apply(&self, state: &mut Keyspace, now: Now) -> Result<Option<Inspected>> {

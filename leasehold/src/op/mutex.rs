@@ -1,14 +1,15 @@
 //! The reentrant mutex in Redisson's format: a hash that maps the hold ID to its count.
 
-use std::time::Duration;
-
 use super::check::{self, Expected};
 use super::fence::{TokenKey, token};
 use super::number::parse_integer;
 use super::reply::{Acquired, Released, remaining, unexpected};
-use super::{Args, KeyList, Keyspace, Merge, Native, Operation, Raw, Reply, Script, scripts};
+use super::{
+    Args, HolderEntry, Inspected, KeyList, Keyspace, Merge, Native, Operation, Raw, Reply, Script,
+    scripts,
+};
 use crate::error::Result;
-use crate::model::{HoldId, Name, Now, Ttl, Wire};
+use crate::model::{HoldId, LockKind, Name, Now, Ttl, Wire};
 
 /// The payload that is published when a lock is released.
 pub(super) const UNLOCKED: &str = Native::PAYLOAD;
@@ -199,50 +200,21 @@ pub(crate) struct Inspect {
     pub(crate) name: Name,
 }
 
-/// The state of a mutex.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) struct Inspected {
-    /// The TTL as `PTTL` returns it.
-    pub(crate) pttl: i64,
-    /// The fields and their values. A held mutex has exactly one.
-    pub(crate) fields: Vec<(String, String)>,
-}
-
-impl Inspected {
-    /// Returns the remaining TTL, if there is one.
-    pub(crate) fn remaining(&self) -> Option<Duration> {
-        remaining(self.pttl)
-    }
-
-    /// Returns the count of a hold, or 0 if it does not hold the lock.
-    pub(crate) fn count_of(&self, hold: &HoldId) -> u64 {
-        let count = |(field, count): &(String, String)| {
-            (field == hold.as_str()).then(|| count.parse().unwrap_or(0))
-        };
-        self.fields.iter().find_map(count).unwrap_or(0)
-    }
-
-    /// Returns the hold ID and its count, if the mutex is held.
-    pub(crate) fn holder(&self) -> Result<Option<(HoldId, u64)>> {
-        let Some((field, count)) = self.fields.first() else {
-            return Ok(None);
-        };
-        Ok(Some((
-            HoldId::found(field),
-            parse_integer(count)?.unsigned_abs(),
-        )))
-    }
-}
-
+/// Parses the state of a mutex. The other kinds of lock have replies of their own.
 impl Reply for Inspected {
     fn parse(raw: Raw) -> Result<Self> {
-        let (pttl, fields) = match raw.list()?.as_slice() {
+        let (pttl, holds) = match raw.list()?.as_slice() {
             [pttl] => (pttl.int()?, vec![]),
-            [pttl, field, count] => (pttl.int()?, vec![(field.text()?, count.text()?)]),
+            [pttl, field, count] => (pttl.int()?, vec![holder(&field.text()?, &count.text()?)?]),
             other => return Err(unexpected(other)),
         };
-        Ok(Self { pttl, fields })
+        Ok(Self::new(LockKind::Mutex, pttl, holds))
     }
+}
+
+fn holder(field: &str, count: &str) -> Result<HolderEntry> {
+    let count = parse_integer(count)?.unsigned_abs();
+    Ok(HolderEntry::exclusive(HoldId::found(field), count))
 }
 
 impl Operation for Inspect {
@@ -261,10 +233,10 @@ impl Operation for Inspect {
         if !fields.is_empty() && !is_mutex(fields) {
             return Err(Expected::Mutex.at(key));
         }
-        Ok(Inspected {
-            pttl: state.pttl(key, now.mono_ms),
-            fields: fields.clone().into_iter().collect(),
-        })
+        let holds = fields.iter().map(|(field, count)| holder(field, count));
+        let holds = holds.collect::<Result<_>>()?;
+        let pttl = state.pttl(key, now.mono_ms);
+        Ok(Inspected::new(LockKind::Mutex, pttl, holds))
     }
 }
 

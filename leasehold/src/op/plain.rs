@@ -1,15 +1,15 @@
 //! The plain lock format that many libraries use: a string that identifies the holder.
 
-use std::time::Duration;
-
 use super::check::Expected;
 use super::fence::{TokenKey, token};
 use super::mutex::UNLOCKED;
 use super::renew::{Renewal, extends_any};
 use super::reply::{Acquired, Released, remaining, unexpected};
-use super::{Args, KeyList, Keyspace, Merge, Native, Operation, Raw, Reply, Script, scripts};
+use super::{
+    Args, HolderEntry, Inspected, KeyList, Keyspace, Merge, Native, Operation, Raw, Script, scripts,
+};
 use crate::error::Result;
-use crate::model::{HoldId, Name, Now, Ttl, Wire};
+use crate::model::{HoldId, LockKind, Name, Now, Ttl, Wire};
 
 /// A longer string is application data, not a lock.
 const MAX_VALUE_LEN: usize = 1024;
@@ -196,49 +196,12 @@ pub(crate) struct Inspect {
     pub(crate) name: Name,
 }
 
-/// The state of a plain lock.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) struct Inspected {
-    pttl: i64,
-    /// The holder's value in printable form.
-    pub(crate) holder: Option<HoldId>,
-    /// Whether `holder` had to be escaped, in which case it differs from the stored value.
-    escaped: bool,
-}
-
-impl Inspected {
-    /// Returns the remaining TTL, if there is one.
-    pub(crate) fn remaining(&self) -> Option<Duration> {
-        remaining(self.pttl)
-    }
-
-    /// Returns `true` if the stored value is exactly `hold`.
-    pub(crate) fn is_held_by(&self, hold: &HoldId) -> bool {
-        !self.escaped && self.holder.as_ref() == Some(hold)
-    }
-
-    fn of(pttl: i64, value: Option<&[u8]>) -> Self {
-        let holder = value.map(printable);
-        let bytes = holder
-            .as_ref()
-            .map(|printable| printable.as_str().as_bytes());
-        let escaped = bytes != value;
-        Self {
-            pttl,
-            holder,
-            escaped,
-        }
-    }
-}
-
-impl Reply for Inspected {
-    fn parse(raw: Raw) -> Result<Self> {
-        match raw.list()?.as_slice() {
-            [Raw::Int(pttl)] => Ok(Self::of(*pttl, None)),
-            [Raw::Int(pttl), Raw::Bytes(value)] => Ok(Self::of(*pttl, Some(value))),
-            other => Err(unexpected(other)),
-        }
-    }
+fn inspected(pttl: i64, value: Option<&[u8]>) -> Inspected {
+    let holder = value.map(printable).map(|id| HolderEntry {
+        is_certain: Some(id.as_str().as_bytes()) == value,
+        ..HolderEntry::exclusive(id, 1)
+    });
+    Inspected::new(LockKind::Plain, pttl, Vec::from_iter(holder))
 }
 
 impl Operation for Inspect {
@@ -251,6 +214,14 @@ impl Operation for Inspect {
 
     fn args(&self, _out: &mut Args<'_>) {}
 
+    fn parse(raw: Raw) -> Result<Inspected> {
+        match raw.list()?.as_slice() {
+            [Raw::Int(pttl)] => Ok(inspected(*pttl, None)),
+            [Raw::Int(pttl), Raw::Bytes(value)] => Ok(inspected(*pttl, Some(value))),
+            other => Err(unexpected(other)),
+        }
+    }
+
     fn apply(&self, state: &mut Keyspace, now: Now) -> Result<Inspected> {
         let key = self.name.as_str();
         let value = state.text(key)?;
@@ -258,7 +229,7 @@ impl Operation for Inspect {
             return Err(Expected::Mutex.at(key));
         }
         let pttl = state.pttl(key, now.mono_ms);
-        Ok(Inspected::of(pttl, value.map(str::as_bytes)))
+        Ok(inspected(pttl, value.map(str::as_bytes)))
     }
 }
 
@@ -287,7 +258,7 @@ mod tests {
         let raw = |value: &[u8]| Raw::List(vec![Raw::Int(1000), Raw::Bytes(value.to_vec())]);
         let held = |value: &[u8]| {
             let inspected = Inspect::parse(raw(value)).unwrap();
-            inspected.is_held_by(inspected.holder.as_ref().unwrap())
+            inspected.find(&inspected.holds[0].id, true).is_some()
         };
         assert!(held(b"token"));
         assert!(held(br"\xff"));

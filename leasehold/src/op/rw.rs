@@ -8,17 +8,17 @@ pub(crate) mod intent;
 mod leases;
 pub(crate) mod upgrade;
 
-use std::time::Duration;
-
 use self::leases::{EXPIRED, MAX_LEASES, MODE, NO_TTL, READING, TOLERANCE, UNKNOWN, lease_key};
 use super::check::{self, Expected};
 use super::keyspace::Fields;
+use super::mutex;
 use super::renew::{self, Renewal, extends_any};
 use super::reply::{Acquired, Released, remaining, unexpected};
-use super::{Args, KeyList, Keyspace, Merge, Operation, Raw, Script, scripts};
-use super::{Reply, mutex};
+use super::{
+    Args, HolderEntry, Inspected, KeyList, Keyspace, Merge, Operation, Raw, Script, scripts,
+};
 use crate::error::Result;
-use crate::model::{HoldId, Name, Now, Ttl};
+use crate::model::{HoldId, LockKind, Name, Now, Ttl};
 
 /// How many fields a release scans for the longest lease.
 const MAX_FIELDS_SCANNED: usize = 1024;
@@ -518,74 +518,33 @@ pub(crate) struct Inspect {
     pub(crate) name: Name,
 }
 
-/// The state of a read-write lock.
-#[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub(crate) struct Inspected {
-    /// The lock's remaining TTL, if it has one.
-    pub(crate) remaining: Option<Duration>,
-    /// In the order of their fields.
-    pub(crate) holds: Vec<HoldState>,
-}
-
-/// One hold of a read-write lock.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) struct HoldState {
-    pub(crate) hold: HoldId,
-    pub(crate) writes: bool,
-    pub(crate) count: u64,
-    /// The remaining TTL. For a write hold, that of the lock.
-    pub(crate) remaining: Option<Duration>,
-    /// The hold has no lease key, so `remaining` is only an upper bound.
-    unverified: bool,
-}
-
-impl Inspected {
-    /// Returns a read or write hold, if its lease is known.
-    pub(crate) fn find(&self, hold: &HoldId, writes: bool) -> Option<&HoldState> {
-        let this = |seen: &&HoldState| seen.hold == *hold && seen.writes == writes;
-        self.holds.iter().find(this).filter(|seen| !seen.unverified)
-    }
-
-    fn read(pttl: i64, mut fields: Vec<(String, String, i64)>) -> Self {
-        fields.sort();
-        // Redisson 2.2 stores a write hold without the suffix.
-        let bare_writer = fields
+/// Lists the unexpired holds in the order of their fields, each given with its value and lease.
+fn inspected(pttl: i64, mut fields: Vec<(String, String, i64)>) -> Inspected {
+    fields.sort();
+    // Redisson 2.2 stores a write hold without the suffix.
+    let bare_writer = fields
+        .iter()
+        .any(|(field, value, _)| field == MODE && value == WRITING)
+        && !fields
             .iter()
-            .any(|(field, value, _)| field == MODE && value == WRITING)
-            && !fields
-                .iter()
-                .any(|(field, ..)| field.ends_with(WRITE_SUFFIX));
-        let seen = |(field, count, lease): (String, String, i64)| {
-            let write = field.strip_suffix(WRITE_SUFFIX);
-            let unverified = write.is_none() && lease == UNKNOWN;
-            let left = if write.is_some() || unverified {
-                pttl
-            } else {
-                lease
-            };
-            (field != MODE && left != EXPIRED).then(|| HoldState {
-                hold: HoldId::found(write.unwrap_or(&field)),
-                writes: write.is_some() || bare_writer,
-                unverified,
-                count: count.parse().unwrap_or(u64::MAX),
-                remaining: remaining(left),
-            })
-        };
-        Self {
-            remaining: remaining(pttl),
-            holds: fields.into_iter().filter_map(seen).collect(),
-        }
-    }
-}
-
-impl Reply for Inspected {
-    fn parse(raw: Raw) -> Result<Self> {
-        let items = raw.list()?;
-        let pttl = items.first().ok_or_else(|| unexpected(&Raw::Nil))?.int()?;
-        let field = |field: &[Raw]| Ok((field[0].text()?, field[1].text()?, field[2].int()?));
-        let fields = items[1..].chunks_exact(3).map(field);
-        Ok(Self::read(pttl, fields.collect::<Result<_>>()?))
-    }
+            .any(|(field, ..)| field.ends_with(WRITE_SUFFIX));
+    let entry = |(field, count, lease): (String, String, i64)| {
+        let write = field.strip_suffix(WRITE_SUFFIX);
+        let exclusive = write.is_some() || bare_writer;
+        let is_certain = write.is_some() || lease != UNKNOWN;
+        let has_lease = write.is_none() && is_certain;
+        let left = if has_lease { lease } else { pttl };
+        (field != MODE && left != EXPIRED).then(|| HolderEntry {
+            id: HoldId::found(write.unwrap_or(&field)),
+            count: count.parse().unwrap_or(u64::MAX),
+            exclusive,
+            // A writer shares the lock's TTL.
+            remaining: remaining(left).filter(|_| !exclusive),
+            is_certain,
+        })
+    };
+    let holds = fields.into_iter().filter_map(entry).collect();
+    Inspected::new(LockKind::ReadWrite, pttl, holds)
 }
 
 impl Operation for Inspect {
@@ -600,6 +559,14 @@ impl Operation for Inspect {
         out.text(self.name.lease_key_prefix());
     }
 
+    fn parse(raw: Raw) -> Result<Inspected> {
+        let items = raw.list()?;
+        let pttl = items.first().ok_or_else(|| unexpected(&Raw::Nil))?.int()?;
+        let field = |field: &[Raw]| Ok((field[0].text()?, field[1].text()?, field[2].int()?));
+        let fields = items[1..].chunks_exact(3).map(field);
+        Ok(inspected(pttl, fields.collect::<Result<_>>()?))
+    }
+
     fn apply(&self, state: &mut Keyspace, now: Now) -> Result<Inspected> {
         let lock = self.name.as_str();
         let fields = validated_fields(state, lock)?;
@@ -608,6 +575,6 @@ impl Operation for Inspect {
             (field, count, lease)
         };
         let fields = fields.into_iter().map(field).collect();
-        Ok(Inspected::read(state.pttl(lock, now.mono_ms), fields))
+        Ok(inspected(state.pttl(lock, now.mono_ms), fields))
     }
 }

@@ -58,9 +58,11 @@ pub async fn call(client: &Client, call: &Call) -> Result<Reply> {
         }
         Call::Inspect { name } => {
             let name = Name::new(&name)?;
-            let read = |state: &mutex::Inspected| Reply {
-                time: state.remaining(),
-                ..debug_reply(&state.fields)
+            let field =
+                |hold: &crate::op::HolderEntry| (hold.id.to_string(), hold.count.to_string());
+            let read = |state: &Inspected| Reply {
+                time: state.remaining,
+                ..debug_reply(&Vec::from_iter(state.holds.iter().map(field)))
             };
             run(client, &mutex::Inspect { name }, read).await
         }

@@ -35,9 +35,9 @@ pub(super) async fn call(client: &Client, call: Call) -> Result<Reply> {
         }
         Call::PlainInspect { name } => {
             let name = Name::new(&name)?;
-            let read = |state: &plain::Inspected| Reply {
-                time: state.remaining(),
-                ..debug_reply(&state.holder)
+            let read = |state: &crate::op::Inspected| Reply {
+                time: state.remaining,
+                ..debug_reply(&state.holds.first().map(|hold| &hold.id))
             };
             run(client, &plain::Inspect { name }, read).await
         }

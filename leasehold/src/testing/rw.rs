@@ -61,10 +61,13 @@ pub(super) async fn call(client: &Client, call: RwCall) -> Result<Reply> {
     }
 }
 
-fn read(state: &rw::Inspected) -> Reply {
+fn read(state: &crate::op::Inspected) -> Reply {
     let holds = state.holds.iter();
-    let named = holds.map(|hold| (&hold.hold, hold.writes, hold.count));
-    let leases = state.holds.iter().filter_map(|hold| hold.remaining);
+    let named = holds.map(|hold| (&hold.id, hold.exclusive, hold.count));
+    let leases = state
+        .holds
+        .iter()
+        .filter_map(|hold| hold.remaining.or(state.remaining));
     Reply {
         time: state.remaining.map(|left| left + leases.sum()),
         ..debug_reply(&named.collect::<Vec<_>>())

@@ -52,9 +52,7 @@ async fn verify_adopted(shared: &Shared, spec: &HoldSpec) -> Result<LeaseTerm> {
     if matches!(spec.kind, Kind::Mutex | Kind::Fair) {
         // A read hold looks like a mutex's, but releasing it as one would remove the other readers.
         shared
-            .execute(|store, options| {
-                dispatch::inspect_mutex(store, spec.kind, &spec.name, options)
-            })
+            .execute(|store, options| dispatch::inspect(store, spec.kind, &spec.name, options))
             .await?;
     }
     let term = match spec.term {

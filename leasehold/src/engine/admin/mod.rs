@@ -9,14 +9,14 @@ use std::path::PathBuf;
 use std::pin::pin;
 use std::sync::Arc;
 
-use crate::engine::base::dispatch::{self, MutexHolder};
+use crate::engine::base::dispatch;
 use crate::engine::base::kind::Kind;
 use crate::engine::base::spec::HoldSpec;
 use crate::engine::state::Engine;
 use crate::error::{Error, Refusal, Result};
 use crate::model::{Examined, HoldId, LeaseTerm, LockKind, Name, Ttl};
 use crate::op::reply::Released;
-use crate::op::{HolderEntry, Inspected, any, permit, rw};
+use crate::op::{Inspected, any, permit, rw};
 use crate::store::{Outcome, RequestOptions, Store};
 
 pub(crate) use records::Records;
@@ -46,23 +46,15 @@ async fn omit_expired_readers(engine: &Engine, name: &Name, lock: &mut Inspected
     if live.is_empty() {
         return Ok(());
     }
-    let entry = |hold: rw::HoldState| HolderEntry {
-        id: hold.hold,
-        count: hold.count,
-        exclusive: hold.writes,
-        remaining: None,
-    };
     lock.holder_count = live.len() as u64;
-    lock.holds = live.into_iter().map(entry).collect();
+    lock.holds = live;
+    lock.holds.iter_mut().for_each(|hold| hold.remaining = None);
     Ok(())
 }
 
-pub(crate) async fn mutex_holder(
-    engine: &Engine,
-    kind: Kind,
-    name: &Name,
-) -> Result<Option<MutexHolder>> {
-    let submit = |store: &Store, options| dispatch::inspect_mutex(store, kind, name, options);
+/// Reads a mutex or a read-write lock. Fails if the key holds another kind.
+pub(crate) async fn inspect_as(engine: &Engine, kind: Kind, name: &Name) -> Result<Inspected> {
+    let submit = |store: &Store, options| dispatch::inspect(store, kind, name, options);
     engine.shared.execute(submit).await
 }
 

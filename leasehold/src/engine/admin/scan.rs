@@ -154,10 +154,7 @@ async fn inspect_all(
 ) -> Result<Vec<Found>> {
     let locks = try_join_all(names.iter().map(|name| inspect(engine, name))).await?;
     let locks: Vec<_> = locks.into_iter().flatten().collect();
-    let clients = (locks.iter())
-        .flat_map(|(_, lock)| lock.holds.iter().map(|hold| &hold.id).chain(&lock.waiters))
-        .filter_map(ClientId::of)
-        .collect();
+    let clients = locks.iter().flat_map(|(_, lock)| lock.clients()).collect();
     records.load(engine, clients).await?;
     Ok(locks)
 }

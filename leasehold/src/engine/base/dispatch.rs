@@ -15,7 +15,9 @@ use crate::op::renew::{self, Renewal};
 use crate::op::reply::{Acquired, Released};
 use crate::op::rw::intent::{Withdraw, WriteOrWait};
 use crate::op::rw::upgrade::Upgrade;
-use crate::op::{fair, latch, min_hold, multi, mutex, permit, plain, queue, rw, semaphore, value};
+use crate::op::{
+    Inspected, fair, latch, min_hold, multi, mutex, permit, plain, queue, rw, semaphore, value,
+};
 use crate::store::{RequestOptions, Response, Store};
 
 /// The arguments of an acquire request that are not part of the hold's identity.
@@ -261,19 +263,12 @@ pub(crate) fn inspect_hold(
     let (name, id, kind) = (spec.name.clone(), spec.id.clone(), spec.kind);
     let stored = |count, remaining| Ok(StoredHold { count, remaining });
     match kind {
-        Kind::Mutex | Kind::Fair => store
-            .submit(mutex::Inspect { name }, options)
-            .and_then(move |lock| stored(lock.count_of(&id), lock.remaining())),
-        Kind::Plain => store
-            .submit(plain::Inspect { name }, options)
-            .and_then(move |lock| stored(lock.is_held_by(&id).into(), lock.remaining())),
-        Kind::Read | Kind::Write => {
-            store
-                .submit(rw::Inspect { name }, options)
-                .and_then(move |lock| match lock.find(&id, kind == Kind::Write) {
-                    Some(hold) => stored(hold.count, hold.remaining),
-                    None => stored(0, None),
-                })
+        Kind::Mutex | Kind::Fair | Kind::Plain | Kind::Read | Kind::Write => {
+            let lock = inspect(store, kind, &name, options);
+            lock.and_then(move |lock| match lock.find(&id, kind.is_exclusive()) {
+                Some(hold) => stored(hold.count, hold.remaining.or(lock.remaining)),
+                None => stored(0, None),
+            })
         }
         Kind::Permits(_) => {
             let (keys, hold) = (permit::Keys::new(name), Some(id));
@@ -285,34 +280,18 @@ pub(crate) fn inspect_hold(
     }
 }
 
-/// The holder of a mutex.
-pub(crate) struct MutexHolder {
-    pub(crate) id: HoldId,
-    pub(crate) count: u64,
-    pub(crate) remaining: Option<Duration>,
-}
-
-/// Reads the holder of a mutex. Fails if the key is not a mutex in the format of `kind`.
-pub(crate) fn inspect_mutex(
+/// Reads a mutex or a read-write lock. Fails if the key is not in the format of `kind`.
+pub(crate) fn inspect(
     store: &Store,
     kind: Kind,
     name: &Name,
     options: RequestOptions,
-) -> Response<Option<MutexHolder>> {
+) -> Response<Inspected> {
     let name = name.clone();
-    let holder = |holder: Option<(HoldId, u64)>, remaining| {
-        Ok(holder.map(|(id, count)| MutexHolder {
-            id,
-            count,
-            remaining,
-        }))
-    };
-    if kind == Kind::Plain {
-        let lock = store.submit(plain::Inspect { name }, options);
-        lock.and_then(move |lock| holder(lock.holder.clone().zip(Some(1)), lock.remaining()))
-    } else {
-        let lock = store.submit(mutex::Inspect { name }, options);
-        lock.and_then(move |lock| holder(lock.holder()?, lock.remaining()))
+    match kind {
+        Kind::Plain => store.submit(plain::Inspect { name }, options),
+        Kind::Read | Kind::Write => store.submit(rw::Inspect { name }, options),
+        _ => store.submit(mutex::Inspect { name }, options),
     }
 }
 
