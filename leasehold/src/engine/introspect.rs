@@ -3,22 +3,23 @@
 use std::sync::atomic::Ordering;
 
 use super::base::kind::Kind;
+pub(crate) use super::base::{dispatch, spec::HoldSpec};
 use super::state::Engine;
 use super::wait::slow_poll::Observation;
 use super::wait::subscriptions::Poller;
 pub(crate) use super::wait::subscriptions::Subscription;
 use crate::model::{Name, Timestamp};
-use crate::op::Operation;
-use crate::store::{RequestOptions, Response, Store};
+use crate::store::{RequestOptions, Store};
 use crate::telemetry::WakeCause;
 
 pub(crate) fn store(engine: &Engine) -> &Store {
     &engine.shared.store
 }
 
-/// Submits `op` once, without retries.
-pub(crate) fn submit<O: Operation>(engine: &Engine, op: O) -> Response<O::Reply> {
-    store(engine).submit(op, RequestOptions::new(engine.shared.call_deadline()))
+/// Returns the store, and the options for one request to it.
+pub(crate) fn target(engine: &Engine) -> (&Store, RequestOptions) {
+    let options = RequestOptions::new(engine.shared.call_deadline());
+    (&engine.shared.store, options)
 }
 
 /// Subscribes to the notifications of a mutex, as a waiter does.

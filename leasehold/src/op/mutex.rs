@@ -32,6 +32,11 @@ impl Acquire {
             .number(self.count)
             .number(self.ttl.as_millis());
         fourth(out);
+        self.token_ttl_arg(out);
+    }
+
+    /// Writes the TTL of the fencing token counter, if it expires.
+    pub(super) fn token_ttl_arg(&self, out: &mut Args<'_>) {
         if let Some(counter) = &self.token_key {
             counter.ttl_arg(out);
         }

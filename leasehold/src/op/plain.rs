@@ -1,50 +1,44 @@
 //! The plain lock format that many libraries use: a string that identifies the holder.
 
 use super::check::Expected;
-use super::fence::{TokenKey, token};
+use super::fence::token;
 use super::mutex::UNLOCKED;
 use super::renew::{Renewal, extends_any};
 use super::reply::{Acquired, Released, remaining, unexpected};
 use super::{
-    Args, HolderEntry, Inspected, KeyList, Keyspace, Merge, Native, Operation, Raw, Script, scripts,
+    Args, HolderEntry, Inspected, KeyList, Keyspace, Merge, Native, Operation, Raw, Script, mutex,
+    scripts,
 };
 use crate::error::Result;
-use crate::model::{HoldId, LockKind, Name, Now, Ttl, Wire};
+use crate::model::{HoldId, LockKind, Name, Now, Wire};
 
 /// A longer string is application data, not a lock.
 const MAX_VALUE_LEN: usize = 1024;
 
 /// Acquires the lock.
+/// The format has no hold count, so `count` is always 1.
 #[derive(Clone, Debug)]
-pub(crate) struct Acquire {
-    pub(crate) name: Name,
-    pub(crate) hold: HoldId,
-    pub(crate) ttl: Ttl,
-    /// The key of the fencing token counter, if the lock is fenced.
-    pub(crate) token_key: Option<TokenKey>,
-}
+pub(crate) struct Acquire(pub(crate) mutex::Acquire);
 
 impl Operation for Acquire {
     const SCRIPT: Script = scripts::PLAIN_ACQUIRE;
     type Reply = Acquired;
 
     fn keys(&self) -> KeyList<'_> {
-        let token_key = self.token_key.as_ref().map(TokenKey::as_str);
-        [self.name.as_str()].into_iter().chain(token_key).collect()
+        self.0.keys()
     }
 
     fn args(&self, out: &mut Args<'_>) {
-        out.text(self.hold.as_str()).number(self.ttl.as_millis());
-        if let Some(counter) = &self.token_key {
-            counter.ttl_arg(out);
-        }
+        out.text(self.0.hold.as_str())
+            .number(self.0.ttl.as_millis());
+        self.0.token_ttl_arg(out);
     }
 
     fn native(&self) -> Option<Native<'_>> {
-        self.token_key.is_none().then(|| Native::SetIfAbsent {
-            key: self.name.as_str(),
-            value: self.hold.as_str(),
-            ttl: self.ttl,
+        self.0.token_key.is_none().then(|| Native::SetIfAbsent {
+            key: self.0.name.as_str(),
+            value: self.0.hold.as_str(),
+            ttl: self.0.ttl,
         })
     }
 
@@ -53,17 +47,17 @@ impl Operation for Acquire {
     }
 
     fn apply(&self, state: &mut Keyspace, now: Now) -> Result<Acquired> {
-        let key = self.name.as_str();
+        let key = self.0.name.as_str();
         let holder = state.text(key)?;
-        let is_held = holder == Some(self.hold.as_str());
+        let is_held = holder == Some(self.0.hold.as_str());
         if holder.is_some() && !is_held {
             return Ok(Acquired::Busy(remaining(state.pttl(key, now.mono_ms))));
         }
-        let token = token(state, self.token_key.as_ref(), is_held, now)?;
+        let token = token(state, self.0.token_key.as_ref(), is_held, now)?;
         if !is_held {
-            state.set_string(key, self.hold.as_str());
+            state.set_string(key, self.0.hold.as_str());
         }
-        state.extend_ttl(key, self.ttl.as_millis(), now.mono_ms);
+        state.extend_ttl(key, self.0.ttl.as_millis(), now.mono_ms);
         Ok(Acquired::Held(token))
     }
 }

@@ -282,7 +282,12 @@ pub(super) async fn run<O: Operation>(
     op: &O,
     read: impl FnOnce(&O::Reply) -> Reply,
 ) -> Result<Reply> {
-    match introspect::submit(client.engine(), op.clone()).await {
+    let (store, options) = introspect::target(client.engine());
+    render(store.submit(op.clone(), options).await, read)
+}
+
+pub(super) fn render<T>(outcome: Outcome<T>, read: impl FnOnce(&T) -> Reply) -> Result<Reply> {
+    match outcome {
         Outcome::Done(reply) => Ok(read(&reply)),
         Outcome::NotExecuted(Error::Protocol(message)) => Ok(Reply {
             text: "Protocol".to_owned(),

@@ -1,14 +1,13 @@
 //! Converts a [`Call`] into an operation and runs it.
 
-use std::time::Duration;
-
-use super::call::{Call, Reply, acquired, debug_reply, released, renewals, run};
-use super::{counts, fair, permits, plain, rw};
+use super::call::{Call, Reply, RwCall, acquired, debug_reply, released, render, renewals, run};
+use super::{acquire, counts, inspect, permits};
 use crate::client::Client;
+use crate::engine::Kind;
+use crate::engine::introspect::{self, HoldSpec, dispatch};
 use crate::error::Result;
-use crate::model::{HoldId, Name, Ttl};
-use crate::op::fence::TokenKey;
-use crate::op::{Inspected, MERGED_SCRIPTS, SCRIPTS, any, multi, mutex, renew};
+use crate::model::{HoldId, LeaseTerm, Name, Ttl};
+use crate::op::{MERGED_SCRIPTS, SCRIPTS, any, fair, multi, plain, queue, renew, rw};
 
 /// Runs one raw operation on the client's store.
 ///
@@ -18,18 +17,10 @@ use crate::op::{Inspected, MERGED_SCRIPTS, SCRIPTS, any, multi, mutex, renew};
 /// such as for a key of the wrong type, is returned as a [`Reply`] instead.
 pub async fn call(client: &Client, call: &Call) -> Result<Reply> {
     match call.clone() {
-        Call::Acquire {
-            name,
-            hold,
-            count,
-            ttl,
-        } => acquire(client, &name, hold, (count, ttl), false).await,
-        Call::AcquireFenced {
-            name,
-            hold,
-            count,
-            ttl,
-        } => acquire(client, &name, hold, (count, ttl), true).await,
+        Call::Acquire { .. }
+        | Call::AcquireFenced { .. }
+        | Call::FairAcquire { .. }
+        | Call::PlainAcquire { .. } => acquire::call(client, call, None).await,
         Call::AcquireAll { wanted, ttl } => {
             let named = |(name, hold): (String, _)| Ok((Name::new(&name)?, hold));
             let locks = wanted.into_iter().map(named).collect::<Result<_>>()?;
@@ -41,79 +32,99 @@ pub async fn call(client: &Client, call: &Call) -> Result<Reply> {
             hold,
             leave,
             ttl,
-        } => {
-            let (name, ttl) = (Name::new(&name)?, Ttl::fixed(ttl)?);
-            let op = mutex::Release {
-                name,
-                hold,
-                target: leave,
-                ttl,
-            };
-            run(client, &op, released).await
+        } => release(client, Kind::Mutex, &name, hold, leave, Ttl::fixed(ttl)?).await,
+        Call::FairRelease {
+            name,
+            hold,
+            leave,
+            ttl,
+        } => release(client, Kind::Fair, &name, hold, leave, Ttl::fixed(ttl)?).await,
+        Call::PlainRelease { name, hold } => {
+            release(client, Kind::Plain, &name, hold, 0, Ttl::DEFAULT).await
         }
         Call::Renew(holds) => run(client, &renew::Batch(renewals(holds)?), debug_reply).await,
-        Call::ForceUnlock { name } => {
-            let name = Name::new(&name)?;
-            run(client, &mutex::ForceUnlock { name }, debug_reply).await
-        }
-        Call::Inspect { name } => {
-            let name = Name::new(&name)?;
-            let field =
-                |hold: &crate::op::HolderEntry| (hold.id.to_string(), hold.count.to_string());
-            let read = |state: &Inspected| Reply {
-                time: state.remaining,
-                ..debug_reply(&Vec::from_iter(state.holds.iter().map(field)))
-            };
-            run(client, &mutex::Inspect { name }, read).await
-        }
+        Call::PlainRenew(holds) => run(client, &plain::Batch(renewals(holds)?), debug_reply).await,
+        Call::ForceUnlock { name } => force_unlock(client, Kind::Mutex, &name).await,
+        Call::FairForceUnlock { name } => force_unlock(client, Kind::Fair, &name).await,
+        Call::PlainForceUnlock { name } => force_unlock(client, Kind::Plain, &name).await,
+        Call::Inspect { name } => inspect(client, Kind::Mutex, &name).await,
+        Call::PlainInspect { name } => inspect(client, Kind::Plain, &name).await,
         Call::AnyInspect { name } => {
-            let name = Name::new(&name)?;
-            run(client, &any::Inspect::new(&name), any_inspected).await
+            run(client, &any::Inspect::new(&Name::new(&name)?), inspect::any).await
+        }
+        Call::FairAttend { name, holds, place } => {
+            let op = fair::Heartbeat {
+                keys: queue::Keys::new(&Name::new(&name)?),
+                holds,
+                waiter_ttl: place,
+            };
+            let is_queued = |state: &_| *state != fair::WaiterState::Missing;
+            let read = |states: &Vec<_>| debug_reply(&Vec::from_iter(states.iter().map(is_queued)));
+            run(client, &op, read).await
         }
         Call::Permits(call) => permits::call(client, call, None).await,
-        Call::Rw(call) => rw::call(client, call).await,
-        Call::FairAcquire { .. }
-        | Call::FairRelease { .. }
-        | Call::FairForceUnlock { .. }
-        | Call::FairAttend { .. } => fair::call(client, call.clone()).await,
+        Call::Rw(call) => call_rw(client, call).await,
         Call::Count {
             name,
             request,
             count,
         } => counts::call(client, &name, &request, count).await,
-        plain => plain::call(client, plain).await,
     }
 }
 
-async fn acquire(
+async fn call_rw(client: &Client, call: RwCall) -> Result<Reply> {
+    match call {
+        RwCall::Read {
+            name,
+            hold,
+            count,
+            ttl,
+            under,
+        } => {
+            let (name, ttl) = (Name::new(&name)?, Ttl::fixed(ttl)?);
+            let op = rw::Read::new(name, hold, (count, ttl), under.as_ref());
+            run(client, &op, acquired).await
+        }
+        RwCall::Write { .. } => acquire::call(client, &Call::Rw(call), None).await,
+        RwCall::Release {
+            name,
+            hold,
+            leave,
+            writes,
+        } => {
+            let kind = if writes { Kind::Write } else { Kind::Read };
+            release(client, kind, &name, hold, leave, Ttl::DEFAULT).await
+        }
+        RwCall::Renew(holds) => run(client, &rw::Batch::new(renewals(holds)?), debug_reply).await,
+        RwCall::ForceUnlock { name } => force_unlock(client, Kind::Write, &name).await,
+        RwCall::Inspect { name } => inspect(client, Kind::Write, &name).await,
+    }
+}
+
+async fn release(
     client: &Client,
+    kind: Kind,
     name: &str,
     hold: HoldId,
-    (count, ttl): (u64, Duration),
-    fenced: bool,
+    count: u64,
+    ttl: Ttl,
 ) -> Result<Reply> {
-    let (name, ttl) = (Name::new(name)?, Ttl::fixed(ttl)?);
-    let op = mutex::Acquire {
-        token_key: fenced.then(|| TokenKey::new(&name, None)),
-        name,
-        hold,
-        count,
-        ttl,
-    };
-    run(client, &op, acquired).await
+    let spec = HoldSpec::new(kind, &Name::new(name)?, hold, LeaseTerm::Fixed(ttl));
+    let (store, options) = introspect::target(client.engine());
+    let response = dispatch::release_to(store, &spec, count, ttl, options);
+    render(response.await, released)
 }
 
-fn any_inspected(state: &Option<Inspected>) -> Reply {
-    let Some(state) = state else {
-        return debug_reply(state);
-    };
-    let holds = state.holds.iter();
-    let named = holds.map(|hold| (&hold.id, hold.count, hold.exclusive));
-    let leases = state.holds.iter().filter_map(|hold| hold.remaining);
-    Reply {
-        time: leases.chain(state.remaining).reduce(|sum, ttl| sum + ttl),
-        ..debug_reply(&(state.kind, named.collect::<Vec<_>>(), &state.number))
-    }
+async fn force_unlock(client: &Client, kind: Kind, name: &str) -> Result<Reply> {
+    let (store, options) = introspect::target(client.engine());
+    let response = dispatch::force_unlock(store, kind, &Name::new(name)?, options);
+    render(response.await, debug_reply)
+}
+
+async fn inspect(client: &Client, kind: Kind, name: &str) -> Result<Reply> {
+    let (store, options) = introspect::target(client.engine());
+    let response = dispatch::inspect(store, kind, &Name::new(name)?, options);
+    render(response.await, inspect::lock)
 }
 
 /// Returns the source of each merged script, with the name of a script that it replaces.

@@ -1,18 +1,17 @@
 //! Helpers with which Leasehold's own tests run raw operations and inspect stores and clients.
 //! Requires the `test-util` feature.
 
+mod acquire;
 mod call;
 mod client;
 mod counts;
 mod dispatch;
 mod election;
-mod fair;
+mod inspect;
 mod memory;
 mod permits;
-mod plain;
 pub mod quorum;
 mod run_once;
-mod rw;
 mod rw_writer;
 mod settings;
 mod value;

@@ -2,12 +2,11 @@
 
 use std::time::Duration;
 
+use super::acquire::new_hold;
 use super::call::{Reply, acquired, released, run};
 use crate::client::Client;
 use crate::error::Result;
-use crate::model::{HoldId, Name, Ttl};
-use crate::op::fence::TokenKey;
-use crate::op::mutex;
+use crate::model::{HoldId, Name};
 use crate::op::rw::intent::{Withdraw, WriteOrWait};
 use crate::op::rw::upgrade::Upgrade;
 
@@ -67,15 +66,4 @@ pub async fn call_writer(client: &Client, call: &WriterCall) -> Result<Reply> {
             run(client, &op, acquired).await
         }
     }
-}
-
-fn new_hold(name: &str, hold: HoldId, ttl: Duration, fenced: bool) -> Result<mutex::Acquire> {
-    let name = Name::new(name)?;
-    Ok(mutex::Acquire {
-        token_key: fenced.then(|| TokenKey::new(&name, None)),
-        name,
-        hold,
-        count: 1,
-        ttl: Ttl::fixed(ttl)?,
-    })
 }

@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
+use super::acquire::new_hold;
 use super::call::{Reply, acquired, debug_reply, released, run};
 use crate::client::Client;
 use crate::error::Result;
 use crate::model::{HoldId, Name, Ttl};
-use crate::op::mutex;
 use crate::op::value::{Acquire, Current, Found, Keys, Read, ReadMode, Release, Update, Write};
 
 /// A raw operation on a mutex with a value.
@@ -43,13 +43,7 @@ pub async fn call_value(client: &Client, name: &str, call: &ValueCall) -> Result
     let keys = Keys::new(&name);
     match call.clone() {
         ValueCall::Acquire { hold, ttl } => {
-            let mutex = mutex::Acquire {
-                name,
-                hold,
-                count: 1,
-                ttl: Ttl::fixed(ttl)?,
-                token_key: None,
-            };
+            let mutex = new_hold(name.as_str(), hold, ttl, false)?;
             let render = |(reply, found): &(_, Found)| {
                 let reply = acquired(reply);
                 let text = format!("{} {:?} {}", reply.text, found.value, found.was_abandoned);

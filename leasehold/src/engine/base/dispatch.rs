@@ -40,28 +40,18 @@ pub(crate) fn acquire(
     options: RequestOptions,
 ) -> Response<Acquired> {
     let (name, hold, count, ttl) = (spec.name.clone(), spec.id.clone(), args.count, args.ttl);
-    let token_key = || {
-        spec.fenced
-            .then(|| TokenKey::new(&spec.name, spec.token_ttl))
-    };
     let exclusive = |name, hold| mutex::Acquire {
         name,
         hold,
         count,
         ttl,
-        token_key: token_key(),
+        token_key: spec
+            .fenced
+            .then(|| TokenKey::new(&spec.name, spec.token_ttl)),
     };
     match spec.kind {
         Kind::Mutex => acquire_mutex(store, spec, exclusive(name, hold), options),
-        Kind::Plain => {
-            let op = plain::Acquire {
-                name,
-                hold,
-                ttl,
-                token_key: token_key(),
-            };
-            store.submit(op, options)
-        }
+        Kind::Plain => store.submit(plain::Acquire(exclusive(name, hold)), options),
         Kind::Fair => {
             let op = fair::Acquire {
                 keys: queue::Keys::new(&name),

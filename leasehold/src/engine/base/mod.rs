@@ -3,7 +3,7 @@
 
 pub(super) mod connection_gauge;
 pub(super) mod delayed_releases;
-pub(super) mod dispatch;
+pub(crate) mod dispatch;
 pub(super) mod exit;
 pub(super) mod kind;
 pub(super) mod reaper;

@@ -64,9 +64,7 @@ impl Operation for WriteOrWait {
             .number(self.write.0.ttl.as_millis())
             .text(&self.intent.member)
             .number(self.intent_ttl_ms);
-        if let Some(counter) = &self.write.0.token_key {
-            counter.ttl_arg(out);
-        }
+        self.write.0.token_ttl_arg(out);
     }
 
     fn apply(&self, state: &mut Keyspace, now: Now) -> Result<Acquired> {

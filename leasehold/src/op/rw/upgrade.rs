@@ -63,9 +63,7 @@ impl Operation for Upgrade {
             .text(self.reader.as_str())
             .number(self.write.ttl.as_millis())
             .text(self.write.name.lease_key_prefix());
-        if let Some(counter) = &self.write.token_key {
-            counter.ttl_arg(out);
-        }
+        self.write.token_ttl_arg(out);
     }
 
     fn reports_loss(&self, reply: &Acquired) -> bool {

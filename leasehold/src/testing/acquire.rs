@@ -1,0 +1,92 @@
+//! Raw acquires of mutexes and write locks.
+
+use std::time::Duration;
+
+use super::call::{Call, Reply, RwCall, acquired, run};
+use crate::client::Client;
+use crate::error::{Error, Result};
+use crate::model::{HoldId, Name, Ttl};
+use crate::op::fence::TokenKey;
+use crate::op::{fair, mutex, plain, queue, rw};
+
+/// Runs an acquire. With a `token_ttl`, it is fenced.
+pub(super) async fn call(client: &Client, call: &Call, token_ttl: Option<Ttl>) -> Result<Reply> {
+    let mut mutex = match call {
+        Call::Acquire {
+            name,
+            hold,
+            count,
+            ttl,
+        }
+        | Call::AcquireFenced {
+            name,
+            hold,
+            count,
+            ttl,
+        }
+        | Call::FairAcquire {
+            name,
+            hold,
+            count,
+            ttl,
+            ..
+        }
+        | Call::Rw(RwCall::Write {
+            name,
+            hold,
+            count,
+            ttl,
+        }) => mutex::Acquire {
+            count: *count,
+            ..new_hold(
+                name,
+                hold.clone(),
+                *ttl,
+                matches!(call, Call::AcquireFenced { .. }),
+            )?
+        },
+        Call::PlainAcquire {
+            name,
+            hold,
+            ttl,
+            fenced,
+        } => new_hold(name, hold.clone(), *ttl, *fenced)?,
+        _ => {
+            return Err(Error::config(format!(
+                "expected an exclusive acquire, got {call:?}"
+            )));
+        }
+    };
+    if token_ttl.is_some() {
+        mutex.token_key = Some(TokenKey::new(&mutex.name, token_ttl));
+    }
+    match call {
+        Call::FairAcquire { place, .. } => {
+            let op = fair::Acquire {
+                keys: queue::Keys::new(&mutex.name),
+                mutex,
+                waiter_ttl: *place,
+            };
+            run(client, &op, acquired).await
+        }
+        Call::PlainAcquire { .. } => run(client, &plain::Acquire(mutex), acquired).await,
+        Call::Rw(_) => run(client, &rw::Write::new(mutex), acquired).await,
+        _ => run(client, &mutex, acquired).await,
+    }
+}
+
+pub(super) fn new_hold(
+    name: &str,
+    hold: HoldId,
+    ttl: Duration,
+    fenced: bool,
+) -> Result<mutex::Acquire> {
+    let name = Name::new(name)?;
+    Ok(mutex::Acquire {
+        token_key: fenced.then(|| TokenKey::new(&name, None)),
+        name,
+        hold,
+        count: 1,
+        ttl: Ttl::fixed(ttl)?,
+    })
+}
