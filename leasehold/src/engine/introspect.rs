@@ -1,6 +1,6 @@
 //! Access to an engine's internals for `testing`.
 
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use super::base::kind::Kind;
 pub(crate) use super::base::{dispatch, spec::HoldSpec};
@@ -52,44 +52,68 @@ pub(crate) fn set_slow_poll(engine: &Engine, enabled: bool) {
     engine.shared.slow_poll.store(enabled, Ordering::Relaxed);
 }
 
-pub(crate) fn wakeups(engine: &Engine, cause: WakeCause) -> u64 {
-    engine.shared.stats.wakeups[cause as usize].load(Ordering::Relaxed)
+/// A snapshot of a client's internal counters and resource usage.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Stats {
+    /// The number of waiter wakeups caused by a notification.
+    pub woken_by_message: u64,
+    /// The number of waiter wakeups caused by possibly missed notifications.
+    pub woken_by_gap: u64,
+    /// The number of waiter wakeups caused by the lease expiry timer.
+    pub woken_by_timer: u64,
+    /// The number of waiter wakeups caused by a poll, including the slow poll.
+    pub woken_to_look: u64,
+    /// The number of renewal batches sent.
+    pub renewal_batches: u64,
+    /// The number of times that the watchdog has checked a hold for a loss between renewals.
+    pub checks: u64,
+    /// The number of times that a waiter has postponed a request to let other clients go first.
+    pub yields_started: u64,
+    /// The number of those yields that have ended.
+    pub yields_ended: u64,
+    /// The number of holds registered with the watchdog.
+    pub watched: usize,
+    /// The number of pub/sub channels that have subscribers.
+    pub listening: usize,
+    /// The number of channels whose subscription is confirmed and active.
+    pub live: usize,
+    /// The number of wait queues, including those tracked for fair lock heartbeats.
+    pub lines: usize,
+    /// The number of owners that hold or are acquiring a lock.
+    pub owners: usize,
+    /// The number of background releases that have not received a reply.
+    pub owed: usize,
 }
 
-pub(crate) fn renewal_batches(engine: &Engine) -> u64 {
-    engine.shared.stats.renewal_batches.load(Ordering::Relaxed)
+impl Stats {
+    /// Returns the number of internal resources in use, which is 0 once all calls have finished and
+    /// all guards are released.
+    #[must_use]
+    pub fn left(&self) -> usize {
+        self.watched + self.listening + self.lines + self.owners + self.owed
+    }
 }
 
-pub(crate) fn checks(engine: &Engine) -> u64 {
-    engine.shared.stats.checks.load(Ordering::Relaxed)
-}
-
-pub(crate) fn yields_started(engine: &Engine) -> u64 {
-    engine.shared.stats.yields_started.load(Ordering::Relaxed)
-}
-
-pub(crate) fn yields_ended(engine: &Engine) -> u64 {
-    engine.shared.stats.yields_ended.load(Ordering::Relaxed)
-}
-
-/// The number of each resource that an engine has in use.
-pub(crate) struct Usage {
-    pub(crate) watched_holds: usize,
-    pub(crate) channels: usize,
-    pub(crate) active_channels: usize,
-    pub(crate) queues: usize,
-    pub(crate) owners: usize,
-    pub(crate) pending_releases: usize,
-}
-
-pub(crate) fn usage(engine: &Engine) -> Usage {
-    let (channels, active_channels) = engine.subscriptions.counts();
-    Usage {
-        watched_holds: engine.watchdog.holds().len(),
-        channels,
-        active_channels,
-        queues: engine.wait_queues.len() + engine.heartbeats.len(),
+pub(crate) fn stats(engine: &Engine) -> Stats {
+    let stats = &engine.shared.stats;
+    let read = |count: &AtomicU64| count.load(Ordering::Relaxed);
+    let woken_by = |cause: WakeCause| read(&stats.wakeups[cause as usize]);
+    let (listening, live) = engine.subscriptions.counts();
+    Stats {
+        woken_by_message: woken_by(WakeCause::Message),
+        woken_by_gap: woken_by(WakeCause::Gap),
+        woken_by_timer: woken_by(WakeCause::Timer),
+        woken_to_look: woken_by(WakeCause::Poll),
+        renewal_batches: read(&stats.renewal_batches),
+        checks: read(&stats.checks),
+        yields_started: read(&stats.yields_started),
+        yields_ended: read(&stats.yields_ended),
+        watched: engine.watchdog.holds().len(),
+        listening,
+        live,
+        lines: engine.wait_queues.len() + engine.heartbeats.len(),
         owners: engine.owners.len(),
-        pending_releases: engine.shared.reaper.stats().pending,
+        owed: engine.shared.reaper.stats().pending,
     }
 }

@@ -16,8 +16,9 @@ mod rw_writer;
 mod settings;
 mod value;
 
+pub use crate::engine::introspect::Stats;
 pub use call::{Call, Count, PermitCall, Reply, RwCall};
-pub use client::{Stats, deadline, flavour, make_fair, make_side, set_slow_poll, stats};
+pub use client::{deadline, flavour, make_fair, make_side, set_slow_poll, stats};
 pub use dispatch::{call, merged_scripts, scripts};
 pub use election::{read_leader, write_leader};
 pub use memory::{
