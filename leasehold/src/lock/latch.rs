@@ -8,7 +8,7 @@ use super::options::{LockOptions, WAIT_ENDED};
 use super::setters::setters;
 use crate::engine::{Engine, Kind, WaitLimit};
 use crate::error::{Error, Result};
-use crate::op::count::{Change, IdempotencyKey, Put, Read};
+use crate::op::count::{Change, Put, Read};
 use crate::op::counter::read_integer;
 use crate::op::latch::{CHANGED, CountDown};
 
@@ -177,13 +177,8 @@ impl Latch {
     /// is dropped. [`Client::close`](crate::Client::close) waits for it.
     #[doc(alias = "countDown")]
     pub async fn count_down(&self) -> Result<()> {
-        let (engine, name) = (&self.options.engine, self.options.key()?);
-        let idempotency_key = IdempotencyKey::new(&name, &engine.new_request_id());
-        let op = CountDown {
-            name,
-            idempotency_key,
-        };
-        engine.execute_detached(op).await.map(drop)
+        let op = CountDown(self.options.request_keys()?);
+        self.options.engine.execute_detached(op).await.map(drop)
     }
 
     /// Deletes the latch and wakes its waiters. Returns `true` if it existed.
@@ -209,15 +204,14 @@ impl Latch {
     }
 
     async fn put(&self, change: Change) -> Result<Option<i64>> {
-        let (engine, name) = (&self.options.engine, self.options.key()?);
+        let keys = self.options.request_keys()?;
         let op = Put {
-            idempotency_key: IdempotencyKey::new(&name, &engine.new_request_id()),
-            channel: name.latch_channel(),
+            channel: keys.name.latch_channel(),
             payload: Some(CHANGED.to_owned()),
-            name,
+            keys,
             change,
         };
-        engine.execute_detached(op).await
+        self.options.engine.execute_detached(op).await
     }
 }
 

@@ -9,7 +9,7 @@ use crate::error::{Error, Result};
 use crate::model::{
     Backoff, HoldId, Identity, IdentityRef, LeaseTerm, Name, Owner, Ttl, WaiterTtl,
 };
-use crate::op::count::IDEMPOTENCY_TTL;
+use crate::op::count::{IDEMPOTENCY_TTL, RequestKeys};
 use crate::op::{Inspected, Operation};
 
 /// The error for a wait without a timeout that ends without a grant.
@@ -112,6 +112,14 @@ impl LockOptions {
     ) -> Result<Option<OwnedHold>> {
         let grant = engine::acquire(&self.engine, request, limit).await?;
         Ok(grant.map(|grant| grant.hold))
+    }
+
+    /// Returns the keys of a new request that the store must apply only once.
+    pub(super) fn request_keys(&self) -> Result<RequestKeys> {
+        Ok(RequestKeys::new(
+            &self.key()?,
+            &self.engine.new_request_id(),
+        ))
     }
 
     pub(super) async fn inspect(&self, kind: Kind) -> Result<Inspected> {

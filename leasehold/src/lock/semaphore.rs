@@ -9,7 +9,7 @@ use super::setters::setters;
 use crate::engine::{Engine, Kind, WaitLimit, add_permits};
 use crate::error::{Error, Result};
 use crate::model::Ttl;
-use crate::op::count::{Change, IdempotencyKey, Put, Read};
+use crate::op::count::{Change, Put, Read};
 use crate::op::counter::read_integer;
 use crate::op::semaphore::Add;
 
@@ -352,15 +352,12 @@ impl Semaphore {
     }
 
     async fn add(&self, permits: i64, if_exists: bool) -> Result<bool> {
-        let (engine, name) = (&self.options.engine, self.options.key()?);
-        let idempotency_key = IdempotencyKey::new(&name, &engine.new_request_id());
         let op = Add {
-            name,
-            idempotency_key,
+            keys: self.options.request_keys()?,
             permits,
             if_exists,
         };
-        add_permits(engine, op).await
+        add_permits(&self.options.engine, op).await
     }
 
     async fn set(&self, permits: u32, ttl: Option<Ttl>) -> Result<bool> {
@@ -372,15 +369,14 @@ impl Semaphore {
     }
 
     async fn put(&self, change: Change, published: Option<i64>) -> Result<Option<i64>> {
-        let (engine, name) = (&self.options.engine, self.options.key()?);
+        let keys = self.options.request_keys()?;
         let op = Put {
-            idempotency_key: IdempotencyKey::new(&name, &engine.new_request_id()),
-            channel: name.semaphore_channel(),
+            channel: keys.name.semaphore_channel(),
             payload: published.map(|permits| permits.to_string()),
-            name,
+            keys,
             change,
         };
-        engine.execute_detached(op).await
+        self.options.engine.execute_detached(op).await
     }
 }
 

@@ -15,17 +15,24 @@ use crate::model::{HoldId, Name, Now, Ttl};
 /// The TTL of an idempotency key.
 pub(crate) const IDEMPOTENCY_TTL: Duration = Duration::from_secs(60);
 
-/// The key that stores the result of one request.
+/// The keys of a deduplicated request: the key that it changes, and the idempotency key that
+/// stores its result for a retry.
 #[derive(Clone, Debug)]
-pub(crate) struct IdempotencyKey(String);
+pub(crate) struct RequestKeys {
+    pub(crate) name: Name,
+    pub(super) idempotency_key: String,
+}
 
-impl IdempotencyKey {
+impl RequestKeys {
     pub(crate) fn new(name: &Name, request: &HoldId) -> Self {
-        Self(name.idempotency_key(request))
+        Self {
+            name: name.clone(),
+            idempotency_key: name.idempotency_key(request),
+        }
     }
 
-    pub(super) fn key(&self) -> &str {
-        &self.0
+    pub(super) fn all(&self) -> KeyList<'_> {
+        KeyList::from_slice(&[self.name.as_str(), &self.idempotency_key])
     }
 
     /// Returns the stored result if the request has already run. `parse` validates it.
@@ -34,12 +41,12 @@ impl IdempotencyKey {
         state: &Keyspace,
         parse: fn(&str) -> Option<T>,
     ) -> Result<Option<T>> {
-        state.parsed(&self.0, parse, Expected::RequestResult)
+        state.parsed(&self.idempotency_key, parse, Expected::RequestResult)
     }
 
     pub(super) fn store_result(&self, state: &mut Keyspace, reply: &str, now: Now) {
-        state.set_string(&self.0, reply);
-        state.extend_ttl(&self.0, result_ttl_ms(), now.mono_ms);
+        state.set_string(&self.idempotency_key, reply);
+        state.extend_ttl(&self.idempotency_key, result_ttl_ms(), now.mono_ms);
     }
 }
 
@@ -95,8 +102,7 @@ impl Operation for Read {
 /// Creates, updates or deletes a count.
 #[derive(Clone, Debug)]
 pub(crate) struct Put {
-    pub(crate) name: Name,
-    pub(crate) idempotency_key: IdempotencyKey,
+    pub(crate) keys: RequestKeys,
     pub(crate) change: Change,
     pub(crate) channel: String,
     /// The payload to publish after a change, if any.
@@ -121,7 +127,7 @@ impl Operation for Put {
     type Reply = Option<i64>;
 
     fn keys(&self) -> KeyList<'_> {
-        KeyList::from_slice(&[self.name.as_str(), self.idempotency_key.key()])
+        self.keys.all()
     }
 
     fn args(&self, out: &mut Args<'_>) {
@@ -146,13 +152,13 @@ impl Operation for Put {
     }
 
     fn apply(&self, state: &mut Keyspace, now: Now) -> Result<Option<i64>> {
-        if let Some(stored) = self.idempotency_key.result(state, previous_count)? {
+        if let Some(stored) = self.keys.result(state, previous_count)? {
             return Ok(stored);
         }
-        let key = self.name.as_str();
+        let key = self.keys.name.as_str();
         let previous = stored_integer(state, key)?;
         let result = previous.map_or_else(String::new, |previous| previous.to_string());
-        self.idempotency_key.store_result(state, &result, now);
+        self.keys.store_result(state, &result, now);
         match (self.change, previous) {
             (Change::Create(count, ttl), None) => {
                 state.set_string(key, &count.to_string());

@@ -1,6 +1,6 @@
 //! Latches in Redisson's format: the remaining count under the name.
 
-use super::count::{IdempotencyKey, previous_count, result_ttl_ms};
+use super::count::{RequestKeys, previous_count, result_ttl_ms};
 use super::keyspace::Value;
 use super::number::stored_integer;
 use super::reply::Acquired;
@@ -54,10 +54,7 @@ fn open_unless_positive(count: Option<i64>) -> Acquired {
 
 /// Decrements a latch, and notifies the waiters at zero.
 #[derive(Clone, Debug)]
-pub(crate) struct CountDown {
-    pub(crate) name: Name,
-    pub(crate) idempotency_key: IdempotencyKey,
-}
+pub(crate) struct CountDown(pub(crate) RequestKeys);
 
 impl Operation for CountDown {
     const SCRIPT: Script = scripts::LATCH_COUNT_DOWN;
@@ -65,30 +62,30 @@ impl Operation for CountDown {
     type Reply = Option<i64>;
 
     fn keys(&self) -> KeyList<'_> {
-        KeyList::from_slice(&[self.name.as_str(), self.idempotency_key.key()])
+        self.0.all()
     }
 
     fn args(&self, out: &mut Args<'_>) {
         out.number(result_ttl_ms());
-        let channel = self.name.latch_channel();
+        let channel = self.0.name.latch_channel();
         out.text(&channel).publish_on(&channel);
     }
 
     fn apply(&self, state: &mut Keyspace, now: Now) -> Result<Option<i64>> {
-        if let Some(stored) = self.idempotency_key.result(state, previous_count)? {
+        if let Some(stored) = self.0.result(state, previous_count)? {
             return Ok(stored);
         }
-        let key = self.name.as_str();
+        let key = self.0.name.as_str();
         let previous = stored_integer(state, key)?;
         let result = previous.map_or_else(String::new, |previous| previous.to_string());
-        self.idempotency_key.store_result(state, &result, now);
+        self.0.store_result(state, &result, now);
         match previous {
             Some(count @ 2..) => state.replace(key, Value::String((count - 1).to_string())),
             Some(_) => drop(state.remove(key)),
             None => {}
         }
         if previous == Some(1) {
-            state.publish(self.name.latch_channel(), OPEN);
+            state.publish(self.0.name.latch_channel(), OPEN);
         }
         Ok(previous)
     }

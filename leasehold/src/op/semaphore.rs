@@ -1,13 +1,13 @@
 //! Semaphores in Redisson's format: the number of available permits under the name.
 
 use super::check::{self, overflow};
-use super::count::{IdempotencyKey, result_ttl_ms};
+use super::count::{RequestKeys, result_ttl_ms};
 use super::keyspace::Value;
 use super::number::stored_integer;
 use super::reply::{Acquired, GONE, Released};
 use super::{Args, KeyList, Keyspace, Operation, Raw, Script, scripts};
 use crate::error::Result;
-use crate::model::{Name, Now};
+use crate::model::Now;
 
 /// The stored result of an acquire that was undone.
 const UNDONE: &str = "0";
@@ -15,8 +15,7 @@ const UNDONE: &str = "0";
 /// Acquires all the requested permits, or none.
 #[derive(Clone, Debug)]
 pub(crate) struct Acquire {
-    pub(crate) name: Name,
-    pub(crate) idempotency_key: IdempotencyKey,
+    pub(crate) keys: RequestKeys,
     pub(crate) permits: u32,
 }
 
@@ -25,7 +24,7 @@ impl Operation for Acquire {
     type Reply = Acquired;
 
     fn keys(&self) -> KeyList<'_> {
-        KeyList::from_slice(&[self.name.as_str(), self.idempotency_key.key()])
+        self.keys.all()
     }
 
     fn args(&self, out: &mut Args<'_>) {
@@ -41,9 +40,9 @@ impl Operation for Acquire {
     }
 
     fn apply(&self, state: &mut Keyspace, now: Now) -> Result<Acquired> {
-        let key = self.name.as_str();
+        let key = self.keys.name.as_str();
         let available = stored_integer(state, key)?;
-        match self.idempotency_key.result(state, acquired_permits)? {
+        match self.keys.result(state, acquired_permits)? {
             Some(0) => return Ok(Acquired::Gone),
             Some(_) => return Ok(Acquired::Held(None)),
             None => {}
@@ -56,39 +55,32 @@ impl Operation for Acquire {
             return Ok(Acquired::Busy(None));
         }
         state.replace(key, Value::String((available - permits).to_string()));
-        self.idempotency_key
-            .store_result(state, &permits.to_string(), now);
+        self.keys.store_result(state, &permits.to_string(), now);
         Ok(Acquired::Held(None))
     }
 }
 
 /// Rolls back an acquire. If the acquire arrives later, it has no effect.
+/// The keys are those of the acquire.
 #[derive(Clone, Debug)]
-pub(crate) struct Undo {
-    pub(crate) name: Name,
-    /// The idempotency key of the acquire.
-    pub(crate) idempotency_key: IdempotencyKey,
-}
+pub(crate) struct Undo(pub(crate) RequestKeys);
 
 impl Operation for Undo {
     const SCRIPT: Script = scripts::SEMAPHORE_UNDO;
     type Reply = Released;
 
     fn keys(&self) -> KeyList<'_> {
-        KeyList::from_slice(&[self.name.as_str(), self.idempotency_key.key()])
+        self.0.all()
     }
 
     fn args(&self, out: &mut Args<'_>) {
         out.number(result_ttl_ms());
-        out.text(self.name.semaphore_channel()).publish();
+        out.text(self.0.name.semaphore_channel()).publish();
     }
 
     fn apply(&self, state: &mut Keyspace, now: Now) -> Result<Released> {
-        let permits = self
-            .idempotency_key
-            .result(state, acquired_permits)?
-            .unwrap_or(0);
-        let key = self.name.as_str();
+        let permits = self.0.result(state, acquired_permits)?.unwrap_or(0);
+        let key = self.0.name.as_str();
         // Do not recreate a semaphore that was deleted.
         let available = if permits > 0 {
             stored_integer(state, key)?
@@ -98,12 +90,12 @@ impl Operation for Undo {
         let sum =
             available.map(|available| available.checked_add(permits).ok_or_else(|| overflow(key)));
         let sum = sum.transpose()?;
-        self.idempotency_key.store_result(state, UNDONE, now);
+        self.0.store_result(state, UNDONE, now);
         let Some(sum) = sum else {
             return Ok(Released::Gone);
         };
         state.replace(key, Value::String(sum.to_string()));
-        let subscribers = state.publish(self.name.semaphore_channel(), sum.to_string());
+        let subscribers = state.publish(self.0.name.semaphore_channel(), sum.to_string());
         Ok(Released::notified(subscribers))
     }
 }
@@ -111,8 +103,7 @@ impl Operation for Undo {
 /// Adds to the available permits and notifies the waiters.
 #[derive(Clone, Debug)]
 pub(crate) struct Add {
-    pub(crate) name: Name,
-    pub(crate) idempotency_key: IdempotencyKey,
+    pub(crate) keys: RequestKeys,
     /// A negative number may make the count negative.
     pub(crate) permits: i64,
     /// Whether to leave a missing semaphore uncreated.
@@ -125,13 +116,13 @@ impl Operation for Add {
     type Reply = Released;
 
     fn keys(&self) -> KeyList<'_> {
-        KeyList::from_slice(&[self.name.as_str(), self.idempotency_key.key()])
+        self.keys.all()
     }
 
     fn args(&self, out: &mut Args<'_>) {
         out.text(self.permits.to_string());
         out.number(self.if_exists.into()).number(result_ttl_ms());
-        out.text(self.name.semaphore_channel()).publish();
+        out.text(self.keys.name.semaphore_channel()).publish();
     }
 
     fn needs_replication(&self, _reply: &Self::Reply) -> bool {
@@ -144,21 +135,21 @@ impl Operation for Add {
             "1" => Some(Released::notified(0)),
             _ => None,
         };
-        if let Some(stored) = self.idempotency_key.result(state, reply)? {
+        if let Some(stored) = self.keys.result(state, reply)? {
             return Ok(stored);
         }
-        let key = self.name.as_str();
+        let key = self.keys.name.as_str();
         if self.if_exists && state.value(key).is_none() {
-            self.idempotency_key.store_result(state, "0", now);
+            self.keys.store_result(state, "0", now);
             return Ok(Released::Gone);
         }
         let sum = stored_integer(state, key)?
             .unwrap_or(0)
             .checked_add(self.permits);
         let sum = sum.ok_or_else(|| overflow(key))?.to_string();
-        self.idempotency_key.store_result(state, "1", now);
+        self.keys.store_result(state, "1", now);
         state.replace(key, Value::String(sum.clone()));
-        let subscribers = state.publish(self.name.semaphore_channel(), sum);
+        let subscribers = state.publish(self.keys.name.semaphore_channel(), sum);
         Ok(Released::notified(subscribers))
     }
 }

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use percent_encoding::{AsciiSet, CONTROLS, percent_decode_str, percent_encode};
 
-use super::count::{IdempotencyKey, result_ttl_ms};
+use super::count::{RequestKeys, result_ttl_ms};
 use super::mutex::{self, UNLOCKED};
 use super::reply::{Acquired, Released, remaining};
 use super::{Args, KeyList, Keyspace, Operation, Raw, Reply, Script, scripts};
@@ -256,7 +256,7 @@ pub(crate) struct Write {
     /// An earlier attempt may still arrive, when the value's key no longer names this request.
     pub(crate) is_retry: bool,
     /// Only such a retry writes it. A commit needs none, because it ends its hold.
-    idempotency_key: IdempotencyKey,
+    request_keys: RequestKeys,
 }
 
 impl Write {
@@ -264,7 +264,7 @@ impl Write {
         Self {
             keys: Keys::new(lock),
             hold: hold.clone(),
-            idempotency_key: IdempotencyKey::new(lock, &request),
+            request_keys: RequestKeys::new(lock, &request),
             request,
             update,
             releases: false,
@@ -282,7 +282,7 @@ impl Operation for Write {
         let last = if self.releases {
             holder
         } else {
-            self.idempotency_key.key()
+            &self.request_keys.idempotency_key
         };
         KeyList::from_slice(&[lock, value, last])
     }
@@ -328,10 +328,10 @@ impl Operation for Write {
         }
         if !self.releases {
             let own = last.filter(|last| ClientId::of(last) == ClientId::of(&self.request));
-            let is_obsolete = state.value(self.idempotency_key.key()).is_some()
+            let is_obsolete = state.value(&self.request_keys.idempotency_key).is_some()
                 || own.is_some_and(|last| last.serial() >= self.request.serial());
             if self.is_retry {
-                self.idempotency_key.store_result(state, "", now);
+                self.request_keys.store_result(state, "", now);
             }
             if is_obsolete {
                 return Ok(Released::StillHeld);

@@ -4,7 +4,7 @@ use super::call::{Count, Reply, acquired, debug_reply, released, run};
 use crate::client::Client;
 use crate::error::Result;
 use crate::model::{HoldId, Name, Ttl};
-use crate::op::count::{Change, IdempotencyKey, Put, Read};
+use crate::op::count::{Change, Put, Read, RequestKeys};
 use crate::op::counter::{Add, AddFloat, Replace};
 use crate::op::latch::{CHANGED, Check, CountDown};
 use crate::op::reply::Released;
@@ -17,34 +17,19 @@ pub(super) async fn call(
     count: Count,
 ) -> Result<Reply> {
     let name = Name::new(name)?;
-    let idempotency_key = IdempotencyKey::new(&name, request);
+    let keys = RequestKeys::new(&name, request);
     let change = match count {
         Count::Make(count, ttl) => Change::Create(count, ttl.map(Ttl::fixed).transpose()?),
         Count::Change(count) => Change::Set(count),
         Count::Delete => Change::Delete,
         Count::Acquire(permits) => {
-            let op = semaphore::Acquire {
-                name,
-                idempotency_key,
-                permits,
-            };
+            let op = semaphore::Acquire { keys, permits };
             return run(client, &op, acquired).await;
         }
-        Count::Undo => {
-            return run(
-                client,
-                &semaphore::Undo {
-                    name,
-                    idempotency_key,
-                },
-                released,
-            )
-            .await;
-        }
+        Count::Undo => return run(client, &semaphore::Undo(keys), released).await,
         Count::Release(permits, if_exists) => {
             let op = semaphore::Add {
-                name,
-                idempotency_key,
+                keys,
                 permits,
                 if_exists,
             };
@@ -53,24 +38,13 @@ pub(super) async fn call(
             })
             .await;
         }
-        Count::CountDown => {
-            return run(
-                client,
-                &CountDown {
-                    name,
-                    idempotency_key,
-                },
-                debug_reply,
-            )
-            .await;
-        }
+        Count::CountDown => return run(client, &CountDown(keys), debug_reply).await,
         other => return number(client, name, other).await,
     };
     let op = Put {
         channel: name.latch_channel(),
         payload: Some(CHANGED.to_owned()),
-        name,
-        idempotency_key,
+        keys,
         change,
     };
     run(client, &op, debug_reply).await

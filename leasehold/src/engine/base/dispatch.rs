@@ -9,7 +9,7 @@ use super::kind::Kind;
 use super::spec::HoldSpec;
 use super::value_state::Ending;
 use crate::model::{HoldId, Name, Ttl, WaiterTtl};
-use crate::op::count::IdempotencyKey;
+use crate::op::count::RequestKeys;
 use crate::op::fence::TokenKey;
 use crate::op::renew::{self, Renewal};
 use crate::op::reply::{Acquired, Released};
@@ -70,12 +70,8 @@ pub(crate) fn acquire(
             store.submit(permit::Acquire { keys, hold, ttl }, options)
         }
         Kind::Semaphore(permits) => {
-            let op = semaphore::Acquire {
-                idempotency_key: IdempotencyKey::new(&name, &hold),
-                name,
-                permits,
-            };
-            store.submit(op, options)
+            let keys = RequestKeys::new(&name, &hold);
+            store.submit(semaphore::Acquire { keys, permits }, options)
         }
         // A read leaves nothing to roll back, so it is not tracked as in flight.
         Kind::Latch => store.submit(
@@ -195,14 +191,7 @@ pub(crate) fn release_to(
             store.submit(permit::Release { keys, hold }, options)
         }
         Kind::Semaphore(_) => {
-            let idempotency_key = IdempotencyKey::new(&name, &hold);
-            store.submit(
-                semaphore::Undo {
-                    name,
-                    idempotency_key,
-                },
-                options,
-            )
+            store.submit(semaphore::Undo(RequestKeys::new(&name, &hold)), options)
         }
         Kind::Latch => Response::ready(Released::Gone),
     }

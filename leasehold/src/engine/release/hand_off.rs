@@ -96,7 +96,7 @@ impl HandOff {
 
 /// Adds permits without a lease to a semaphore. Returns `false` if it does not exist.
 pub(crate) async fn add_permits(engine: &Engine, op: semaphore::Add) -> Result<bool> {
-    let (name, now) = (op.name.clone(), engine.shared.clock.now());
+    let (name, now) = (op.keys.name.clone(), engine.shared.clock.now());
     let hand_off = HandOff::to(engine, Kind::Semaphore(1), &name, None, now);
     let reply = engine.execute_detached(op).await?;
     hand_off.on_reply(&engine.shared, &name, reply);
