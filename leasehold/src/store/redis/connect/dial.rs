@@ -55,7 +55,7 @@ pub(crate) struct Endpoint {
 /// What earlier connections to an endpoint have shown.
 #[derive(Default)]
 struct History {
-    /// The dialect of the latest connection, or `None` before the first.
+    /// The dialect of the latest command connection, or `None` before the first.
     dialect: Option<Dialect>,
     /// When the server first rejected the credentials since it last accepted a login.
     rejected_at: Option<Timestamp>,
@@ -156,12 +156,12 @@ impl Endpoint {
     /// Connects and authenticates, then runs `handshake` within the same timeout.
     pub(crate) async fn dial<T>(
         &self,
-        pushes: Option<Pushes>,
+        pushes: Pushes,
         handshake: impl AsyncFnOnce(&Self, &Handle) -> Result<T>,
     ) -> Result<(RawConnection, T)> {
         let deadline = Clock::Boot.now().after(self.connect_timeout);
         let in_tls_handshake = AtomicBool::new(false);
-        let credentials = self.credentials(deadline).await?;
+        let credentials = self.login.credentials(deadline).await?;
         let setup = async {
             let opened = self.open(credentials, pushes, deadline, &in_tls_handshake);
             let connection = opened.await?;
@@ -184,37 +184,19 @@ impl Endpoint {
             })
     }
 
-    /// Returns the dialect of the latest connection, or `None` before the first.
+    /// Returns the dialect of the latest command connection, or `None` before the first.
     pub(crate) fn dialect(&self) -> Option<Dialect> {
         self.history.lock().dialect
     }
 
-    pub(crate) async fn credentials(&self, deadline: Timestamp) -> Result<Option<Credentials>> {
-        self.login.credentials(deadline).await
-    }
-
-    pub(crate) fn reauthentication(&self, current: Option<Credentials>) -> Reauthentication {
-        Reauthentication {
-            login: self.login.clone(),
-            current,
-            server: self.to_string(),
-            timeout: self.connect_timeout + self.response_timeout,
-        }
-    }
-
-    /// Opens a stream, without authenticating. The caller must enforce `deadline`.
-    pub(crate) async fn connect(&self, deadline: Timestamp) -> Result<Box<dyn Stream>> {
-        self.open_stream(deadline, &AtomicBool::new(false)).await
-    }
-
     /// Records that the server has accepted a login, which ends a rotation.
-    pub(crate) fn login_succeeded(&self, used: Option<&Credentials>) {
+    fn login_succeeded(&self, used: Option<&Credentials>) {
         self.login.on_accepted(used);
         self.history.lock().rejected_at = None;
     }
 
     /// Converts the failure of a login.
-    pub(crate) fn login_failed(&self, cause: LoginError, used: Option<&Credentials>) -> Error {
+    fn login_failed(&self, cause: LoginError, used: Option<&Credentials>) -> Error {
         let server = self.to_string();
         let is_plaintext = matches!(self.transport, Transport::Tcp { tls: None, .. });
         // With TLS 1.3, the server rejects a client certificate after the TLS handshake.
@@ -239,7 +221,7 @@ impl Endpoint {
     async fn open(
         &self,
         credentials: Option<Credentials>,
-        pushes: Option<Pushes>,
+        pushes: Pushes,
         deadline: Timestamp,
         in_tls_handshake: &AtomicBool,
     ) -> Result<RawConnection> {
@@ -249,6 +231,7 @@ impl Endpoint {
             database: self.database,
             previous: self.dialect(),
         };
+        let is_subscriber = pushes.is_pubsub();
         let mut connection = match negotiation.run(pushes).await {
             Ok(negotiated) => negotiated,
             Err(Failure::Connect(error)) => return Err(error),
@@ -257,17 +240,24 @@ impl Endpoint {
             }
         };
         self.login_succeeded(credentials.as_ref());
-        self.history.lock().dialect = Some(connection.handle.dialect);
-        if self.login.provider.is_some() {
-            let handle = connection.handle.clone();
-            let task = self.reauthentication(credentials).run(move |auth| {
-                let handle = handle.clone();
-                async move { handle.send(&auth).await.ok() }
-            });
-            let current = runtime::Handle::current();
-            connection
-                .tasks
-                .spawn_on(task, self.renewal_runtime.as_ref().unwrap_or(&current));
+        let dialect = connection.handle.dialect;
+        if !is_subscriber {
+            self.history.lock().dialect = Some(dialect);
+        }
+        // A RESP2 subscriber may not send `AUTH`. It reconnects once the server has closed it.
+        if self.login.provider.is_some() && (dialect == Dialect::Resp3 || !is_subscriber) {
+            let task = Reauthentication {
+                handle: connection.handle.clone(),
+                login: self.login.clone(),
+                current: credentials,
+                server: self.to_string(),
+                timeout: self.connect_timeout + self.response_timeout,
+            };
+            // No hold depends on a subscriber, so the renewal thread must not read its messages.
+            match self.renewal_runtime.as_ref().filter(|_| !is_subscriber) {
+                Some(runtime) => connection.tasks.spawn_on(task.run(), runtime),
+                None => connection.tasks.spawn(task.run()),
+            };
         }
         Ok(connection)
     }

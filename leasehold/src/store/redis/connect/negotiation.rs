@@ -46,8 +46,12 @@ pub(super) struct Negotiation<'a> {
 }
 
 impl Negotiation<'_> {
-    /// Opens a connection. Only a RESP3 connection sends to `pushes`.
-    pub(super) async fn run(&self, pushes: Option<Pushes>) -> Result<RawConnection, Failure> {
+    /// Opens a connection.
+    pub(super) async fn run(&self, pushes: Pushes) -> Result<RawConnection, Failure> {
+        // A subscriber follows a command connection, and channels belong to no database.
+        if let Some(dialect) = self.previous.filter(|_| pushes.is_pubsub()) {
+            return self.login(dialect, pushes).await;
+        }
         let connection = self.negotiate(pushes).await?;
         if self.database != 0 {
             self.select_database(&connection.handle).await?;
@@ -55,20 +59,20 @@ impl Negotiation<'_> {
         Ok(connection)
     }
 
-    async fn negotiate(&self, pushes: Option<Pushes>) -> Result<RawConnection, Failure> {
+    async fn negotiate(&self, pushes: Pushes) -> Result<RawConnection, Failure> {
         let cause = match self.login(Dialect::Resp3, pushes).await {
             Err(Failure::Login(cause)) => cause,
             decided => return decided,
         };
         if self.refuses_hello(&cause) {
-            return self.login(Dialect::Resp2, None).await;
+            return self.login(Dialect::Resp2, Pushes::Ignored).await;
         }
         // A server that has replied to `HELLO` before is merely failing.
         let may_be_minimal = self.previous.is_none_or(|known| known == Dialect::Minimal);
         if !(cause.is_closed() && may_be_minimal && self.closes_on_hello().await?) {
             return Err(Failure::Login(cause));
         }
-        self.login(Dialect::Minimal, None).await
+        self.login(Dialect::Minimal, Pushes::Ignored).await
     }
 
     /// Sends `SELECT`, unless the server is a proxy. That could forward it on a connection which it
@@ -114,7 +118,7 @@ impl Negotiation<'_> {
 
     /// Returns `true` if the server replies to `PING`, and then closes the connection on `HELLO`.
     async fn closes_on_hello(&self) -> Result<bool, Failure> {
-        let connection = match self.login(Dialect::Resp2, None).await {
+        let connection = match self.login(Dialect::Resp2, Pushes::Ignored).await {
             Ok(connection) => connection,
             Err(Failure::Connect(_) | Failure::Login(LoginError::Io(_))) => return Ok(false),
             Err(rejected) => return Err(rejected),
@@ -125,11 +129,7 @@ impl Negotiation<'_> {
     }
 
     /// Connects and authenticates, or checks that no password is needed.
-    async fn login(
-        &self,
-        dialect: Dialect,
-        pushes: Option<Pushes>,
-    ) -> Result<RawConnection, Failure> {
+    async fn login(&self, dialect: Dialect, pushes: Pushes) -> Result<RawConnection, Failure> {
         let stream = (self.connect)().await.map_err(Failure::Connect)?;
         let handle = Handle::new(stream, dialect, pushes);
         let is_resp3 = dialect == Dialect::Resp3;
@@ -160,7 +160,7 @@ impl Negotiation<'_> {
 }
 
 /// Builds the command that switches to RESP3 and authenticates.
-pub(crate) fn hello(credentials: Option<&Credentials>) -> Commands {
+fn hello(credentials: Option<&Credentials>) -> Commands {
     let mut hello = cmd(&["HELLO", "3"]);
     if let Some(credentials) = credentials {
         let user = credentials.named_user().unwrap_or("default");

@@ -1,12 +1,12 @@
 //! Authenticates an open connection again before its credentials expire.
 
-use std::future::pending;
 use std::time::Duration;
 
 use crate::error::{Error, Refusal, Result};
 use crate::model::Backoff;
 use crate::store::Clock;
 use crate::store::credentials::{Credentials, Login};
+use crate::store::redis::io::handle::Handle;
 use crate::store::redis::resp::{Commands, Value, cmd};
 use crate::telemetry::log;
 
@@ -17,6 +17,7 @@ const RETRY: Backoff = Backoff::exponential(Duration::from_millis(250), Duration
 
 /// What one connection needs to stay authenticated.
 pub(crate) struct Reauthentication {
+    pub(crate) handle: Handle,
     pub(crate) login: Login,
     /// The credentials that the connection last authenticated with.
     pub(crate) current: Option<Credentials>,
@@ -26,14 +27,11 @@ pub(crate) struct Reauthentication {
 }
 
 impl Reauthentication {
-    /// Runs forever. `send` sends a command on the connection, and returns its reply if one comes.
+    /// Runs for as long as the credentials have an expiry.
     ///
     /// A failure leaves the connection open: it stays authenticated until the server decides
     /// otherwise.
-    pub(crate) async fn run<F>(mut self, send: impl Fn(Commands) -> F)
-    where
-        F: Future<Output = Option<Value>>,
-    {
+    pub(crate) async fn run(mut self) {
         let mut failures = 0;
         while let Some(remaining) = self.current.as_ref().and_then(Credentials::remaining) {
             let delay = match failures {
@@ -43,7 +41,7 @@ impl Reauthentication {
             };
             let due = Clock::Boot.now().after(delay.max(MIN_DELAY));
             Clock::Boot.sleep_until(due).await;
-            match self.authenticate(&send).await {
+            match self.authenticate().await {
                 Ok(credentials) => {
                     let has_expired = credentials.remaining() == Some(Duration::ZERO);
                     failures = u32::from(has_expired) * failures.saturating_add(1);
@@ -65,17 +63,14 @@ impl Reauthentication {
                 }
             }
         }
-        pending::<()>().await;
     }
 
-    async fn authenticate<F>(&self, send: &impl Fn(Commands) -> F) -> Result<Credentials>
-    where
-        F: Future<Output = Option<Value>>,
-    {
+    async fn authenticate(&self) -> Result<Credentials> {
         let deadline = Clock::Boot.now().after(self.timeout);
         let credentials = self.login.fresh_credentials(deadline).await?;
-        let reply = Clock::Boot.timeout_at(deadline, send(auth(&credentials)));
-        match reply.await.flatten() {
+        let auth = auth(&credentials);
+        let reply = Clock::Boot.timeout_at(deadline, self.handle.send(&auth));
+        match reply.await.and_then(Result::ok) {
             // The rest of the message might quote the password.
             Some(Value::ServerError(rejection)) => Err(Error::Refused(Refusal::Auth(format!(
                 "the server replied {} to AUTH",
@@ -100,10 +95,12 @@ mod tests {
     use std::sync::Arc;
     use std::sync::atomic::{AtomicU32, Ordering};
 
-    use tokio::sync::mpsc;
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
     use super::*;
     use crate::store::credentials::Provider;
+    use crate::store::redis::io::codec::Pushes;
+    use crate::store::redis::io::dialect::Dialect;
 
     #[tokio::test]
     async fn a_failing_provider_and_a_rejected_auth_are_retried() {
@@ -114,7 +111,14 @@ mod tests {
                 call => Ok(Credentials::new(format!("token{call}"))),
             })
         });
+        let (client, mut server) = tokio::io::duplex(1024);
+        let handle = Handle::new(Box::new(client), Dialect::Resp3, Pushes::Ignored);
+        let runtime = tokio::runtime::Handle::current();
+        handle
+            .driver
+            .set_owner(&runtime, |task| runtime.spawn(task).abort_handle());
         let reauthentication = Reauthentication {
+            handle,
             login: Login {
                 username: Some("app".to_owned()),
                 password: None,
@@ -125,14 +129,13 @@ mod tests {
             server: "server".to_owned(),
             timeout: Duration::from_secs(60),
         };
-        let (sender, mut sent) = mpsc::unbounded_channel();
-        tokio::spawn(reauthentication.run(move |command| {
-            let text = String::from_utf8(command.as_bytes().to_vec()).unwrap();
-            let words: Vec<_> = text.lines().skip(2).step_by(2).collect();
-            sender.send(words.join(" ")).unwrap();
-            std::future::ready(Some(crate::store::redis::resp::parse("-WRONGPASS no")))
-        }));
-        assert_eq!(sent.recv().await.unwrap(), "AUTH app token1");
-        assert_eq!(sent.recv().await.unwrap(), "AUTH app token2");
+        tokio::spawn(reauthentication.run());
+        for token in ["token1", "token2"] {
+            let expected = cmd(&["AUTH", "app", token]);
+            let mut sent = vec![0; expected.as_bytes().len()];
+            server.read_exact(&mut sent).await.unwrap();
+            assert_eq!(sent, expected.as_bytes());
+            server.write_all(b"-WRONGPASS no\r\n").await.unwrap();
+        }
     }
 }

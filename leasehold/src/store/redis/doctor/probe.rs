@@ -12,6 +12,7 @@ use crate::store::redis::address::Address;
 use crate::store::redis::connect::dial::Endpoint;
 use crate::store::redis::connect::identity::is_envoy;
 use crate::store::redis::error;
+use crate::store::redis::io::codec::Pushes;
 use crate::store::redis::io::dialect::Dialect;
 use crate::store::redis::io::handle::Handle;
 use crate::store::redis::io::queue::IoResult;
@@ -301,7 +302,7 @@ pub(super) struct ProbeConnection {
 impl ProbeConnection {
     /// Connects and authenticates. `timeout` applies to each later request.
     pub(super) async fn connect(server: &Endpoint, timeout: Duration) -> Result<Self> {
-        let (connection, ()) = server.dial(None, async |_, _| Ok(())).await?;
+        let (connection, ()) = server.dial(Pushes::Ignored, async |_, _| Ok(())).await?;
         Ok(Self {
             handle: connection.handle,
             server: server.to_string(),

@@ -12,8 +12,23 @@ use super::queue::{Reply, Request, Ticket};
 use crate::model::Timestamp;
 use crate::store::redis::resp::{Value, Words};
 
-/// Receives the items of each RESP3 push. It is closed with the connection.
-pub(crate) type Pushes = mpsc::UnboundedSender<Vec<Value>>;
+/// Where the items of each push go. The channel is closed with the connection.
+#[derive(Default)]
+pub(crate) enum Pushes {
+    #[default]
+    Ignored,
+    /// The connection also runs commands that reply with arrays, so only RESP3 can mark a push.
+    Resp3(mpsc::UnboundedSender<Vec<Value>>),
+    /// The connection only subscribes. RESP2 servers send its pushes as arrays, and so does Kvrocks
+    /// in RESP3. Dialing it reuses the dialect of the command connection, and selects no database.
+    PubSub(mpsc::UnboundedSender<Vec<Value>>),
+}
+
+impl Pushes {
+    pub(crate) fn is_pubsub(&self) -> bool {
+        matches!(self, Self::PubSub(_))
+    }
+}
 
 #[derive(Default)]
 pub(super) struct Codec {
@@ -27,7 +42,7 @@ pub(super) struct Codec {
     /// The number of answered requests that the task still counts as in flight.
     pub(super) answered: usize,
     merger: Merger,
-    pushes: Option<Pushes>,
+    pushes: Pushes,
 }
 
 /// One request, or several merged ones.
@@ -38,7 +53,7 @@ struct Run {
 }
 
 impl Codec {
-    pub(super) fn new(pushes: Option<Pushes>) -> Self {
+    pub(super) fn new(pushes: Pushes) -> Self {
         Self {
             pushes,
             ..Self::default()
@@ -78,9 +93,16 @@ impl Codec {
     }
 
     pub(super) fn receive(&mut self, value: Value) -> io::Result<()> {
+        let value = match value {
+            Value::Array(items) if self.pushes.is_pubsub() && is_pubsub_frame(&items) => {
+                Value::Push(items)
+            }
+            other => other,
+        };
         match value {
-            Value::Push(items) if !confirms_subscription(&items) => {
-                if let Some(pushes) = &self.pushes {
+            // A subscription is confirmed with a push, which is the reply to its request.
+            Value::Push(items) if self.runs.is_empty() || !kind_ends_with(&items, "subscribe") => {
+                if let Pushes::Resp3(pushes) | Pushes::PubSub(pushes) = &self.pushes {
                     let _ = pushes.send(items);
                 }
                 return Ok(());
@@ -128,7 +150,11 @@ fn pair_hand_offs(mut batch: &mut [(Entry<'_>, &Request)]) {
     }
 }
 
-/// Returns `true` for the push that is the only reply to `SUBSCRIBE` and its relatives.
-fn confirms_subscription(push: &[Value]) -> bool {
-    matches!(push.first(), Some(Value::Bytes(kind)) if kind.ends_with(b"subscribe"))
+/// Returns `true` for a message or for a change of a subscription, sharded or not.
+fn is_pubsub_frame(items: &[Value]) -> bool {
+    kind_ends_with(items, "message") || kind_ends_with(items, "subscribe")
+}
+
+fn kind_ends_with(push: &[Value], suffix: &str) -> bool {
+    matches!(push.first(), Some(Value::Bytes(kind)) if kind.ends_with(suffix.as_bytes()))
 }

@@ -25,7 +25,7 @@ pub(crate) struct Handle {
 
 impl Handle {
     /// Creates the task for `stream`, which runs once its driver has an owner.
-    pub(crate) fn new(stream: Box<dyn Stream>, dialect: Dialect, pushes: Option<Pushes>) -> Self {
+    pub(crate) fn new(stream: Box<dyn Stream>, dialect: Dialect, pushes: Pushes) -> Self {
         let queue = Arc::default();
         Self {
             driver: Driver::new(Task::new(stream, Arc::clone(&queue), pushes).run()),
@@ -181,8 +181,12 @@ mod tests {
 
     impl Link {
         fn new() -> Self {
+            Self::with(Pushes::Ignored)
+        }
+
+        fn with(pushes: Pushes) -> Self {
             let (client, server) = tokio::io::duplex(1 << 16);
-            let handle = Handle::new(Box::new(client), Dialect::Resp3, None);
+            let handle = Handle::new(Box::new(client), Dialect::Resp3, pushes);
             let mut owner = None;
             let runtime = tokio::runtime::Handle::current();
             handle.driver.set_owner(&runtime, |task| {
@@ -255,6 +259,24 @@ mod tests {
         link.task.await;
         assert_eq!(second.receive().await.unwrap().into_last(), Value::Int(2));
         assert!(third.receive().await.is_err());
+    }
+
+    #[tokio::test]
+    async fn only_a_subscriber_takes_an_array_for_a_message() {
+        for pushes in [Pushes::PubSub, Pushes::Resp3] {
+            let (sender, mut received) = tokio::sync::mpsc::unbounded_channel();
+            let pushes = pushes(sender);
+            let is_subscriber = pushes.is_pubsub();
+            let mut link = Link::with(pushes);
+            let mut pending = link.submit("A");
+            link.written().await;
+            let frames = b"*2\r\n+smessage\r\n+c\r\n:1\r\n?";
+            link.server.write_all(frames).await.unwrap();
+            link.task.await;
+            let reply = pending.receive().await.unwrap().into_last();
+            assert_eq!(reply == Value::Int(1), is_subscriber);
+            assert_eq!(received.recv().await.is_some(), is_subscriber);
+        }
     }
 
     #[tokio::test]

@@ -61,7 +61,7 @@ struct Batch {
 }
 
 impl Task {
-    pub(super) fn new(stream: Box<dyn Stream>, queue: Arc<Queue>, pushes: Option<Pushes>) -> Self {
+    pub(super) fn new(stream: Box<dyn Stream>, queue: Arc<Queue>, pushes: Pushes) -> Self {
         Self {
             stream,
             queue,

@@ -1,11 +1,9 @@
 //! Maintains the pub/sub connection and its subscriptions.
 
-mod connection;
 mod session;
 mod state;
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use tokio::sync::mpsc::{self, UnboundedReceiver, UnboundedSender};
 use tokio::sync::{Notify, watch};
@@ -18,7 +16,6 @@ use super::pubsub_mode::PubSubMode;
 use crate::model::Timestamp;
 use crate::store::{Clock, EventHandler};
 use crate::telemetry::ConnectionKind;
-use connection::PubSubConnection;
 use session::Session;
 use state::{Command, SubscriptionTable};
 
@@ -36,14 +33,12 @@ impl PubSub {
     /// `slots_stale` when a channel may have moved to another cluster node.
     pub(super) fn start(
         server: watch::Receiver<Arc<Endpoint>>,
-        timeout: Duration,
         events: Arc<dyn EventHandler>,
         (kind, slots_stale): (PubSubMode, Arc<Notify>),
     ) -> Self {
         let (sender, commands) = mpsc::unbounded_channel();
         let supervisor = Supervisor {
             server,
-            timeout,
             kind,
             slots_stale,
             commands,
@@ -68,7 +63,6 @@ impl PubSub {
 
 struct Supervisor {
     server: watch::Receiver<Arc<Endpoint>>,
-    timeout: Duration,
     kind: PubSubMode,
     slots_stale: Arc<Notify>,
     commands: UnboundedReceiver<Command>,
@@ -96,6 +90,8 @@ impl Supervisor {
             };
             ConnectionKind::PubSub.disconnected(&session.server, &reason);
             drop(session);
+            // The node may have failed, or given up a slot.
+            self.slots_stale.notify_one();
             // Apply queued commands first, so that a channel that has already moved to another node
             // is not reported as interrupted.
             while let Ok(command) = self.commands.try_recv() {
@@ -113,7 +109,6 @@ impl Supervisor {
     ) -> Option<Session> {
         let Self {
             server,
-            timeout,
             kind,
             slots_stale,
             commands,
@@ -126,22 +121,21 @@ impl Supervisor {
             let mut logged = false;
             loop {
                 let endpoint = Arc::clone(&server.borrow_and_update());
-                let Some(dialect @ (Dialect::Resp3 | Dialect::Resp2)) = endpoint.dialect() else {
+                if matches!(endpoint.dialect(), None | Some(Dialect::Minimal)) {
                     // Waiters poll until a command connection finds a server that has pub/sub.
                     if server.changed().await.is_err() {
                         std::future::pending::<()>().await;
                     }
                     continue;
-                };
+                }
                 let opened = tokio::select! {
-                    opened = PubSubConnection::open(&endpoint, dialect) => opened,
+                    opened = Session::open(&endpoint, *kind, slots_stale) => opened,
                     Ok(()) = server.changed() => continue,
                 };
                 match opened {
-                    Ok(connection) => {
+                    Ok(session) => {
                         backoff.connected();
-                        let stale = Arc::clone(slots_stale);
-                        return Session::new(endpoint, *kind, stale, connection, *timeout);
+                        return session;
                     }
                     Err(error) if !std::mem::replace(&mut logged, true) => {
                         ConnectionKind::PubSub.unreachable(&endpoint, &error);
@@ -191,11 +185,7 @@ impl Supervisor {
                     Some(command) => table.apply(command),
                     None => return Ok(()),
                 },
-                Some(auth) = session.connection.auth_requests.recv() => session.send_auth(auth),
-                frame = session.connection.frames.recv() => match frame {
-                    Some(frame) => session.on_frame(frame, table)?,
-                    None => return Err("the socket was closed".to_owned()),
-                },
+                result = session.receive(table) => result?,
                 () = Clock::Boot.sleep_until(next_timer), if next_timer < Timestamp::NEVER => {
                     session.on_timer(table)?;
                 }

@@ -4,15 +4,20 @@ use std::collections::{HashSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::sync::{Notify, oneshot};
+use tokio::sync::{Notify, mpsc};
 
-use super::connection::{AuthRequest, Frame, PubSubConnection};
 use super::state::{SubscriptionState, SubscriptionTable};
+use crate::error::Result;
 use crate::model::Timestamp;
 use crate::store::Clock;
 use crate::store::redis::connect::dial::Endpoint;
+use crate::store::redis::connect::negotiation::RawConnection;
 use crate::store::redis::error;
+use crate::store::redis::io::codec::Pushes;
+use crate::store::redis::io::handle::PendingReply;
+use crate::store::redis::io::queue::Priority;
 use crate::store::redis::pubsub_mode::PubSubMode;
+use crate::store::redis::reply::string;
 use crate::store::redis::resp::{Commands, ServerError, Value, cmd};
 use crate::telemetry::log;
 
@@ -28,16 +33,22 @@ const REJECTED_RETRY_DELAY: Duration = Duration::from_secs(5);
 /// The state of one pub/sub connection. An error from any method means that it must be replaced.
 pub(super) struct Session {
     pub(super) server: Arc<Endpoint>,
-    pub(super) connection: PubSubConnection,
+    connection: RawConnection,
+    pushes: mpsc::UnboundedReceiver<Vec<Value>>,
     kind: PubSubMode,
     slots_stale: Arc<Notify>,
-    /// The unanswered requests and their deadlines, oldest first.
-    in_flight: VecDeque<(Request, Timestamp)>,
-    timeout: Duration,
+    /// The unanswered requests, oldest first.
+    in_flight: VecDeque<Sent>,
     last_received: Timestamp,
     rejected: HashSet<String>,
     retry_at: Timestamp,
     warned: bool,
+}
+
+struct Sent {
+    request: Request,
+    deadline: Timestamp,
+    reply: PendingReply,
 }
 
 #[derive(Debug)]
@@ -45,39 +56,67 @@ enum Request {
     Subscribe(String),
     Unsubscribe(String),
     Ping,
-    Auth(oneshot::Sender<Value>),
+}
+
+/// A push or a reply, with its channel if it has one.
+#[derive(Debug)]
+enum Frame {
+    Message(String),
+    Subscribed(String),
+    Unsubscribed(String),
+    Other(Value),
+}
+
+impl Frame {
+    fn parse(value: Value) -> Self {
+        let Value::Push(items) = &value else {
+            return Self::Other(value);
+        };
+        let item = |index| items.get(index).map(string).unwrap_or_default();
+        match item(0).as_str() {
+            "message" | "smessage" => Self::Message(item(1)),
+            "subscribe" | "ssubscribe" => Self::Subscribed(item(1)),
+            "unsubscribe" | "sunsubscribe" => Self::Unsubscribed(item(1)),
+            _ => Self::Other(value),
+        }
+    }
 }
 
 impl Session {
-    pub(super) fn new(
-        server: Arc<Endpoint>,
+    pub(super) async fn open(
+        server: &Arc<Endpoint>,
         kind: PubSubMode,
-        slots_stale: Arc<Notify>,
-        connection: PubSubConnection,
-        timeout: Duration,
-    ) -> Self {
-        Self {
-            server,
+        slots_stale: &Arc<Notify>,
+    ) -> Result<Self> {
+        let (sender, pushes) = mpsc::unbounded_channel();
+        let (connection, ()) = server
+            .dial(Pushes::PubSub(sender), async |_, _| Ok(()))
+            .await?;
+        // The name is only for `CLIENT LIST`, so the server may reject it.
+        let name = cmd(&["CLIENT", "SETNAME", &server.name]);
+        connection.handle.submit_detached(&name, Priority::Normal);
+        Ok(Self {
+            server: Arc::clone(server),
             connection,
+            pushes,
             kind,
-            slots_stale,
+            slots_stale: Arc::clone(slots_stale),
             in_flight: VecDeque::new(),
-            timeout,
             last_received: Clock::Boot.now(),
             rejected: HashSet::new(),
             retry_at: Timestamp::NEVER,
             warned: false,
-        }
+        })
     }
 
     fn send(&mut self, command: &Commands, request: Request) {
-        self.connection.send(command);
-        let deadline = Clock::Boot.now().after(self.timeout);
-        self.in_flight.push_back((request, deadline));
-    }
-
-    pub(super) fn send_auth(&mut self, (auth, reply): AuthRequest) {
-        self.send(&auth, Request::Auth(reply));
+        let reply = self.connection.handle.submit(command, Priority::Normal);
+        let deadline = Clock::Boot.now().after(self.server.response_timeout);
+        self.in_flight.push_back(Sent {
+            request,
+            deadline,
+            reply,
+        });
     }
 
     /// Sends pending subscribes and unsubscribes, up to [`MAX_IN_FLIGHT`].
@@ -98,7 +137,7 @@ impl Session {
     /// Returns when the next timeout, `PING` or retry is due.
     pub(super) fn next_timer(&self, table: &SubscriptionTable) -> Timestamp {
         match self.in_flight.front() {
-            Some((_, deadline)) => self.retry_at.min(*deadline),
+            Some(sent) => self.retry_at.min(sent.deadline),
             None if table.is_idle() => Timestamp::NEVER,
             None => self.retry_at.min(self.last_received.after(PING_INTERVAL)),
         }
@@ -111,7 +150,7 @@ impl Session {
             table.retry(self.rejected.drain());
         }
         match self.in_flight.front() {
-            Some((_, deadline)) if now >= *deadline => {
+            Some(sent) if now >= sent.deadline => {
                 return Err("the server did not reply in time".to_owned());
             }
             None if now >= self.last_received.after(PING_INTERVAL) => {
@@ -122,24 +161,29 @@ impl Session {
         Ok(())
     }
 
-    pub(super) fn on_frame(
-        &mut self,
-        frame: Frame,
-        table: &mut SubscriptionTable,
-    ) -> Result<(), String> {
+    /// Applies the next reply or push to `table`. Cancel safe.
+    ///
+    /// Replies go first, so that a busy channel delays no confirmation. That loses no wakeup,
+    /// because waiters check the lock once their subscription is confirmed.
+    pub(super) async fn receive(&mut self, table: &mut SubscriptionTable) -> Result<(), String> {
+        let reply = async {
+            let reply = self.in_flight.front_mut()?.reply.receive().await;
+            Some((self.in_flight.pop_front()?.request, reply))
+        };
+        let (request, value) = tokio::select! {
+            biased;
+            Some((request, reply)) = reply => {
+                (Some(request), reply.map_err(|cause| cause.to_string())?.into_last())
+            }
+            push = self.pushes.recv() => (None, Value::Push(push.ok_or("the socket was closed")?)),
+        };
         self.last_received = Clock::Boot.now();
-        if let Frame::Message(channel) = &frame {
-            table.on_message(channel);
-            return Ok(());
-        }
-        match (
-            self.in_flight.pop_front().map(|(request, _)| request),
-            frame,
-        ) {
+        match (request, Frame::parse(value)) {
+            (_, Frame::Message(channel)) => table.on_message(&channel),
             (Some(Request::Subscribe(name)), Frame::Subscribed(channel)) if name == channel => {
                 table.confirm(&name, SubscriptionState::Subscribed);
             }
-            (Some(Request::Subscribe(name)), Frame::Reply(Value::ServerError(rejection))) => {
+            (Some(Request::Subscribe(name)), Frame::Other(Value::ServerError(rejection))) => {
                 self.on_rejected(&name, &rejection);
                 table.on_rejected(&name);
             }
@@ -148,28 +192,22 @@ impl Session {
             }
             // The server unsubscribes clients on its own when a slot moves.
             (_, Frame::Unsubscribed(_)) => {
-                self.slots_stale.notify_one();
                 return Err("a channel's slot moved to another node".to_owned());
             }
-            // An error reply, such as `NOPERM` or `BUSY`, still shows that the server is alive.
-            (Some(Request::Ping), Frame::Reply(_)) => {}
-            (Some(Request::Auth(sender)), Frame::Reply(reply)) => drop(sender.send(reply)),
+            // An error such as `NOPERM`, or an unknown push, still shows that the server is alive.
+            (Some(Request::Ping) | None, Frame::Other(_)) => {}
             (request, frame) => return Err(format!("unexpected reply to {request:?}: {frame:?}")),
         }
         Ok(())
     }
 
     fn on_rejected(&mut self, name: &str, rejected: &ServerError) {
+        let mut delay = REJECTED_RETRY_DELAY;
         if ["MOVED", "CLUSTERDOWN"].contains(&rejected.code()) {
             // The cluster moves the subscription after a refresh. Retry here in case it does not.
             self.slots_stale.notify_one();
-            self.rejected.insert(name.to_owned());
-            self.retry_at = self
-                .retry_at
-                .min(Clock::Boot.now().after(MOVED_RETRY_DELAY));
-            return;
-        }
-        if !std::mem::replace(&mut self.warned, true) {
+            delay = MOVED_RETRY_DELAY;
+        } else if !std::mem::replace(&mut self.warned, true) {
             let words = error::server_message(rejected);
             log!(
                 warn,
@@ -180,8 +218,6 @@ impl Session {
             );
         }
         self.rejected.insert(name.to_owned());
-        self.retry_at = self
-            .retry_at
-            .min(Clock::Boot.now().after(REJECTED_RETRY_DELAY));
+        self.retry_at = self.retry_at.min(Clock::Boot.now().after(delay));
     }
 }

@@ -19,6 +19,7 @@ use crate::store::redis::connect::dial::Endpoint;
 use crate::store::redis::connect::identity::Identity;
 use crate::store::redis::connect::negotiation::RawConnection;
 use crate::store::redis::error;
+use crate::store::redis::io::codec::Pushes;
 use crate::store::redis::io::handle::Handle;
 use crate::store::redis::pubsub_mode::PubSubMode;
 use crate::store::redis::reply::{info_fields, string};
@@ -103,7 +104,7 @@ async fn dial_after(
 ) -> Result<Dialled, (Arc<Endpoint>, Error)> {
     Clock::Boot.sleep(delay).await;
     let (sender, pushes) = mpsc::unbounded_channel();
-    match endpoint.dial(Some(sender), handshake).await {
+    match endpoint.dial(Pushes::Resp3(sender), handshake).await {
         Ok((connection, (capabilities, peer))) => Ok(Dialled {
             capabilities,
             endpoint,

@@ -17,6 +17,7 @@ use crate::store::redis::address::Address;
 use crate::store::redis::connect::dial::Endpoint;
 use crate::store::redis::connect::settings::{Runtimes, Settings};
 use crate::store::redis::error::{self, Redirect};
+use crate::store::redis::io::codec::Pushes;
 use crate::store::redis::io::handle::Handle;
 use crate::store::redis::pubsub::PubSub;
 use crate::store::redis::pubsub_mode::PubSubMode;
@@ -484,7 +485,7 @@ impl Shared {
         let node = Node::lazy(endpoint, masters, context);
         let events = Arc::clone(&self.events);
         let stale = Arc::clone(&self.stale);
-        let pubsub = PubSub::start(node.endpoint(), self.timeout, events, (self.kind, stale));
+        let pubsub = PubSub::start(node.endpoint(), events, (self.kind, stale));
         Ok(Master { node, pubsub })
     }
 }
@@ -562,7 +563,7 @@ pub(crate) async fn discover(
     let mut requests = JoinSet::new();
     for server in servers {
         requests.spawn(async move {
-            let (connection, ()) = server.dial(None, async |_, _| Ok(())).await?;
+            let (connection, ()) = server.dial(Pushes::Ignored, async |_, _| Ok(())).await?;
             let deadline = Clock::Boot.now().after(timeout);
             let reply = Clock::Boot.timeout_at(deadline, query_node(&connection.handle));
             let timed_out =

@@ -77,7 +77,7 @@ impl Topology {
         };
         let channels = (PubSubMode::Global, Arc::default());
         Ok(Self::Single {
-            pubsub: PubSub::start(node.endpoint(), timeout, events, channels),
+            pubsub: PubSub::start(node.endpoint(), events, channels),
             node,
             enforces_slots: AtomicBool::new(is_sharded),
             _sentinels: sentinels,

@@ -20,6 +20,7 @@ use crate::store::redis::address::Address;
 use crate::store::redis::connect::backoff::ReconnectBackoff;
 use crate::store::redis::connect::dial::Endpoint;
 use crate::store::redis::error;
+use crate::store::redis::io::codec::Pushes;
 use crate::store::redis::io::dialect::Dialect;
 use crate::store::redis::io::queue::IoResult;
 use crate::store::redis::reply::{pairs, string};
@@ -141,7 +142,9 @@ impl SentinelState {
         backoff: &mut ReconnectBackoff,
     ) -> Result<Infallible> {
         let (sender, mut pushes) = mpsc::unbounded_channel();
-        let (connection, ()) = sentinel.dial(Some(sender), async |_, _| Ok(())).await?;
+        let (connection, ()) = sentinel
+            .dial(Pushes::Resp3(sender), async |_, _| Ok(()))
+            .await?;
         backoff.connected();
         // A RESP2 subscriber could not poll.
         let is_subscribed = connection.handle.dialect == Dialect::Resp3;
