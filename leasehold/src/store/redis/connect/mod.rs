@@ -6,5 +6,6 @@ pub(super) mod capabilities;
 pub(super) mod dial;
 pub(super) mod identity;
 pub(super) mod negotiation;
+pub(super) mod probe;
 pub(super) mod reauth;
 pub(super) mod settings;

@@ -2,11 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::probe::{ProbeConnection, command, error_message};
+use super::probe::{command, error_message};
 use super::scripts::try_call;
 use crate::error::{Error, Refusal, Result};
 use crate::model::hold::RECORD_PREFIX;
 use crate::model::{Finding, Name, Severity, Topic};
+use crate::store::redis::connect::probe::ProbeConnection;
 use crate::store::redis::error;
 use crate::store::redis::io::dialect::Dialect;
 use crate::store::redis::pubsub_mode::PubSubMode;

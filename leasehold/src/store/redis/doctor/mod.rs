@@ -27,11 +27,12 @@ use super::topology::cluster;
 use super::topology::url::Servers;
 use crate::error::{Error, Refusal, Result};
 use crate::model::{ClientId, Examined, Finding, Name, Severity, Topic};
+use crate::store::redis::connect::probe::ProbeConnection;
 use crate::store::url::StoreUrl;
 
 use acl::{Access, AclProbe};
 use format::{pluralize, unseen};
-use probe::{ProbeConnection, Role, ServerInfo, most_relevant_error};
+use probe::{Role, ServerInfo, most_relevant_error};
 use replication::Discovery;
 use scripts::Race;
 

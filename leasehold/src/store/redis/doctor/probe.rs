@@ -3,19 +3,14 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use tokio::task::JoinSet;
-
 use crate::error::{Error, Result};
 use crate::store::Clock;
 use crate::store::clock::unix_time;
 use crate::store::redis::address::Address;
 use crate::store::redis::connect::dial::Endpoint;
 use crate::store::redis::connect::identity::is_envoy;
+use crate::store::redis::connect::probe::ProbeConnection;
 use crate::store::redis::error;
-use crate::store::redis::io::codec::Pushes;
-use crate::store::redis::io::dialect::Dialect;
-use crate::store::redis::io::handle::Handle;
-use crate::store::redis::io::queue::IoResult;
 use crate::store::redis::reply::{info_fields, pair_list, string};
 use crate::store::redis::resp::{Commands, Value, cmd};
 
@@ -288,49 +283,6 @@ async fn measure_clock(connection: &mut ProbeConnection) -> Result<Option<ClockO
 
 fn millis(time: Duration) -> i64 {
     i64::try_from(time.as_millis()).unwrap_or(i64::MAX)
-}
-
-/// A diagnostic connection. It skips the role check and writes no client record, and returns server
-/// errors as ordinary replies.
-pub(super) struct ProbeConnection {
-    handle: Handle,
-    server: String,
-    timeout: Duration,
-    _tasks: JoinSet<()>,
-}
-
-impl ProbeConnection {
-    /// Connects and authenticates. `timeout` applies to each later request.
-    pub(super) async fn connect(server: &Endpoint, timeout: Duration) -> Result<Self> {
-        let (connection, ()) = server.dial(Pushes::Ignored, async |_, _| Ok(())).await?;
-        Ok(Self {
-            handle: connection.handle,
-            server: server.to_string(),
-            timeout,
-            _tasks: connection.tasks,
-        })
-    }
-
-    pub(super) fn dialect(&self) -> Dialect {
-        self.handle.dialect
-    }
-
-    pub(super) async fn send(&mut self, command: &Commands) -> Result<Value> {
-        self.await_reply(self.handle.send(command)).await
-    }
-
-    pub(super) async fn send_pipeline(&mut self, pipeline: &Commands) -> Result<Vec<Value>> {
-        let request = self.handle.send_pipeline(pipeline);
-        self.await_reply(request).await
-    }
-
-    async fn await_reply<T>(&self, request: impl Future<Output = IoResult<T>>) -> Result<T> {
-        let deadline = Clock::Boot.now().after(self.timeout);
-        match Clock::Boot.timeout_at(deadline, request).await {
-            Some(reply) => reply.map_err(|cause| error::connection_lost(&self.server, cause)),
-            None => Err(Error::Timeout(self.timeout)),
-        }
-    }
 }
 
 /// Builds a command from a space-separated template, substituting `key` for `KEY`.

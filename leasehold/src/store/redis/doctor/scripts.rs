@@ -2,8 +2,9 @@
 
 use futures_util::future::try_join_all;
 
-use super::probe::{ProbeConnection, error_message};
+use super::probe::error_message;
 use crate::error::Result;
+use crate::store::redis::connect::probe::ProbeConnection;
 use crate::store::redis::resp::{Commands, Value};
 use crate::store::redis::script::{self, ScriptMode, Source};
 

@@ -5,11 +5,12 @@ use std::time::Duration;
 use tokio::task::JoinSet;
 
 use super::format::unseen;
-use super::probe::{ProbeConnection, command, most_relevant_error};
+use super::probe::{command, most_relevant_error};
 use crate::error::{Error, Refusal, Result};
 use crate::model::{Examined, Finding, Severity, Topic};
 use crate::store::redis::address::Address;
 use crate::store::redis::connect::dial::Endpoint;
+use crate::store::redis::connect::probe::ProbeConnection;
 use crate::store::redis::error;
 use crate::store::redis::reply::pairs;
 use crate::store::redis::resp::{Commands, Value};
