@@ -1,58 +1,64 @@
-//! A connection for queries about a server, on which no lock depends.
+//! A connection for queries about servers: by the doctor, to a sentinel, or for a slot map.
 
+use std::fmt::Display;
 use std::time::Duration;
 
-use tokio::task::JoinSet;
-
 use super::dial::Endpoint;
+use super::negotiation::RawConnection;
 use crate::error::{Error, Result};
 use crate::store::Clock;
 use crate::store::redis::error;
 use crate::store::redis::io::codec::Pushes;
 use crate::store::redis::io::dialect::Dialect;
-use crate::store::redis::io::handle::Handle;
-use crate::store::redis::io::queue::IoResult;
 use crate::store::redis::resp::{Commands, Value};
 
-/// A diagnostic connection. It skips the role check and writes no client record, and returns server
-/// errors as ordinary replies.
+/// Unlike a session, it skips the role check and writes no client record.
 pub(crate) struct ProbeConnection {
-    handle: Handle,
-    server: String,
+    connection: RawConnection,
+    pub(crate) server: String,
     timeout: Duration,
-    _tasks: JoinSet<()>,
 }
 
 impl ProbeConnection {
-    /// Connects and authenticates. `timeout` applies to each later request.
-    pub(crate) async fn connect(server: &Endpoint, timeout: Duration) -> Result<Self> {
-        let (connection, ()) = server.dial(Pushes::Ignored, async |_, _| Ok(())).await?;
+    pub(crate) async fn connect(server: &Endpoint, pushes: Pushes) -> Result<Self> {
+        let (connection, ()) = server.dial(pushes, async |_, _| Ok(())).await?;
         Ok(Self {
-            handle: connection.handle,
+            connection,
             server: server.to_string(),
-            timeout,
-            _tasks: connection.tasks,
+            timeout: server.response_timeout,
         })
     }
 
     pub(crate) fn dialect(&self) -> Dialect {
-        self.handle.dialect
+        self.connection.handle.dialect
     }
 
-    pub(crate) async fn send(&mut self, command: &Commands) -> Result<Value> {
-        self.await_reply(self.handle.send(command)).await
+    pub(crate) async fn send(&self, command: &Commands) -> Result<Value> {
+        Ok(self.send_pipeline(command).await?.pop().unwrap_or_default())
     }
 
-    pub(crate) async fn send_pipeline(&mut self, pipeline: &Commands) -> Result<Vec<Value>> {
-        let request = self.handle.send_pipeline(pipeline);
-        self.await_reply(request).await
-    }
-
-    async fn await_reply<T>(&self, request: impl Future<Output = IoResult<T>>) -> Result<T> {
+    /// Returns the replies, including the server's errors, if they arrive within the response
+    /// timeout.
+    pub(crate) async fn send_pipeline(&self, pipeline: &Commands) -> Result<Vec<Value>> {
+        let replies = self.connection.handle.send_pipeline(pipeline);
         let deadline = Clock::Boot.now().after(self.timeout);
-        match Clock::Boot.timeout_at(deadline, request).await {
-            Some(reply) => reply.map_err(|cause| error::connection_lost(&self.server, cause)),
-            None => Err(Error::Timeout(self.timeout)),
+        let replies = Clock::Boot.timeout_at(deadline, replies).await;
+        let lost = |cause| error::connection_lost(&self.server, cause);
+        replies.ok_or(Error::Timeout(self.timeout))?.map_err(lost)
+    }
+}
+
+/// Converts a query's error for callers that wait for the topology, and so have sent nothing.
+pub(crate) fn discovery_failed(server: impl Display, error: Error) -> Error {
+    match error {
+        Error::Timeout(time) => {
+            Error::unavailable(format!("{server} did not reply within {time:?}"))
         }
+        Error::Unavailable {
+            message,
+            outcome_unknown: true,
+            ..
+        } => Error::unavailable(message),
+        other => other,
     }
 }

@@ -50,7 +50,7 @@ pub(super) struct Access {
 
 impl Access {
     /// Probes every command, key and channel in [`REQUIREMENTS`].
-    pub(super) async fn probe(connection: &mut ProbeConnection, probe: &AclProbe) -> Result<Self> {
+    pub(super) async fn probe(connection: &ProbeConnection, probe: &AclProbe) -> Result<Self> {
         let key = probe.name.as_str();
         let user = connection.send(&command("ACL WHOAMI", key)).await?;
         let mut access = Self {
@@ -91,7 +91,7 @@ impl Access {
 
     async fn probe_commands(
         &mut self,
-        connection: &mut ProbeConnection,
+        connection: &ProbeConnection,
         probe: &AclProbe,
     ) -> Result<()> {
         let key = probe.name.as_str();
@@ -123,7 +123,7 @@ impl Access {
     /// Probes key and channel patterns by deleting unused keys and publishing to unused channels.
     async fn probe_patterns(
         &mut self,
-        connection: &mut ProbeConnection,
+        connection: &ProbeConnection,
         probe: &AclProbe,
     ) -> Result<()> {
         let publish = probe.kind.publish();
@@ -151,7 +151,7 @@ impl Access {
     }
 
     /// Must be the last probe: a RESP2 connection that stays subscribed accepts no other command.
-    async fn probe_subscriptions(&mut self, connection: &mut ProbeConnection, probe: &AclProbe) {
+    async fn probe_subscriptions(&mut self, connection: &ProbeConnection, probe: &AclProbe) {
         let channel = probe.name.mutex_channel();
         for name in ["subscribe", "unsubscribe"].map(|name| command_for(name, probe.kind)) {
             let request = command(&format!("{name} KEY"), &channel);
@@ -163,7 +163,7 @@ impl Access {
         }
     }
 
-    async fn probe_scripts(&mut self, connection: &mut ProbeConnection, key: &str) -> Result<()> {
+    async fn probe_scripts(&mut self, connection: &ProbeConnection, key: &str) -> Result<()> {
         let is_rejected = |reply: &Value| is_unsupported(reply) || is_command_denied(reply);
         let replies = try_call(ScriptMode::Hash, connection, key).await?;
         for (rule, reply) in ["script|load", "evalsha"].iter().zip(&replies) {

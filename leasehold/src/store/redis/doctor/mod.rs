@@ -14,7 +14,6 @@ mod sentinel;
 mod storage;
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use tokio::task::JoinSet;
 
@@ -28,6 +27,7 @@ use super::topology::url::Servers;
 use crate::error::{Error, Refusal, Result};
 use crate::model::{ClientId, Examined, Finding, Name, Severity, Topic};
 use crate::store::redis::connect::probe::ProbeConnection;
+use crate::store::redis::io::codec::Pushes;
 use crate::store::url::StoreUrl;
 
 use acl::{Access, AclProbe};
@@ -61,7 +61,6 @@ const MAX_NAME_ATTEMPTS: u32 = 1000;
 #[derive(Clone, Debug)]
 pub(super) struct Doctor {
     servers: Arc<Servers>,
-    timeout: Duration,
     skips_tls_verification: bool,
 }
 
@@ -69,7 +68,6 @@ impl Doctor {
     pub(super) fn new(url: &StoreUrl, settings: &Settings) -> Result<Self> {
         Ok(Self {
             servers: Arc::new(Servers::new(url, settings)?),
-            timeout: settings.response_timeout,
             skips_tls_verification: settings.tls.is_insecure(),
         })
     }
@@ -80,7 +78,6 @@ impl Doctor {
     pub(super) async fn examine(&self, prefix: &str) -> Result<Vec<Examined>> {
         let mut diagnosis = Diagnosis {
             prefix,
-            timeout: self.timeout,
             slots: None,
             probed: vec![],
             failed: vec![],
@@ -93,12 +90,12 @@ impl Doctor {
                 (Discovery::Listed, None)
             }
             Servers::Sentinel(group) => {
-                let (summary, master) = sentinel::check(group, self.timeout).await?;
+                let (summary, master) = sentinel::check(group).await?;
                 diagnosis.probe_all(vec![master], CURRENT_MASTER).await?;
                 (Discovery::Reported, Some(summary))
             }
             Servers::Cluster(seeds) => {
-                let (slots, kind) = cluster::discover(seeds.clone(), self.timeout).await?;
+                let (slots, kind) = cluster::discover(seeds.clone()).await?;
                 let summary = check_cluster(&slots, kind);
                 let template = seeds
                     .first()
@@ -145,16 +142,16 @@ struct ProbedServer {
 
 impl ProbedServer {
     /// Runs all probes. Writes only one temporary key, and deletes it again.
-    async fn collect(server: &Endpoint, probe: AclProbe, timeout: Duration) -> Result<Self> {
-        let mut connection = ProbeConnection::connect(server, timeout).await?;
-        let info = ServerInfo::collect(&mut connection, server.clone()).await?;
-        let mut access = Access::probe(&mut connection, &probe).await?;
+    async fn collect(server: &Endpoint, probe: AclProbe) -> Result<Self> {
+        let connection = ProbeConnection::connect(server, Pushes::Ignored).await?;
+        let info = ServerInfo::collect(&connection, server.clone()).await?;
+        let mut access = Access::probe(&connection, &probe).await?;
         if info.is_envoy {
             access.record_unusable("scan", "Envoy may send it to only some of its shards");
         }
         drop(connection);
         let stores_locks = !matches!(info.role, Role::Replica(_)) && !probe.has_no_slots;
-        let connect = || ProbeConnection::connect(server, timeout);
+        let connect = || ProbeConnection::connect(server, Pushes::Ignored);
         let race = match access.write_script_mode().filter(|_| stores_locks) {
             Some(mode) => Some(scripts::race(connect, mode, probe.name.as_str()).await),
             None => None,
@@ -185,7 +182,6 @@ impl ProbedServer {
 /// The results of one run so far.
 struct Diagnosis<'a> {
     prefix: &'a str,
-    timeout: Duration,
     /// The slot map and pub/sub mode, if the servers form a cluster.
     slots: Option<(Slots, PubSubMode)>,
     probed: Vec<ProbedServer>,
@@ -197,9 +193,9 @@ impl Diagnosis<'_> {
     async fn probe_all(&mut self, servers: Vec<Endpoint>, impact: Impact) -> Result<()> {
         let mut tasks = JoinSet::new();
         for (index, server) in servers.into_iter().enumerate() {
-            let (probe, timeout) = (self.acl_probe(&server)?, self.timeout);
+            let probe = self.acl_probe(&server)?;
             tasks.spawn(async move {
-                let result = ProbedServer::collect(&server, probe, timeout).await;
+                let result = ProbedServer::collect(&server, probe).await;
                 (index, server, result)
             });
         }

@@ -72,10 +72,7 @@ pub(super) struct ClockOffset {
 
 impl ServerInfo {
     /// Queries the server with read-only commands.
-    pub(super) async fn collect(
-        connection: &mut ProbeConnection,
-        server: Endpoint,
-    ) -> Result<Self> {
+    pub(super) async fn collect(connection: &ProbeConnection, server: Endpoint) -> Result<Self> {
         let mut pipeline = Commands::default();
         // An Active-Active database of Redis Enterprise has this additional section.
         pipeline.cmd(&["INFO"]).cmd(&["INFO", "crdt"]);
@@ -254,7 +251,7 @@ pub(super) fn replica_field<'a>(entry: &'a str, name: &str) -> Option<&'a str> {
 }
 
 /// Measures the clock offset. Returns `None` if the server rejects `TIME`.
-async fn measure_clock(connection: &mut ProbeConnection) -> Result<Option<ClockOffset>> {
+async fn measure_clock(connection: &ProbeConnection) -> Result<Option<ClockOffset>> {
     let mut best: Option<ClockOffset> = None;
     for _ in 0..CLOCK_SAMPLES {
         let (started, before) = (Clock::Boot.now(), unix_time());

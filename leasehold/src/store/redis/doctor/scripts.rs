@@ -36,7 +36,7 @@ fn calls(mode: ScriptMode, text: &str, key: &str, arg: usize, count: usize) -> C
 /// Calls a script that does nothing, and returns the reply to each command.
 pub(super) async fn try_call(
     mode: ScriptMode,
-    connection: &mut ProbeConnection,
+    connection: &ProbeConnection,
     key: &str,
 ) -> Result<Vec<Value>> {
     let pipeline = calls(mode, EMPTY_SCRIPT, key, 0, 1);
@@ -76,9 +76,9 @@ async fn race_once<F: Future<Output = Result<ProbeConnection>>>(
 ) -> Race {
     let replies = async {
         // Connect first, so that the scripts arrive together.
-        let mut connections = try_join_all((0..RACE_CONNECTIONS).map(|_| connect())).await?;
+        let connections = try_join_all((0..RACE_CONNECTIONS).map(|_| connect())).await?;
         let mut requests = vec![];
-        for (index, connection) in connections.iter_mut().enumerate() {
+        for (index, connection) in connections.iter().enumerate() {
             let pipeline = calls(mode, RACE_SCRIPT, key, index, RACE_CALLS);
             requests.push(async move { connection.send_pipeline(&pipeline).await });
         }

@@ -1,20 +1,20 @@
 //! Checks that the sentinels agree on the master and can authorize a failover.
 
-use std::time::Duration;
-
 use tokio::task::JoinSet;
 
 use super::format::unseen;
-use super::probe::{command, most_relevant_error};
+use super::probe::most_relevant_error;
 use crate::error::{Error, Refusal, Result};
 use crate::model::{Examined, Finding, Severity, Topic};
 use crate::store::redis::address::Address;
 use crate::store::redis::connect::dial::Endpoint;
 use crate::store::redis::connect::probe::ProbeConnection;
 use crate::store::redis::error;
+use crate::store::redis::io::codec::Pushes;
 use crate::store::redis::reply::pairs;
-use crate::store::redis::resp::{Commands, Value};
-use crate::store::redis::topology::sentinel::{Group, parse_address};
+use crate::store::redis::resp::{Value, cmd};
+use crate::store::redis::topology::sentinel;
+use crate::store::redis::topology::sentinel::Group;
 
 /// With fewer sentinels, one host failure may leave no majority.
 const MIN_SENTINELS: u64 = 3;
@@ -33,13 +33,13 @@ struct SentinelReport {
 }
 
 /// Queries all sentinels. Returns the report, and the master with the highest configuration epoch.
-pub(super) async fn check(group: &Group, timeout: Duration) -> Result<(Examined, Endpoint)> {
+pub(super) async fn check(group: &Group) -> Result<(Examined, Endpoint)> {
     let mut tasks = JoinSet::new();
     for logins in group.sentinels.clone() {
         let service = group.service.clone();
         tasks.spawn(async move {
             let name = logins.first().map(Endpoint::to_string).unwrap_or_default();
-            (name, connect_and_query(logins, &service, timeout).await)
+            (name, connect_and_query(logins, &service).await)
         });
     }
     let (mut reports, mut failed) = (vec![], vec![]);
@@ -74,17 +74,13 @@ pub(super) async fn check(group: &Group, timeout: Duration) -> Result<(Examined,
     Ok((Examined::new(name, what, findings), master))
 }
 
-async fn connect_and_query(
-    logins: Vec<Endpoint>,
-    service: &str,
-    timeout: Duration,
-) -> Result<SentinelReport> {
+async fn connect_and_query(logins: Vec<Endpoint>, service: &str) -> Result<SentinelReport> {
     let mut last_error = Error::config("the URL lists no sentinel");
     for sentinel in logins {
         // A sentinel may require the servers' password or none, so try each login.
-        match ProbeConnection::connect(&sentinel, timeout).await {
-            Ok(mut connection) => {
-                return query(&mut connection, sentinel.to_string(), service).await;
+        match ProbeConnection::connect(&sentinel, Pushes::Ignored).await {
+            Ok(connection) => {
+                return query(&connection, sentinel.to_string(), service).await;
             }
             Err(error @ Error::Refused(Refusal::Auth(_))) => last_error = error,
             Err(other) => return Err(other),
@@ -94,32 +90,14 @@ async fn connect_and_query(
 }
 
 async fn query(
-    connection: &mut ProbeConnection,
+    connection: &ProbeConnection,
     sentinel: String,
     service: &str,
 ) -> Result<SentinelReport> {
-    let mut pipeline = Commands::default();
-    for subcommand in ["MASTER", "GET-MASTER-ADDR-BY-NAME", "CKQUORUM"] {
-        pipeline.append(&command(&format!("SENTINEL {subcommand} KEY"), service));
-    }
-    let replies = connection.send_pipeline(&pipeline).await?;
-    let [state, master, quorum] = replies.as_slice() else {
-        return Err(Error::protocol(format!(
-            "sentinel {sentinel} sent {} replies to 3 commands",
-            replies.len()
-        )));
-    };
-    if let Value::ServerError(error) = state {
-        let message = error::server_message(error);
-        if message.contains("No such master") {
-            return Err(Error::config(format!(
-                "sentinel {sentinel} monitors no master named {service:?}; check the master name \
-                 in the URL"
-            )));
-        }
-        return Err(error::classify(error, "").error);
-    }
-    let state = pairs(state);
+    let (state, master) = sentinel::query(connection, service).await?;
+    let check = cmd(&["SENTINEL", "CKQUORUM", service]);
+    let quorum = &connection.send(&check).await?;
+    let state = pairs(&state);
     let number = |name: &str| state.get(name).and_then(|value| value.parse::<u64>().ok());
     let quorum_error = match quorum {
         Value::ServerError(error) if error.code() == "NOQUORUM" => {
@@ -129,7 +107,7 @@ async fn query(
     };
     Ok(SentinelReport {
         sentinel,
-        master: parse_master_address(master)?,
+        master,
         epoch: number("config-epoch"),
         known: number("num-other-sentinels").map(|others| others + 1),
         has_checked_quorum: quorum_error.is_some() || !matches!(quorum, Value::ServerError(_)),
@@ -207,10 +185,4 @@ fn skipped_checks(report: &SentinelReport) -> Option<Finding> {
     let seen = format!("these values of sentinel {sentinel} are unknown: {unknown}");
     let fix = "check again as a user who may run SENTINEL MASTER and SENTINEL CKQUORUM";
     Some(unseen(seen).with_fix(fix))
-}
-
-fn parse_master_address(reply: &Value) -> Result<Address> {
-    parse_address(reply).map_err(|_| {
-        Error::protocol("SENTINEL GET-MASTER-ADDR-BY-NAME did not return a host and port")
-    })
 }

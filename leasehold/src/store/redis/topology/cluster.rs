@@ -15,10 +15,10 @@ use crate::error::{Error, Result};
 use crate::model::Timestamp;
 use crate::store::redis::address::Address;
 use crate::store::redis::connect::dial::Endpoint;
+use crate::store::redis::connect::probe::{ProbeConnection, discovery_failed};
 use crate::store::redis::connect::settings::{Runtimes, Settings};
 use crate::store::redis::error::{self, Redirect};
 use crate::store::redis::io::codec::Pushes;
-use crate::store::redis::io::handle::Handle;
 use crate::store::redis::pubsub::PubSub;
 use crate::store::redis::pubsub_mode::PubSubMode;
 use crate::store::redis::reply::string;
@@ -49,7 +49,6 @@ struct Shared {
     template: Endpoint,
     /// The hosts of the URL, which may outlast every address that the cluster has announced.
     seeds: Vec<Endpoint>,
-    timeout: Duration,
     runtimes: Runtimes,
     /// The pub/sub mode of release notifications.
     kind: PubSubMode,
@@ -93,15 +92,13 @@ impl Cluster {
         settings: &Settings,
         events: Arc<dyn EventHandler>,
     ) -> Result<Self> {
-        let timeout = settings.response_timeout;
         let template = seeds.first().cloned();
         let template =
             template.ok_or_else(|| Error::config("the URL does not specify a server"))?;
-        let (slots, detected) = discover(seeds.clone(), timeout).await?;
+        let (slots, detected) = discover(seeds.clone()).await?;
         let shared = Arc::new(Shared {
             template,
             seeds,
-            timeout,
             runtimes: Runtimes::new(settings),
             kind: match settings.sharded_pubsub {
                 Some(true) => PubSubMode::Sharded,
@@ -122,7 +119,7 @@ impl Cluster {
         };
         // An unresponsive master must not block startup.
         if !settings.lazy {
-            let deadline = Clock::Boot.now().after(timeout);
+            let deadline = Clock::Boot.now().after(settings.response_timeout);
             Clock::Boot.timeout_at(deadline, all).await;
         }
         let mut tasks = JoinSet::new();
@@ -145,7 +142,7 @@ impl Cluster {
         if node.address().is_none() {
             return Ok(None);
         }
-        match discover(vec![node.clone()], settings.response_timeout).await {
+        match query_node(node.clone()).await {
             // A cluster with unassigned slots may still be forming.
             Ok((slots, _)) if slots.servers().len() > 1 || !slots.is_complete() => {}
             Err(error) if error.is_retryable() => return Err(error),
@@ -392,14 +389,11 @@ impl Shared {
         let mut requests = JoinSet::new();
         for (address, server) in &routes.servers {
             if let Some(session) = server.node.try_session() {
-                let (address, timeout) = (address.clone(), self.timeout);
+                let address = address.clone();
                 requests.spawn(async move {
-                    let deadline = Clock::Boot.now().after(timeout);
-                    let replies = session
-                        .connection
-                        .send_pipeline(&slot_map_request(), deadline)
-                        .await
-                        .ok()?;
+                    let (connection, request) = (&session.connection, slot_map_request());
+                    let deadline = Clock::Boot.now().after(connection.response_timeout());
+                    let replies = connection.send_pipeline(&request, deadline).await.ok()?;
                     Some((Source::Connected, parse_slot_map(&replies, &address).ok()?))
                 });
             }
@@ -428,7 +422,7 @@ impl Shared {
     /// Requests the slot map from each node over a new connection.
     fn dial_each(&self, nodes: impl Iterator<Item = Endpoint>, requests: &mut SlotRequests) {
         for node in nodes {
-            let request = discover(vec![node], self.timeout);
+            let request = query_node(node);
             requests.spawn(async move { Some((Source::Dialled, request.await.ok()?.0)) });
         }
     }
@@ -556,33 +550,10 @@ fn parse_slot_map(replies: &[Value], source: &Address) -> Result<Slots> {
 
 /// Queries `servers` concurrently, and returns the first valid slot map and the supported pub/sub
 /// mode.
-pub(crate) async fn discover(
-    servers: Vec<Endpoint>,
-    timeout: Duration,
-) -> Result<(Slots, PubSubMode)> {
+pub(crate) async fn discover(servers: Vec<Endpoint>) -> Result<(Slots, PubSubMode)> {
     let mut requests = JoinSet::new();
     for server in servers {
-        requests.spawn(async move {
-            let (connection, ()) = server.dial(Pushes::Ignored, async |_, _| Ok(())).await?;
-            let deadline = Clock::Boot.now().after(timeout);
-            let reply = Clock::Boot.timeout_at(deadline, query_node(&connection.handle));
-            let timed_out =
-                || Error::unavailable(format!("{server} did not reply within {timeout:?}"));
-            let replies = reply.await.ok_or_else(timed_out)??;
-            let source = server.address().ok_or_else(timed_out)?;
-            let kind = match replies.last() {
-                // A node redirects only commands that it supports.
-                Some(Value::ServerError(rejection)) if rejection.code() != "MOVED" => {
-                    if !error::refuses_command(rejection) {
-                        return Err(error::classify(rejection, "").error);
-                    }
-                    PubSubMode::Global
-                }
-                None => PubSubMode::Global,
-                Some(_) => PubSubMode::Sharded,
-            };
-            Ok((parse_slot_map(&replies, &source)?, kind))
-        });
+        requests.spawn(query_node(server));
     }
     let mut last_error = Error::unavailable("no cluster nodes are known");
     while let Some(reply) = requests.join_next().await {
@@ -595,13 +566,27 @@ pub(crate) async fn discover(
     Err(last_error)
 }
 
-async fn query_node(handle: &Handle) -> Result<Vec<Value>> {
+/// Connects to one node, and reads its slot map and its kind of pub/sub.
+async fn query_node(server: Endpoint) -> Result<(Slots, PubSubMode)> {
+    let no_address = || Error::config("a cluster node needs a host and a port");
+    let source = server.address().ok_or_else(no_address)?;
+    let connection = ProbeConnection::connect(&server, Pushes::Ignored).await?;
     let mut pipeline = slot_map_request();
     // This command succeeds only on servers that support sharded pub/sub.
     pipeline.cmd(&["PUBSUB", "SHARDNUMSUB", "0"]);
-    let replies = handle.send_pipeline(&pipeline);
-    let replies = replies.await;
-    replies.map_err(|cause| Error::unavailable(cause.to_string()))
+    let replies = connection.send_pipeline(&pipeline).await;
+    let replies = replies.map_err(|error| discovery_failed(&server, error))?;
+    let kind = match replies.last() {
+        // A node redirects only commands that it supports.
+        Some(Value::ServerError(rejection)) if rejection.code() != "MOVED" => {
+            if !error::refuses_command(rejection) {
+                return Err(error::classify(rejection, "").error);
+            }
+            PubSubMode::Global
+        }
+        _ => PubSubMode::Sharded,
+    };
+    Ok((parse_slot_map(&replies, &source)?, kind))
 }
 
 impl std::fmt::Debug for Shared {

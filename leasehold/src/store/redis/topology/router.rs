@@ -44,14 +44,14 @@ impl Topology {
         settings: &Settings,
         events: Arc<dyn EventHandler>,
     ) -> Result<Self> {
-        let (timeout, runtimes) = (settings.response_timeout, Runtimes::new(settings));
+        let runtimes = Runtimes::new(settings);
         let (masters, sentinels) = match Servers::new(url, settings)? {
             Servers::Listed(servers) => {
                 let servers = servers.into_iter().map(Arc::new).collect();
                 (watch::channel(servers).1, None)
             }
             Servers::Sentinel(group) => {
-                let monitor = SentinelMonitor::start(*group, timeout, &runtimes.supervisor).await?;
+                let monitor = SentinelMonitor::start(*group, &runtimes.supervisor).await?;
                 (monitor.masters.clone(), Some(monitor))
             }
             Servers::Cluster(seeds) => {

@@ -19,10 +19,10 @@ use crate::store::Clock;
 use crate::store::redis::address::Address;
 use crate::store::redis::connect::backoff::ReconnectBackoff;
 use crate::store::redis::connect::dial::Endpoint;
+use crate::store::redis::connect::probe::{ProbeConnection, discovery_failed};
 use crate::store::redis::error;
 use crate::store::redis::io::codec::Pushes;
 use crate::store::redis::io::dialect::Dialect;
-use crate::store::redis::io::queue::IoResult;
 use crate::store::redis::reply::{pairs, string};
 use crate::store::redis::resp::{Commands, Value};
 use crate::sync::Mutex;
@@ -57,13 +57,12 @@ pub(crate) struct SentinelMonitor {
 impl SentinelMonitor {
     /// Starts monitoring, and waits until a sentinel has reported the master and the others have
     /// had time to reply. If all fail, returns the last error.
-    pub(crate) async fn start(group: Group, timeout: Duration, runtime: &Handle) -> Result<Self> {
+    pub(crate) async fn start(group: Group, runtime: &Handle) -> Result<Self> {
         let (sender, masters) = watch::channel(vec![]);
         let (startup, mut outcomes) = mpsc::unbounded_channel();
         let state = Arc::new(SentinelState {
             service: group.service,
             server: group.server,
-            timeout,
             reports: Mutex::default(),
             masters: sender,
         });
@@ -107,7 +106,6 @@ type StartupSender = mpsc::UnboundedSender<Result<()>>;
 struct SentinelState {
     service: String,
     server: Endpoint,
-    timeout: Duration,
     /// The latest report of each sentinel, by its address.
     reports: Mutex<BTreeMap<String, MasterReport>>,
     masters: watch::Sender<Vec<Arc<Endpoint>>>,
@@ -125,6 +123,7 @@ impl SentinelState {
                 logins.remove(0);
                 continue;
             }
+            let error = discovery_failed(format_args!("sentinel {sentinel}"), error);
             telemetry::sentinel_lost(&sentinel, &error);
             if let Some(startup) = startup.take() {
                 let _ = startup.send(Err(error));
@@ -142,99 +141,33 @@ impl SentinelState {
         backoff: &mut ReconnectBackoff,
     ) -> Result<Infallible> {
         let (sender, mut pushes) = mpsc::unbounded_channel();
-        let (connection, ()) = sentinel
-            .dial(Pushes::Resp3(sender), async |_, _| Ok(()))
-            .await?;
+        let connection = ProbeConnection::connect(sentinel, Pushes::Resp3(sender)).await?;
         backoff.connected();
         // A RESP2 subscriber could not poll.
-        let is_subscribed = connection.handle.dialect == Dialect::Resp3;
+        let is_subscribed = connection.dialect() == Dialect::Resp3;
         if is_subscribed {
             let mut subscribe = Commands::default();
             for channel in FAILOVER_CHANNELS {
                 subscribe.cmd(&["SUBSCRIBE", channel]);
             }
             // Subscriptions only speed up detection, so a rejection is ignored.
-            let subscribed = connection.handle.send_pipeline(&subscribe);
-            self.await_reply(sentinel, subscribed).await?;
+            connection.send_pipeline(&subscribe).await?;
         }
         loop {
-            // Pipeline both commands so that they see the same state. During a failover, the
-            // leader's `SENTINEL MASTER` pairs the new epoch with the old address, so take the
-            // address from `GET-MASTER-ADDR-BY-NAME`.
-            let mut pipeline = Commands::default();
-            for subcommand in ["MASTER", "GET-MASTER-ADDR-BY-NAME"] {
-                pipeline.cmd(&["SENTINEL", subcommand, &self.service]);
-            }
-            let request = connection.handle.send_pipeline(&pipeline);
-            let replies = self.await_reply(sentinel, request).await?;
-            let [master, address] = replies.as_slice() else {
-                return Err(Error::protocol("a sentinel sent an incomplete reply"));
-            };
-            self.record_report(
-                sentinel,
-                (
-                    parse_epoch(self.check_reply(master)?),
-                    parse_address(self.check_reply(address)?)?,
-                ),
-            )?;
+            let (state, master) = query(&connection, &self.service).await?;
+            self.record_report(sentinel, (parse_epoch(&state), master))?;
             if let Some(startup) = startup.take() {
                 let _ = startup.send(Ok(()));
             }
             let next = Clock::Boot.now().after(POLL_INTERVAL);
             if !is_subscribed {
                 Clock::Boot.sleep_until(next).await;
-                continue;
-            }
-            loop {
-                match Clock::Boot.timeout_at(next, pushes.recv()).await {
-                    Some(Some(push))
-                        if push.first().is_some_and(|kind| string(kind) == "message") =>
-                    {
-                        break;
-                    }
-                    Some(Some(_)) => {}
-                    Some(None) => {
-                        return Err(Error::unavailable(format!(
-                            "sentinel {sentinel} closed the connection"
-                        )));
-                    }
-                    None => break,
-                }
+            } else if Clock::Boot.timeout_at(next, pushes.recv()).await == Some(None) {
+                return Err(Error::unavailable(format!(
+                    "sentinel {sentinel} closed the connection"
+                )));
             }
         }
-    }
-
-    async fn await_reply<T>(
-        &self,
-        sentinel: &Endpoint,
-        request: impl Future<Output = IoResult<T>>,
-    ) -> Result<T> {
-        let deadline = Clock::Boot.now().after(self.timeout);
-        match Clock::Boot.timeout_at(deadline, request).await {
-            Some(reply) => reply.map_err(|cause| {
-                Error::unavailable(format!(
-                    "the connection to sentinel {sentinel} was lost: {cause}"
-                ))
-            }),
-            None => Err(Error::unavailable(format!(
-                "sentinel {sentinel} did not reply within {:?}",
-                self.timeout
-            ))),
-        }
-    }
-
-    /// Converts an error reply into an `Err`.
-    fn check_reply<'a>(&self, reply: &'a Value) -> Result<&'a Value> {
-        let Value::ServerError(rejection) = reply else {
-            return Ok(reply);
-        };
-        if error::server_message(rejection).contains("No such master") {
-            return Err(Error::config(format!(
-                "the sentinels do not monitor a master named {:?}; check the name in the URL",
-                self.service
-            )));
-        }
-        Err(error::classify(rejection, "").error)
     }
 
     /// Stores a sentinel's report, and publishes the master with the highest epoch.
@@ -263,6 +196,29 @@ impl SentinelState {
             reports.remove(&sentinel.to_string());
         }
     }
+}
+
+/// Asks a sentinel for the state and the address of the master of `service`.
+pub(crate) async fn query(connection: &ProbeConnection, service: &str) -> Result<(Value, Address)> {
+    // Pipeline both commands so that they see the same state. During a failover, the leader's
+    // `SENTINEL MASTER` pairs the new epoch with the old address, so take the address from
+    // `GET-MASTER-ADDR-BY-NAME`.
+    let mut pipeline = Commands::default();
+    for subcommand in ["MASTER", "GET-MASTER-ADDR-BY-NAME"] {
+        pipeline.cmd(&["SENTINEL", subcommand, service]);
+    }
+    let mut replies = connection.send_pipeline(&pipeline).await?.into_iter();
+    let mut next = || match replies.next().unwrap_or_default() {
+        Value::ServerError(rejection) if rejection.details().contains("No such master") => {
+            Err(Error::config(format!(
+                "sentinel {} monitors no master named {service:?}; check the name in the URL",
+                connection.server
+            )))
+        }
+        Value::ServerError(rejection) => Err(error::classify(&rejection, "").error),
+        reply => Ok(reply),
+    };
+    Ok((next()?, parse_address(&next()?)?))
 }
 
 /// Parses the reply to `SENTINEL GET-MASTER-ADDR-BY-NAME`.
