@@ -38,6 +38,8 @@ use super::{Cursor, EventHandler, KeyPage, Outcome, RequestOptions};
 use crate::error::Result;
 use crate::model::{Examined, Name, ServerEpoch, Timestamp};
 use crate::op::Operation;
+use session::state::Session;
+use topology::node::Node;
 
 pub(crate) use connect::settings::Settings;
 use doctor::Doctor;
@@ -132,17 +134,22 @@ impl RedisStore {
     pub(super) async fn wait_for_connection(&self, name: &Name, deadline: Timestamp) -> Result<()> {
         let mut options = RequestOptions::new(deadline);
         options.fail_fast = true;
-        let topology = self.discovery.wait(&options).await?;
+        self.session(name, &options).await.map(drop)
+    }
+
+    async fn session(&self, name: &Name, options: &RequestOptions) -> Result<Arc<Session>> {
+        let topology = self.discovery.wait(options).await?;
         let slot = topology.route(|| Some(name.as_str()));
-        topology.session_for(slot, &options).await.map(drop)
+        topology.session_for(slot, options).await
     }
 
     pub(super) fn is_fully_connected(&self) -> bool {
         let Some(Topology::Cluster(cluster)) = self.discovery.get().map(Arc::as_ref) else {
             return self.is_connected();
         };
+        let is_up = |node: &Node| node.try_session().is_some();
         let mut slots = cluster.one_slot_per_master().into_iter();
-        cluster.has_all_slots() && slots.all(|slot| cluster.try_session(slot).is_some())
+        cluster.has_all_slots() && slots.all(|slot| cluster.with_node(slot, is_up) == Some(true))
     }
 
     pub(super) fn is_connected_for(&self, name: &Name) -> bool {
@@ -164,11 +171,7 @@ impl RedisStore {
     }
 
     pub(super) async fn epoch(&self, name: &Name, deadline: Timestamp) -> ServerEpoch {
-        let Ok(topology) = self.discovery.wait(&RequestOptions::new(deadline)).await else {
-            return epoch::unknown();
-        };
-        let slot = topology.route(|| Some(name.as_str()));
-        match topology.session(slot, deadline).await {
+        match self.session(name, &RequestOptions::new(deadline)).await {
             Ok(session) => session.epoch(deadline).await,
             Err(_) => epoch::unknown(),
         }

@@ -586,7 +586,8 @@ impl Request {
         let mut killed = Ok(());
         if let Some(oldest) = in_flight.oldest() {
             killed = session
-                .kill_earlier_connections(oldest, options.deadline)
+                .peers
+                .kill_since(oldest, connection, options.deadline)
                 .await;
         }
         if !checks.needs_replication && !options.sets_deadline {

@@ -12,7 +12,6 @@ use super::native::DeleteIfEqualProbe;
 use super::peers::Peers;
 use super::replicas::Replication;
 use super::tracking::Tracking;
-use crate::error::Result;
 use crate::model::{ServerEpoch, Timestamp};
 use crate::op::{SCRIPTS, Script};
 use crate::store::EventHandler;
@@ -38,7 +37,7 @@ pub(crate) struct Session {
     pub(crate) renewal_timed_out: Notify,
     /// Whether each script has been sent on this connection.
     loaded_scripts: [Once; SCRIPTS.len()],
-    peers: Arc<Peers>,
+    pub(crate) peers: Arc<Peers>,
     /// Set if only a new connection can have another epoch.
     epoch: OnceLock<ServerEpoch>,
 }
@@ -166,17 +165,6 @@ impl Session {
                 .handle
                 .submit_detached(&load, Priority::Urgent);
         });
-    }
-
-    /// Keeps the server from executing requests that are delayed on connections from `oldest` on.
-    pub(crate) async fn kill_earlier_connections(
-        &self,
-        oldest: u64,
-        deadline: Timestamp,
-    ) -> Result<()> {
-        self.peers
-            .kill_since(oldest, &self.connection, deadline)
-            .await
     }
 
     pub(crate) fn cached_epoch(&self) -> Option<ServerEpoch> {

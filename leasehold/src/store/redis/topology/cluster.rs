@@ -170,27 +170,16 @@ impl Cluster {
         self.shared.kind
     }
 
-    /// Returns the connection to the slot's master, if it is connected.
-    pub(crate) fn try_session(&self, slot: u16) -> Option<Arc<Session>> {
-        self.shared.try_session(slot)
-    }
-
-    pub(crate) fn renewal_session(&self, slot: u16, key: &str) -> Option<Arc<Session>> {
-        let routes = self.shared.routes.borrow();
-        routes.server(slot)?.node.renewal_session(key)
+    /// Calls `read` with the master of `slot`, if it has one.
+    pub(crate) fn with_node<T>(&self, slot: u16, read: impl FnOnce(&Node) -> T) -> Option<T> {
+        Some(read(&self.shared.routes.borrow().server(slot)?.node))
     }
 
     /// Waits until `deadline` for a connection to the slot's master.
     pub(crate) async fn session(&self, slot: u16, deadline: Timestamp) -> Result<Arc<Session>> {
-        if let Some(connection) = self.shared.try_session(slot) {
-            return Ok(connection);
-        }
         let mut routes = self.shared.routes.subscribe();
         loop {
-            let server = {
-                let routes = routes.borrow_and_update();
-                routes.server(slot).cloned()
-            };
+            let server = routes.borrow_and_update().server(slot).cloned();
             let now = Clock::Boot.now();
             let retry_at = now.after(MIN_REFRESH_DELAY).min(deadline);
             let error = match server {
@@ -206,12 +195,6 @@ impl Cluster {
             self.shared.stale.notify_one();
             let _ = Clock::Boot.timeout_at(retry_at, routes.changed()).await;
         }
-    }
-
-    /// Returns `true` if the slot has no master, or the latest attempt to connect to it failed.
-    pub(crate) fn is_down(&self, slot: u16) -> bool {
-        let routes = self.shared.routes.borrow();
-        (routes.server(slot)).is_none_or(|server| server.node.is_down())
     }
 
     /// Returns one slot of each master.
@@ -244,21 +227,13 @@ impl Cluster {
         let (Redirect::Moved(slot, address) | Redirect::Ask(slot, address)) = redirect;
         let address = self.shared.resolve_host(address, source);
         match redirect {
-            Redirect::Moved(..) => self.follow_moved(*slot, &address, deadline).await,
+            Redirect::Moved(..) => {
+                let apply = |slots: &mut Slots| slots.apply_moved(*slot, &address);
+                self.shared.update_slots(apply, Some(&address))?;
+                self.session(*slot, deadline).await
+            }
             Redirect::Ask(..) => self.follow_ask(*slot, &address, deadline).await,
         }
-    }
-
-    /// Records the slot's new owner and returns the connection to it.
-    async fn follow_moved(
-        &self,
-        slot: u16,
-        to: &Address,
-        deadline: Timestamp,
-    ) -> Result<Arc<Session>> {
-        self.shared
-            .update_slots(|slots| slots.apply_moved(slot, to), Some(to))?;
-        self.session(slot, deadline).await
     }
 
     /// Marks the slot as migrating and returns the connection to the importing node.
@@ -309,11 +284,6 @@ impl Shared {
     fn master_for_channel(&self, channel: &str) -> Option<Arc<Master>> {
         let routes = self.routes.borrow();
         routes.server(slot_of(channel)).cloned()
-    }
-
-    /// Returns the connection to the slot's master, if it is connected.
-    fn try_session(&self, slot: u16) -> Option<Arc<Session>> {
-        self.routes.borrow().server(slot)?.node.try_session()
     }
 
     /// Makes the waiters on migrating slots poll. They are still subscribed on the old master, so

@@ -94,22 +94,23 @@ impl Topology {
 
     /// Returns the session with the slot's master, if it is open.
     pub(crate) fn try_session(&self, slot: u16) -> Option<Arc<Session>> {
+        self.with_node(slot, Node::try_session)?
+    }
+
+    fn with_node<T>(&self, slot: u16, read: impl FnOnce(&Node) -> T) -> Option<T> {
         match self {
-            Self::Single { node, .. } => node.try_session(),
-            Self::Cluster(cluster) => cluster.try_session(slot),
+            Self::Single { node, .. } => Some(read(node)),
+            Self::Cluster(cluster) => cluster.with_node(slot, read),
         }
     }
 
     /// Returns the renewal connection to the master of `slot` and `key`, if it is open.
     pub(crate) fn renewal_session(&self, slot: u16, key: &str) -> Option<Arc<Session>> {
-        match self {
-            Self::Single { node, .. } => node.renewal_session(key),
-            Self::Cluster(cluster) => cluster.renewal_session(slot, key),
-        }
+        self.with_node(slot, |node| node.renewal_session(key))?
     }
 
     /// Waits for a session with the slot's master.
-    pub(crate) async fn session(&self, slot: u16, deadline: Timestamp) -> Result<Arc<Session>> {
+    async fn session(&self, slot: u16, deadline: Timestamp) -> Result<Arc<Session>> {
         match self {
             Self::Single { node, .. } => node.session(deadline).await,
             Self::Cluster(cluster) => cluster.session(slot, deadline).await,
@@ -138,11 +139,9 @@ impl Topology {
         }
     }
 
+    /// Returns `true` if connecting to the slot's master has failed, or if it has none.
     pub(crate) fn is_down(&self, slot: u16) -> bool {
-        match self {
-            Self::Single { node, .. } => node.is_down(),
-            Self::Cluster(cluster) => cluster.is_down(slot),
-        }
+        self.with_node(slot, Node::is_down).unwrap_or(true)
     }
 
     /// Waits for a session with every master.
