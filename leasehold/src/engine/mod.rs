@@ -35,11 +35,11 @@ pub(crate) use base::request::{AcquireRequest, MIN_REQUEST_TIME, WaitLimit};
 pub(crate) use base::value_state::Ending;
 pub(crate) use base::warnings::{report_failure, warn_of_alias};
 pub(crate) use election::observer::Observer;
-pub(crate) use hold::Hold;
 pub(crate) use hold::client_record::client_info;
 pub(crate) use hold::lease_set::LeaseSet;
 pub(crate) use hold::scope::Holds;
 pub(crate) use hold::succession;
+pub(crate) use hold::{Hold, Until};
 #[cfg(feature = "blocking")]
 pub(crate) use release::close::flush_releases;
 pub(crate) use release::close::{LiveHolds, close};

@@ -21,6 +21,7 @@ use super::base::request::{AcquireRequest, WaitLimit, WaitTimer};
 use super::hold::lease_set::LeaseSet;
 use super::release::owned_hold::OwnedHold;
 use super::state::Engine;
+use crate::engine::hold::Until;
 use crate::error::{Error, Result};
 use crate::model::{Backoff, LeaseTerm};
 use crate::store::{Outcome, RequestOptions};
@@ -334,7 +335,7 @@ impl MultiHolds {
         task::spawn(async move {
             tokio::select! {
                 _ = stopped => {}
-                () = leases.lost() => drop(take(&holds)),
+                () = leases.wait(Until::Lost) => drop(take(&holds)),
             }
         });
         this

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use super::lease::Lease;
 use super::outcome::WorkOutcome;
-use crate::engine::{self, Hold, OwnedHold};
+use crate::engine::{self, Hold, OwnedHold, Until};
 #[cfg(doc)]
 use crate::error::Error;
 use crate::error::Result;
@@ -203,7 +203,7 @@ impl<S: Side> Guard<S> {
     ///
     /// This method is cancel safe.
     pub async fn lost(&self) {
-        self.hold().lost().await;
+        self.hold().wait(Until::Lost).await;
     }
 
     /// Returns the [`Lease`], which lets other code monitor the lock without owning the guard.

@@ -6,9 +6,9 @@ use std::fs::File;
 use super::leadership::Leadership;
 use super::lease::Lease;
 use super::outcome::WorkOutcome;
-use crate::engine::OwnedHold;
 use crate::engine::election::Elected;
 use crate::engine::succession::{Ending, TermEnd};
+use crate::engine::{OwnedHold, Until};
 #[cfg(doc)]
 use crate::error::Error;
 use crate::error::Result;
@@ -113,7 +113,7 @@ impl LeaderGuard {
     ///
     /// This method is cancel safe.
     pub async fn lost(&self) {
-        self.owned.hold().lost().await;
+        self.owned.hold().wait(Until::Lost).await;
     }
 
     /// Runs `work`, canceling it if the leadership is lost first.

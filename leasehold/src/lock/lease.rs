@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::outcome::Scoped;
-use crate::engine::{Hold, Holds, LeaseSet};
+use crate::engine::{Hold, Holds, LeaseSet, Until};
 use crate::error::{Error, Result};
 use crate::model::lease::{End, LeaseState};
 use crate::model::{Loss, Token};
@@ -153,7 +153,7 @@ impl Lease {
     ///
     /// This method is cancel safe. Loss is permanent, so a later call still observes it.
     pub async fn lost(&self) {
-        delegate!(self, holds => holds.lost().await);
+        delegate!(self, holds => holds.wait(Until::Lost).await);
     }
 
     /// Waits until at most `margin` of the lease remains, or the lock is lost or released.
@@ -166,7 +166,7 @@ impl Lease {
     /// This method is cancel safe.
     #[doc(alias = "expires_within")]
     pub async fn ends_within(&self, margin: Duration) {
-        delegate!(self, holds => holds.ends_within(margin).await);
+        delegate!(self, holds => holds.wait(Until::EndsWithin(margin)).await);
     }
 
     /// Runs `work`, canceling it if the lock is lost or released first.
@@ -195,7 +195,7 @@ impl Lease {
     async fn until_ended<T>(&self, work: impl Future<Output = T>) -> Scoped<T> {
         let output = tokio::select! {
             biased;
-            () = async { delegate!(self, holds => holds.ended().await) } => None,
+            () = async { delegate!(self, holds => holds.wait(Until::Ended).await) } => None,
             output = self.holds.scope(work) => Some(output),
         };
         Scoped::new(output, self.end())

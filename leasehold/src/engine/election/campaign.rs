@@ -11,8 +11,8 @@ use crate::engine::base::repeats::warn_once;
 use crate::engine::base::request::{AcquireRequest, WaitLimit, WaitTimer};
 use crate::engine::base::retry::{Retry, retry};
 use crate::engine::base::shared::Shared;
-use crate::engine::hold::Hold;
 use crate::engine::hold::succession::{Ending, TermEnd};
+use crate::engine::hold::{Hold, Until};
 use crate::engine::release::owned_hold::OwnedHold;
 use crate::engine::state::Engine;
 use crate::error::{Error, Result};
@@ -131,7 +131,7 @@ impl Elected {
         engine.shared.spawn_renewal(async move {
             let hold = Arc::clone(&leader.hold);
             leader.refresh(reconnects).await;
-            hold.ended().await;
+            hold.wait(Until::Ended).await;
             gauge.set(false);
             log!(
                 info,
@@ -174,7 +174,7 @@ impl Publisher {
         let call = pin!(shared.execute_until(shared.clock.now().after(timeout), submit));
         tokio::select! {
             biased;
-            () = hold.ended() => {}
+            () = hold.wait(Until::Ended) => {}
             is_held = shared.shutdown.while_open(call) => {
                 if !is_held? {
                     hold.mark_lost(LossReason::NotInStore);
@@ -213,7 +213,7 @@ impl Publisher {
         };
         tokio::select! {
             biased;
-            () = self.hold.ended() => {}
+            () = self.hold.wait(Until::Ended) => {}
             _ = shared.shutdown.triggered() => {}
             () = rewrite => {}
         }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use tokio::sync::oneshot;
 
-use super::granted::Hold;
+use super::granted::{Hold, Until};
 use crate::engine::base::shared::Shared;
 
 /// Disconnects once the returned sender is dropped, `holds` have ended or been forgotten, and no
@@ -19,7 +19,7 @@ pub(crate) fn disconnect_after_close(
     shared.spawn_renewal(async move {
         let _ = closed.await;
         for hold in holds {
-            hold.ended_or_detached().await;
+            hold.wait(Until::EndedOrDetached).await;
         }
         client.reaper.drained().await;
         client.store.disconnect();

@@ -45,6 +45,18 @@ struct State {
     max_ttl: Ttl,
 }
 
+/// A state of a hold that a caller can wait for.
+#[derive(Clone, Copy)]
+pub(crate) enum Until {
+    /// A release is not a loss.
+    Lost,
+    /// Lost or released.
+    Ended,
+    EndedOrDetached,
+    /// At most this much of the lease remains.
+    EndsWithin(Duration),
+}
+
 impl State {
     fn clear_failure_if_confirmed(&mut self) {
         if !self.lease.is_uncertain() {
@@ -219,38 +231,27 @@ impl Hold {
         due.min(state.lease.deadline())
     }
 
-    /// Waits until the hold is lost. A release is not a loss.
-    pub(crate) async fn lost(&self) {
-        self.wait(|| self.loss().is_some(), Duration::ZERO).await;
+    pub(super) fn meets(&self, condition: Until) -> bool {
+        match condition {
+            Until::Lost => self.loss().is_some(),
+            Until::Ended => self.has_ended(),
+            Until::EndedOrDetached => !self.is_active(),
+            Until::EndsWithin(margin) => self.remaining() <= margin,
+        }
     }
 
-    /// Waits until the hold is lost or released.
-    pub(crate) async fn ended(&self) {
-        self.wait(|| self.has_ended(), Duration::ZERO).await;
-    }
-
-    pub(super) async fn ended_or_detached(&self) {
-        self.wait(|| !self.is_active(), Duration::ZERO).await;
-    }
-
-    /// Waits until at most `margin` of the lease remains.
-    pub(crate) async fn ends_within(&self, margin: Duration) {
-        self.wait(|| self.remaining() <= margin, margin).await;
-    }
-
-    /// Waits until `condition` holds, checking it on each change and `margin` before the deadline.
-    async fn wait(&self, condition: impl Fn() -> bool, margin: Duration) {
+    pub(crate) async fn wait(&self, condition: Until) {
         loop {
             // Created before the check, so that a change in between is not missed.
             let changed = self.changed.notified();
-            if condition() {
+            if self.meets(condition) {
                 return;
             }
             // The watchdog normally reports an expiry, but it may run on a blocked runtime.
-            let next_check = if self.has_ended() {
-                Timestamp::NEVER
-            } else {
-                self.deadline().before(margin)
+            let next_check = match condition {
+                _ if self.has_ended() => Timestamp::NEVER,
+                Until::EndsWithin(margin) => self.deadline().before(margin),
+                _ => self.deadline(),
             };
             self.clock.timeout_at(next_check, changed).await;
         }

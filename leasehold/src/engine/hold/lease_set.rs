@@ -7,7 +7,7 @@ use futures_util::stream::{FuturesUnordered, StreamExt};
 use tokio::sync::Notify;
 use tokio::sync::futures::Notified;
 
-use super::granted::Hold;
+use super::granted::{Hold, Until};
 use crate::model::lease::{End, LeaseState, LossReason};
 use crate::model::quorum::{may_join, nth_largest};
 use crate::sync::Mutex;
@@ -18,32 +18,6 @@ pub(crate) struct LeaseSet {
     required: usize,
     holds: Mutex<Vec<Arc<Hold>>>,
     added: Notify,
-}
-
-/// A state of a hold that a caller can wait for.
-#[derive(Clone, Copy)]
-enum Condition {
-    Lost,
-    Ended,
-    EndsWithin(Duration),
-}
-
-impl Condition {
-    fn is_met(self, hold: &Hold) -> bool {
-        match self {
-            Self::Lost => hold.loss().is_some(),
-            Self::Ended => hold.has_ended(),
-            Self::EndsWithin(margin) => hold.remaining() <= margin,
-        }
-    }
-
-    async fn wait(self, hold: &Hold) {
-        match self {
-            Self::Lost => hold.lost().await,
-            Self::Ended => hold.ended().await,
-            Self::EndsWithin(margin) => hold.ends_within(margin).await,
-        }
-    }
 }
 
 impl LeaseSet {
@@ -124,29 +98,17 @@ impl LeaseSet {
         failures.first().copied().filter(|_| valid < self.required)
     }
 
-    pub(crate) async fn lost(&self) {
-        self.wait(Condition::Lost).await;
-    }
-
-    pub(crate) async fn ended(&self) {
-        self.wait(Condition::Ended).await;
-    }
-
-    pub(crate) async fn ends_within(&self, margin: Duration) {
-        self.wait(Condition::EndsWithin(margin)).await;
-    }
-
     /// Waits until so many holds meet `condition` that the others are fewer than required.
-    async fn wait(&self, condition: Condition) {
+    pub(crate) async fn wait(&self, condition: Until) {
         loop {
             // Created before the check, so that a hold that is added in between is not missed.
             let added = self.added();
             let mut others = self.holds();
-            others.retain(|hold| !condition.is_met(hold));
+            others.retain(|hold| !hold.meets(condition));
             if others.len() < self.required {
                 return;
             }
-            let waits = others.iter().map(|hold| condition.wait(hold));
+            let waits = others.iter().map(|hold| hold.wait(condition));
             let mut waits: FuturesUnordered<_> = waits.collect();
             tokio::select! {
                 _ = waits.next() => {}

@@ -10,4 +10,4 @@ pub(super) mod scope;
 pub(crate) mod succession;
 pub(super) mod watchdog;
 
-pub(crate) use granted::Hold;
+pub(crate) use granted::{Hold, Until};

@@ -12,6 +12,7 @@ use std::time::Duration;
 use tokio::sync::SetOnce;
 
 use super::node::{Node, Nodes, PendingVote, RoundSlot, Vote};
+use crate::engine::hold::Until;
 use crate::engine::hold::lease_set::LeaseSet;
 use crate::engine::release::owned_hold::OwnedHold;
 use crate::error::Answer;
@@ -201,7 +202,7 @@ impl Maintainer {
         clock
             .sleep_until(lock.acquired_at.after(FIRST_RETRY_DELAY))
             .await;
-        let mut lost = pin!(lock.leases.ended());
+        let mut lost = pin!(lock.leases.wait(Until::Ended));
         let mut retries = 0;
         while lock.leases.end_reason().is_none() {
             let (is_incomplete, quarantine_end) = self.retry_missing();
