@@ -31,7 +31,7 @@ use crate::error::{Error, Result};
 use crate::model::lease::LossReason;
 use crate::model::{Timestamp, Token};
 use crate::op::reply::Acquired;
-use crate::store::Outcome;
+use crate::store::{Outcome, RequestOptions};
 use crate::telemetry::in_span;
 
 /// Why an acquisition failed.
@@ -279,15 +279,18 @@ impl<'a> Acquisition<'a> {
                 enqueue,
             )?),
         };
-        attempt.is_hand_off = self.wait.on_request(now);
-        attempt.fail_fast = self.call.fails_fast(deadline);
-        attempt.track = self.wait.must_track();
+        let options = RequestOptions {
+            is_hand_off: self.wait.on_request(now),
+            fail_fast: self.call.fails_fast(deadline),
+            track: self.wait.must_track(),
+            ..attempt.options(deadline)
+        };
         let own_release = self.overtaken_release();
         let parent = match &self.reentry {
             Some(reentry) => &reentry.parent_write_hold,
             None => &request.downgrades,
         };
-        let reply = match attempt.send(parent.as_ref(), deadline).await {
+        let reply = match attempt.send(parent.as_ref(), options).await {
             Outcome::Done(reply) => reply,
             Outcome::NotExecuted(error)
                 if !request.extra_locks.is_empty() && engine.shared.clock.is_before(deadline) =>

@@ -3,6 +3,8 @@
 use std::iter::once;
 use std::sync::Arc;
 
+use futures_util::FutureExt;
+
 use crate::engine::base::dispatch::{self, AcquireArgs};
 use crate::engine::base::reaper::InFlightGuard;
 use crate::engine::base::request::{AcquireRequest, MIN_ROLLBACK_TIME};
@@ -17,7 +19,7 @@ use crate::model::lease::Tracker;
 use crate::model::{HoldId, Name, Timestamp, Token, WaiterTtl};
 use crate::op::fair::NOT_FIRST_WAIT;
 use crate::op::reply::Acquired;
-use crate::store::{Outcome, Response};
+use crate::store::{Outcome, RequestOptions, Response};
 
 /// The holds that one request acquired.
 #[derive(Debug)]
@@ -44,12 +46,6 @@ pub(crate) struct Attempt<'a> {
     intent: Option<InFlightGuard>,
     upgrades: Option<HoldId>,
     has_sent: bool,
-    /// Makes the next request track the lock's key.
-    pub(crate) track: bool,
-    /// Makes the next request fail once connecting has failed.
-    pub(super) fail_fast: bool,
-    /// The next request follows a release of this client.
-    pub(super) is_hand_off: bool,
     state: State,
 }
 
@@ -95,9 +91,6 @@ impl<'a> Attempt<'a> {
             intent: None,
             upgrades: request.upgrades.clone(),
             has_sent: false,
-            track: false,
-            fail_fast: false,
-            is_hand_off: false,
             state: State::Open,
         };
         for name in request.names_except(first) {
@@ -118,14 +111,22 @@ impl<'a> Attempt<'a> {
         once(&self.spec).chain(&self.extra)
     }
 
-    /// Sends one acquire request.
-    pub(crate) async fn send(
+    pub(crate) fn options(&self, deadline: Timestamp) -> RequestOptions {
+        self.spec.options(deadline)
+    }
+
+    /// Submits one acquire request before it returns. `options` must come from [`Self::options`].
+    /// The attempt itself decides whether the request is `optimistic`.
+    pub(crate) fn send(
         &mut self,
         parent_write_hold: Option<&HoldId>,
-        deadline: Timestamp,
-    ) -> Outcome<Acquired> {
-        let response = self.submit(parent_write_hold, deadline);
-        let outcome = response.await;
+        options: RequestOptions,
+    ) -> impl Future<Output = Outcome<Acquired>> {
+        let response = self.submit(parent_write_hold, options);
+        response.map(|outcome| self.on_outcome(outcome))
+    }
+
+    fn on_outcome(&mut self, outcome: Outcome<Acquired>) -> Outcome<Acquired> {
         match outcome {
             Outcome::Done(Acquired::Held(_) | Acquired::Gone) => {
                 (self.state, self.queue_entry) = (State::NeedsRollback, None);
@@ -146,18 +147,15 @@ impl<'a> Attempt<'a> {
     fn submit(
         &mut self,
         parent_write_hold: Option<&HoldId>,
-        deadline: Timestamp,
+        mut options: RequestOptions,
     ) -> Response<Acquired> {
         debug_assert!(
             self.state == State::Open,
             "a granted ID is never sent again"
         );
         let (store, ttl) = (&self.engine.shared.store, self.spec.initial_ttl());
-        let mut options = self.spec.options(deadline);
         // Later requests follow a busy lock or a lost reply.
         options.optimistic = !std::mem::replace(&mut self.has_sent, true);
-        options.fail_fast = self.fail_fast;
-        (options.track, options.is_hand_off) = (self.track, self.is_hand_off);
         if self.extra.is_empty() {
             let args = AcquireArgs {
                 count: 1,

@@ -119,13 +119,7 @@ impl LiveCheck<'_> {
             _ => return Ok(true),
         };
         // Report the acquire instead if that fails too.
-        let args = AcquireArgs {
-            count: 1,
-            ttl,
-            enqueue: None,
-            parent_write_hold: None,
-            upgrades: None,
-        };
+        let args = AcquireArgs::new(1, ttl);
         let submit = |store: &Store, options| dispatch::acquire(store, &spec, &args, options);
         match shared.execute(submit).await {
             Ok(_) => {

@@ -33,6 +33,18 @@ pub(crate) struct AcquireArgs<'a> {
     pub(crate) upgrades: Option<&'a HoldId>,
 }
 
+impl AcquireArgs<'_> {
+    pub(crate) fn new(count: u64, ttl: Ttl) -> Self {
+        Self {
+            count,
+            ttl,
+            enqueue: None,
+            parent_write_hold: None,
+            upgrades: None,
+        }
+    }
+}
+
 pub(crate) fn acquire(
     store: &Store,
     spec: &HoldSpec,

@@ -175,6 +175,16 @@ impl ReentrantHold {
         *entries == 0
     }
 
+    async fn lock_count(
+        &self,
+        shared: &Shared,
+        deadline: Timestamp,
+        fail_fast: bool,
+    ) -> Result<tokio::sync::MutexGuard<'_, Option<u64>>> {
+        let name = self.hold.name();
+        wait_for_earlier_request(shared, name, &self.stored_count, deadline, fail_fast).await
+    }
+
     /// Returns the count in the store, reading it if it is unknown. 0 means that the hold is lost.
     async fn count(
         &self,
@@ -209,15 +219,7 @@ impl ReentrantHold {
         deadline: Timestamp,
         fail_fast: bool,
     ) -> Outcome<bool> {
-        let mut stored = match wait_for_earlier_request(
-            shared,
-            self.hold.name(),
-            &self.stored_count,
-            deadline,
-            fail_fast,
-        )
-        .await
-        {
+        let mut stored = match self.lock_count(shared, deadline, fail_fast).await {
             Ok(stored) => stored,
             Err(error) => return Outcome::NotExecuted(error),
         };
@@ -243,13 +245,7 @@ impl ReentrantHold {
             let outcome = if target == count {
                 dispatch::renew(store, spec, Some(ttl), options).await
             } else {
-                let args = AcquireArgs {
-                    count: target,
-                    ttl,
-                    enqueue: None,
-                    parent_write_hold: None,
-                    upgrades: None,
-                };
+                let args = AcquireArgs::new(target, ttl);
                 let acquired = dispatch::acquire(store, spec, &args, options).await;
                 acquired.map(|reply| matches!(reply, Acquired::Held(_)))
             };
@@ -297,15 +293,7 @@ impl ReentrantHold {
 
     /// Decrements the stored count until it matches the entries, but never to 0.
     async fn decrement(&self, shared: &Shared, deadline: Timestamp) -> Outcome<()> {
-        let mut stored = match wait_for_earlier_request(
-            shared,
-            self.hold.name(),
-            &self.stored_count,
-            deadline,
-            false,
-        )
-        .await
-        {
+        let mut stored = match self.lock_count(shared, deadline, false).await {
             Ok(stored) => stored,
             Err(error) => return Outcome::NotExecuted(error),
         };
@@ -313,7 +301,7 @@ impl ReentrantHold {
         let mut conflicts = 0;
         while self.is_held() {
             let count = match self
-                .count(shared, stored.take(), self.hold.spec.options(deadline))
+                .count(shared, stored.take(), spec.options(deadline))
                 .await
             {
                 Outcome::Done(count @ 1..) => count,

@@ -189,7 +189,7 @@ impl Node {
         let (mut sent_at, mut retry) = (shared.clock.now(), Retry::default());
         let deadline = sent_at.after(shared.call_timeout);
         loop {
-            let error = match attempt.send(None, deadline).await {
+            let error = match attempt.send(None, attempt.options(deadline)).await {
                 Outcome::Done(Acquired::Held(token)) => {
                     return attempt.accept(sent_at, token).map(Some);
                 }
