@@ -4,6 +4,8 @@
 use std::pin::pin;
 use std::time::Duration;
 
+use futures_util::FutureExt;
+
 use super::call::Call;
 use super::mistakes::{check_self_deadlock, warn_of_missing_semaphore};
 use super::reentry::{Reentry, owner_acquired};
@@ -95,14 +97,13 @@ impl<'a> Wait<'a> {
         };
         match admitted {
             None => self.leave_queue(),
-            // The head is waiting for a connection. A last request fails at once, with the cause.
-            Some(Err(Error::Timeout(_)))
-                if shared.store.is_down(self.blocked_on)
-                    && !shared.clock.is_before(call.deadline()) =>
-            {
-                self.may_wait = false;
+            Some(Err(error)) => {
+                // The head has no error to share while it waits for a connection. If connecting
+                // has already failed, `connect_error` returns without waiting.
+                let cause = shared.connect_error(self.blocked_on).now_or_never();
+                return Err(cause.unwrap_or(error));
             }
-            Some(admitted) => return Ok(admitted? || self.on_deadline()),
+            Some(Ok(admitted)) => return Ok(admitted || self.on_deadline()),
         }
         Ok(true)
     }
