@@ -26,13 +26,7 @@ pub(crate) fn target(engine: &Engine) -> (&Store, RequestOptions) {
 #[allow(dead_code, reason = "only `leasehold-shuttle` calls it")]
 pub(crate) fn subscribe(engine: &Engine, name: &Name) -> Subscription {
     let channel = name.mutex_channel();
-    Subscription::new(
-        &engine.shared,
-        &engine.subscriptions,
-        name,
-        channel,
-        Poller::Itself,
-    )
+    engine.subscribe(name, channel, Poller::Itself)
 }
 
 /// Waits until `subscription` becomes active, or else for a notification.

@@ -19,7 +19,7 @@ use super::hold::succession::EndedTerms;
 use super::hold::watchdog::Watchdog;
 use super::wait::heartbeat::Heartbeats;
 use super::wait::queue::WaitQueues;
-use super::wait::subscriptions::Subscriptions;
+use super::wait::subscriptions::{Poller, Subscription, Subscriptions};
 use crate::error::{Error, Result};
 use crate::model::{ClientId, HoldId, Name, Owner};
 use crate::op::Operation;
@@ -163,6 +163,10 @@ impl Engine {
     pub(super) fn strip_prefix<'a>(&self, name: &'a Name) -> &'a str {
         let (name, prefix) = (name.as_str(), self.prefix().unwrap_or_default());
         name.strip_prefix(prefix).unwrap_or(name)
+    }
+
+    pub(super) fn subscribe(&self, name: &Name, channel: String, poller: Poller) -> Subscription {
+        Subscription::new(&self.shared, &self.subscriptions, name, channel, poller)
     }
 
     /// Returns the directory of a local store.

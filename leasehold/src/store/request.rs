@@ -25,6 +25,14 @@ pub(crate) enum Outcome<T> {
 }
 
 impl<T> Outcome<T> {
+    /// Converts the outcome for a caller that treats both kinds of failure alike.
+    pub(crate) fn into_result(self) -> Result<T> {
+        match self {
+            Self::Done(reply) => Ok(reply),
+            Self::NotExecuted(error) | Self::Unknown(error) => Err(error),
+        }
+    }
+
     pub(crate) fn map<U>(self, convert: impl FnOnce(T) -> U) -> Outcome<U> {
         self.and_then(|reply| Ok(convert(reply)))
     }

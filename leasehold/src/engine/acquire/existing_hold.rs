@@ -114,21 +114,27 @@ pub(crate) fn extend(
     }
 }
 
-/// Acquires a read hold under the write hold `writer`, and then releases this reference to it.
-pub(crate) async fn downgrade(writer: Arc<OwnedHold>) -> Result<OwnedHold> {
-    let (engine, hold) = (&writer.engine, writer.hold());
-    hold.check_not_lost()?;
+/// Returns the request for the other side of a read-write lock, with the settings of `owned`.
+pub(super) fn request_beside(owned: &OwnedHold, kind: Kind) -> AcquireRequest {
+    let hold = owned.hold();
     let term = match hold.term() {
         LeaseTerm::Fixed(_) => LeaseTerm::Fixed(hold.remaining_ttl()),
         renewed @ LeaseTerm::Renewed { .. } => renewed,
     };
-    let request = AcquireRequest {
-        owner: writer.owner().cloned(),
-        // For a later upgrade.
+    AcquireRequest {
+        owner: owned.owner().cloned(),
+        // A reader keeps this for a later upgrade.
         token_ttl: hold.spec.token_ttl,
-        downgrades: Some(hold.id().clone()),
-        ..AcquireRequest::new(Kind::Read, hold.name().clone(), term)
-    };
+        ..AcquireRequest::new(kind, hold.name().clone(), term)
+    }
+}
+
+/// Acquires a read hold under the write hold `writer`, and then releases this reference to it.
+pub(crate) async fn downgrade(writer: Arc<OwnedHold>) -> Result<OwnedHold> {
+    let (engine, hold) = (&writer.engine, writer.hold());
+    hold.check_not_lost()?;
+    let mut request = request_beside(&writer, Kind::Read);
+    request.downgrades = Some(hold.id().clone());
     let grant = acquire(engine, &request, WaitLimit::NO_WAIT).await?;
     let reader = grant.ok_or(LossReason::NotInStore)?.hold;
     // The read request also succeeds on a free lock, so it does not prove that the write hold

@@ -7,12 +7,12 @@
 use std::sync::Arc;
 
 use super::acquisition::acquire;
+use super::existing_hold::request_beside;
 use crate::engine::base::kind::Kind;
-use crate::engine::base::request::{AcquireRequest, WaitLimit};
+use crate::engine::base::request::WaitLimit;
 use crate::engine::hold::reentrancy::ReentrantHold;
 use crate::engine::release::owned_hold::OwnedHold;
 use crate::error::{Error, Result};
-use crate::model::LeaseTerm;
 use crate::model::lease::LossReason;
 
 /// Acquires a write hold beside `reader`. Returns `None` if the lock has another holder, or if
@@ -29,17 +29,9 @@ pub(crate) async fn try_upgrade(
     if Arc::strong_count(reader) > 1 || entries > 1 {
         return Ok(None);
     }
-    let term = match hold.term() {
-        LeaseTerm::Fixed(_) => LeaseTerm::Fixed(hold.remaining_ttl()),
-        renewed @ LeaseTerm::Renewed { .. } => renewed,
-    };
-    let request = AcquireRequest {
-        fenced,
-        token_ttl: hold.spec.token_ttl,
-        owner: reader.owner().cloned(),
-        upgrades: Some(hold.id().clone()),
-        ..AcquireRequest::new(Kind::Write, hold.name().clone(), term)
-    };
+    let mut request = request_beside(reader, Kind::Write);
+    request.fenced = fenced;
+    request.upgrades = Some(hold.id().clone());
     let result = acquire(engine, &request, WaitLimit::NO_WAIT)
         .await
         .map_err(Error::from);

@@ -191,7 +191,7 @@ impl<'a> Wait<'a> {
             _ => Poller::Group,
         };
         waiter.subscription(request.kind.channel(name, hold), |channel| {
-            Subscription::new(&engine.shared, &engine.subscriptions, name, channel, poller)
+            engine.subscribe(name, channel, poller)
         })
     }
 

@@ -17,7 +17,7 @@ use crate::engine::base::spec::HoldSpec;
 use crate::engine::release::owned_hold::OwnedHold;
 use crate::engine::release::send::stop_renewal;
 use crate::engine::state::Engine;
-use crate::engine::wait::subscriptions::{Poller, Subscription};
+use crate::engine::wait::subscriptions::Poller;
 use crate::error::{Error, Refusal, Result};
 use crate::model::{Examined, Finding, LeaseTerm, Name, Severity, Topic, Ttl};
 use crate::op::renew::Renewal;
@@ -223,8 +223,7 @@ impl LiveCheck<'_> {
         let (engine, hold) = (self.engine, Arc::clone(owned.hold()));
         let (shared, name) = (&engine.shared, hold.name());
         let (clock, channel) = (shared.clock, Kind::Mutex.channel(name, None));
-        let mut subscription =
-            Subscription::new(shared, &engine.subscriptions, name, channel, Poller::Itself);
+        let mut subscription = engine.subscribe(name, channel, Poller::Itself);
         let deadline = clock.now().after(PUBSUB_TIMEOUT);
         let subscribed = clock.timeout_at(deadline, subscription.active()).await;
         // `OwnedHold::release` would wake this client's subscribers without the server.

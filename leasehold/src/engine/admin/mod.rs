@@ -17,7 +17,7 @@ use crate::error::{Error, Refusal, Result};
 use crate::model::{Examined, HoldId, LeaseTerm, LockKind, Name, Ttl};
 use crate::op::reply::Released;
 use crate::op::{Inspected, any, permit, rw};
-use crate::store::{Outcome, RequestOptions, Store};
+use crate::store::{RequestOptions, Store};
 
 pub(crate) use records::Records;
 pub(crate) use scan::Scanner;
@@ -135,10 +135,8 @@ pub(crate) async fn force_unlock_hold(engine: &Engine, name: &Name, hold: &HoldI
         let spec = HoldSpec::new(kind, name, hold.clone(), LeaseTerm::Fixed(Ttl::DEFAULT));
         let options = RequestOptions::new(shared.call_deadline());
         // A retry would report a hold that the first request has released as missing.
-        match dispatch::release(&shared.store, &spec, options).await {
-            Outcome::Done(reply) => was_held |= matches!(reply, Released::Freed { .. }),
-            Outcome::NotExecuted(error) | Outcome::Unknown(error) => return Err(error),
-        }
+        let outcome = dispatch::release(&shared.store, &spec, options).await;
+        was_held |= matches!(outcome.into_result()?, Released::Freed { .. });
     }
     Ok(was_held)
 }

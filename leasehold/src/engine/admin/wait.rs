@@ -36,8 +36,7 @@ pub(crate) async fn wait_until_free(engine: &Engine, name: &Name, wait: Duration
             }
             let channel = channel(lock.kind, name);
             subscription.take_if(|known: &mut Subscription| known.channel() != channel);
-            let subscribe =
-                || Subscription::new(shared, &engine.subscriptions, name, channel, Poller::Itself);
+            let subscribe = || engine.subscribe(name, channel, Poller::Itself);
             let subscription = subscription.get_or_insert_with(subscribe);
             let leases = lock.holds.iter().filter_map(|hold| hold.remaining);
             let ttl = leases.max().or(lock.remaining);

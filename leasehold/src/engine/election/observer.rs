@@ -49,17 +49,8 @@ impl LastRead {
 
 impl Observer {
     pub(crate) fn new(engine: Arc<Engine>, name: Name) -> Self {
-        let subscribe = |channel, poller| {
-            Subscription::new(
-                &engine.shared,
-                &engine.subscriptions,
-                &name,
-                channel,
-                poller,
-            )
-        };
-        let releases = subscribe(name.mutex_channel(), Poller::Itself);
-        let records = subscribe(name.leader_channel(), Poller::Group);
+        let releases = engine.subscribe(&name, name.mutex_channel(), Poller::Itself);
+        let records = engine.subscribe(&name, name.leader_channel(), Poller::Group);
         Self {
             releases: releases.polling_with(&records),
             records,

@@ -292,11 +292,6 @@ impl Node {
         let op = Raise { counter, token };
         let store = &self.engine.shared.store;
         let response = store.submit(op, RequestOptions::new(deadline));
-        async {
-            match response.await {
-                Outcome::Done(_) => Ok(()),
-                Outcome::NotExecuted(error) | Outcome::Unknown(error) => Err(error),
-            }
-        }
+        async { response.await.into_result().map(drop) }
     }
 }

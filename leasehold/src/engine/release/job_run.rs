@@ -17,7 +17,7 @@ use crate::model::job_status::{JobRun, RunOutcome};
 use crate::model::schedule::millis;
 use crate::model::{Backoff, Timestamp};
 use crate::op::job_record::Update;
-use crate::store::{Outcome, Purpose, RequestOptions, Response};
+use crate::store::{Purpose, RequestOptions, Response};
 use crate::sync::Mutex;
 use crate::telemetry::log;
 
@@ -161,9 +161,8 @@ impl Recorder {
         Box::pin(async move {
             let (store, mut retry) = (&shared.store, Retry::default());
             let result = loop {
-                let error = match response.await {
-                    Outcome::Done(()) => break Ok(()),
-                    Outcome::NotExecuted(error) | Outcome::Unknown(error) => error,
+                let Err(error) = response.await.into_result() else {
+                    break Ok(());
                 };
                 let is_down = options.fail_fast && !store.queues_at_once(this.hold.name());
                 if is_down || matches!(error, Error::Closed(_)) {

@@ -62,10 +62,8 @@ async fn serve(shared: Arc<Shared>, key: (Name, ReadMode)) {
             keys: Keys::new(&key.0),
             mode: key.1,
         };
-        let result = match shared.store.submit(op, RequestOptions::new(deadline)).await {
-            Outcome::Done(current) => Ok(current),
-            Outcome::NotExecuted(error) | Outcome::Unknown(error) => Err(error),
-        };
+        let response = shared.store.submit(op, RequestOptions::new(deadline));
+        let result = response.await.into_result();
         for (_, reply) in readers {
             let _ = reply.send(result.clone());
         }

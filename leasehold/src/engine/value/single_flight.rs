@@ -112,10 +112,11 @@ impl Waiter<'_> {
     async fn sleep(&mut self, busy_for: Duration) {
         let (shared, name) = (&self.engine.shared, &self.request.name);
         check_self_deadlock(self.engine, self.request, name);
-        let subscription = self.subscription.get_or_insert_with(|| {
-            let all = &self.engine.subscriptions;
-            Subscription::new(shared, all, name, name.mutex_channel(), Poller::Group)
-        });
+        let subscribe = || {
+            self.engine
+                .subscribe(name, name.mutex_channel(), Poller::Group)
+        };
+        let subscription = self.subscription.get_or_insert_with(subscribe);
         let expiry = shared.clock.now().after(busy_for + TTL_RESOLUTION);
         let changed = pin!(subscription.wait((expiry, Some(WakeCause::Timer)), Observation::BUSY));
         let wake = shared.telemetry.waiting(name, changed).await;
