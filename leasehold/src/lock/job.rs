@@ -17,10 +17,10 @@ use super::setters::setters;
 use crate::engine::job::{self, Skipped};
 use crate::engine::{Engine, Kind, admin, report_failure};
 use crate::error::{Error, Result};
-use crate::model::Loss;
 use crate::model::job_plan::{Plan, Rules};
 use crate::model::job_status::{JobStatus, RunOutcome};
-use crate::model::schedule::{Period, Periods, Progress, Schedule, millis, system_time};
+use crate::model::schedule::{Period, Periods, Progress, Schedule, system_time};
+use crate::model::{Loss, millis};
 use crate::op::job::Read;
 use crate::op::job_record::{Inspect, Keys, Reset};
 

@@ -9,7 +9,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use super::status::{Holder, Status};
 use crate::model::job_status::{JobRun, JobStatus, RunOutcome};
 use crate::model::lease::LeaseState;
-use crate::model::{Examined, HoldId, LockKind, Severity, Token, Topic, Wire};
+use crate::model::{Examined, HoldId, LockKind, Severity, Token, Topic, Wire, millis};
 
 /// Serializes types as strings, with `Display` and `FromStr`.
 macro_rules! as_string {
@@ -183,8 +183,4 @@ impl Serialize for JobRun {
 fn epoch_millis(time: SystemTime) -> u64 {
     time.duration_since(SystemTime::UNIX_EPOCH)
         .map_or(0, millis)
-}
-
-fn millis(duration: Duration) -> u64 {
-    u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }

@@ -30,7 +30,7 @@ pub(crate) use loss::Loss;
 pub(crate) use name::Name;
 pub(crate) use owner::{Identity, IdentityRef, Owner};
 pub(crate) use quorum::{ServerEpoch, Tally, majority, tally};
-pub(crate) use time::{Now, Timestamp};
+pub(crate) use time::{Now, Timestamp, millis};
 pub(crate) use token::Token;
 pub(crate) use ttl::Ttl;
 pub(crate) use wait::{Backoff, Wait};

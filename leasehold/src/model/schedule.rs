@@ -5,6 +5,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use super::Ttl;
 #[cfg(feature = "calendar")]
 use super::calendar::Calendar;
+use super::time::millis;
 use crate::error::{Error, Result};
 
 /// The end of the year 9999. Every platform's `SystemTime` can represent two periods more.
@@ -133,8 +134,4 @@ impl Schedule {
     pub(crate) fn is_aligned(&self) -> bool {
         matches!(self.periods, Periods::Fixed(_)) && self.offset == 0
     }
-}
-
-pub(crate) fn millis(duration: Duration) -> u64 {
-    duration.as_millis().try_into().unwrap_or(u64::MAX)
 }

@@ -40,6 +40,10 @@ const fn nanos(duration: Duration) -> u64 {
     whole.saturating_add(duration.subsec_nanos() as u64)
 }
 
+pub(crate) fn millis(duration: Duration) -> u64 {
+    duration.as_millis().try_into().unwrap_or(u64::MAX)
+}
+
 /// The current time, read once per operation.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Now {

@@ -10,7 +10,7 @@ use super::keyspace::Value;
 use super::number::{parse_integer, stored_integer, stored_number};
 use super::{Args, KeyList, Keyspace, Operation, Raw, Reply, Script, scripts};
 use crate::error::Result;
-use crate::model::{HoldId, Name, Now, Ttl};
+use crate::model::{HoldId, Name, Now, Ttl, millis};
 
 /// The TTL of an idempotency key.
 pub(crate) const IDEMPOTENCY_TTL: Duration = Duration::from_secs(60);
@@ -46,13 +46,8 @@ impl RequestKeys {
 
     pub(super) fn store_result(&self, state: &mut Keyspace, reply: &str, now: Now) {
         state.set_string(&self.idempotency_key, reply);
-        state.extend_ttl(&self.idempotency_key, result_ttl_ms(), now.mono_ms);
+        state.extend_ttl(&self.idempotency_key, millis(IDEMPOTENCY_TTL), now.mono_ms);
     }
-}
-
-/// Returns the TTL of an idempotency key in ms.
-pub(super) fn result_ttl_ms() -> u64 {
-    u64::try_from(IDEMPOTENCY_TTL.as_millis()).unwrap_or(u64::MAX)
 }
 
 /// Parses the stored result of a request that replies with the previous count, if there was one.
@@ -140,7 +135,7 @@ impl Operation for Put {
         out.number(condition)
             .text(count)
             .number(ttl)
-            .number(result_ttl_ms());
+            .number(millis(IDEMPOTENCY_TTL));
         let payload = self.payload.as_deref().unwrap_or_default();
         out.text(&self.channel).text(payload);
         out.publish_on(&self.channel);

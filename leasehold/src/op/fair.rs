@@ -10,7 +10,7 @@ use super::queue::{Keys, Queue};
 use super::reply::{Acquired, Released, unexpected};
 use super::{Args, KeyList, Keyspace, Operation, Raw, Reply, Script, scripts};
 use crate::error::Result;
-use crate::model::{ClientId, HoldId, Name, Now};
+use crate::model::{ClientId, HoldId, Name, Now, millis};
 
 /// The script's reply to a waiter that is not first in the queue.
 const NOT_FIRST: i64 = -6;
@@ -237,8 +237,4 @@ impl Operation for Heartbeat {
         };
         Ok(self.holds.iter().zip(queued).map(waiter_state).collect())
     }
-}
-
-fn millis(time: Duration) -> u64 {
-    u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
 }

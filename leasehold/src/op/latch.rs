@@ -1,12 +1,12 @@
 //! Latches in Redisson's format: the remaining count under the name.
 
-use super::count::{RequestKeys, previous_count, result_ttl_ms};
+use super::count::{IDEMPOTENCY_TTL, RequestKeys, previous_count};
 use super::keyspace::Value;
 use super::number::stored_integer;
 use super::reply::Acquired;
 use super::{Args, KeyList, Keyspace, Operation, Raw, Script, scripts};
 use crate::error::Result;
-use crate::model::{Name, Now};
+use crate::model::{Name, Now, millis};
 
 /// The payload that is published when a latch opens.
 const OPEN: &str = "0";
@@ -66,7 +66,7 @@ impl Operation for CountDown {
     }
 
     fn args(&self, out: &mut Args<'_>) {
-        out.number(result_ttl_ms());
+        out.number(millis(IDEMPOTENCY_TTL));
         let channel = self.0.name.latch_channel();
         out.text(&channel).publish_on(&channel);
     }

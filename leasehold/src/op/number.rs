@@ -40,3 +40,8 @@ pub(super) fn stored_number(state: &Keyspace, key: &str, is_float: bool) -> Resu
     }
     Ok(stored_integer(state, key)?.map(|number| number.to_string()))
 }
+
+/// Converts milliseconds to the type of a sorted-set score.
+pub(super) fn to_score(ms: u64) -> i64 {
+    i64::try_from(ms).unwrap_or(i64::MAX)
+}

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use super::check::{self, Expected, overflow};
 use super::keyspace::Value;
+use super::number::to_score;
 use super::renew::{Renewal, extends_any};
 use super::reply::{Acquired, Released, remaining};
 use super::{Args, KeyList, Keyspace, Operation, Raw, Reply, Script, scripts};
@@ -138,10 +139,6 @@ fn ids(hold: &HoldId, out: &mut Args<'_>) {
     for id in hold.permits().into_iter().flatten() {
         out.bytes(&id.to_be_bytes());
     }
-}
-
-fn to_score(ms: u64) -> i64 {
-    i64::try_from(ms).unwrap_or(i64::MAX)
 }
 
 fn end(ttl: Ttl, now: Now) -> i64 {

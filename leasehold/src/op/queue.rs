@@ -14,6 +14,7 @@ use std::mem::discriminant;
 use super::KeyList;
 use super::check::wrong_type;
 use super::keyspace::{Keyspace, Value};
+use super::number::to_score;
 use crate::error::Result;
 use crate::model::{HoldId, Name, Now};
 
@@ -99,7 +100,7 @@ impl<'a> Queue<'a> {
             waiters,
             scores,
             heartbeats,
-            now: millis(now.epoch_ms),
+            now: to_score(now.epoch_ms),
             lock_ttl: state.pttl(keys.lock.as_str(), now.mono_ms).max(0),
         })
     }
@@ -156,14 +157,14 @@ impl<'a> Queue<'a> {
 
     /// Dequeues the first waiter, which has acquired the lock for `ttl_ms`.
     pub(crate) fn dequeue_head(&mut self, ttl_ms: u64) {
-        self.lock_ttl = millis(ttl_ms);
+        self.lock_ttl = to_score(ttl_ms);
         self.remove(0);
     }
 
     /// Refreshes a waiter's heartbeat, and appends the waiter if it is not queued.
     /// Returns the predecessor of a waiter that it has appended.
     pub(crate) fn enqueue(&mut self, hold: &HoldId, waiter_ttl_ms: u64) -> Option<HoldId> {
-        let (hold, waiter_ttl) = (hold.as_str(), millis(waiter_ttl_ms));
+        let (hold, waiter_ttl) = (hold.as_str(), to_score(waiter_ttl_ms));
         let expiry = self.now + waiter_ttl;
         let heartbeat = self.heartbeats.get(hold);
         let score = match (self.scores.get(hold), heartbeat) {
@@ -214,7 +215,7 @@ impl<'a> Queue<'a> {
         let position = |(position, hold): (usize, &'_ HoldId)| (hold.as_str().to_owned(), position);
         let positions: BTreeMap<_, _> = holds.iter().enumerate().map(position).collect();
         let mut queued = vec![false; holds.len()];
-        let waiter_ttl = millis(waiter_ttl_ms);
+        let waiter_ttl = to_score(waiter_ttl_ms);
         let all = self.waiters.len();
         let only_leasehold = (self.scores.len(), self.live_heartbeats()) == (all, all);
         // The margin must cover what the Redisson waiters ahead subtract from all scores when they
@@ -370,10 +371,6 @@ fn estimate_wait(gap: i64, follows_foreign: bool) -> i64 {
     } else {
         REDISSON_WAIT
     }
-}
-
-fn millis(value: u64) -> i64 {
-    i64::try_from(value).unwrap_or(i64::MAX)
 }
 
 #[cfg(test)]

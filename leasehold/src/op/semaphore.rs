@@ -1,13 +1,13 @@
 //! Semaphores in Redisson's format: the number of available permits under the name.
 
 use super::check::{self, overflow};
-use super::count::{RequestKeys, result_ttl_ms};
+use super::count::{IDEMPOTENCY_TTL, RequestKeys};
 use super::keyspace::Value;
 use super::number::stored_integer;
 use super::reply::{Acquired, GONE, Released};
 use super::{Args, KeyList, Keyspace, Operation, Raw, Script, scripts};
 use crate::error::Result;
-use crate::model::Now;
+use crate::model::{Now, millis};
 
 /// The stored result of an acquire that was undone.
 const UNDONE: &str = "0";
@@ -28,7 +28,8 @@ impl Operation for Acquire {
     }
 
     fn args(&self, out: &mut Args<'_>) {
-        out.number(self.permits.into()).number(result_ttl_ms());
+        out.number(self.permits.into())
+            .number(millis(IDEMPOTENCY_TTL));
     }
 
     fn parse(raw: Raw) -> Result<Acquired> {
@@ -74,7 +75,7 @@ impl Operation for Undo {
     }
 
     fn args(&self, out: &mut Args<'_>) {
-        out.number(result_ttl_ms());
+        out.number(millis(IDEMPOTENCY_TTL));
         out.text(self.0.name.semaphore_channel()).publish();
     }
 
@@ -121,7 +122,8 @@ impl Operation for Add {
 
     fn args(&self, out: &mut Args<'_>) {
         out.text(self.permits.to_string());
-        out.number(self.if_exists.into()).number(result_ttl_ms());
+        out.number(self.if_exists.into())
+            .number(millis(IDEMPOTENCY_TTL));
         out.text(self.keys.name.semaphore_channel()).publish();
     }
 

@@ -8,12 +8,12 @@ use std::time::Duration;
 
 use percent_encoding::{AsciiSet, CONTROLS, percent_decode_str, percent_encode};
 
-use super::count::{RequestKeys, result_ttl_ms};
+use super::count::{IDEMPOTENCY_TTL, RequestKeys};
 use super::mutex::{self, UNLOCKED};
 use super::reply::{Acquired, Released, remaining};
 use super::{Args, KeyList, Keyspace, Operation, Raw, Reply, Script, scripts};
 use crate::error::Result;
-use crate::model::{ClientId, HoldId, Name, Now, Ttl};
+use crate::model::{ClientId, HoldId, Name, Now, Ttl, millis};
 
 /// The size limit of a value, as in `read_value.lua`.
 pub(crate) const MAX_LEN: usize = 1 << 20;
@@ -239,7 +239,7 @@ impl Update {
     fn key_ttl_ms(&self) -> u64 {
         match self.value {
             Some(_) => self.ttl.map_or(0, Ttl::as_millis),
-            None => result_ttl_ms(),
+            None => millis(IDEMPOTENCY_TTL),
         }
     }
 }

@@ -17,7 +17,7 @@ use super::relay::{emit, relay};
 use crate::error::Error;
 use crate::model::job_status::RunOutcome;
 use crate::model::lease::LossReason;
-use crate::model::{HoldId, Name};
+use crate::model::{HoldId, Name, millis};
 
 /// Limits the series of a client that has a job or an election per tenant.
 const MAX_LABELED_NAMES: usize = 100;
@@ -341,8 +341,4 @@ pub(crate) fn in_span<F: Future>(
     mut future: Pin<&mut F>,
 ) -> impl Future<Output = F::Output> {
     poll_fn(move |context| span.in_scope(|| future.as_mut().poll(context)))
-}
-
-fn millis(duration: Duration) -> u64 {
-    u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }

@@ -8,8 +8,9 @@ use std::time::Duration;
 use super::leases::{MODE, READING};
 use super::{WRITE_UNLOCKED, Write, write_field};
 use crate::error::Result;
-use crate::model::{HoldId, Name, Now};
+use crate::model::{HoldId, Name, Now, millis};
 use crate::op::keyspace::Value;
+use crate::op::number::to_score;
 use crate::op::reply::{Acquired, Released};
 use crate::op::{Args, KeyList, Keyspace, Operation, Script, mutex, scripts};
 
@@ -44,7 +45,7 @@ impl WriteOrWait {
         Self {
             intent: Intent::new(&acquire.name, &acquire.hold),
             write: Write::new(acquire),
-            intent_ttl_ms: u64::try_from(intent_ttl.as_millis()).unwrap_or(u64::MAX),
+            intent_ttl_ms: millis(intent_ttl),
         }
     }
 }
@@ -77,7 +78,7 @@ impl Operation for WriteOrWait {
             Acquired::Held(_) => _ = state.remove(key),
             Acquired::Busy(_) if has_readers => {
                 let expiry = now.epoch_ms.saturating_add(self.intent_ttl_ms);
-                intents.insert(member.clone(), score(expiry));
+                intents.insert(member.clone(), to_score(expiry));
                 state.replace(key, Value::SortedSet(intents));
                 state.set_ttl(key, self.intent_ttl_ms, now.mono_ms);
             }
@@ -131,7 +132,7 @@ impl Operation for Withdraw {
         let was_last = intents.remove(member).is_some()
             && intents
                 .values()
-                .all(|&expiry| expiry <= score(now.epoch_ms));
+                .all(|&expiry| expiry <= to_score(now.epoch_ms));
         if was_last {
             intents.clear();
         }
@@ -144,8 +145,4 @@ impl Operation for Withdraw {
         let subscribers = state.publish(self.name.rw_channel(), WRITE_UNLOCKED);
         Ok(Released::notified(subscribers))
     }
-}
-
-fn score(epoch_ms: u64) -> i64 {
-    i64::try_from(epoch_ms).unwrap_or(i64::MAX)
 }
