@@ -2,7 +2,7 @@
 
 use std::fmt::Display;
 
-use super::labels::{CONFIG_TARGET, TARGET};
+use super::labels::{CONFIG_TARGET, event};
 use super::metrics;
 use super::relay::{emit, log};
 use crate::error::Error;
@@ -24,59 +24,25 @@ impl ConnectionKind {
 
     pub(crate) fn connected(self, server: &impl Display) {
         let (server, connection) = (server.to_string(), self.as_str());
-        emit(move || {
-            tracing::debug!(
-                name: "connected",
-                target: TARGET,
-                event = "connected",
-                %server,
-                connection,
-                "connected"
-            );
-        });
+        emit(move || event!(debug, connected, %server, connection, "connected"));
     }
 
     pub(crate) fn disconnected(self, server: &impl Display, reason: &str) {
         let (server, connection, reason) = (server.to_string(), self.as_str(), reason.to_owned());
-        emit(move || {
-            tracing::warn!(
-                name: "disconnected",
-                target: TARGET,
-                event = "disconnected",
-                %server,
-                connection,
-                reason,
-                "connection lost"
-            );
-        });
+        emit(move || event!(warn, disconnected, %server, connection, reason, "connection lost"));
     }
 
     pub(crate) fn unreachable(self, server: &impl Display, error: &Error) {
         let (server, connection, error) = (server.to_string(), self.as_str(), error.to_string());
         emit(move || {
-            tracing::warn!(
-                name: "unreachable",
-                target: TARGET,
-                event = "unreachable",
-                %server,
-                connection,
-                %error,
-                "cannot connect; retrying"
-            );
+            event!(warn, unreachable, %server, connection, %error, "cannot connect; retrying");
         });
     }
 
     pub(crate) fn reconnected(self, server: &impl Display) {
         let (server, connection) = (server.to_string(), self.as_str());
         emit(move || {
-            tracing::info!(
-                name: "reconnected",
-                target: TARGET,
-                event = "reconnected",
-                %server,
-                connection,
-                "reconnected"
-            );
+            event!(info, reconnected, %server, connection, "reconnected");
             metrics::count_reconnect(connection);
         });
     }
@@ -96,15 +62,7 @@ pub(crate) fn sentinel_lost(sentinel: &impl Display, error: &Error) {
 /// Reports that a connection is closed because the server has stopped replying.
 pub(crate) fn unresponsive(server: &impl Display) {
     let server = server.to_string();
-    emit(move || {
-        tracing::warn!(
-            name: "silent",
-            target: TARGET,
-            event = "silent",
-            %server,
-            "server is unresponsive; reconnecting"
-        );
-    });
+    emit(move || event!(warn, silent, %server, "server is unresponsive; reconnecting"));
 }
 
 /// Reports a setting that is ignored or unwise. The CLI prints the events of this target.

@@ -7,6 +7,20 @@ pub(super) const TARGET: &str = "leasehold";
 /// The target of the warnings about a program's settings and mistakes.
 pub(super) const CONFIG_TARGET: &str = "leasehold::config";
 
+/// Emits an event whose name and fields are stable. The name is also the value of `event`.
+macro_rules! event {
+    ($level:ident, $name:ident, $($fields:tt)+) => {
+        ::tracing::$level!(
+            name: stringify!($name),
+            target: $crate::telemetry::labels::TARGET,
+            event = stringify!($name),
+            $($fields)+
+        )
+    };
+}
+
+pub(super) use event;
+
 /// Defines an enum with a string per variant. `ALL` lists the variants by discriminant.
 macro_rules! label {
     ($(#[$doc:meta])* $name:ident { $($(#[$note:meta])* $variant:ident = $text:literal,)* }) => {

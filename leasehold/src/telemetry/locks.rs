@@ -10,7 +10,7 @@ use tracing::field::Empty;
 use tracing::{Span, debug_span};
 
 use super::labels::{
-    AcquireOutcome, CONFIG_TARGET, LossLabel, ReleaseOutcome, ReleasedBy, TARGET, WakeCause,
+    AcquireOutcome, CONFIG_TARGET, LossLabel, ReleaseOutcome, ReleasedBy, TARGET, WakeCause, event,
 };
 use super::metrics::{Metrics, Presence, VoteCounters, count_job_runs};
 use super::relay::{emit, relay};
@@ -64,10 +64,9 @@ impl Telemetry {
             if index == 0 {
                 span.record("hold", id.as_str());
             }
-            tracing::debug!(
-                name: "acquired",
-                target: TARGET,
-                event = "acquired",
+            event!(
+                debug,
+                acquired,
                 lock = name.as_str(),
                 hold = id.as_str(),
                 store = self.store,
@@ -113,10 +112,9 @@ impl Telemetry {
 
     pub(crate) fn woken(&self, name: &Name, cause: WakeCause) {
         self.metrics.woken(cause);
-        tracing::debug!(
-            name: "woken",
-            target: TARGET,
-            event = "woken",
+        event!(
+            debug,
+            woken,
             lock = name.as_str(),
             cause = cause.as_str(),
             store = self.store,
@@ -203,10 +201,9 @@ impl Telemetry {
         relay(move || {
             let label = LossLabel::from(reason);
             this.metrics.lost(label);
-            tracing::warn!(
-                name: "lost",
-                target: TARGET,
-                event = "lost",
+            event!(
+                warn,
+                lost,
                 lock = name.as_str(),
                 hold = id.as_str(),
                 store = this.store,
@@ -238,10 +235,9 @@ impl Telemetry {
     ) {
         let _entered = span.enter();
         span.record("outcome", outcome.as_str());
-        tracing::debug!(
-            name: "released",
-            target: TARGET,
-            event = "released",
+        event!(
+            debug,
+            released,
             lock = name.as_str(),
             hold = id.as_str(),
             store = self.store,
@@ -265,10 +261,9 @@ impl RenewSpan {
         self.within(move |telemetry, _| {
             for (name, id, margin) in holds {
                 telemetry.metrics.renewed(margin);
-                tracing::trace!(
-                    name: "renewed",
-                    target: TARGET,
-                    event = "renewed",
+                event!(
+                    trace,
+                    renewed,
                     lock = name.as_str(),
                     hold = id.as_str(),
                     store = telemetry.store,
@@ -292,10 +287,9 @@ impl RenewSpan {
             if !must_warn {
                 return;
             }
-            tracing::warn!(
-                name: "uncertain",
-                target: TARGET,
-                event = "uncertain",
+            event!(
+                warn,
+                uncertain,
                 holds,
                 error,
                 store = telemetry.store,
