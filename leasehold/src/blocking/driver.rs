@@ -1,11 +1,11 @@
 //! The blocking client's runtime thread, which shuts down only after all active calls have
 //! returned.
 
-use std::sync::{Arc, Condvar, PoisonError};
+use std::sync::{Arc, RwLock};
 use std::thread::JoinHandle;
 
 use tokio::runtime::{Builder, Handle, Runtime};
-use tokio::sync::{oneshot, watch};
+use tokio::sync::{SetOnce, oneshot, watch};
 
 use super::exit_hook;
 use crate::client::{Client, CloseReport};
@@ -48,7 +48,7 @@ impl RuntimeThread {
             .thread_name("leasehold-blocking")
             .build()
             .map_err(start_error)?;
-        let (handle, calls) = (runtime.handle().clone(), Arc::new(ActiveCalls::new()));
+        let (handle, calls) = (runtime.handle().clone(), Arc::<ActiveCalls>::default());
         let ((close_tx, close_rx), (report_tx, report)) =
             (oneshot::channel(), watch::channel(None));
         let thread_calls = Arc::clone(&calls);
@@ -123,11 +123,11 @@ impl Driver {
     #[track_caller]
     pub(super) fn call<T>(&self, future: impl Future<Output = Result<T>>) -> Result<T> {
         exit_hook::install();
+        let _call = self.calls.running.read();
         self.handle.block_on(async {
-            let _call = self.calls.enter()?;
             tokio::select! {
                 biased;
-                () = self.calls.wait_for_shutdown() => Err(CLOSED),
+                () = self.calls.shutdown.wait() => Err(CLOSED),
                 result = future => result,
             }
         })
@@ -168,67 +168,18 @@ impl Drop for Driver {
     }
 }
 
-/// Counts the calls in progress, so that the runtime outlives them.
-#[derive(Debug)]
-struct ActiveCalls {
-    state: Mutex<CallState>,
-    call_ended: Condvar,
-    shutdown: watch::Sender<bool>,
-}
-
+/// The blocking calls in progress, which must return before the runtime shuts down.
 #[derive(Debug, Default)]
-struct CallState {
-    count: usize,
-    closed: bool,
+struct ActiveCalls {
+    /// Each call holds a read lock.
+    running: RwLock<()>,
+    shutdown: SetOnce<()>,
 }
-
-/// Counts as an active call until it is dropped.
-struct CallGuard<'a>(&'a ActiveCalls);
 
 impl ActiveCalls {
-    fn new() -> Self {
-        Self {
-            state: Mutex::default(),
-            call_ended: Condvar::new(),
-            shutdown: watch::Sender::new(false),
-        }
-    }
-
-    fn enter(&self) -> Result<CallGuard<'_>> {
-        let mut state = self.state.lock();
-        if state.closed {
-            return Err(CLOSED);
-        }
-        state.count += 1;
-        Ok(CallGuard(self))
-    }
-
-    /// Rejects new calls, cancels the active ones, and waits for them to return.
+    /// Fails the current calls and all later ones, and waits for the current ones to return.
     fn shut_down(&self) {
-        self.state.lock().closed = true;
-        self.shutdown.send_replace(true);
-        let state = self.state.lock();
-        let _drained = self
-            .call_ended
-            .wait_while(state, |state| state.count > 0)
-            .unwrap_or_else(PoisonError::into_inner);
-    }
-
-    async fn wait_for_shutdown(&self) {
-        let _ = self
-            .shutdown
-            .subscribe()
-            .wait_for(|shutdown| *shutdown)
-            .await;
-    }
-}
-
-impl Drop for CallGuard<'_> {
-    fn drop(&mut self) {
-        let mut state = self.0.state.lock();
-        state.count -= 1;
-        if state.closed {
-            self.0.call_ended.notify_all();
-        }
+        let _ = self.shutdown.set(());
+        drop(self.running.write());
     }
 }
