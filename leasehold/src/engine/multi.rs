@@ -36,7 +36,7 @@ const ROUND_BACKOFF: Backoff =
     Backoff::exponential(Duration::from_millis(2), Duration::from_millis(100), 2);
 
 /// One lock of a MultiLock, or several mutexes that one request can acquire.
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub(crate) struct Member<'a> {
     pub(crate) engine: &'a Arc<Engine>,
     pub(crate) request: AcquireRequest,

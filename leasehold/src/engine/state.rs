@@ -1,6 +1,5 @@
 //! [`Engine`], the state of one client that all algorithms share.
 
-use std::fmt;
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
@@ -287,14 +286,6 @@ impl Drop for ShutdownDetector {
             }
             Arc::clone(&shared.reaper.exit).on_shutdown();
         }
-    }
-}
-
-impl fmt::Debug for Engine {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Engine")
-            .field("id", &self.id)
-            .finish_non_exhaustive()
     }
 }
 

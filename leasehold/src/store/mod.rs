@@ -45,7 +45,6 @@ pub(crate) use request::{InFlight, Outcome, Purpose, RequestOptions, Response};
 pub(crate) use scan::{Cursor, KeyPage, Masters, PAGE_SIZE};
 
 /// A back end. It is an enum so that no type parameter reaches the public API.
-#[derive(Debug)]
 pub(crate) enum Store {
     Memory(memory::MemoryStore),
     Local(Arc<local::LocalStore>),

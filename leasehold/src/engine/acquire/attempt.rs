@@ -22,7 +22,6 @@ use crate::op::reply::Acquired;
 use crate::store::{Outcome, RequestOptions, Response};
 
 /// The holds that one request acquired.
-#[derive(Debug)]
 pub(crate) struct Grant {
     pub(crate) hold: OwnedHold,
     /// The holds of [`AcquireRequest::extra_locks`].

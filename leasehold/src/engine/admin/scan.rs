@@ -22,7 +22,6 @@ type Found = (String, Inspected);
 
 /// The state of a scan. It advances only after a step has succeeded, so a failed or canceled call
 /// skips no lock.
-#[derive(Debug)]
 pub(crate) struct Scanner {
     engine: Arc<Engine>,
     pattern: String,

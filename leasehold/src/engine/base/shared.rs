@@ -28,7 +28,6 @@ const RUNTIME_IS_BLOCKED: &str = "the runtime that created the client is blocked
 
 /// The store and its surroundings. Tasks hold this instead of the `Engine`, so that they do not
 /// keep the client open.
-#[derive(Debug)]
 pub(crate) struct Shared {
     pub(crate) store: Store,
     pub(crate) clock: Clock,

@@ -9,7 +9,7 @@ use crate::model::{HoldId, LeaseTerm, Name, Timestamp, Ttl};
 use crate::store::{HoldFile, InFlight, RequestOptions};
 
 /// Everything that is needed to acquire, renew or release one hold.
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub(crate) struct HoldSpec {
     pub(crate) kind: Kind,
     pub(crate) name: Name,

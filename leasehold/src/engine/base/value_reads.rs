@@ -4,7 +4,6 @@
 //! requests, so no caller depends on another one being polled.
 
 use std::collections::HashMap;
-use std::fmt;
 
 use tokio::sync::oneshot;
 
@@ -38,11 +37,5 @@ impl ValueReads {
             all.remove(key);
         }
         readers
-    }
-}
-
-impl fmt::Debug for ValueReads {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("ValueReads").finish_non_exhaustive()
     }
 }

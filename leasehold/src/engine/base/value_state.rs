@@ -1,7 +1,5 @@
 //! What the requests of a mutex with a value share with its guard.
 
-use std::fmt;
-
 use crate::op::value::Found;
 use crate::sync::Mutex;
 
@@ -20,10 +18,4 @@ pub(crate) struct ValueState {
     /// The reply to the last acquire request.
     pub(in crate::engine) found: Mutex<Found>,
     pub(in crate::engine) ending: Mutex<Ending>,
-}
-
-impl fmt::Debug for ValueState {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("ValueState").finish_non_exhaustive()
-    }
 }

@@ -58,7 +58,6 @@ pub(crate) struct ActivePeriod {
 }
 
 /// What a refresh needs to know of the current holds.
-#[derive(Debug)]
 pub(crate) struct HoldSummary {
     pub(crate) max_ttl: Ttl,
     /// Up to [`MAX_AGES`] holds, oldest first.
@@ -74,7 +73,6 @@ struct Detached {
 }
 
 /// Decides when the record must be written again. The watchdog's task does the writing.
-#[derive(Debug)]
 pub(crate) struct RecordRefresher {
     shared: Arc<Shared>,
     info: Arc<SharedClientInfo>,

@@ -16,7 +16,6 @@ use crate::telemetry::Telemetry;
 
 /// The lease state of one hold. It sends no requests: the watchdog renews it, and an `OwnedHold`
 /// releases it.
-#[derive(Debug)]
 pub(crate) struct Hold {
     pub(in crate::engine) spec: HoldSpec,
     pub(super) created_at: Timestamp,

@@ -13,7 +13,6 @@ use crate::model::quorum::{may_join, nth_largest};
 use crate::sync::Mutex;
 
 /// A set of holds of which `required` must be valid.
-#[derive(Debug)]
 pub(crate) struct LeaseSet {
     required: usize,
     holds: Mutex<Vec<Arc<Hold>>>,

@@ -143,7 +143,6 @@ impl OwnerSlot {
 }
 
 /// A hold together with its local and stored counts.
-#[derive(Debug)]
 pub(crate) struct ReentrantHold {
     pub(crate) hold: Arc<Hold>,
     /// The number of guards, plus calls that are re-entering. It never rises again from 0.

@@ -19,7 +19,6 @@ const TRACKING_AGE: Duration = Duration::from_millis(900);
 const MAX_EARLY_TRACKING: Duration = Duration::from_millis(100);
 
 /// The watched holds, ordered by their due time.
-#[derive(Debug)]
 pub(super) struct Schedule {
     by_due_time: BTreeMap<(Timestamp, Key), Arc<Hold>>,
     /// Every watched hold with its due time. A hold has none while its renewal is in flight.

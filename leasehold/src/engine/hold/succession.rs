@@ -43,7 +43,6 @@ pub(crate) enum Ending {
 }
 
 /// Records the end of a term when it is dropped.
-#[derive(Debug)]
 pub(crate) struct TermEnd {
     pub(in crate::engine) shared: Arc<Shared>,
     pub(in crate::engine) terms: Arc<EndedTerms>,

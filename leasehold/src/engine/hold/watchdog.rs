@@ -34,7 +34,6 @@ const MAX_BATCH: usize = 100;
 const MIN_CHECK_INTERVAL: Duration = Duration::from_millis(40);
 const MAX_RETRY_DELAY: Duration = Duration::from_millis(500);
 
-#[derive(Debug)]
 pub(crate) struct Watchdog {
     shared: Arc<Shared>,
     record: Arc<RecordRefresher>,

@@ -24,7 +24,6 @@ use crate::sync::Runtime;
 use crate::telemetry::VoteCounters;
 
 /// All servers of a RedLock handle.
-#[derive(Debug)]
 pub(crate) struct Nodes {
     pub(super) all: Vec<Arc<Node>>,
     /// The clock of the first node, which times the rounds.
@@ -58,7 +57,7 @@ impl Nodes {
 }
 
 /// The lock on one server.
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub(crate) struct Node {
     pub(super) index: usize,
     pub(super) engine: Arc<Engine>,

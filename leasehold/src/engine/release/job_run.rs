@@ -21,7 +21,6 @@ use crate::sync::Mutex;
 use crate::telemetry::log;
 
 /// A run that has claimed its period.
-#[derive(Debug)]
 pub(crate) struct Recorder {
     hold: Arc<Hold>,
     run: JobRun,

@@ -13,7 +13,6 @@ use crate::error::Result;
 use crate::model::Owner;
 
 /// A hold, or one entry of a reentrant hold, that is released when this is dropped.
-#[derive(Debug)]
 pub(crate) struct OwnedHold {
     pub(in crate::engine) engine: Arc<Engine>,
     hold: Arc<Hold>,
@@ -22,7 +21,6 @@ pub(crate) struct OwnedHold {
     pub(in crate::engine) run: Option<Arc<Recorder>>,
 }
 
-#[derive(Debug)]
 enum OnDrop {
     Nothing,
     Release,

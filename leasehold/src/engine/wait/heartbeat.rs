@@ -30,7 +30,6 @@ const MAX_BATCH: usize = 500;
 const MAX_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The fair lock queues in which a client has waiters.
-#[derive(Debug)]
 pub(crate) struct Heartbeats {
     shared: Arc<Shared>,
     subscriptions: Arc<Subscriptions>,
@@ -50,7 +49,6 @@ struct Waiters {
 }
 
 /// A waiter's entry in a queue in the store, which gets heartbeats until this is dropped.
-#[derive(Debug)]
 pub(crate) struct QueueEntry {
     heartbeats: Arc<Heartbeats>,
     key: Key,

@@ -27,7 +27,7 @@ const MAX_REPLY_AGE: Duration = Duration::from_millis(250);
 const ADMITTED_PER_GRANT: usize = 2;
 
 /// All wait queues of a client.
-#[derive(Debug, Default)]
+#[derive(Default)]
 pub(crate) struct WaitQueues(Mutex<HashMap<QueueKey, Entry>>);
 
 /// Identifies a queue. Each wait strategy has its own, so that a slow poller delays no other
@@ -50,7 +50,6 @@ impl Hash for QueueKey {
     }
 }
 
-#[derive(Debug)]
 struct Entry {
     queue: Option<Arc<Mutex<Queue>>>,
     created_at: Timestamp,
@@ -71,7 +70,7 @@ type Ticket = u64;
 
 const FIRST_TICKET: Ticket = 0;
 
-#[derive(Debug, Default)]
+#[derive(Default)]
 struct Queue {
     next_ticket: Ticket,
     head: Option<Ticket>,
@@ -88,7 +87,7 @@ struct Queue {
 }
 
 /// What one head passes on to the next.
-#[derive(Debug, Default)]
+#[derive(Default)]
 struct HeadState {
     subscription: Option<Box<Subscription>>,
     /// The previous head found the lock busy or acquired it, with a lease that ends at this time.
@@ -216,7 +215,6 @@ impl WaitQueues {
 }
 
 /// A caller's place in a queue.
-#[derive(Debug)]
 pub(crate) struct Waiter<'a> {
     queue: Membership<'a>,
     ticket: Ticket,
@@ -224,7 +222,6 @@ pub(crate) struct Waiter<'a> {
 }
 
 /// Counts a waiter in the table. Dropping the last one removes the entry.
-#[derive(Debug)]
 struct Membership<'a> {
     /// `None` for a private queue, and after leaving.
     table: Option<&'a WaitQueues>,
@@ -274,7 +271,6 @@ impl Drop for Membership<'_> {
     }
 }
 
-#[derive(Debug)]
 enum Role {
     /// Sends requests, and waits for notifications on behalf of the queue.
     Head(HeadState),

@@ -258,7 +258,6 @@ impl EventHandler for Subscriptions {
 }
 
 /// One waiter's subscription to one channel. Dropping the last one unsubscribes from the store.
-#[derive(Debug)]
 pub(crate) struct Subscription {
     shared: Arc<Shared>,
     subscriptions: Arc<Subscriptions>,

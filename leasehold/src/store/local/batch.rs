@@ -118,12 +118,6 @@ impl Batches {
     }
 }
 
-impl std::fmt::Debug for Batches {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Batches").finish_non_exhaustive()
-    }
-}
-
 /// A request in a batch. Dropping it cancels the request, unless the batch has been taken.
 pub(super) struct QueuedRequest<'a> {
     batches: &'a Batches,

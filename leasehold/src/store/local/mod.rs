@@ -48,7 +48,6 @@ use crate::telemetry::log;
 pub(crate) use hold::HoldFile;
 
 /// A client's handle to a lock directory. Dropping it stops its background tasks.
-#[derive(Debug)]
 pub(crate) struct LocalStore {
     shared: Arc<Shared>,
     batches: Batches,

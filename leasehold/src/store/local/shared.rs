@@ -1,10 +1,10 @@
 //! The state that a local store shares with its background tasks, and the code that wakes waiters.
 
 use std::collections::{BTreeSet, HashSet};
+use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
-use std::{fmt, fs};
 
 use tokio::net::UnixDatagram;
 use tokio::runtime::Handle;
@@ -373,14 +373,6 @@ impl Shared {
                 tokio::task::yield_now().await;
             }
         }
-    }
-}
-
-impl fmt::Debug for Shared {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Shared")
-            .field("dir", &self.dir.path())
-            .finish_non_exhaustive()
     }
 }
 

@@ -35,7 +35,6 @@ const IDLE_INTERVAL: Duration = Duration::from_secs(10);
 const BACKLOG_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The progress of a store's sweep.
-#[derive(Debug)]
 pub(super) struct Sweeper {
     shared: Arc<Shared>,
     pass: Mutex<Pass>,

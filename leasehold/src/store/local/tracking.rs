@@ -148,9 +148,3 @@ async fn run(tracker: Weak<Tracker>) {
         }
     }
 }
-
-impl std::fmt::Debug for Tracker {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Tracker").finish_non_exhaustive()
-    }
-}

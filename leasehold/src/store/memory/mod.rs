@@ -363,9 +363,3 @@ impl MemoryStore {
         *self.delayed.lock() = delay.then(Vec::new);
     }
 }
-
-impl std::fmt::Debug for MemoryStore {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("MemoryStore").finish_non_exhaustive()
-    }
-}

@@ -49,7 +49,6 @@ use topology::discovery::Discovery;
 use topology::router::Topology;
 
 /// One client's connections. They close when this and all pending responses are dropped.
-#[derive(Debug)]
 pub(crate) struct RedisStore {
     discovery: Discovery,
     replicas: u32,

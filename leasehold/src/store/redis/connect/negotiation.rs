@@ -18,7 +18,6 @@ use crate::store::redis::reply::string;
 use crate::store::redis::resp::{Commands, Value, cmd};
 
 /// An authenticated connection. Dropping it closes the socket.
-#[derive(Debug)]
 pub(crate) struct RawConnection {
     pub(crate) handle: Handle,
     pub(crate) tasks: JoinSet<()>,

@@ -58,7 +58,7 @@ const MIN_MASTERS: usize = 3;
 const MAX_NAME_ATTEMPTS: u32 = 1000;
 
 /// Diagnoses the servers behind a URL.
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub(super) struct Doctor {
     servers: Arc<Servers>,
     skips_tls_verification: bool,

@@ -4,7 +4,6 @@
 //! the renewal thread waits for a reply or a push, it stands by, and takes over if the owner does
 //! not run. The owner takes the I/O back as soon as it runs again.
 
-use std::fmt;
 use std::future::poll_fn;
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
@@ -164,11 +163,5 @@ impl State {
 fn wake(waker: &mut Option<Waker>) {
     if let Some(waker) = waker.take() {
         waker.wake();
-    }
-}
-
-impl fmt::Debug for Driver {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Driver").finish_non_exhaustive()
     }
 }

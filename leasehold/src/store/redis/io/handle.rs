@@ -1,6 +1,5 @@
 //! Submits requests to one connection, and waits for their replies.
 
-use std::fmt;
 use std::future::poll_fn;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
@@ -106,12 +105,6 @@ fn on_this_thread(priority: Priority) -> Priority {
         Priority::Urgent
     } else {
         priority
-    }
-}
-
-impl fmt::Debug for Handle {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Handle").finish_non_exhaustive()
     }
 }
 

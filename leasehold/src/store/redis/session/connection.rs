@@ -28,7 +28,6 @@ const SLOW_REPLY: Duration = Duration::from_millis(250);
 static NEXT_ID: AtomicU64 = AtomicU64::new(1);
 
 /// A connection that is shared by all callers. It never reconnects or resends.
-#[derive(Debug)]
 pub(crate) struct Connection {
     pub(crate) id: u64,
     pub(crate) server: Arc<str>,

@@ -33,7 +33,6 @@ fn source() -> Source<'static> {
 }
 
 /// The queue of the task that sends `WAIT` on one connection.
-#[derive(Debug)]
 pub(crate) struct Replication {
     connection: Arc<Connection>,
     waiters: mpsc::UnboundedSender<Waiter>,

@@ -24,7 +24,6 @@ use crate::threads::is_renewal_thread;
 /// How many holds the checks in flight may cover. No more than that is ever ahead of a renewal.
 const MAX_CHECKED_HOLDS: u16 = 100;
 
-#[derive(Debug)]
 pub(crate) struct Session {
     pub(crate) connection: Arc<Connection>,
     /// For the requests of callers, and for those of the renewal thread.

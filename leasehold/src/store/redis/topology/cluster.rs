@@ -38,7 +38,6 @@ const MAX_REFRESH_DELAY: Duration = Duration::from_millis(250);
 const MERGE_WINDOW: Duration = Duration::from_millis(250);
 
 /// The connections to a cluster. Dropping it closes them.
-#[derive(Debug)]
 pub(crate) struct Cluster {
     shared: Arc<Shared>,
     _refresher: JoinSet<()>,
@@ -61,7 +60,7 @@ struct Shared {
 }
 
 /// The slot map and the connections to its masters.
-#[derive(Debug, Default)]
+#[derive(Default)]
 struct Routes {
     slots: Slots,
     servers: BTreeMap<Address, Arc<Master>>,
@@ -78,7 +77,6 @@ impl Routes {
     }
 }
 
-#[derive(Debug)]
 struct Master {
     node: Node,
     pubsub: PubSub,
@@ -557,10 +555,4 @@ async fn query_node(server: Endpoint) -> Result<(Slots, PubSubMode)> {
         _ => PubSubMode::Sharded,
     };
     Ok((parse_slot_map(&replies, &source)?, kind))
-}
-
-impl std::fmt::Debug for Shared {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Shared").finish_non_exhaustive()
-    }
 }

@@ -19,7 +19,6 @@ use crate::sync::Mutex;
 use crate::telemetry::ConnectionKind;
 
 /// Dropping it closes all connections, once their pending responses are dropped too.
-#[derive(Debug)]
 pub(crate) struct Discovery {
     state: Arc<State>,
     /// The result of the latest attempt. Closed when the task ends.
@@ -27,7 +26,7 @@ pub(crate) struct Discovery {
     _task: JoinSet<()>,
 }
 
-#[derive(Debug, Default)]
+#[derive(Default)]
 struct State {
     topology: OnceLock<Arc<Topology>>,
     /// The channels to subscribe to once the topology is known.

@@ -22,7 +22,6 @@ use crate::telemetry::ConnectionKind;
 pub(crate) type Candidates = watch::Receiver<Vec<Arc<Endpoint>>>;
 
 /// A master and its connections. Dropping it closes them.
-#[derive(Debug)]
 pub(crate) struct Node {
     state: watch::Receiver<State>,
     endpoint: watch::Receiver<Arc<Endpoint>>,
@@ -30,7 +29,6 @@ pub(crate) struct Node {
     _supervisor: JoinSet<()>,
 }
 
-#[derive(Debug)]
 enum State {
     /// The first attempt to connect has not finished.
     New,

@@ -30,7 +30,7 @@ const MIN_PROOF_TIME: Duration = Duration::from_millis(250);
 /// The minimum time between two pings of the main connection.
 const PING_INTERVAL: Duration = Duration::from_millis(500);
 
-#[derive(Debug, Default)]
+#[derive(Default)]
 pub(crate) struct RenewalConnection {
     session: Mutex<Option<Arc<Session>>>,
     /// A key of the latest request. The server certainly serves its slot.

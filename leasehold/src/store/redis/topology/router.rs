@@ -25,7 +25,6 @@ use crate::store::{Clock, EventHandler, RequestOptions};
 const FAIL_FAST_INTERVAL: Duration = Duration::from_millis(10);
 
 /// Dropping it closes all connections.
-#[derive(Debug)]
 pub(crate) enum Topology {
     /// One master at a time, which may be named by sentinels or found in a host list.
     Single {
