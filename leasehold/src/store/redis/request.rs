@@ -10,6 +10,7 @@ use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
 
+use super::connect::capabilities::Capabilities;
 use super::error::{self, ErrorClass, Redirect};
 use super::io::handle::PendingReply;
 use super::io::merge::{self, MergeKey};
@@ -269,13 +270,10 @@ impl Request {
         commands: &mut Commands,
     ) -> Result<Sent> {
         let (capabilities, mode) = (session.connection.capabilities, self.topology.pubsub_mode());
-        let can_merge =
-            capabilities.scripts == ScriptMode::Hash && !capabilities.may_misroute_keys();
-        // A retry runs alone, and in its order.
-        let is_hand_off =
-            self.options.is_hand_off && can_merge && !self.options.in_flight.is_pending();
+        let merge = self.merge(call, capabilities);
+        // A hand-off saves more than a native command does, which saves more than other merges.
         if self.options.optimistic
-            && !is_hand_off
+            && !matches!(merge, Some(Merge::HandOff(_) | Merge::TakeOver(_)))
             && let Some(native) = call.native()
         {
             native::add(&native, mode, &session.delete_if_equal, commands);
@@ -285,14 +283,10 @@ impl Request {
             session.load_once(call.script());
             call.encode(capabilities.scripts, mode, commands);
         }
-        let may_merge = is_hand_off || (self.options.optimistic && can_merge && !is_native);
-        let merge = call
-            .merge(is_hand_off)
-            .filter(|_| may_merge)
-            .map(|script| MergeKey {
-                script,
-                slot: self.topology.slot(call.keys()[0]),
-            });
+        let merge = merge.filter(|_| !is_native).map(|script| MergeKey {
+            script,
+            slot: self.topology.slot(call.keys()[0]),
+        });
         let target = self.mark_in_flight(session, false)?;
         let reply = target.session.connection.handle.submit_mergeable(
             commands,
@@ -305,6 +299,17 @@ impl Request {
             reply,
             is_native,
         })
+    }
+
+    /// Returns the merged script in which the request may run, if it has suitable neighbors.
+    fn merge(&self, call: &dyn Call, server: Capabilities) -> Option<Merge> {
+        if server.scripts != ScriptMode::Hash || server.may_misroute_keys() {
+            return None;
+        }
+        // A retry runs alone, and in its order.
+        let is_hand_off = self.options.is_hand_off && !self.options.in_flight.is_pending();
+        call.merge(is_hand_off)
+            .filter(|_| is_hand_off || self.options.optimistic)
     }
 
     /// Sends the script again after `commands`, and returns all replies.
