@@ -15,7 +15,7 @@ mod storage;
 
 use std::sync::Arc;
 
-use tokio::task::JoinSet;
+use futures_util::future::join_all;
 
 use super::address::Address;
 use super::connect::dial::Endpoint;
@@ -191,20 +191,12 @@ struct Diagnosis<'a> {
 impl Diagnosis<'_> {
     /// Probes `servers` concurrently, and records the results in the given order.
     async fn probe_all(&mut self, servers: Vec<Endpoint>, impact: Impact) -> Result<()> {
-        let mut tasks = JoinSet::new();
-        for (index, server) in servers.into_iter().enumerate() {
-            let probe = self.acl_probe(&server)?;
-            tasks.spawn(async move {
-                let result = ProbedServer::collect(&server, probe).await;
-                (index, server, result)
-            });
+        let mut probes = vec![];
+        for server in &servers {
+            probes.push(ProbedServer::collect(server, self.acl_probe(server)?));
         }
-        let mut results = vec![];
-        while let Some(joined) = tasks.join_next().await {
-            results.push(joined.map_err(|error| Error::unavailable(error.to_string()))?);
-        }
-        results.sort_by_key(|(index, ..)| *index);
-        for (_, server, result) in results {
+        let results = join_all(probes).await;
+        for (server, result) in servers.into_iter().zip(results) {
             match result {
                 Ok(probed) if !self.is_duplicate(&probed.info) => self.probed.push(probed),
                 Ok(_) => {}

@@ -1,6 +1,6 @@
 //! Checks that the sentinels agree on the master and can authorize a failover.
 
-use tokio::task::JoinSet;
+use futures_util::future::join_all;
 
 use super::format::unseen;
 use super::probe::most_relevant_error;
@@ -34,22 +34,16 @@ struct SentinelReport {
 
 /// Queries all sentinels. Returns the report, and the master with the highest configuration epoch.
 pub(super) async fn check(group: &Group) -> Result<(Examined, Endpoint)> {
-    let mut tasks = JoinSet::new();
-    for logins in group.sentinels.clone() {
-        let service = group.service.clone();
-        tasks.spawn(async move {
-            let name = logins.first().map(Endpoint::to_string).unwrap_or_default();
-            (name, connect_and_query(logins, &service).await)
-        });
+    let mut queries = vec![];
+    for logins in &group.sentinels {
+        queries.push(connect_and_query(logins, &group.service));
     }
+    let results = join_all(queries).await;
     let (mut reports, mut failed) = (vec![], vec![]);
-    while let Some(reply) = tasks.join_next().await {
-        match reply {
-            Ok((_, Ok(reply))) => reports.push(reply),
-            Ok((name, Err(error))) => failed.push((name, error)),
-            Err(join_error) => {
-                failed.push((String::new(), Error::unavailable(join_error.to_string())));
-            }
+    for (logins, result) in group.sentinels.iter().zip(results) {
+        match result {
+            Ok(report) => reports.push(report),
+            Err(error) => failed.push((&logins[0], error)),
         }
     }
     reports.sort_by_key(|report| std::cmp::Reverse(report.epoch));
@@ -74,11 +68,11 @@ pub(super) async fn check(group: &Group) -> Result<(Examined, Endpoint)> {
     Ok((Examined::new(name, what, findings), master))
 }
 
-async fn connect_and_query(logins: Vec<Endpoint>, service: &str) -> Result<SentinelReport> {
+async fn connect_and_query(logins: &[Endpoint], service: &str) -> Result<SentinelReport> {
     let mut last_error = Error::config("the URL lists no sentinel");
     for sentinel in logins {
         // A sentinel may require the servers' password or none, so try each login.
-        match ProbeConnection::connect(&sentinel, Pushes::Ignored).await {
+        match ProbeConnection::connect(sentinel, Pushes::Ignored).await {
             Ok(connection) => {
                 return query(&connection, sentinel.to_string(), service).await;
             }
