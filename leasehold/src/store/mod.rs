@@ -305,14 +305,10 @@ impl Store {
     }
 
     /// Creates the file that ties a future hold to this process, if the store is local.
-    pub(crate) fn register_hold(
-        &self,
-        hold: &HoldId,
-        term: LeaseTerm,
-    ) -> Result<Option<Arc<HoldFile>>> {
+    pub(crate) fn register_hold(&self, hold: &HoldId, term: LeaseTerm) -> Option<Arc<HoldFile>> {
         match self {
-            Self::Memory(_) | Self::Redis(_) => Ok(None),
-            Self::Local(store) => store.register_hold(hold, term).map(Some),
+            Self::Memory(_) | Self::Redis(_) => None,
+            Self::Local(store) => Some(store.register_hold(hold, term)),
         }
     }
 }

@@ -71,7 +71,7 @@ impl LocalStore {
         match *self {}
     }
 
-    pub(crate) fn register_hold(&self, _: &HoldId, _: LeaseTerm) -> Result<Arc<HoldFile>> {
+    pub(crate) fn register_hold(&self, _: &HoldId, _: LeaseTerm) -> Arc<HoldFile> {
         match *self {}
     }
 }

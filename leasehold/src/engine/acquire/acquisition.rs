@@ -270,15 +270,8 @@ impl<'a> Acquisition<'a> {
     ) -> StepResult {
         let (engine, request) = (self.call.engine, self.call.request);
         let enqueue = request.waiter_ttl.filter(|_| self.wait.may_wait);
-        let attempt = match slot {
-            Some(attempt) => attempt,
-            None => slot.insert(Attempt::new(
-                engine,
-                request,
-                self.wait.blocked_on,
-                enqueue,
-            )?),
-        };
+        let first = self.wait.blocked_on;
+        let attempt = slot.get_or_insert_with(|| Attempt::new(engine, request, first, enqueue));
         let options = RequestOptions {
             is_hand_off: self.wait.on_request(now),
             fail_fast: self.call.fails_fast(deadline),

@@ -65,8 +65,8 @@ impl<'a> Attempt<'a> {
         request: &AcquireRequest,
         first: &Name,
         enqueue: Option<WaiterTtl>,
-    ) -> Result<Self> {
-        let register = |name| -> Result<HoldSpec> {
+    ) -> Self {
+        let register = |name| {
             let id = engine.new_hold_id(request.kind);
             let mut spec = HoldSpec::new(request.kind, name, id, request.term);
             spec.fenced = request.fenced;
@@ -77,25 +77,21 @@ impl<'a> Attempt<'a> {
             spec.min_hold = request.min_hold;
             // With a hold file, the local store would free the lock as soon as this process exits.
             if request.kind.has_lease() && request.min_hold.is_none() {
-                spec.file = engine.shared.store.register_hold(&spec.id, request.term)?;
+                spec.file = engine.shared.store.register_hold(&spec.id, request.term);
             }
-            Ok(spec)
+            spec
         };
-        let mut attempt = Self {
+        Self {
             engine,
-            spec: register(first)?,
-            extra: vec![],
+            spec: register(first),
+            extra: request.names_except(first).map(register).collect(),
             enqueue,
             queue_entry: None,
             intent: None,
             upgrades: request.upgrades.clone(),
             has_sent: false,
             state: State::Open,
-        };
-        for name in request.names_except(first) {
-            attempt.extra.push(register(name)?);
         }
-        Ok(attempt)
     }
 
     pub(crate) fn id(&self) -> &HoldId {

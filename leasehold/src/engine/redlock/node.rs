@@ -184,7 +184,7 @@ impl Node {
         let (engine, shared) = (&self.engine, &self.engine.shared);
         let _in_flight = engine.shared.reaper.in_flight();
         shared.shutdown.check()?;
-        let mut attempt = Attempt::new(engine, &self.request, &self.request.name, None)?;
+        let mut attempt = Attempt::new(engine, &self.request, &self.request.name, None);
         let (mut sent_at, mut retry) = (shared.clock.now(), Retry::default());
         let deadline = sent_at.after(shared.call_timeout);
         loop {

@@ -266,8 +266,8 @@ impl LocalStore {
     }
 
     /// Registers a hold before it is requested. Its file is created when it is granted.
-    pub(crate) fn register_hold(&self, hold: &HoldId, term: LeaseTerm) -> Result<Arc<HoldFile>> {
-        Ok(self.shared.holds.register(hold, term))
+    pub(crate) fn register_hold(&self, hold: &HoldId, term: LeaseTerm) -> Arc<HoldFile> {
+        self.shared.holds.register(hold, term)
     }
 
     /// Executes a batch and sends each caller its outcome. If several requests cannot be written,
