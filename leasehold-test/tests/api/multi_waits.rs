@@ -49,9 +49,11 @@ async fn a_member_whose_store_is_down_is_an_error() {
 async fn a_lease_that_expires_before_the_last_member_is_acquired_is_an_error() {
     let server = Server::start().await;
     let (_proxy, client) = distant_client(&server, Duration::from_millis(200)).await;
-    let locks = MultiLock::of(["a", "b"].map(|name| client.mutex(name).fenced()))
-        .fixed_lease(Duration::from_millis(390))
-        .outage(WAIT);
+    // Only the first lease is short, and no delay of a reply can use it up before its grant.
+    let first = Client::memory()
+        .mutex("a")
+        .fixed_lease(Duration::from_millis(100));
+    let locks = MultiLock::of([first, client.mutex("b")]).outage(WAIT);
     let results = [
         locks.try_lock().await.map(drop),
         locks.try_lock_for(Duration::from_nanos(1)).await.map(drop),
