@@ -35,7 +35,7 @@ impl Introduction {
     pub(crate) fn request(dialect: Dialect) -> Commands {
         let mut pipeline = Commands::default();
         pipeline.cmd(&["ROLE"]).cmd(&["CLIENT", "INFO"]);
-        // The `redis` crate discards the reply to the first `HELLO`.
+        // The login discards the reply to the first `HELLO`.
         if dialect == Dialect::Resp3 {
             pipeline.cmd(&["HELLO", "3"]);
         } else {
