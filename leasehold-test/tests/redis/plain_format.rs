@@ -493,17 +493,21 @@ async fn a_release_needs_no_script_if_the_user_may_delete_conditionally() {
         }
         let client = Client::connect(&server.url()).await.unwrap();
         let mutex = client.mutex("m").wire(Wire::Plain);
-        let cycle = async || mutex.lock().await.unwrap().release().await.unwrap();
-        // The first release starts the probe, which takes up to two round trips.
+        let scripts_per_cycle = async || {
+            let before = server.calls("evalsha").await;
+            mutex.lock().await.unwrap().release().await.unwrap();
+            server.calls("evalsha").await - before
+        };
+        let expected = u64::from(native.is_none() || !is_permitted);
+        // The first release starts the probe, which takes up to two round trips on another thread.
         for _ in 0..3 {
-            cycle().await;
+            eventually("the probe has finished", async || {
+                scripts_per_cycle().await == expected
+            })
+            .await;
         }
         let mut subscriber = raw_subscriber(&server.url(), CHANNEL).await;
-        let scripts = server.calls("evalsha").await;
-        cycle().await;
-        let uses_script = native.is_none() || !is_permitted;
-        let scripts = server.calls("evalsha").await - scripts;
-        assert_eq!(scripts, u64::from(uses_script));
+        assert_eq!(scripts_per_cycle().await, expected);
         step("the notification", subscriber.next()).await.unwrap();
         assert!(server.keys().await.is_empty());
 

@@ -241,10 +241,8 @@ async fn a_waiter_is_woken_after_all_connections_were_killed() {
     let waiting = waiter(&other, "kills");
     subscribed(&mut raw, "kills").await;
     assert_eq!(raw.query::<u64>("CLIENT KILL TYPE pubsub").await, 1);
-    assert_eq!(
-        raw.query::<u64>("CLIENT KILL TYPE normal SKIPME yes").await,
-        2
-    );
+    // The holder may have opened its renewal connection by now.
+    assert!(raw.query::<u64>("CLIENT KILL TYPE normal SKIPME yes").await >= 2);
     subscribed(&mut raw, "kills").await;
     guard.release().await.unwrap();
     drop(timeout(HANG, waiting).await.unwrap().unwrap());
