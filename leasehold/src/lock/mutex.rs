@@ -377,7 +377,7 @@ impl<O: Order> Mutex<O> {
     ///
     /// # Errors
     ///
-    /// Returns the same errors as [`lock`](Self::lock). If the store does not reply, the result
+    /// Returns the same errors as [`lock`](Self::lock). If a request gets no reply, the result
     /// is an error, not `None`. A request gets up to a second for its reply even if `wait` ends
     /// earlier, so a very short wait still acquires a free lock. It fails earlier if the client
     /// cannot connect.

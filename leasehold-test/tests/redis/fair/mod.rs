@@ -20,7 +20,7 @@ use fixture::{
     Fixture, HEARTBEATS, JAVA_WAIT, LOCK, QUEUE, SCORE_TTL, SCORES, TTL, WAITER_TTL, java, ours,
 };
 use leasehold::{Client, Error, Refusal, testing};
-use leasehold_test::{HANG, LONG, eventually, step, waiters_parked, within};
+use leasehold_test::{HANG, LONG, Server, WAIT, eventually, step, waiters_parked, within};
 use tokio::time::{Instant, timeout};
 
 /// The default wait timeout of a Java client, in ms.
@@ -375,4 +375,28 @@ async fn a_canceled_waiter_does_not_read_a_queue_without_redisson_waiters() {
     eventually("all waiters leave", async || queued().await == 0).await;
     // Pruning reads the queue once it is empty.
     assert!(server.calls("lrange").await <= 1);
+}
+
+/// A replica keeps its subscribers, so only the heartbeats show that something is wrong.
+#[tokio::test]
+async fn waiters_report_an_outage_that_leaves_their_subscription_active() {
+    let (server, new_master) = (Server::start().await, Server::start().await);
+    let client = Client::connect(&server.url()).await.unwrap();
+    let lock = client.fair_mutex(LOCK).fixed_lease(LONG);
+    let _guard = lock.lock().await.unwrap();
+    let waiters = [(); 2].map(|()| {
+        let lock = lock.clone().outage(WAIT);
+        tokio::spawn(async move { lock.lock().await })
+    });
+    eventually("both waiters have subscribed", async || {
+        testing::stats(&client).live == 2
+    })
+    .await;
+    waiters_parked(&client).await;
+    let port = new_master.port().to_string();
+    server.query::<()>(&["REPLICAOF", "127.0.0.1", &port]).await;
+    for waiter in waiters {
+        let error = step("the outage", waiter).await.unwrap().unwrap_err();
+        assert!(error.is_retryable(), "{error}");
+    }
 }

@@ -181,6 +181,11 @@ impl Heartbeats {
             let channel = fair::channel(&name, id.as_str());
             self.subscriptions.wake_waiters(&channel);
         };
+        // A subscription can outlive the master, for example on a replica. The waiters' own
+        // requests then report the outage.
+        if self.shared.store.is_down(&name) {
+            ids.iter().for_each(wake);
+        }
         for batch in ids.chunks(MAX_BATCH) {
             let op = fair::Heartbeat {
                 keys: queue::Keys::new(&name),
