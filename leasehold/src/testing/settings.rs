@@ -23,8 +23,8 @@ pub async fn call_sized(client: &Client, call: &PermitCall, size: NonZeroU64) ->
 ///
 /// # Errors
 ///
-/// Returns [`Error::Config`] unless `call` acquires a mutex, a fair lock or a write lock. See
-/// [`call`](super::call()) for other errors.
+/// Returns [`Error::Config`](crate::Error::Config) unless `call` acquires a mutex, a fair lock or a
+/// write lock. See [`call`](super::call()) for other errors.
 pub async fn call_with_token_ttl(
     client: &Client,
     call: &Call,
