@@ -62,5 +62,6 @@ async fn a_lease_that_expires_before_the_last_member_is_acquired_is_an_error() {
     for result in results {
         let error = result.unwrap_err();
         assert!(matches!(error, Error::Unavailable { .. }), "{error:?}");
+        assert!(error.to_string().contains("lease expired"), "{error}");
     }
 }
