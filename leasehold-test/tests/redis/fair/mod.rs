@@ -358,7 +358,7 @@ async fn an_acquire_without_permission_to_dequeue_leaves_no_lock() {
 #[tokio::test]
 async fn a_canceled_waiter_does_not_read_a_queue_without_redisson_waiters() {
     const WAITERS: usize = 300;
-    let server = leasehold_test::Server::start().await;
+    let server = Server::start().await;
     let client = Client::connect(&server.url()).await.unwrap();
     let mutex = client.fair_mutex("x").keep_place(LONG);
     let _guard = mutex.lock().await.unwrap();
@@ -377,10 +377,19 @@ async fn a_canceled_waiter_does_not_read_a_queue_without_redisson_waiters() {
     assert!(server.calls("lrange").await <= 1);
 }
 
-/// A replica keeps its subscribers, so only the heartbeats show that something is wrong.
+/// The server keeps its subscribers, so only the heartbeats show that something is wrong.
 #[tokio::test]
 async fn waiters_report_an_outage_that_leaves_their_subscription_active() {
-    let (server, new_master) = (Server::start().await, Server::start().await);
+    let new_master = Server::start().await;
+    let demote = ["REPLICAOF", "127.0.0.1", &new_master.port().to_string()];
+    tokio::join!(
+        assert_waiters_fail_after(&demote),
+        assert_waiters_fail_after(&["CONFIG", "SET", "min-replicas-to-write", "1"]),
+    );
+}
+
+async fn assert_waiters_fail_after(command: &[&str]) {
+    let server = Server::start().await;
     let client = Client::connect(&server.url()).await.unwrap();
     let lock = client.fair_mutex(LOCK).fixed_lease(LONG);
     let _guard = lock.lock().await.unwrap();
@@ -393,8 +402,7 @@ async fn waiters_report_an_outage_that_leaves_their_subscription_active() {
     })
     .await;
     waiters_parked(&client).await;
-    let port = new_master.port().to_string();
-    server.query::<()>(&["REPLICAOF", "127.0.0.1", &port]).await;
+    server.query::<()>(command).await;
     for waiter in waiters {
         let error = step("the outage", waiter).await.unwrap().unwrap_err();
         assert!(error.is_retryable(), "{error}");

@@ -181,18 +181,14 @@ impl Heartbeats {
             let channel = fair::channel(&name, id.as_str());
             self.subscriptions.wake_waiters(&channel);
         };
-        // A subscription can outlive the master, for example on a replica. The waiters' own
-        // requests then report the outage.
-        if self.shared.store.is_down(&name) {
-            ids.iter().for_each(wake);
-        }
         for batch in ids.chunks(MAX_BATCH) {
             let op = fair::Heartbeat {
                 keys: queue::Keys::new(&name),
                 holds: batch.to_vec(),
                 waiter_ttl,
             };
-            let options = RequestOptions::new(deadline);
+            let mut options = RequestOptions::new(deadline);
+            options.fail_fast = true;
             match self.shared.store.submit(op, options).await {
                 Outcome::Done(states) => {
                     for (id, state) in batch.iter().zip(states) {
@@ -206,9 +202,9 @@ impl Heartbeats {
                             WaiterState::MayAcquire | WaiterState::Queued => {}
                         }
                     }
+                    continue;
                 }
                 Outcome::NotExecuted(error) if !error.is_retryable() => {
-                    // Without heartbeats nothing maintains the queue, so the waiters must poll.
                     warn_once!(
                         self.shared,
                         heartbeat_rejected,
@@ -216,9 +212,7 @@ impl Heartbeats {
                         lock,
                         error
                     );
-                    batch.iter().for_each(wake);
                 }
-                // The waiter TTL leaves time for another heartbeat.
                 Outcome::NotExecuted(error) | Outcome::Unknown(error) => {
                     log!(
                         debug,
@@ -229,6 +223,9 @@ impl Heartbeats {
                     );
                 }
             }
+            // The waiters' own requests keep their entries or report the outage. Their
+            // subscriptions may not show one, for example on a replica.
+            batch.iter().for_each(wake);
         }
     }
 }
