@@ -122,6 +122,11 @@ async fn a_record_is_rewritten_on_reconnect_with_the_same_start_time() {
     .await;
     let again: String = server.query(&["HGET", &key, "since"]).await;
     assert_eq!(since, again);
+    // The record appears during the handshake, for which `close` would not wait.
+    eventually("the client has reconnected", async || {
+        client.mutex("m").is_locked().await.is_ok()
+    })
+    .await;
     client.close().await;
     assert_eq!(record(&server).await, None);
 }
