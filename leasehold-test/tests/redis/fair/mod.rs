@@ -20,7 +20,8 @@ use fixture::{
     Fixture, HEARTBEATS, JAVA_WAIT, LOCK, QUEUE, SCORE_TTL, SCORES, TTL, WAITER_TTL, java, ours,
 };
 use leasehold::{Client, Error, Refusal, testing};
-use leasehold_test::{HANG, LONG, Server, WAIT, eventually, step, waiters_parked, within};
+use leasehold_test::proxy::{Action, Direction, Flow, Point, Trigger};
+use leasehold_test::{HANG, LONG, Proxy, Server, WAIT, eventually, step, waiters_parked, within};
 use tokio::time::{Instant, timeout};
 
 /// The default wait timeout of a Java client, in ms.
@@ -407,4 +408,33 @@ async fn assert_waiters_fail_after(command: &[&str]) {
         let error = step("the outage", waiter).await.unwrap().unwrap_err();
         assert!(error.is_retryable(), "{error}");
     }
+}
+
+#[tokio::test]
+async fn waiters_send_nothing_because_a_heartbeat_is_late() {
+    let server = Server::start().await;
+    let proxy = Proxy::start(server.port()).await;
+    let builder = Client::builder().response_timeout(HANG);
+    let client = builder.connect(&proxy.url()).await.unwrap();
+    let lock = client.fair_mutex(LOCK).fixed_lease(LONG);
+    let _guard = lock.lock().await.unwrap();
+    let lock = lock.keep_place(Duration::from_secs(3));
+    let waiter = tokio::spawn(async move { lock.lock().await });
+    let watch = |trigger| {
+        proxy.inject(
+            trigger,
+            Point::BeforeExecution,
+            Action::Delay(Duration::ZERO),
+        )
+    };
+    eventually("the waiter has subscribed", async || {
+        testing::stats(&client).live == 1
+    })
+    .await;
+    waiters_parked(&client).await;
+    proxy.set_flow(Direction::Replies, Flow::Stopped);
+    let acquire = watch(Trigger::script("fair_acquire"));
+    watch(Trigger::script("fair_attend").nth(3)).fired().await;
+    assert!(!acquire.has_fired());
+    waiter.abort();
 }

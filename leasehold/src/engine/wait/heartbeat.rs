@@ -16,6 +16,7 @@ use crate::engine::base::reaper::InFlightGuard;
 use crate::engine::base::repeats::warn_once;
 use crate::engine::base::shared::Shared;
 use crate::engine::base::spec::HoldSpec;
+use crate::error::Error;
 use crate::model::{HoldId, Name, Timestamp, WaiterTtl};
 use crate::op::fair::{self, WaiterState};
 use crate::op::queue;
@@ -175,8 +176,6 @@ impl Heartbeats {
     /// between them. Wakes the waiters that must send an acquire request again.
     async fn send(self: Arc<Self>, (name, waiter_ttl): Key, ids: Vec<HoldId>) {
         let timeout = max_interval(waiter_ttl).min(MAX_TIMEOUT);
-        let deadline = self.shared.clock.now().after(timeout);
-        let lock = name.as_str();
         let wake = |id: &HoldId| {
             let channel = fair::channel(&name, id.as_str());
             self.subscriptions.wake_waiters(&channel);
@@ -187,7 +186,7 @@ impl Heartbeats {
                 holds: batch.to_vec(),
                 waiter_ttl,
             };
-            let mut options = RequestOptions::new(deadline);
+            let mut options = RequestOptions::new(self.shared.clock.now().after(timeout));
             options.fail_fast = true;
             match self.shared.store.submit(op, options).await {
                 Outcome::Done(states) => {
@@ -202,30 +201,39 @@ impl Heartbeats {
                             WaiterState::MayAcquire | WaiterState::Queued => {}
                         }
                     }
-                    continue;
                 }
-                Outcome::NotExecuted(error) if !error.is_retryable() => {
-                    warn_once!(
-                        self.shared,
-                        heartbeat_rejected,
-                        "fair lock waiter heartbeat rejected",
-                        lock,
-                        error
-                    );
+                // The store may only be overloaded, and a request per waiter would keep it so. The
+                // waiter TTL leaves time for another heartbeat.
+                Outcome::NotExecuted(error @ Error::Timeout(_)) | Outcome::Unknown(error) => {
+                    self.log_failure(name.as_str(), &error);
                 }
-                Outcome::NotExecuted(error) | Outcome::Unknown(error) => {
-                    log!(
-                        debug,
-                        heartbeat_failed,
-                        "fair lock waiter heartbeat failed",
-                        lock,
-                        error
-                    );
+                // The waiters' own requests keep their entries or report the outage. Their
+                // subscriptions may not show one, for example on a replica.
+                Outcome::NotExecuted(error) => {
+                    self.log_failure(name.as_str(), &error);
+                    batch.iter().for_each(wake);
                 }
             }
-            // The waiters' own requests keep their entries or report the outage. Their
-            // subscriptions may not show one, for example on a replica.
-            batch.iter().for_each(wake);
+        }
+    }
+
+    fn log_failure(&self, lock: &str, error: &Error) {
+        if error.is_retryable() {
+            log!(
+                debug,
+                heartbeat_failed,
+                "fair lock waiter heartbeat failed",
+                lock,
+                error
+            );
+        } else {
+            warn_once!(
+                self.shared,
+                heartbeat_rejected,
+                "fair lock waiter heartbeat rejected",
+                lock,
+                error
+            );
         }
     }
 }

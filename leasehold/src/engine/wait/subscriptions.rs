@@ -5,7 +5,7 @@
 //! | Event | Cause |
 //! |---|---|
 //! | A release is published, or this client sends one | `Message` |
-//! | A fair lock's heartbeat fails, or finds the waiter's queue entry missing | `Message` |
+//! | A fair lock's heartbeat is refused, or finds the waiter's queue entry missing | `Message` |
 //! | Notifications may have been lost, or a plain lock's key has changed | `Gap` |
 //! | The subscription becomes active, and so has missed what came before | none |
 //! | The [slow poll](super::slow_poll) is due | `Poll`, or `Timer` while inactive |
