@@ -384,14 +384,19 @@ async fn waiters_report_an_outage_that_leaves_their_subscription_active() {
     let new_master = Server::start().await;
     let demote = ["REPLICAOF", "127.0.0.1", &new_master.port().to_string()];
     tokio::join!(
-        assert_waiters_fail_after(&demote),
-        assert_waiters_fail_after(&["CONFIG", "SET", "min-replicas-to-write", "1"]),
+        assert_waiters_fail_after(async |server, _| server.query::<()>(&demote).await),
+        // Redis 6.2 would not apply `min-replicas-to-write` to scripts.
+        assert_waiters_fail_after(async |_, proxy| {
+            let scripts = Trigger::command("EVALSHA").repeating();
+            proxy.reject(scripts, "NOREPLICAS too few replicas");
+        }),
     );
 }
 
-async fn assert_waiters_fail_after(command: &[&str]) {
+async fn assert_waiters_fail_after(fault: impl AsyncFnOnce(&Server, &Proxy)) {
     let server = Server::start().await;
-    let client = Client::connect(&server.url()).await.unwrap();
+    let proxy = Proxy::start(server.port()).await;
+    let client = Client::connect(&proxy.url()).await.unwrap();
     let lock = client.fair_mutex(LOCK).fixed_lease(LONG);
     let _guard = lock.lock().await.unwrap();
     let waiters = [(); 2].map(|()| {
@@ -403,7 +408,7 @@ async fn assert_waiters_fail_after(command: &[&str]) {
     })
     .await;
     waiters_parked(&client).await;
-    server.query::<()>(command).await;
+    fault(&server, &proxy).await;
     for waiter in waiters {
         let error = step("the outage", waiter).await.unwrap().unwrap_err();
         assert!(error.is_retryable(), "{error}");
