@@ -385,7 +385,7 @@ async fn waiters_report_an_outage_that_leaves_their_subscription_active() {
     let demote = ["REPLICAOF", "127.0.0.1", &new_master.port().to_string()];
     tokio::join!(
         assert_waiters_fail_after(async |server, _| server.query::<()>(&demote).await),
-        // Redis 6.2 would not apply `min-replicas-to-write` to scripts.
+        // Redis 6.2.6 would not apply `min-replicas-to-write` to scripts.
         assert_waiters_fail_after(async |_, proxy| {
             let scripts = Trigger::command("EVALSHA").repeating();
             proxy.reject(scripts, "NOREPLICAS too few replicas");
