@@ -58,6 +58,16 @@ fn the_environment_of_a_job_and_of_several_locks_is_unchanged() {
 }
 
 #[test]
+fn the_period_in_the_environment_of_a_job_is_unchanged() {
+    let values = received(
+        &Fixture::local(),
+        "run --once-per 36500d --tz UTC k --",
+        "LEASEHOLD_PERIOD_START LEASEHOLD_PERIOD_END",
+    );
+    assert_eq!(values, ["1970-01-01T00:00:00Z", "2069-12-07T00:00:00Z"]);
+}
+
+#[test]
 fn the_environment_of_a_leader_is_unchanged() {
     let script = r#"printenv LEASEHOLD_NAME LEASEHOLD_PREFIX LEASEHOLD_HOLD LEASEHOLD_TOKEN
                     "$LEASEHOLD" leader k --json"#;
@@ -129,4 +139,14 @@ fn a_command_string_runs_with_the_shell_variable() {
     let mut run = fixture.leasehold(&["run", "k", "-c", "script"]);
     let result = Process::spawn(run.env("SHELL", "/bin/echo")).wait();
     assert_eq!(result.stdout, "-c script\n");
+}
+
+#[test]
+fn the_variable_that_selects_the_log_level_is_unchanged() {
+    let fixture = Fixture::local();
+    for (level, is_logged) in [("off", false), ("debug", true)] {
+        let mut run = fixture.leasehold(&["run", "k", "--", "true"]);
+        let result = Process::spawn(run.env("LEASEHOLD_LOG", level)).wait();
+        assert_eq!(result.stderr.contains("DEBUG"), is_logged, "{result:?}");
+    }
 }

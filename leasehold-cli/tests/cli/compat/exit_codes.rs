@@ -138,6 +138,39 @@ fn the_exit_codes_of_jobs_are_unchanged() {
 }
 
 #[test]
+fn the_exit_codes_of_job_outcomes_are_unchanged() {
+    let lines = [
+        (1, "job k"),
+        (1, "run --once-per 36500d k -- false"),
+        (0, "job k"),
+        (1, "job k --max-age 1h"),
+        (0, "job k reset"),
+        (0, "run --once-per 36500d k -- true"),
+        (0, "job k --max-age 1h"),
+        (76, "run --max-hold 200ms m -- sleep 600"),
+    ];
+    assert_codes(&Fixture::local(), &lines);
+}
+
+#[test]
+fn the_exit_codes_of_values_and_of_unlocking_one_hold_are_unchanged() {
+    let fixture = Fixture::local();
+    let acquired = leasehold(&fixture, "acquire k --lease 1h");
+    let hold = acquired.stdout.trim_end();
+    let lines = [
+        (1, "value k"),
+        (0, &format!("value k set v --hold {hold}")),
+        (0, "value k"),
+        (0, &format!("value k delete --hold {hold}")),
+        (1, "value k"),
+        (0, &format!("unlock k --force --hold {hold}")),
+        (76, &format!("unlock k --force --hold {hold}")),
+        (76, &format!("value k set v --hold {hold}")),
+    ];
+    assert_codes(&fixture, &lines);
+}
+
+#[test]
 fn the_exit_codes_of_elections_are_unchanged() {
     let (fixture, closed) = (Fixture::local(), Port::reserve());
     let url = format!("--url=redis://127.0.0.1:{}", closed.number());

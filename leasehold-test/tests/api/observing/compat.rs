@@ -1,5 +1,7 @@
 //! The released metrics. See `docs/compatibility.md`.
 
+use std::net::SocketAddr;
+
 use leasehold_test::{Backend, Kind, isolated_async};
 
 use super::{Capture, trigger_all_telemetry};
@@ -74,6 +76,12 @@ async fn the_released_metrics_are_still_recorded() {
                 assert!(recorded, "no {kind} {name} with {label}");
             }
         }
+        // The port differs in each run, so `RELEASED` cannot list this label.
+        let servers = capture
+            .metrics
+            .label_values("leasehold_connected", "server");
+        let is_address = |server: &String| server.parse::<SocketAddr>().is_ok();
+        assert!(servers.iter().any(is_address), "{servers:?}");
     })
     .await;
 }

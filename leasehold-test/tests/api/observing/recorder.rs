@@ -167,6 +167,15 @@ impl Recorder {
         })
     }
 
+    /// Returns the values that `label` has in the series of a metric.
+    pub(crate) fn label_values(&self, name: &str, label: &str) -> Vec<String> {
+        let all = self.series.lock().unwrap();
+        let named = all.values().filter(|series| series.name == name);
+        named
+            .filter_map(|series| series.labels.get(label).cloned())
+            .collect()
+    }
+
     /// Returns the name and labels of every series.
     pub(crate) fn texts(&self) -> Vec<String> {
         self.series.lock().unwrap().keys().cloned().collect()
