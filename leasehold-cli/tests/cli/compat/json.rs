@@ -6,7 +6,7 @@ use std::ops::Range;
 use leasehold::{LockKind, Severity, Topic};
 use serde_json::{Value, json};
 
-use super::{RedLock, leasehold};
+use super::{RedLock, assert_codes, leasehold};
 use crate::support::{Fixture, Process, ProcessOutput, Server, eventually};
 
 /// Returns `true` if `actual` has everything that `released` has. Objects may gain fields, and
@@ -112,6 +112,113 @@ fn the_json_of_each_lock_kind_is_unchanged() {
             assert_json(&fixture, "ls", &json!([status]));
         }
     }
+}
+
+#[test]
+fn the_json_of_the_age_of_a_hold_is_unchanged() {
+    let fixture = Fixture::redis();
+    let acquired = leasehold(&fixture, "acquire k --lease 1h");
+    let hold = acquired.stdout.trim_end();
+    let record = format!("leasehold:client:{}", hold.split_once(':').unwrap().0);
+    let status = |held_for: Option<&str>| {
+        let holder = json!({ "hold": hold, "held_for_ms": held_for, "hold_file": null });
+        json!({ "holders": [holder] })
+    };
+
+    fixture.server().command(&format!("HDEL {record} ages"));
+    assert_json(&fixture, "status k", &status(None));
+
+    let set_age = format!(
+        "redis.call('hset', KEYS[1], 'ages', '{hold}=3600000', 'ages_at', \
+         redis.call('time')[1] .. '000')"
+    );
+    fixture
+        .server()
+        .command(&format!("EVAL \"{set_age}\" 1 {record}"));
+    let status = status(Some("<an hour in ms>"));
+    assert_json(&fixture, "status k", &status);
+    assert_json(&fixture, "ls", &json!([status]));
+}
+
+#[test]
+fn the_json_of_a_hold_file_is_unchanged() {
+    let fixture = Fixture::local();
+    let _run = fixture.run(&[], "echo $LEASEHOLD_HOLD >hold; exec sleep 600");
+    let hold = fixture.wait_for_file("hold");
+    let file = fixture.file("locks/holds").join(&hold).canonicalize();
+    let status = json!({ "holders": [{ "hold": hold, "hold_file": file.unwrap() }] });
+    assert_json(&fixture, "status job", &status);
+    assert_json(&fixture, "ls", &json!([status]));
+}
+
+/// The end of the first period of 36,500 days.
+const CENTURY_MS: u64 = 3_153_600_000_000;
+const ONCE_PER_CENTURY: &str = "run --once-per=36500d --tz=UTC --attempts=9";
+
+/// Returns a run in that period which has ended.
+fn job_run(attempt: u32, outcome: &str, exit_code: Option<i32>, message: Option<&str>) -> Value {
+    json!({
+        "period_start_ms": 0, "period_end_ms": CENTURY_MS, "attempt": attempt, "host": "<string>",
+        "started_ms": "<Unix time in ms>", "ended_ms": "<Unix time in ms>", "outcome": outcome,
+        "exit_code": exit_code, "message": message,
+    })
+}
+
+#[test]
+fn the_json_of_job_is_unchanged() {
+    for fixture in [Fixture::local(), Fixture::redis()] {
+        let mut job = json!({
+            "name": "k", "now_ms": "<Unix time in ms>", "claimed_until_ms": null,
+            "last_run": null, "previous_run": null, "last_success": null,
+        });
+        assert_json(&fixture, "job k", &job);
+
+        job["claimed_until_ms"] = json!(CENTURY_MS);
+        let not_started = job_run(2, "failed", Some(127), Some("<string>"));
+        for (code, command, run) in [
+            (1, "false", job_run(1, "failed", Some(1), None)),
+            (127, "./missing", not_started),
+            (0, "true", job_run(3, "succeeded", None, None)),
+        ] {
+            let line = format!("{ONCE_PER_CENTURY} k -- {command}");
+            assert_codes(&fixture, &[(code, &line)]);
+            job["previous_run"] = job["last_run"].take();
+            job["last_run"] = run.clone();
+            if code == 0 {
+                job["last_success"] = run.clone();
+            }
+            assert_json(&fixture, "job k", &job);
+            let status = json!({
+                "name": "k", "held": false, "claimed_until_ms": CENTURY_MS, "last_run": run,
+            });
+            assert_json(&fixture, "status k", &status);
+        }
+    }
+}
+
+#[test]
+fn the_json_of_a_running_job_is_unchanged() {
+    let mut run = job_run(1, "running", None, None);
+    run["ended_ms"] = json!(null);
+    let job = json!({ "claimed_until_ms": CENTURY_MS, "last_run": run });
+    let mut status = job.clone();
+    status["held"] = json!(true);
+    for (subcommand, released) in [("job", job), ("status", status)] {
+        let script = format!(r#""$LEASEHOLD" {subcommand} job --json"#);
+        let fixture = Fixture::local();
+        let result = fixture.run(&["--once-per=36500d"], &script).wait();
+        assert_output(&result, &released);
+    }
+}
+
+#[test]
+fn the_json_of_a_claim_without_a_recorded_run_is_unchanged() {
+    let fixture = Fixture::redis();
+    let claim = format!("SET {{k}}:leasehold_job {CENTURY_MS}");
+    fixture.server().command(&claim);
+    let released = json!({ "name": "k", "claimed_until_ms": CENTURY_MS, "last_run": null });
+    assert_json(&fixture, "job k", &released);
+    assert_json(&fixture, "status k", &released);
 }
 
 #[test]
