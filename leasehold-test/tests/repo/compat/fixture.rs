@@ -5,6 +5,7 @@ use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
 use leasehold::Client;
+use serde_json::Value;
 use tempfile::TempDir;
 
 /// A directory beside this file.
@@ -68,6 +69,17 @@ impl Store {
         Client::connect(&format!("local:{}", self.path().display()))
             .await
             .unwrap()
+    }
+
+    /// Reads the keys in a lock file as a released client does, without the library.
+    pub(super) fn keys(&self, name: &str) -> Value {
+        let file = fs::read(self.path().join(name)).expect(name);
+        let generation = |at: &usize| u64::from_le_bytes(*file[at + 8..].first_chunk().unwrap());
+        let newest = &file[[0, 32].into_iter().max_by_key(generation).unwrap()..];
+        assert_eq!(&newest[..4], b"LSH\x01");
+        let field = |at: usize| u32::from_le_bytes(*newest[at..].first_chunk().unwrap()) as usize;
+        let mut record: Value = serde_json::from_slice(&file[field(16)..][..field(4)]).unwrap();
+        record["state"]["keys"].take()
     }
 }
 

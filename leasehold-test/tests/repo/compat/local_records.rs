@@ -1,16 +1,16 @@
 //! Opens the records that the second release stored through `write_local_records.sh`, and checks
 //! that new records have the same format.
 
-use std::fs::{self, File};
+use std::fs::File;
 use std::time::{Duration, UNIX_EPOCH};
 
 use leasehold::JobOutcome;
 use leasehold_test::{eventually, step};
-use serde_json::{Value, json};
+use serde_json::json;
 
 use super::fixture::{Fixture, Store};
 
-const FIXTURE: Fixture = Fixture {
+pub(super) const FIXTURE: Fixture = Fixture {
     directory: "local_records_v1",
     boot_id: "4e0f609c-3173-4951-a207-d1d6ba9a1dc9",
     dates: &[
@@ -29,17 +29,6 @@ const LEADER_HOLD: &str = "4c883af7-62c1-4d97-bd5c-e30000000000:1";
 const LEADER_TERM: u64 = 3_300_000_000_000_000;
 const TOKEN_FLOOR: u64 = 3_200_000_000_000_000;
 const LEADER_VALUE: &str = "größe: 1";
-
-/// Reads the keys in a lock file as a released client does, without the library.
-fn stored_keys(store: &Store, name: &str) -> Value {
-    let file = fs::read(store.path().join(name)).expect(name);
-    let generation = |at: &usize| u64::from_le_bytes(*file[at + 8..].first_chunk().unwrap());
-    let newest = &file[[0, 32].into_iter().max_by_key(generation).unwrap()..];
-    assert_eq!(&newest[..4], b"LSH\x01");
-    let field = |at: usize| u32::from_le_bytes(*newest[at..].first_chunk().unwrap()) as usize;
-    let mut record: Value = serde_json::from_slice(&file[field(16)..][..field(4)]).unwrap();
-    record["state"]["keys"].take()
-}
 
 #[tokio::test]
 async fn a_stored_claim_skips_its_period_but_not_a_later_one() {
@@ -67,7 +56,7 @@ async fn a_new_claim_has_the_released_format() {
     let store = Store::empty();
     let job = store.connect().await.job("claimed", CENTURY);
     let (_period, guard) = job.try_claim().await.unwrap().unwrap();
-    let keys = stored_keys(&store, "claimed-a822c283");
+    let keys = store.keys("claimed-a822c283");
     let claim = json!({ "value": { "text": "3153600000000" } });
     assert_eq!(keys["{claimed}:leasehold_job"], claim);
     let lock = json!({ "hash": { guard.hold_id().as_str(): "1" } });
@@ -98,7 +87,7 @@ async fn a_new_leader_has_the_released_format() {
     let election = store.connect().await.election("election");
     let guard = election.campaign(LEADER_VALUE).await.unwrap();
     let (hold, term) = (guard.hold_id().as_str(), guard.term().to_string());
-    let keys = stored_keys(&store, "election-dca03800");
+    let keys = store.keys("election-dca03800");
     let record = &keys["{election}:leasehold_leader"]["value"]["hash"];
     for (field, value) in [
         ("hold", hold),
@@ -132,8 +121,7 @@ async fn a_new_intent_has_the_released_format() {
     let lock = store.connect().await.rw_lock("intent").prefer_writers();
     let reader = lock.read().await.unwrap();
     let read_intents = async {
-        let intents =
-            || stored_keys(&store, "intent-be6cfb11")["{intent}:leasehold_writers"].take();
+        let intents = || store.keys("intent-be6cfb11")["{intent}:leasehold_writers"].take();
         eventually("the intent has a TTL", async || {
             intents()["expires"].is_u64()
         })

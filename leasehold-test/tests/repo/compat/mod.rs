@@ -2,8 +2,10 @@
 
 mod api;
 mod fixture;
+mod holder_records;
 mod local_records;
 mod local_store;
+mod new_records;
 mod serialized;
 mod urls;
 mod values_and_runs;

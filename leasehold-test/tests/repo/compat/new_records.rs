@@ -1,0 +1,244 @@
+//! Checks that new values, holder records and run records have the keys and fields that 0.1.1
+//! wrote, in the local store and on a server.
+
+use std::collections::BTreeMap;
+use std::time::{Duration, UNIX_EPOCH};
+
+use leasehold::{Client, HoldId, RunOutcome};
+use leasehold_test::{LONG, Server, long_timeouts};
+use serde_json::{Value, json};
+
+use super::fixture::Store;
+use super::holder_records::BINARY;
+use super::local_records;
+
+/// The first period of this length ends in 2069.
+const CENTURY: Duration = Duration::from_secs(36_500 * 86_400);
+
+/// Each name, and the start of the keys of its records.
+const NAMES: [(&str, &str); 2] = [
+    ("value", "{value}:"),
+    ("{tag}:value", "{tag}:value:tagged_"),
+];
+
+/// The local store's file for each hash tag.
+const FILES: [(&str, &str); 3] = [
+    ("{value}", "value-1d775834"),
+    ("{tag}", "tag-0389b783"),
+    ("{claimed}", "claimed-a822c283"),
+];
+
+/// A store that the test reads without the library.
+enum RawStore {
+    Local(Store),
+    Redis(Box<Server>),
+}
+
+/// A stored hash. A missing key has no fields.
+struct Hash {
+    fields: BTreeMap<String, Vec<u8>>,
+    has_ttl: bool,
+}
+
+impl Hash {
+    #[track_caller]
+    fn text(&self, field: &str) -> &str {
+        str::from_utf8(self.fields.get(field).expect(field)).unwrap()
+    }
+}
+
+impl RawStore {
+    async fn both() -> [Self; 2] {
+        let server = Box::new(Server::start().await);
+        [Self::Local(Store::empty()), Self::Redis(server)]
+    }
+
+    async fn connect(&self) -> Client {
+        match self {
+            Self::Local(store) => store.connect().await,
+            Self::Redis(server) => long_timeouts().connect(&server.url()).await.unwrap(),
+        }
+    }
+
+    async fn hash(&self, key: &str) -> Hash {
+        match self {
+            Self::Local(store) => {
+                let (_, file) = FILES.iter().find(|(tag, _)| key.starts_with(tag)).unwrap();
+                let entry = store.keys(file)[key].take();
+                let fields = entry["value"]["hash"].as_object().into_iter().flatten();
+                Hash {
+                    fields: fields
+                        .map(|(field, text)| (field.clone(), text.as_str().unwrap().into()))
+                        .collect(),
+                    has_ttl: entry["expires"].is_u64(),
+                }
+            }
+            Self::Redis(server) => Hash {
+                fields: server.query(&["HGETALL", key]).await,
+                has_ttl: server.query::<i64>(&["PTTL", key]).await >= 0,
+            },
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_new_value_has_the_released_format() {
+    for store in RawStore::both().await {
+        let client = store.connect().await;
+        let stored_value = match store {
+            RawStore::Local(_) => b"a%00%2541%FF%0A",
+            RawStore::Redis(_) => BINARY,
+        };
+        for (name, start) in NAMES {
+            let key = format!("{start}leasehold_value");
+            let mutex = client.value_mutex(name);
+            let guard = mutex.lock().await.unwrap();
+            guard.commit(BINARY.into()).await.unwrap();
+            let written = store.hash(&key).await;
+            assert_eq!(written.fields["value"], stored_value, "{key}");
+            written.text("request").parse::<HoldId>().unwrap();
+            assert!(!written.has_ttl, "{key}");
+
+            let mut guard = mutex.value_ttl(LONG).lock().await.unwrap();
+            guard.store(BINARY.into()).await.unwrap();
+            let expiring = store.hash(&key).await;
+            assert_eq!(expiring.fields["value"], stored_value, "{key}");
+            assert!(expiring.has_ttl, "{key}");
+
+            guard.clear().await.unwrap();
+            let removed = store.hash(&key).await;
+            assert!(!removed.fields.contains_key("value"), "{key}");
+            assert_ne!(removed.text("request"), expiring.text("request"));
+            assert!(removed.has_ttl, "{key}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_new_holder_record_has_the_released_format() {
+    for store in RawStore::both().await {
+        let client = store.connect().await;
+        for (name, start) in NAMES {
+            let key = format!("{start}leasehold_holder");
+            let lock = async |abandoned: &str| {
+                let guard = client.value_mutex(name).lock().await.unwrap();
+                let record = store.hash(&key).await;
+                assert_eq!(record.text("hold"), guard.hold_id().as_str(), "{key}");
+                assert_eq!(record.text("abandoned"), abandoned, "{key}");
+                assert!(!record.has_ttl, "{key}");
+                guard
+            };
+            // The value keeps the local store from removing the file.
+            lock("0").await.commit(vec![]).await.unwrap();
+            assert!(store.hash(&key).await.fields.is_empty(), "{key}");
+
+            let _evicted = lock("0").await;
+            assert!(client.mutex(name).force_unlock().await.unwrap());
+            lock("1").await.release().await.unwrap();
+            assert!(store.hash(&key).await.fields.is_empty(), "{key}");
+        }
+    }
+}
+
+/// Checks the ID and the released members of a stored run. A missing member equals `null`.
+#[track_caller]
+fn assert_run(stored: &str, hold: &HoldId, released: &Value) {
+    let (id, run) = stored.split_once(' ').unwrap();
+    assert_eq!(id, hold.as_str());
+    let run: Value = serde_json::from_str(run).unwrap();
+    for (member, value) in released.as_object().unwrap() {
+        assert_eq!(&run[member], value, "{member} in {run}");
+    }
+    assert!(run["host"].is_string(), "{run}");
+    if run["outcome"].is_null() {
+        assert!(run["ended"].is_null(), "{run}");
+    } else {
+        assert_unix_ms(run["ended"].as_u64().unwrap());
+    }
+}
+
+#[track_caller]
+fn assert_unix_ms(time: u64) {
+    assert!((10_u64.pow(12)..10_u64.pow(13)).contains(&time), "{time}");
+}
+
+/// Returns each outcome with its stored members. Only the last one completes its period.
+fn outcomes() -> [(RunOutcome, Value); 4] {
+    let (exit_code, message) = (Some(3), "größe".to_owned());
+    [
+        (
+            RunOutcome::Failed { exit_code, message },
+            json!({ "outcome": "failed", "exit_code": 3, "message": "größe" }),
+        ),
+        (RunOutcome::Lost, json!({ "outcome": "lost" })),
+        (RunOutcome::Abandoned, json!({ "outcome": "abandoned" })),
+        (RunOutcome::Succeeded, json!({ "outcome": "succeeded" })),
+    ]
+}
+
+#[tokio::test]
+async fn a_new_run_record_has_the_released_format() {
+    for store in RawStore::both().await {
+        let client = store.connect().await;
+        for (name, start) in NAMES {
+            let key = format!("{start}leasehold_runs");
+            let job = client.job(name, CENTURY).attempts(4);
+            let mut previous = None;
+            for (attempt, (outcome, ended)) in (1..).zip(outcomes()) {
+                let (run, guard) = job.try_start().await.unwrap().unwrap();
+                let started = run.started().duration_since(UNIX_EPOCH).unwrap();
+                let mut released = json!({
+                    "period_start": 0, "period_end": 3_153_600_000_000_u64, "attempt": attempt,
+                    "started": started.as_millis(), "outcome": null,
+                });
+                let record = store.hash(&key).await;
+                assert_run(record.text("last"), guard.hold_id(), &released);
+                assert_eq!(record.fields.get("previous"), previous.as_ref());
+
+                let is_success = outcome.is_success();
+                run.finish(outcome).await.unwrap();
+                for (member, value) in ended.as_object().unwrap() {
+                    released[member] = value.clone();
+                }
+                let record = store.hash(&key).await;
+                assert_run(record.text("last"), guard.hold_id(), &released);
+                let last = record.fields.get("last");
+                assert_eq!(record.fields.get("success"), last.filter(|_| is_success));
+                assert!(!record.has_ttl, "{key}");
+                previous = last.cloned();
+                guard.release().await.unwrap();
+            }
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_run_without_a_result_is_still_stored_as_finished() {
+    for store in RawStore::both().await {
+        let job = store.connect().await.job("value", CENTURY);
+        let _ = job.try_run(async |_, _| ()).await.unwrap();
+        let record = store.hash("{value}:leasehold_runs").await;
+        let (hold, _) = record.text("last").split_once(' ').unwrap();
+        let released = json!({ "outcome": "finished" });
+        assert_run(record.text("success"), &hold.parse().unwrap(), &released);
+    }
+}
+
+#[tokio::test]
+async fn an_observed_claim_has_the_released_format() {
+    let server = Server::start().await;
+    let claim = ["SET", "{claimed}:leasehold_job", "3153600000000"];
+    server.query::<()>(&claim).await;
+    for store in [
+        RawStore::Local(local_records::FIXTURE.in_same_boot()),
+        RawStore::Redis(Box::new(server)),
+    ] {
+        let hour = Duration::from_secs(3600);
+        let job = store.connect().await.job("claimed", hour);
+        let _ = job.try_run(async |_, _| ()).await.unwrap();
+        let record = store.hash("{claimed}:leasehold_runs").await;
+        let (claim, seen_at) = record.text("observed").split_once(' ').unwrap();
+        assert_eq!(claim, "3153600000000");
+        assert_unix_ms(seen_at.parse().unwrap());
+    }
+}
