@@ -38,6 +38,7 @@ pub use lock::{
 pub use lock::{Election, Job, JobOutcome, LeaderGuard, LeaderObserver, Leadership};
 #[cfg(feature = "calendar")]
 pub use model::calendar::Calendar;
+pub use model::escape::escape_name;
 pub use model::finding::{Examined, Finding, Severity, Topic};
 pub use model::hold::HoldId;
 pub use model::job_status::{JobRun, JobStatus, RunOutcome};

@@ -80,7 +80,8 @@ impl Client {
     ///
     /// The key must not be empty, and may contain braces only if it has a non-empty Redis Cluster
     /// hash tag, as in `lock:{orders}:42`. An invalid name is reported as [`Error::Config`] when
-    /// the handle is used.
+    /// the handle is used. To build a name from outside text, such as a request path, use
+    /// [`escape_name`](crate::escape_name).
     #[doc(alias = "getLock")]
     #[doc(alias = "getNonReentrantLock")]
     #[must_use]

@@ -2,6 +2,7 @@
 
 #[cfg(feature = "calendar")]
 pub(crate) mod calendar;
+pub(crate) mod escape;
 pub(crate) mod finding;
 pub(crate) mod hold;
 pub(crate) mod job_plan;

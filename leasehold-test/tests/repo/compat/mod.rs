@@ -1,6 +1,7 @@
 //! Compatibility with the releases. See `docs/compatibility.md`.
 
 mod api;
+mod escaped_names;
 mod fixture;
 mod holder_records;
 mod local_records;
