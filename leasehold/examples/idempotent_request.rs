@@ -11,7 +11,7 @@ use std::error::Error;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use leasehold::Client;
+use leasehold::{Client, escape_name};
 
 type Result<T> = std::result::Result<T, Box<dyn Error + Send + Sync>>;
 
@@ -25,7 +25,7 @@ async fn main() -> Result<()> {
         Err(_) => Client::memory(),
     };
     let provider = Provider::default();
-    let request = async || match pay(&client, &provider, 42).await {
+    let request = async || match pay(&client, &provider, "42").await {
         Ok(receipt) => println!("response: {receipt}"),
         Err(error) => println!("error: {error}"),
     };
@@ -36,10 +36,12 @@ async fn main() -> Result<()> {
     Ok(())
 }
 
-async fn pay(client: &Client, provider: &Provider, key: u64) -> Result<String> {
+async fn pay(client: &Client, provider: &Provider, key: &str) -> Result<String> {
+    // The caller chooses the idempotency key, so it can contain any character.
+    let name = format!("lock:payments:key={}", escape_name(key));
     // The response must be kept for longer than callers retry.
     let mut guard = client
-        .value_mutex(&format!("lock:payments:{key}"))
+        .value_mutex(&name)
         .value_ttl(Duration::from_secs(24 * 3600))
         .try_lock_for(Duration::from_secs(5))
         .await?
@@ -72,13 +74,13 @@ struct Provider {
 }
 
 impl Provider {
-    async fn charge(&self, key: u64) -> Result<String> {
+    async fn charge(&self, key: &str) -> Result<String> {
         println!("charging payment {key}");
         self.has_charged.store(true, Ordering::Relaxed);
         Err("the provider timed out".into())
     }
 
-    async fn find(&self, key: u64) -> Option<String> {
+    async fn find(&self, key: &str) -> Option<String> {
         println!("looking up payment {key}");
         let has_charged = self.has_charged.load(Ordering::Relaxed);
         has_charged.then(|| format!("receipt {key}"))
