@@ -162,6 +162,14 @@ fn scripts_use_no_globals_and_no_string_concatenation() {
     }
 }
 
+/// In Lua 5.1, `%s` cuts a short string at its first NUL byte. Scripts use `table.concat` instead.
+#[test]
+fn scripts_format_no_strings() {
+    for (name, text) in testing::scripts().chain(testing::merged_scripts()) {
+        assert!(!text.contains("%s"), "{name}");
+    }
+}
+
 /// Returns the uses of the `redis` table that could run a command whose name is not a literal.
 fn computed_commands(body: &str) -> Vec<&str> {
     let is_literal_call = |rest: &str| {

@@ -2,7 +2,7 @@
 local function damaged(key, expected)
     for index, name in ipairs(KEYS) do
         if name == key then
-            return {['err'] = string.format('DAMAGED %d %s', index, expected)}
+            return {['err'] = table.concat({'DAMAGED', index, expected}, ' ')}
         end
     end
 end

@@ -7,11 +7,11 @@ local NO_TTL, EXPIRED, UNKNOWN = -1, -2, -3
 local MAX_LEASES, SMALL_LOCK, PAGE = 1024, 128, 32
 
 local function lease_key(prefix, field, index)
-    return string.format('%s%s:rwlock_timeout:%.0f', prefix, field, index)
+    return table.concat({prefix, field, ':rwlock_timeout:', format_integer(index)})
 end
 
 local function clients_key(prefix)
-    return string.format('%sleasehold_clients', prefix)
+    return table.concat({prefix, 'leasehold_clients'})
 end
 
 -- Returns the client id of a hold, or nil for Leasehold's own ids, which end in ten zeros.

@@ -55,7 +55,7 @@ end
 
 -- Returns the channel of a waiter, or the lock's channel if there is no waiter.
 local function channel_of(lock_channel, waiter)
-    return waiter and string.format('%s:%s', lock_channel, waiter) or lock_channel
+    return waiter and table.concat({lock_channel, waiter}, ':') or lock_channel
 end
 
 -- Evicts expired waiters from the head of the queue and returns the first live one, or an error.

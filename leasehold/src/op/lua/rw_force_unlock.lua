@@ -20,7 +20,7 @@ end
 if #fields == 0 then
     return 0
 end
-local keys = {clients_key(prefix), string.format(HINT_KEY, prefix)}
+local keys = {clients_key(prefix), hint_key(prefix)}
 for i = 1, #fields, 2 do
     local field, value = fields[i], fields[i + 1]
     if is_reader_field(field) then

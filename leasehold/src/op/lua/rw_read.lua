@@ -62,7 +62,7 @@ if is_new or (is_valid and count > 0 and (count == wanted or count == wanted - 1
         redis.call('pexpire', first_key, ttl)
     end
     local size = is_new and may_hint and tonumber(redis.pcall('hlen', lock)) or 0
-    if size >= CROWDED and not locality_error(lock, string.format(HINT_KEY, prefix)) then
+    if size >= CROWDED and not locality_error(lock, hint_key(prefix)) then
         write_hint(prefix, size, first_key, HINT_TTL)
     elseif not is_free then
         write_hint(prefix, 0, first_key)

@@ -110,7 +110,7 @@ end
 if longest == EXPIRED then
     redis.call('del', lock)
     redis.pcall('del', clients_key(prefix))
-    redis.pcall('del', string.format(HINT_KEY, prefix))
+    redis.pcall('del', hint_key(prefix))
 elseif longest ~= lock_ttl then
     -- Without this permission the lock only expires later.
     redis.pcall('pexpire', lock, longest)

@@ -13,7 +13,7 @@ local value = redis.pcall('get', semaphore)
 local stored = redis.pcall('get', request_key)
 local available = type(value) == 'string' and is_integer(value) and tonumber(value)
 if not stored and available and available >= tonumber(permits) then
-    local subtracted = redis.pcall('incrby', semaphore, string.format('-%s', permits))
+    local subtracted = redis.pcall('incrby', semaphore, table.concat({'-', permits}))
     if is_error(subtracted) then
         return subtracted
     end

@@ -28,7 +28,7 @@ end
 local saved = redis.pcall('set', request_key, '0', 'PX', request_ttl)
 if is_error(saved) then
     if sum then
-        redis.call('incrby', semaphore, string.format('-%s', permits))
+        redis.call('incrby', semaphore, table.concat({'-', permits}))
     end
     return saved
 end

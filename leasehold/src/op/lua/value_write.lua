@@ -22,7 +22,8 @@ if is_error(mode) or is_error(last) then
     return probe_hash(lock) or is_error(mode) and mode or blame(value_key, last)
 end
 -- In a read-write lock, a field without this suffix is a reader's.
-local count = hold_count(redis.call('hget', lock, mode and string.format('%s:write', hold) or hold))
+local field = mode and table.concat({hold, ':write'}) or hold
+local count = hold_count(redis.call('hget', lock, field))
 if not count then
     return probe_hash(lock) or damaged(lock, 'count')
 elseif count == 0 then
