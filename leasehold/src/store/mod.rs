@@ -70,7 +70,8 @@ impl Store {
                     if options.track {
                         store.track(&op.keys());
                     }
-                    store.run(&op, &options.in_flight, options.deadline).await
+                    let outcome = store.run(&op, &options.in_flight, options.deadline).await;
+                    outcome.or_loss(&op)
                 })
             }
             Self::Redis(store) => match store.get() {

@@ -18,6 +18,7 @@ use crate::engine::base::shared::Shared;
 use crate::error::{Error, Result};
 use crate::model::lease::LossReason;
 use crate::model::{HoldId, LeaseTerm, Name, Owner, Timestamp};
+use crate::op::check::is_wrong_type;
 use crate::op::reply::{Acquired, Released};
 use crate::store::{Outcome, RequestOptions};
 use crate::sync::Mutex;
@@ -195,7 +196,12 @@ impl ReentrantHold {
             return Outcome::Done(count);
         }
         let spec = &self.hold.spec;
-        let stored = dispatch::inspect_hold(&shared.store, spec, options).await;
+        let stored = match dispatch::inspect_hold(&shared.store, spec, options).await {
+            Outcome::NotExecuted(error) if is_wrong_type(&error, spec.name.as_str()) => {
+                Outcome::Done(dispatch::StoredHold::default())
+            }
+            stored => stored,
+        };
         stored.map(|stored| {
             if stored.count == 0 {
                 self.hold.mark_lost(LossReason::NotInStore);

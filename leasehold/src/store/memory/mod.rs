@@ -270,6 +270,7 @@ impl MemoryStore {
             }
             op.apply(keyspace, now)
         });
+        let outcome = Outcome::from(result).or_loss(&op);
         #[cfg(feature = "test-util")]
         if let Some(callback) = { self.before_reply.lock().take() } {
             callback();
@@ -280,7 +281,7 @@ impl MemoryStore {
                 return Outcome::Unknown(error);
             }
             options.in_flight.completed(CONNECTION);
-            result.into()
+            outcome
         })
     }
 

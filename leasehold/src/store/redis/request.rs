@@ -69,10 +69,11 @@ fn submit_to<O: Operation>(
     let mut call = TypedCall { op, reply: None };
     request.send_if_connected(&call);
     Box::pin(async move {
-        request.finish(&mut call).await.and_then(|()| {
+        let outcome = request.finish(&mut call).await.and_then(|()| {
             call.reply
                 .ok_or_else(|| Error::protocol("the reply was not parsed"))
-        })
+        });
+        outcome.or_loss(&call.op)
     })
 }
 
