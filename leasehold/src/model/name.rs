@@ -138,15 +138,34 @@ impl Name {
         start.is_some_and(|start| start.ends_with("}:") || start.ends_with(":tagged_"))
     }
 
-    /// Returns `x` if this name is `{x}`. The two have the same job claim and leader record.
-    pub(crate) fn alias(&self) -> Option<&str> {
+    /// Returns `x` if this name is `{x}`.
+    pub(crate) fn without_braces(&self) -> Option<&str> {
         let bare = self.0.strip_prefix('{')?.strip_suffix('}')?;
         Some(bare).filter(|bare| !bare.contains(['{', '}']))
+    }
+
+    /// Returns `{x}` for `x`, and `x` for `{x}`. The two share most of their side keys.
+    pub(crate) fn alias(&self) -> Option<Self> {
+        if self.0.contains('{') {
+            self.without_braces().map(|bare| Self(bare.into()))
+        } else {
+            Some(Self(["{", &self.0, "}"].concat().into()))
+        }
     }
 
     /// Returns the key of a fair lock's queue.
     pub(crate) fn queue_key(&self) -> String {
         self.prefixed("redisson_lock_queue")
+    }
+
+    /// Returns the key of the times at which Redisson evicts the waiters of a fair lock.
+    pub(crate) fn timeouts_key(&self) -> String {
+        self.prefixed("redisson_lock_timeout")
+    }
+
+    /// Returns the key of the times at which the heartbeats of a fair lock's waiters expire.
+    pub(crate) fn heartbeats_key(&self) -> String {
+        self.prefixed("leasehold_waiting")
     }
 
     /// Returns the key of a semaphore's acquired permits.
@@ -198,6 +217,16 @@ impl Name {
     /// hash tag.
     pub(crate) fn lease_key_prefix(&self) -> String {
         self.suffixed("")
+    }
+
+    /// Returns the key of the hash that says which foreign readers maintain lease keys.
+    pub(crate) fn clients_key(&self) -> String {
+        self.suffixed("leasehold_clients")
+    }
+
+    /// Returns the key in which scripts keep the hint of a crowded read-write lock.
+    pub(super) fn hint_key(&self) -> String {
+        self.suffixed("leasehold_newest")
     }
 
     /// Returns the key in which the waiting writers of a read-write lock record their intent.

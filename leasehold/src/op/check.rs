@@ -1,7 +1,7 @@
 //! Validation of stored values, and the errors for damaged keys.
 
 use crate::error::Error;
-use crate::model::Token;
+use crate::model::{SideKey, Token};
 
 /// The largest read-write lock that an operation reads in full, as in `rw_fields.lua`.
 pub(super) const MAX_FIELDS: usize = 100_000;
@@ -35,7 +35,8 @@ impl Expected {
             Self::RequestResult => "a deduplication record",
         };
         Error::protocol(format!(
-            "the key {key:?} does not contain {expected}: repair the key or use another name"
+            "the key {key:?} does not contain {expected}: repair the key or use another name{}",
+            collision(key)
         ))
     }
 }
@@ -44,8 +45,16 @@ impl Expected {
 pub(crate) fn wrong_type(key: &str) -> Error {
     Error::protocol(format!(
         "the key {key:?} has the wrong type: it stores application data or another kind of lock; \
-         use another name, or the matching lock kind and key format"
+         use another name, or the matching lock kind and key format{}",
+        collision(key)
     ))
+}
+
+/// Returns the end of an error message for a key that two names may be using.
+fn collision(key: &str) -> String {
+    SideKey::parse(key).map_or_else(String::new, |side_key| {
+        format!("; that key is also {side_key}, so the two names collide if both are in use")
+    })
 }
 
 /// Returns `true` if `error` is the [`wrong_type`] of `key`.

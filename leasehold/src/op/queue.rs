@@ -37,8 +37,8 @@ impl Keys {
         Self {
             lock: lock.clone(),
             waiters: lock.queue_key(),
-            scores: lock.prefixed("redisson_lock_timeout"),
-            heartbeats: lock.prefixed("leasehold_waiting"),
+            scores: lock.timeouts_key(),
+            heartbeats: lock.heartbeats_key(),
         }
     }
 

@@ -339,9 +339,9 @@ impl Operation for Release {
         };
         if longest == EXPIRED {
             state.remove(lock);
-            state.remove(&leases::clients_key(&self.name));
+            state.remove(&self.name.clients_key());
         } else if longest != left {
-            for key in [lock, &leases::clients_key(&self.name)] {
+            for key in [lock, &self.name.clients_key()] {
                 state.set_ttl(key, longest.unsigned_abs(), now.mono_ms);
             }
         } else if is_reader {
@@ -514,7 +514,7 @@ impl Operation for ForceUnlock {
             }
         }
         state.remove(lock);
-        state.remove(&leases::clients_key(&self.name));
+        state.remove(&self.name.clients_key());
         state.publish(self.name.rw_channel(), WRITE_UNLOCKED);
         Ok(true)
     }

@@ -27,11 +27,6 @@ pub(super) fn lease_key(name: &Name, field: &str, count: u64) -> String {
     format!("{}{field}:rwlock_timeout:{count}", name.lease_key_prefix())
 }
 
-/// Returns the key of the hash that says which foreign clients maintain lease keys.
-pub(super) fn clients_key(name: &Name) -> String {
-    format!("{}leasehold_clients", name.lease_key_prefix())
-}
-
 /// Returns the client id of a hold, or `None` for Leasehold's own ids, which end in ten zeros.
 fn foreign_client(field: &str) -> Option<&str> {
     let (client, _) = field.split_once(':')?;
@@ -63,7 +58,7 @@ pub(super) fn stored(state: &Keyspace, name: &Name, (field, count): (&str, &str)
 /// Whether the lease keys of a hold are known to say when it ends.
 pub(super) fn are_maintained(state: &Keyspace, name: &Name, field: &str) -> bool {
     foreign_client(field).is_none_or(|client| {
-        let clients = state.hash(&clients_key(name));
+        let clients = state.hash(&name.clients_key());
         clients.is_ok_and(|clients| clients.get(client).is_some_and(|flag| flag == "1"))
     })
 }
@@ -90,7 +85,7 @@ pub(super) fn record_clients(
         Ok(fields) if has_foreign_client(fields) => fields.clone(),
         _ => return Ok(()),
     };
-    let key = clients_key(name);
+    let key = name.clients_key();
     let Ok(recorded) = state.hash(&key).cloned() else {
         return Ok(());
     };

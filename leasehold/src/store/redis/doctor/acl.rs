@@ -420,11 +420,7 @@ const REQUIREMENTS: [Requirement; 15] = [
         commands: "lindex, lrange, rpush, lrem, ltrim, zscore, zcard, zcount, zrangebyscore, zadd, \
                    zrem, time",
         patterns: |name| {
-            let keys = [
-                name.queue_key(),
-                name.prefixed("redisson_lock_timeout"),
-                name.prefixed("leasehold_waiting"),
-            ];
+            let keys = [name.queue_key(), name.timeouts_key(), name.heartbeats_key()];
             keys.map(|key| format!("~{key}")).into()
         },
     },
