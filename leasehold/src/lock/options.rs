@@ -51,8 +51,12 @@ pub(crate) enum LeaseMode {
 impl LockOptions {
     pub(super) fn new(engine: Arc<Engine>, name: &str) -> Self {
         let name = name.into();
+        let key = engine.shared_name(&name);
+        if let Ok(key) = &key {
+            engine::warn_of_side_key(&engine, key);
+        }
         Self {
-            key: engine.shared_name(&name),
+            key,
             lease: LeaseMode::Renewed(engine.default_ttl()),
             engine,
             name,
@@ -85,7 +89,7 @@ impl LockOptions {
     /// Warns if another name has the same job claim and leader record.
     pub(super) fn warn_of_alias(&self, record: &str) {
         if let Ok(name) = &self.key {
-            engine::warn_of_alias(name, record);
+            engine::warn_of_alias(&self.engine, name, record);
         }
     }
 
@@ -227,6 +231,7 @@ impl LockOptions {
         } else if kind == Kind::Write && self.prefer_writers {
             request.waiter_ttl = Some(WaiterTtl::new(WRITE_INTENT_TTL)?);
         }
+        engine::warn_of_shared_key(&self.engine, &request);
         Ok(request)
     }
 

@@ -8,6 +8,7 @@ mod call;
 pub(super) mod existing_hold;
 pub(super) mod mistakes;
 mod reentry;
+pub(super) mod related_names;
 pub(super) mod trace;
 pub(super) mod upgrade;
 mod wait;
