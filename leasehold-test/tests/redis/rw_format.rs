@@ -670,15 +670,15 @@ async fn a_writer_without_an_intent_acquires_after_a_crowd_has_crashed() {
 }
 
 #[tokio::test]
-async fn a_new_reader_of_a_crowded_lock_replaces_a_damaged_hint() {
+async fn readers_of_a_crowded_lock_leave_other_data_at_the_hints_key_alone() {
     let fixture = Fixture::new().await;
     let (server, crowd) = (&fixture.server, fixture.crowd(60_000).await);
     for (hold, damage) in crowd.iter().zip(["SET", "RPUSH"]) {
         server.query::<()>(&["DEL", NEWEST]).await;
         server.query::<()>(&[damage, NEWEST, "data"]).await;
         assert_eq!(fixture.read(A, 900_000, None).await.0, "Held");
-        assert_ne!(server.query::<i64>(&["PTTL", NEWEST]).await, -1);
         assert_eq!(fixture.release(A, 0, false).await, FREED);
         assert_eq!(fixture.release(hold, 0, false).await, FREED);
+        assert_eq!(server.query::<i64>(&["PTTL", NEWEST]).await, -1);
     }
 }

@@ -267,8 +267,9 @@ async fn a_replica_rejects_every_script_in_every_state() {
                 } else {
                     &[]
                 };
-                // A read acquire also takes its lease keys.
-                let more = if name == "rw_read" { 2 - last.len() } else { 0 };
+                // These acquires also take lease keys or records.
+                let takes_three = matches!(name, "rw_read" | "value_acquire");
+                let more = if takes_three { 2 - last.len() } else { 0 };
                 let keys = [&[key], queue, last, &["fresh"; 2][..more]].concat();
                 if deduplicates && keys.len() < 2 {
                     continue;

@@ -208,7 +208,7 @@ impl Operation for Inspect {
                 found.text = Some(text.clone());
                 // Unlike on a server, these scores are on the store's monotonic clock.
                 let now = i64::try_from(now.mono_ms).unwrap_or(i64::MAX);
-                let mut permits: Vec<_> = state.sorted(&self.permits)?.into_iter().collect();
+                let mut permits = Vec::from_iter(state.sorted(&self.permits).unwrap_or_default());
                 let all = permits.len();
                 permits.retain(|(_, end)| *end > now);
                 permits.sort_by_key(|(_, end)| *end);
@@ -230,7 +230,7 @@ impl Operation for Inspect {
                     .collect();
             }
         }
-        let line = state.list(&self.queue)?;
+        let line = state.list(&self.queue).unwrap_or_default();
         found.waiting = line.len() as u64;
         found.line = line.into_iter().take(MAX_ENTRIES).collect();
         found.classify(key)

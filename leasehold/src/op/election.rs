@@ -77,7 +77,7 @@ impl Operation for Write {
         if state.count(lock.as_str(), hold)? == 0 {
             return Ok(false);
         }
-        let fields = state.hash(record)?;
+        let fields = state.record(record)?;
         let stored = |field: &str| fields.get(field).map(String::as_str);
         let is_own = stored("hold") == Some(hold);
         let version = stored("version").and_then(integer);

@@ -93,6 +93,7 @@ fn has_id_of(state: &Keyspace, record: &str, field: &str, value: &str) -> Result
 
 /// Makes `value` the last run, unless that is already this run.
 pub(super) fn push_run(state: &mut Keyspace, record: &str, value: &str) -> Result<()> {
+    state.record(record)?;
     if !has_id_of(state, record, "last", value)? {
         if let Some(last) = state.hash(record)?.get("last").cloned() {
             state.set_field(record, "previous", last)?;
@@ -228,6 +229,7 @@ impl Operation for Update {
 
     fn apply(&self, state: &mut Keyspace, _now: Now) -> Result<()> {
         let (record, value) = (&self.record, &self.value);
+        state.record(record)?;
         if self.kind == UpdateKind::Observed {
             if !has_id_of(state, record, "observed", value)? {
                 state.set_field(record, "observed", value)?;
@@ -275,7 +277,7 @@ impl Operation for Reset {
 
     fn apply(&self, state: &mut Keyspace, _now: Now) -> Result<bool> {
         stored_integer(state, &self.0.claim)?;
-        state.hash(&self.0.record)?;
+        state.record(&self.0.record)?;
         Ok(state.remove(&self.0.claim) | state.remove(&self.0.record))
     }
 }

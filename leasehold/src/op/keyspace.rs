@@ -121,6 +121,20 @@ impl Keyspace {
         }
     }
 
+    /// Returns a hash beside a lock, such as its leader record. Fails if that key is in use as a
+    /// name: unlike a lock, such a record has no `mode` and no field with a colon.
+    pub(crate) fn record(&self, key: &str) -> Result<&Fields> {
+        let fields = self.hash(key)?;
+        let is_lock = match fields.len() {
+            1 => fields.keys().any(|field| field.contains(':')),
+            _ => fields.contains_key("mode"),
+        };
+        if is_lock {
+            return Err(wrong_type(key));
+        }
+        Ok(fields)
+    }
+
     /// Returns a copy of the list at `key`, which is empty if the key is missing.
     pub(crate) fn list(&self, key: &str) -> Result<VecDeque<String>> {
         match self.value(key) {

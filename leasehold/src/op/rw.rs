@@ -120,6 +120,7 @@ impl Operation for Read {
         if let Some(intents) = self.intents.as_ref().filter(|_| is_new && !is_writing)
             && let Some(ttl) = remaining(state.pttl(intents, now.mono_ms))
         {
+            state.sorted(intents)?;
             return Ok(Acquired::Busy(Some(ttl)));
         }
         if is_new || (stored > 0 && (stored == self.count || stored + 1 == self.count)) {
@@ -339,11 +340,10 @@ impl Operation for Release {
         };
         if longest == EXPIRED {
             state.remove(lock);
-            state.remove(&self.name.clients_key());
+            leases::expire_clients(state, &self.name, 0, now);
         } else if longest != left {
-            for key in [lock, &self.name.clients_key()] {
-                state.set_ttl(key, longest.unsigned_abs(), now.mono_ms);
-            }
+            state.set_ttl(lock, longest.unsigned_abs(), now.mono_ms);
+            leases::expire_clients(state, &self.name, longest.unsigned_abs(), now);
         } else if is_reader {
             return Ok(reply(0));
         }
@@ -502,7 +502,7 @@ impl Operation for ForceUnlock {
             .publish();
     }
 
-    fn apply(&self, state: &mut Keyspace, _now: Now) -> Result<bool> {
+    fn apply(&self, state: &mut Keyspace, now: Now) -> Result<bool> {
         let lock = self.name.as_str();
         let fields = validated_fields(state, lock)?;
         if fields.is_empty() {
@@ -514,7 +514,7 @@ impl Operation for ForceUnlock {
             }
         }
         state.remove(lock);
-        state.remove(&self.name.clients_key());
+        leases::expire_clients(state, &self.name, 0, now);
         state.publish(self.name.rw_channel(), WRITE_UNLOCKED);
         Ok(true)
     }

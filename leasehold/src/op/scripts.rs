@@ -48,7 +48,7 @@ macro_rules! fragments {
     // These scripts derive other readers' keys from the lock's fields, so no caller can declare
     // them. Dragonfly allows that only with this comment, which must be the script's first line.
     (undeclared_keys) => { "--!df flags=allow-undeclared-keys\n" };
-    (rw_header) => { fragments!(undeclared_keys, rw_tolerance) };
+    (rw_header) => { fragments!(undeclared_keys, rw_tolerance, record_size, rw_clients) };
     (rw_helpers) => {
         fragments!(errors, damaged, probe_hash, hold_count, hold, format, rw_leases)
     };
@@ -107,7 +107,7 @@ macro_rules! own_script {
 }
 
 scripts! {
-    ANY_INSPECT = any_inspect: [errors, damaged, blame, probe_hash, time, format];
+    ANY_INSPECT = any_inspect: [errors, probe_hash, time, format];
     MUTEX_ACQUIRE = mutex_acquire: [damaged, probe_hash, hold_count, hold, fencing_token];
     MUTEX_RELEASE = mutex_release: [damaged, hold_count];
     MUTEX_MIN_HOLD = mutex_min_hold: [errors, damaged, probe_hash, hold_count, publish];
@@ -125,15 +125,17 @@ scripts! {
     PLAIN_FORCE_UNLOCK = plain_force_unlock: [errors, damaged, publish];
     PLAIN_INSPECT = plain_inspect: [errors, damaged];
     ELECTION_WRITE = election_write: [
-        errors, damaged, blame, probe_hash, hold_count, integer, publish
+        errors, damaged, blame, probe_hash, hold_count, integer, record_size, publish
     ];
     ELECTION_READ = election_read: [errors, damaged, blame, probe_hash, hold_count, hold, integer];
     VALUE_ACQUIRE = value_acquire: [
-        errors, damaged, blame, probe_hash, hold_count, hold, read_value, fencing_token,
-        acquire_mutex
+        errors, damaged, blame, probe_hash, hold_count, hold, record_size, read_value,
+        fencing_token, acquire_mutex
     ];
     VALUE_READ = value_read: [errors, damaged, blame, probe_hash, read_value];
-    VALUE_WRITE = value_write: [errors, damaged, blame, probe_hash, hold_count, publish];
+    VALUE_WRITE = value_write: [
+        errors, damaged, blame, probe_hash, hold_count, record_size, publish
+    ];
     VALUE_RELEASE = value_release: [errors, damaged, blame, probe_hash, hold_count, publish];
     RECORD_WRITE = record_write: [errors, probe_hash, time, format];
     RECORD_DELETE = record_delete: [probe_hash];
@@ -150,13 +152,16 @@ scripts! {
     ];
     JOB_READ = job_read: [errors, damaged, integer, float, number, time];
     JOB_CLAIM = job_claim: [
-        errors, damaged, blame, probe_hash, hold_count, integer, float, number, job_record
+        errors, damaged, blame, probe_hash, hold_count, integer, float, number, record_size,
+        job_record
     ];
     JOB_INSPECT = job_inspect: [
         errors, damaged, blame, hold_count, integer, float, number, time, job_record
     ];
-    JOB_UPDATE = job_update: [errors, damaged, blame, probe_hash, job_record];
-    JOB_RESET = job_reset: [errors, damaged, blame, probe_hash, integer, float, number];
+    JOB_UPDATE = job_update: [errors, damaged, blame, probe_hash, record_size, job_record];
+    JOB_RESET = job_reset: [
+        errors, damaged, blame, probe_hash, integer, float, number, record_size
+    ];
     COUNTER_ADD = counter_add: [errors, damaged, blame];
     FLOAT_ADD = float_add: [errors, damaged, float];
     COUNTER_REPLACE = counter_replace: [errors, damaged, integer, float, number];

@@ -98,7 +98,8 @@ impl Operation for Acquire {
 
     fn apply(&self, state: &mut Keyspace, now: Now) -> Result<Self::Reply> {
         let (holder, hold) = (&*self.keys.holder, self.mutex.hold.as_str());
-        state.hash(&self.keys.value)?;
+        state.record(&self.keys.value)?;
+        state.record(holder)?;
         let is_own = field(state, holder, "hold")?.map(|previous| previous == hold);
         let acquired = self.mutex.apply(state, now)?;
         if !acquired.is_held() {
@@ -326,6 +327,7 @@ impl Operation for Write {
                 },
             );
         }
+        state.record(key)?;
         if !self.releases {
             let own = last.filter(|last| ClientId::of(last) == ClientId::of(&self.request));
             let is_obsolete = state.value(&self.request_keys.idempotency_key).is_some()
@@ -350,7 +352,9 @@ impl Operation for Write {
             state.set_ttl(key, ttl_ms, now.mono_ms);
         }
         if self.releases {
-            state.remove(holder);
+            if state.record(holder).is_ok() {
+                state.remove(holder);
+            }
             return Ok(free(state, lock));
         }
         if is_new {

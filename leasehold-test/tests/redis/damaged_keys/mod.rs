@@ -15,7 +15,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use leasehold::testing;
 use leasehold_test::Random;
 
-use cases::{CLIENT, Cases, OWN, Request};
+use cases::{CLIENT, Cases, LOCK, OWN, Request};
 use damage::{Command, Damage, Format, Validity, command};
 use harness::{Harness, Invocation, MAX_WORK, eval, memory_snapshot, memory_with, send_raw};
 
@@ -113,6 +113,15 @@ fn is_unrelated(script: &str, field: &[u8]) -> bool {
     }
 }
 
+/// Returns whether a script can do without a side key that is in use as a name.
+fn is_optional(script: &str, key: &str) -> bool {
+    match script {
+        "any_inspect" => key != LOCK,
+        "value_write" => key.ends_with("leasehold_holder"),
+        _ => false,
+    }
+}
+
 async fn check(
     harness: &mut Harness,
     request: &Request,
@@ -124,6 +133,7 @@ async fn check(
         key,
         value,
         validity,
+        ..
     } = damage;
     let (work, observed) = harness.trace(invocation, setup, (key, value)).await;
     if work >= MAX_WORK {
@@ -141,14 +151,18 @@ async fn check(
     {
         return Err(("removed another holder's field", format!("{outcome:?}")));
     }
-    let must_reject = invalid && unrelated.is_none();
+    let must_reject = invalid && unrelated.is_none() && !is_optional(invocation.script, key);
     let is_batch = invocation.script.ends_with("renew");
     let rejected = must_reject || outcome.is_err();
+    // A lock of another type cannot contain the caller's hold.
+    let is_loss = |reply: &str| reply == "Gone" && *key == LOCK && damage.has_wrong_type;
     let violated = match &outcome {
         Err(_) if is_batch => Some("one key failed a batch"),
         Err(_) if *validity == Validity::Valid => Some("rejected a valid value"),
         Err(error) if !error.contains(&format!("{key:?}")) => Some("did not name the key"),
-        Ok(reply) if must_reject && reply != "[false, false]" => Some("accepted an invalid value"),
+        Ok(reply) if must_reject && reply != "[false, false]" && !is_loss(reply) => {
+            Some("accepted an invalid value")
+        }
         _ if rejected && before != after => Some("changed data"),
         _ => None,
     };

@@ -11,7 +11,7 @@ if KEYS[4] then
             local is_covered = redis.call('pttl', lock) >= tonumber(ttl)
             if not is_covered and redis.pcall('pexpire', lock, ttl) == 1 then
                 is_covered = true
-                redis.pcall('pexpire', table.concat({prefix, 'leasehold_clients'}), ttl)
+                expire_clients(prefix, ttl)
             end
             if is_covered and type(redis.pcall('hset', lock, ARGV[1], '1')) == 'number' then
                 write_hint(prefix, size + 1, first_key)

@@ -10,10 +10,6 @@ local function lease_key(prefix, field, index)
     return table.concat({prefix, field, ':rwlock_timeout:', format_integer(index)})
 end
 
-local function clients_key(prefix)
-    return table.concat({prefix, 'leasehold_clients'})
-end
-
 -- Returns the client id of a hold, or nil for Leasehold's own ids, which end in ten zeros.
 local function foreign_client(field)
     return not string.find(field, '0000000000:', 1, true) and string.match(field, '^([^:]*):')
@@ -87,7 +83,7 @@ local function record_clients(lock, prefix, ttl)
         return true
     end
     -- Creating the key while another node has it would make the slot migration fail.
-    if locality_error(lock, key) or is_error(redis.pcall('hlen', key)) then
+    if locality_error(lock, key) or not record_size(key) then
         return
     end
     local lock_ttl = redis.call('pttl', lock)

@@ -1,4 +1,4 @@
--- Inspects a lock of any kind.
+-- Inspects a lock of any kind. A side key of another type may be in use as a name, and is ignored.
 -- KEYS[1]  the lock
 -- KEYS[2]  its queue, if it is a fair lock
 -- KEYS[3]  its acquired permits, scored by expiry time, if it is a permit semaphore
@@ -38,13 +38,13 @@ else
     if is_error(value) then
         return value
     end
-    if redis.call('exists', permit_set) == 1 then
+    local acquired = redis.call('exists', permit_set) == 1 and redis.pcall('zcard', permit_set)
+    if is_rejection(acquired) then
+        return acquired
+    elseif type(acquired) == 'number' then
         local now = to_millis(redis.call('time'))
-        expired = redis.pcall('zcount', permit_set, '-inf', format_integer(now))
-        if is_error(expired) then
-            return blame(permit_set, expired)
-        end
-        held = redis.call('zcard', permit_set) - expired
+        expired = redis.call('zcount', permit_set, '-inf', format_integer(now))
+        held = acquired - expired
         permits = redis.call('zrangebyscore', permit_set, string.format('(%.0f', now), '+inf',
             'withscores', 'limit', 0, limit)
         for i = 2, #permits, 2 do
@@ -53,10 +53,11 @@ else
     end
 end
 local waiting, waiters = redis.pcall('llen', queue), {}
-if is_error(waiting) then
-    return blame(queue, waiting)
-end
-if waiting > 0 then
+if is_rejection(waiting) then
+    return waiting
+elseif is_error(waiting) then
+    waiting = 0
+elseif waiting > 0 then
     waiters = redis.call('lrange', queue, 0, limit - 1)
 end
 local lock_ttl = (value or size > 0) and redis.call('pttl', lock) or -2

@@ -22,6 +22,8 @@ if not count then
     return damaged(lock, 'count')
 elseif count == 0 then
     return 0
+elseif not record_size(record) then
+    return damaged(record, 'type')
 end
 local stored_hold = redis.pcall('hget', record, 'hold')
 if is_error(stored_hold) then

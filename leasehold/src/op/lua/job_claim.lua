@@ -22,6 +22,8 @@ end
 local claimed_until = read_number(claim, true)
 if is_error(claimed_until) then
     return blame(claim, claimed_until)
+elseif record and not record_size(record) then
+    return damaged(record, 'type')
 end
 local last = record and redis.pcall('hget', record, 'last')
 if is_error(last) then

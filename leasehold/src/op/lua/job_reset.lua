@@ -12,5 +12,7 @@ end
 local failure = probe_hash(record)
 if failure then
     return blame(record, failure)
+elseif not record_size(record) then
+    return damaged(record, 'type')
 end
 return redis.call('del', claim, record)

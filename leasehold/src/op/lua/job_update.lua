@@ -10,6 +10,8 @@ local record, kind, value = KEYS[1], ARGV[1], ARGV[2]
 local failure = probe_hash(record)
 if failure then
     return blame(record, failure)
+elseif not record_size(record) then
+    return damaged(record, 'type')
 end
 local function id_in(field)
     return id_of(redis.call('hget', record, field))

@@ -20,7 +20,7 @@ end
 if #fields == 0 then
     return 0
 end
-local keys = {clients_key(prefix), hint_key(prefix)}
+local keys = {}
 for i = 1, #fields, 2 do
     local field, value = fields[i], fields[i + 1]
     if is_reader_field(field) then
@@ -31,6 +31,8 @@ for i = 1, #fields, 2 do
     end
 end
 redis.call('del', lock)
+expire_clients(prefix, 0)
+delete_hint(prefix)
 for _, key in ipairs(keys) do
     redis.pcall('del', key)
 end

@@ -35,7 +35,9 @@ local is_new = is_valid and wanted == 1 and count == 0 and (mode ~= 'write' or w
 -- A new reader waits behind waiting writers. Intents without a TTL would block it forever.
 local intent_ttl = is_new and mode ~= 'write' and intents and redis.call('pttl', intents)
 if intent_ttl and intent_ttl >= 0 then
-    return probe_hash(lock) or intent_ttl
+    local waiting = redis.pcall('zcard', intents)
+    local has_wrong_type = is_error(waiting) and not is_rejection(waiting)
+    return probe_hash(lock) or has_wrong_type and damaged(intents, 'type') or intent_ttl
 end
 if is_new or (is_valid and count > 0 and (count == wanted or count == wanted - 1)) then
     local may_hint = not is_free and record_clients(lock, prefix, ttl_ms)

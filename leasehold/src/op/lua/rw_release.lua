@@ -109,12 +109,12 @@ if is_shared then
 end
 if longest == EXPIRED then
     redis.call('del', lock)
-    redis.pcall('del', clients_key(prefix))
-    redis.pcall('del', hint_key(prefix))
+    expire_clients(prefix, 0)
+    delete_hint(prefix)
 elseif longest ~= lock_ttl then
     -- Without this permission the lock only expires later.
     redis.pcall('pexpire', lock, longest)
-    redis.pcall('pexpire', clients_key(prefix), longest)
+    expire_clients(prefix, longest)
 end
 local reply = publish(publish_command, channel, payload)
 return own_lease == EXPIRED and -3 or reply

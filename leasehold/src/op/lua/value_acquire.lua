@@ -9,9 +9,8 @@
 local lock, value_key, holder_key, hold = KEYS[1], KEYS[2], KEYS[3], ARGV[1]
 
 for index = 2, 3 do
-    local size = redis.pcall('hlen', KEYS[index])
-    if is_error(size) then
-        return probe_hash(lock) or blame(KEYS[index], size)
+    if not record_size(KEYS[index]) then
+        return probe_hash(lock) or damaged(KEYS[index], 'type')
     end
 end
 local previous = redis.call('hget', holder_key, 'hold')

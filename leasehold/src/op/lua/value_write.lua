@@ -28,6 +28,8 @@ if not count then
     return probe_hash(lock) or damaged(lock, 'count')
 elseif count == 0 then
     return probe_hash(lock) or last == request and (is_commit and 2 or 0) or -3
+elseif not record_size(value_key) then
+    return probe_hash(lock) or damaged(value_key, 'type')
 end
 
 if not is_commit then
@@ -59,7 +61,10 @@ elseif had_ttl then
     redis.call('del', value_key)
 end
 if is_commit then
-    redis.call('del', lock, KEYS[3])
+    redis.call('del', lock)
+    if record_size(KEYS[3]) then
+        redis.call('del', KEYS[3])
+    end
 end
 -- No command that the ACL may deny follows, so an error leaves the value unchanged.
 local is_new = value and redis.call('hset', value_key, 'request', request, 'value', value) > 0

@@ -86,7 +86,7 @@ pub(super) fn record_clients(
         _ => return Ok(()),
     };
     let key = name.clients_key();
-    let Ok(recorded) = state.hash(&key).cloned() else {
+    let Ok(recorded) = state.record(&key).cloned() else {
         return Ok(());
     };
     let lock_ttl = state.pttl(name.as_str(), now.mono_ms);
@@ -102,9 +102,17 @@ pub(super) fn record_clients(
             state.set_field(&key, client, u8::from(explained))?;
         }
     }
-    match u64::try_from(lock_ttl).unwrap_or(0).max(ttl_ms) {
-        0 => _ = state.remove(&key),
-        ttl_ms => state.set_ttl(&key, ttl_ms, now.mono_ms),
-    }
+    let ttl_ms = u64::try_from(lock_ttl).unwrap_or(0).max(ttl_ms);
+    expire_clients(state, name, ttl_ms, now);
     Ok(())
+}
+
+/// Sets the TTL of the record of clients, if it exists. A TTL of 0 deletes it.
+pub(super) fn expire_clients(state: &mut Keyspace, name: &Name, ttl_ms: u64, now: Now) {
+    let key = name.clients_key();
+    match (state.record(&key), ttl_ms) {
+        (Err(_), _) => {}
+        (Ok(_), 0) => _ = state.remove(&key),
+        (Ok(_), _) => state.set_ttl(&key, ttl_ms, now.mono_ms),
+    }
 }
