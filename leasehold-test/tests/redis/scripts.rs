@@ -181,7 +181,7 @@ fn computed_commands(body: &str) -> Vec<&str> {
     };
     let uses = body.split("redis.").skip(1);
     let runs_nothing =
-        |rest: &str| rest.starts_with("error_reply(") || rest.starts_with("acl_check_cmd ~= nil");
+        |rest: &str| rest.starts_with("error_reply(") || rest.starts_with("acl_check_cmd");
     uses.filter(|rest| !is_literal_call(rest) && !runs_nothing(rest))
         .filter_map(|rest| rest.lines().next())
         .collect()

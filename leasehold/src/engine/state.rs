@@ -182,12 +182,13 @@ impl Engine {
         self.id.hold(serial)
     }
 
-    pub(super) fn new_hold_id(&self, kind: Kind) -> HoldId {
+    pub(super) fn new_hold_id(&self, kind: Kind, name: &Name) -> HoldId {
         match kind {
-            // Skip one number, because consecutive permits are read as one hold.
-            Kind::Permits(count) => self
-                .id
-                .permits(self.next_serials(u64::from(count) + 1), count),
+            Kind::Permits(count) => {
+                // Skip one number, because consecutive permits are read as one hold.
+                let serial = self.next_serials(u64::from(count) + 1);
+                self.id.permits(name.permit_mark(), serial, count)
+            }
             _ => self.new_request_id(),
         }
     }

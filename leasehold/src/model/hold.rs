@@ -13,8 +13,10 @@ pub(crate) const RECORD_PREFIX: &str = "leasehold:client:";
 const CLIENT_ID_LEN: usize = uuid::fmt::Hyphenated::LENGTH;
 /// The number of digits in `u64::MAX`.
 const MAX_SERIAL_LEN: usize = 20;
-/// How many low bits of a client ID are zero, leaving room for the serial number of a permit.
-const SERIAL_BITS: u32 = 40;
+/// How many low bits of a client ID are zero, leaving room for a permit's mark and serial number.
+const ZERO_BITS: u32 = 40;
+/// The size of that serial number. The two bits above it are the mark.
+const SERIAL_BITS: u32 = 38;
 
 /// The random ID of one client.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
@@ -32,7 +34,7 @@ impl ClientId {
 
     /// Returns the client ID that a permit ID starts with.
     fn from_prefix(id: u128) -> Self {
-        Self(uuid::Uuid::from_u128(id >> SERIAL_BITS << SERIAL_BITS))
+        Self(uuid::Uuid::from_u128(id >> ZERO_BITS << ZERO_BITS))
     }
 
     /// Returns the ID of this client's hold number `serial`.
@@ -47,10 +49,11 @@ impl ClientId {
         HoldId(str::from_utf8(&text[..end]).unwrap_or_default().into())
     }
 
-    /// Returns the ID of a hold of `count` permits, numbered from `serial`.
-    pub(crate) fn permits(self, serial: u64, count: u16) -> HoldId {
+    /// Returns the ID of a hold of `count` permits with a `mark`, numbered from `serial`.
+    pub(crate) fn permits(self, mark: u8, serial: u64, count: u16) -> HoldId {
+        let mark = u128::from(mark) << SERIAL_BITS;
         let serial = u128::from(serial) % (1 << SERIAL_BITS);
-        HoldId::of_permits(self.0.as_u128() | serial, count)
+        HoldId::of_permits(self.0.as_u128() | mark | serial, count)
     }
 
     /// Returns the client that a hold ID names, if any.
@@ -74,6 +77,11 @@ impl ClientId {
         let client = key.strip_prefix(RECORD_PREFIX);
         client.is_some_and(|client| uuid::Uuid::try_parse(client).is_ok())
     }
+}
+
+/// Returns the mark of a permit ID. That of another library's permit is arbitrary.
+pub(crate) fn permit_mark(id: u128) -> u8 {
+    (id >> SERIAL_BITS).to_le_bytes()[0] % 4
 }
 
 /// The most permits in one hold. Each is a separate entry in the store.
@@ -205,10 +213,10 @@ mod tests {
     #[test]
     fn the_permits_of_a_hold_are_consecutive() {
         let client = ClientId::random();
-        let one = client.permits(7, 1);
+        let one = client.permits(2, 7, 1);
         assert_eq!(one.as_str().len(), 32);
         assert_eq!(one.permits().unwrap().count(), 1);
-        let many = client.permits(9, MAX_PERMITS);
+        let many = client.permits(2, 9, MAX_PERMITS);
         assert_eq!(many.permits().unwrap().count(), 1000);
         assert_eq!(many.as_str().parse::<HoldId>().unwrap(), many);
         assert_eq!(ClientId::random().hold(7).permits(), None);
@@ -217,7 +225,11 @@ mod tests {
     #[test]
     fn a_hold_of_any_kind_names_its_client() {
         let client = ClientId::random();
-        for hold in [client.hold(7), client.permits(7, 1), client.permits(9, 3)] {
+        for hold in [
+            client.hold(7),
+            client.permits(2, 7, 1),
+            client.permits(2, 9, 3),
+        ] {
             assert_eq!(ClientId::of(&hold), Some(client), "{hold}");
         }
         let foreign = "7369787465656e2d62797465732d3137".parse().unwrap();

@@ -153,6 +153,18 @@ impl Name {
         }
     }
 
+    /// Returns the number with which permit IDs tell this name from its [`alias`](Self::alias), or
+    /// 0 if it has none.
+    pub(crate) fn permit_mark(&self) -> u8 {
+        if !self.0.contains('{') {
+            1
+        } else if self.without_braces().is_some() {
+            2
+        } else {
+            0
+        }
+    }
+
     /// Returns the key of a fair lock's queue.
     pub(crate) fn queue_key(&self) -> String {
         self.prefixed("redisson_lock_queue")

@@ -2,7 +2,7 @@
 
 use super::check::{self, Expected};
 use super::keyspace::Value;
-use super::permit::NEVER;
+use super::permit::{self, NEVER};
 use super::reply::{remaining, unexpected};
 use super::{Args, HolderEntry, Inspected, KeyList, Keyspace, Operation, Raw, Script, scripts};
 use crate::error::Result;
@@ -208,7 +208,7 @@ impl Operation for Inspect {
                 found.text = Some(text.clone());
                 // Unlike on a server, these scores are on the store's monotonic clock.
                 let now = i64::try_from(now.mono_ms).unwrap_or(i64::MAX);
-                let mut permits = Vec::from_iter(state.sorted(&self.permits).unwrap_or_default());
+                let mut permits = Vec::from_iter(permit::acquired(state, &self.name));
                 let all = permits.len();
                 permits.retain(|(_, end)| *end > now);
                 permits.sort_by_key(|(_, end)| *end);

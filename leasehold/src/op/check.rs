@@ -1,7 +1,7 @@
 //! Validation of stored values, and the errors for damaged keys.
 
 use crate::error::Error;
-use crate::model::{SideKey, Token};
+use crate::model::{Name, SideKey, Token};
 
 /// The largest read-write lock that an operation reads in full, as in `rw_fields.lua`.
 pub(super) const MAX_FIELDS: usize = 100_000;
@@ -68,6 +68,16 @@ pub(super) fn overflow(key: &str) -> Error {
     ))
 }
 
+/// Returns the error for a semaphore whose set of permits is in use by its alias.
+pub(super) fn used_by_alias(name: &str) -> Error {
+    let alias = Name::new(name).ok().and_then(|name| name.alias());
+    let alias = alias.as_ref().map_or("", Name::as_str);
+    Error::protocol(format!(
+        "the semaphores {name:?} and {alias:?} collide, because they have one set of acquired \
+         permits; delete or rename one of them"
+    ))
+}
+
 pub(super) fn too_many_fields(key: &str) -> Error {
     Error::protocol(format!(
         "the key {key:?} has more than {MAX_FIELDS} fields, too many to read in one request"
@@ -83,6 +93,7 @@ pub(crate) fn parse_error(reply: &str, keys: &[&str]) -> Option<Error> {
         "type" => return Some(wrong_type(key)),
         "range" => return Some(overflow(key)),
         "size" => return Some(too_many_fields(key)),
+        "alias" => return Some(used_by_alias(key)),
         "mutex" => Expected::Mutex,
         "rwlock" => Expected::RwLock,
         "count" => Expected::HoldCount,

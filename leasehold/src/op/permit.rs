@@ -5,13 +5,14 @@ use std::collections::BTreeMap;
 use std::num::NonZeroU64;
 use std::time::Duration;
 
-use super::check::{self, Expected, overflow};
+use super::check::{self, Expected, overflow, used_by_alias};
 use super::keyspace::Value;
 use super::number::to_score;
 use super::renew::{Renewal, extends_any};
 use super::reply::{Acquired, Released, remaining};
 use super::{Args, KeyList, Keyspace, Operation, Raw, Reply, Script, scripts};
 use crate::error::Result;
+use crate::model::hold::permit_mark;
 use crate::model::{HoldId, Name, Now, Ttl};
 
 /// How many more expired permits one acquire removes than it acquires.
@@ -64,14 +65,20 @@ struct Pool {
 impl Pool {
     fn read(state: &Keyspace, keys: &Keys) -> Result<Self> {
         let acquired = state.sorted(&keys.permits_key)?;
-        let parse = |text: &str| {
-            check::integer(text).filter(|count| (1 - COUNT_LIMIT..COUNT_LIMIT).contains(count))
-        };
-        let available = state.parsed(keys.name.as_str(), parse, Expected::PermitCount)?;
+        let available = state.parsed(keys.name.as_str(), parse_count, Expected::PermitCount)?;
         Ok(Self {
             available,
             acquired,
         })
+    }
+
+    /// Like [`read`](Self::read), but fails if the acquired permits are those of the alias.
+    fn read_own(state: &Keyspace, keys: &Keys) -> Result<Self> {
+        let pool = Self::read(state, keys)?;
+        if is_used_by_alias(state, &keys.name, &pool.acquired) {
+            return Err(used_by_alias(keys.name.as_str()));
+        }
+        Ok(pool)
     }
 
     fn write(self, state: &mut Keyspace, keys: &Keys) {
@@ -124,6 +131,35 @@ impl Pool {
     }
 }
 
+fn parse_count(text: &str) -> Option<i64> {
+    check::integer(text).filter(|count| (1 - COUNT_LIMIT..COUNT_LIMIT).contains(count))
+}
+
+/// Returns `true` if the permit `id` belongs to the other name that has the same set of permits.
+/// Other libraries mark no permits, so that name must also exist.
+fn belongs_to_alias(state: &Keyspace, name: &Name, id: &str) -> bool {
+    let exists = |alias: Name| {
+        let text = state.text(alias.as_str()).unwrap_or_default();
+        text.and_then(parse_count).is_some()
+    };
+    u128::from_str_radix(id, 16).map(permit_mark) != Ok(name.permit_mark())
+        && name.alias().is_some_and(exists)
+}
+
+/// Judges by the permit that expires first, because only one name at a time may have permits.
+fn is_used_by_alias(state: &Keyspace, name: &Name, acquired: &BTreeMap<String, i64>) -> bool {
+    let first = acquired.iter().min_by_key(|(_, end)| **end);
+    first.is_some_and(|(id, _)| belongs_to_alias(state, name, id))
+}
+
+/// Returns the acquired permits of `name`, and their expiry times. Ignores a key of another type.
+pub(super) fn acquired(state: &Keyspace, name: &Name) -> BTreeMap<String, i64> {
+    match state.sorted(&name.permits_key()) {
+        Ok(acquired) if !is_used_by_alias(state, name, &acquired) => acquired,
+        _ => BTreeMap::new(),
+    }
+}
+
 fn count<T>(items: impl IntoIterator<Item = T>) -> i64 {
     i64::try_from(items.into_iter().count()).unwrap_or(i64::MAX)
 }
@@ -147,7 +183,7 @@ fn end(ttl: Ttl, now: Now) -> i64 {
 
 /// Returns the holds of the semaphore at `key`. The permits of one hold have consecutive IDs.
 pub(super) fn holds(state: &Keyspace, key: &str) -> Vec<HoldId> {
-    let acquired = Name::new(key).and_then(|name| state.sorted(&name.permits_key()));
+    let acquired = Name::new(key).map(|name| acquired(state, &name));
     let mut runs: Vec<(u128, u16)> = vec![];
     for id in acquired.unwrap_or_default().into_keys() {
         let Ok(id) = u128::from_str_radix(&id, 16) else {
@@ -167,7 +203,7 @@ pub(super) fn return_all(state: &mut Keyspace, key: &str) {
     let Ok(keys) = Name::new(key).map(Keys::new) else {
         return;
     };
-    if let Ok(mut pool) = Pool::read(state, &keys) {
+    if let Ok(mut pool) = Pool::read_own(state, &keys) {
         let acquired = count(std::mem::take(&mut pool.acquired));
         pool.available = pool.available.map(|available| available + acquired);
         pool.write(state, &keys);
@@ -225,7 +261,7 @@ impl Operation for Acquire {
     }
 
     fn apply(&self, state: &mut Keyspace, now: Now) -> Result<Acquired> {
-        let mut pool = Pool::read(state, &self.keys)?;
+        let mut pool = Pool::read_own(state, &self.keys)?;
         let restored = pool.restore(&self.keys);
         let Some(available) = pool.available else {
             return Ok(Acquired::Missing);
@@ -289,11 +325,15 @@ impl Operation for Release {
     fn apply(&self, state: &mut Keyspace, now: Now) -> Result<Released> {
         let want = count(members(&self.hold));
         let acquired = state.sorted(&self.keys.permits_key)?;
-        let returned = count(members(&self.hold).filter(|id| acquired.contains_key(id)));
-        if returned == 0 {
+        let present = Vec::from_iter(members(&self.hold).filter(|id| acquired.contains_key(id)));
+        let Some(first) = present.first() else {
             return Ok(Released::Gone);
-        }
+        };
         let mut pool = Pool::read(state, &self.keys)?;
+        if belongs_to_alias(state, &self.keys.name, first) {
+            return Err(used_by_alias(self.keys.name.as_str()));
+        }
+        let returned = count(&present);
         let (_, live) = pool.count_of(&self.hold, to_score(now.mono_ms));
         for id in members(&self.hold) {
             pool.acquired.remove(&id);
@@ -426,7 +466,7 @@ impl Operation for Inspect {
     }
 
     fn apply(&self, state: &mut Keyspace, now: Now) -> Result<Inspected> {
-        let mut pool = Pool::read(state, &self.keys)?;
+        let mut pool = Pool::read_own(state, &self.keys)?;
         pool.restore(&self.keys);
         let now = to_score(now.mono_ms);
         let (expired, acquired) = (pool.expired(now), count(&pool.acquired));
@@ -496,7 +536,7 @@ sets!(SetNew, "new", false);
 sets!(Add, "more", false);
 
 fn set(state: &mut Keyspace, keys: &Keys, mode: &str, number: i64) -> Result<bool> {
-    let mut pool = Pool::read(state, keys)?;
+    let mut pool = Pool::read_own(state, keys)?;
     let before = pool.available;
     if mode == "new" && before.is_some() {
         return Ok(false);
@@ -536,11 +576,9 @@ impl Operation for Delete {
     fn args(&self, _out: &mut Args<'_>) {}
 
     fn apply(&self, state: &mut Keyspace, _now: Now) -> Result<bool> {
-        Pool::read(state, &self.0)?;
-        let (count, acquired) = (
-            state.remove(self.0.name.as_str()),
-            state.remove(&self.0.permits_key),
-        );
-        Ok(count || acquired)
+        let pool = Pool::read(state, &self.0)?;
+        let had_permits = !is_used_by_alias(state, &self.0.name, &pool.acquired)
+            && state.remove(&self.0.permits_key);
+        Ok(state.remove(self.0.name.as_str()) || had_permits)
     }
 }

@@ -44,7 +44,9 @@ macro_rules! fragments {
     };
     (fair_helpers) => { fragments!(errors, damaged, blame, probe_hash, time, format) };
     (fair_queue) => { lua!("lua", fair_queue) };
-    (permit_helpers) => { fragments!(errors, damaged, blame, probe_zset, permit_count) };
+    (permit_helpers) => {
+        fragments!(errors, damaged, blame, probe_zset, permit_count, permit_alias)
+    };
     // These scripts derive other readers' keys from the lock's fields, so no caller can declare
     // them. Dragonfly allows that only with this comment, which must be the script's first line.
     (undeclared_keys) => { "--!df flags=allow-undeclared-keys\n" };
@@ -107,7 +109,7 @@ macro_rules! own_script {
 }
 
 scripts! {
-    ANY_INSPECT = any_inspect: [errors, probe_hash, time, format];
+    ANY_INSPECT = any_inspect: [errors, probe_hash, time, format, permit_count, permit_alias];
     MUTEX_ACQUIRE = mutex_acquire: [damaged, probe_hash, hold_count, hold, fencing_token];
     MUTEX_RELEASE = mutex_release: [damaged, hold_count];
     MUTEX_MIN_HOLD = mutex_min_hold: [errors, damaged, probe_hash, hold_count, publish];

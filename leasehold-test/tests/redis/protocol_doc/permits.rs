@@ -42,7 +42,8 @@ async fn check_example(section: &Section) {
         name: "sem:orders",
     };
     let client = uuid::Uuid::from_u128(CLIENT);
-    let id = (CLIENT + 5).to_be_bytes();
+    let mark = 1 << 38;
+    let id = (CLIENT + mark + 5).to_be_bytes();
     example
         .server
         .query::<()>(&["SET", "sem:orders", "2"])

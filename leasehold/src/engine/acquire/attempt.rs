@@ -67,7 +67,7 @@ impl<'a> Attempt<'a> {
         enqueue: Option<WaiterTtl>,
     ) -> Self {
         let register = |name| {
-            let id = engine.new_hold_id(request.kind);
+            let id = engine.new_hold_id(request.kind, name);
             let mut spec = HoldSpec::new(request.kind, name, id, request.term);
             spec.fenced = request.fenced;
             spec.token_ttl = request.token_ttl;

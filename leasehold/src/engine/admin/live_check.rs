@@ -111,7 +111,7 @@ impl LiveCheck<'_> {
     async fn can_release(&mut self, name: &Name) -> Result<bool> {
         let shared = &self.engine.shared;
         let ttl = Ttl::fixed(BRIEF_TTL)?;
-        let id = self.engine.new_hold_id(Kind::Mutex);
+        let id = self.engine.new_request_id();
         let spec = HoldSpec::new(Kind::Mutex, name, id, LeaseTerm::Fixed(ttl));
         let options = release_options(RequestOptions::new(shared.call_deadline()));
         let rejection = match dispatch::release(&shared.store, &spec, options).await {

@@ -41,7 +41,7 @@ else
     local acquired = redis.call('exists', permit_set) == 1 and redis.pcall('zcard', permit_set)
     if is_rejection(acquired) then
         return acquired
-    elseif type(acquired) == 'number' then
+    elseif type(acquired) == 'number' and not belongs_to_alias(lock, permit_set) then
         local now = to_millis(redis.call('time'))
         expired = redis.call('zcount', permit_set, '-inf', format_integer(now))
         held = acquired - expired

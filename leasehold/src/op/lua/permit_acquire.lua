@@ -23,6 +23,9 @@ for _, reply in ipairs({time, stored, count_ttl, acquired}) do
         return probe_zset(permit_set) or reply
     end
 end
+if acquired > 0 and permit_count(stored) and belongs_to_alias(count_key, permit_set) then
+    return probe_zset(permit_set) or damaged(count_key, 'alias')
+end
 -- The payload for the waiters, if there is anything to publish.
 local payload = not stored and size ~= '0' and size
 if payload then

@@ -1,4 +1,4 @@
--- Deletes a semaphore, including its acquired permits.
+-- Deletes a semaphore, including its acquired permits but not those of its alias.
 -- Not idempotent.
 -- KEYS[1]  the available count
 -- KEYS[2]  the acquired permits
@@ -15,5 +15,7 @@ if is_error(stored) then
 end
 if not permit_count(stored) then
     return damaged(count_key, 'permits')
+elseif belongs_to_alias(count_key, permit_set) then
+    return redis.call('del', count_key)
 end
 return redis.call('del', count_key, permit_set) > 0 and 1 or 0

@@ -22,6 +22,8 @@ end
 local available = permit_count(stored)
 if not available then
     return damaged(count_key, 'permits')
+elseif belongs_to_alias(count_key, permit_set) then
+    return damaged(count_key, 'alias')
 end
 local now = to_millis(time)
 local acquired = redis.call('zcard', permit_set)

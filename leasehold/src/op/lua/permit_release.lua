@@ -36,6 +36,8 @@ if is_error(stored) then
 end
 if not permit_count(stored) then
     return damaged(count_key, 'permits')
+elseif belongs_to_alias(count_key, permit_set, present[1]) then
+    return damaged(count_key, 'alias')
 end
 -- Do not recreate a semaphore that was deleted.
 local new_count = stored and redis.pcall('incrby', count_key, #present)

@@ -16,6 +16,9 @@ local stored = redis.pcall('get', count_key)
 local acquired = redis.pcall('zcard', permit_set)
 local read_error = is_error(stored) and stored or is_error(acquired) and acquired
 local old_count, number = not read_error and permit_count(stored), tonumber(permits)
+if old_count and belongs_to_alias(count_key, permit_set) then
+    return probe_zset(permit_set) or damaged(count_key, 'alias')
+end
 -- The total includes the acquired permits.
 if old_count and size and not stored then
     old_count = tonumber(size) - acquired
