@@ -76,7 +76,8 @@ impl Operation for AddFloat {
     }
 
     fn args(&self, out: &mut Args<'_>) {
-        out.text(write_float(self.number));
+        // Only the sum is rounded to the stored form.
+        out.text(format!("{:e}", self.number));
     }
 
     fn apply(&self, state: &mut Keyspace, _now: Now) -> Result<Option<String>> {
