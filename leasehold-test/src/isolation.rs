@@ -1,5 +1,6 @@
 //! Runs a test in a process of its own.
 
+use std::ffi::OsStr;
 use std::process::{Command, Stdio};
 
 /// Set in the child process to the name of the test that it runs.
@@ -15,7 +16,7 @@ const ISOLATED_TEST: &str = "LEASEHOLD_ISOLATED_TEST";
 ///
 /// If the test fails in the child process.
 pub fn isolated(body: impl FnOnce()) {
-    if !run_in_child() {
+    if !run_in_child(&[]) {
         body();
     }
 }
@@ -26,19 +27,36 @@ pub fn isolated(body: impl FnOnce()) {
 ///
 /// If the test fails in the child process.
 pub async fn isolated_async(body: impl Future<Output = ()>) {
-    if !run_in_child() {
+    if !run_in_child(&[]) {
         body.await;
     }
 }
 
-/// Runs the current test in a child process. Returns `false` if this process is that child.
-fn run_in_child() -> bool {
+/// Like [`isolated_async`], but in new user and mount namespaces, so that the test can mount a
+/// [`Tmpfs`](crate::Tmpfs).
+///
+/// # Panics
+///
+/// If the test fails in the child process.
+pub async fn isolated_with_mounts(body: impl Future<Output = ()>) {
+    if !run_in_child(&["unshare", "--map-root-user", "--mount"]) {
+        body.await;
+    }
+}
+
+/// Runs the current test in a child process, through a `wrapper` command that execs it. Returns
+/// `false` if this process is that child.
+fn run_in_child(wrapper: &[&str]) -> bool {
     let thread = std::thread::current();
     let test = thread.name().expect("libtest names each test's thread");
     if std::env::var(ISOLATED_TEST).is_ok_and(|name| name == test) {
         return false;
     }
-    let output = Command::new(std::env::current_exe().expect("cannot locate the test binary"))
+    let binary = std::env::current_exe().expect("cannot locate the test binary");
+    let mut argv: Vec<_> = wrapper.iter().map(OsStr::new).collect();
+    argv.push(binary.as_os_str());
+    let output = Command::new(argv[0])
+        .args(&argv[1..])
         .args(["--exact", test])
         .env(ISOLATED_TEST, test)
         .stdin(Stdio::null())

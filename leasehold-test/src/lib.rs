@@ -35,6 +35,7 @@ pub mod server;
 mod server_args;
 pub mod test_ca;
 pub mod time;
+mod tmpfs;
 pub mod topology;
 pub mod worker;
 pub mod workload;
@@ -51,7 +52,7 @@ pub use deployment::Deployment;
 pub use group::Group;
 pub use history::History;
 pub use holder::HolderProcess;
-pub use isolation::{isolated, isolated_async};
+pub use isolation::{isolated, isolated_async, isolated_with_mounts};
 pub use long_holds::LongHolds;
 pub use nemesis::Nemesis;
 pub use peer::{Driver, Library, Object, Peer};
@@ -66,5 +67,6 @@ pub use time::{
     HANG, LONG, PAST_TTL, TTL, WAIT, assert_timed_out, eventually, limit, soak, step, within,
     within_blocking,
 };
+pub use tmpfs::Tmpfs;
 pub use worker::Worker;
 pub use workload::Workload;
