@@ -20,6 +20,7 @@ mod doctor;
 mod election;
 mod errors;
 mod flock;
+mod full_disk;
 mod help;
 mod input;
 mod job;

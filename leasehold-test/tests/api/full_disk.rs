@@ -1,13 +1,23 @@
-//! A full disk, simulated with `RLIMIT_FSIZE`. The limit is process-wide, so the test runs
-//! isolated.
+//! The local store on a full or read-only disk: a small tmpfs, or `RLIMIT_FSIZE`.
 
-use leasehold::{Client, Error};
-use leasehold_test::{eventually, isolated_async};
+use std::fmt::Debug;
+use std::fs;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use leasehold::{Client, Error, RunOutcome};
+use leasehold_test::{
+    HolderProcess, LONG, Random, TTL, Tmpfs, assert_outlasts_ttl, eventually, isolated_async,
+    isolated_with_mounts, step,
+};
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use tokio::signal::unix::{SignalKind, signal};
 
 use crate::timing::REPLY_TIMEOUT;
 
+const FULL: &str = "No space left on device";
+const READ_ONLY: &str = "Read-only file system";
+const BLOCK_LEN: u64 = 4_096;
 /// `SIGXFSZ`, which terminates a process that exceeds the limit unless it is handled.
 const SIGXFSZ: i32 = 25;
 
@@ -15,6 +25,277 @@ const SIGXFSZ: i32 = 25;
 fn limit_file_size(bytes: Option<u64>) {
     let (_, hard) = getrlimit(Resource::RLIMIT_FSIZE).unwrap();
     setrlimit(Resource::RLIMIT_FSIZE, bytes.unwrap_or(hard), hard).unwrap();
+}
+
+async fn connect(disk: &Tmpfs) -> Client {
+    let builder = Client::builder().call_timeout(REPLY_TIMEOUT);
+    builder.connect(&disk.url()).await.unwrap()
+}
+
+pub(crate) fn random_bytes(random: &mut Random, len: u64) -> Vec<u8> {
+    (0..len).map(|_| random.number().to_le_bytes()[0]).collect()
+}
+
+async fn commit(client: &Client, name: &str, value: &[u8]) -> Result<(), Error> {
+    let guard = step("the lock", client.value_mutex(name).lock()).await?;
+    guard.commit(value.to_vec()).await
+}
+
+async fn assert_value(client: &Client, name: &str, expected: &[u8]) {
+    let value = client.value_mutex(name).get().await.unwrap();
+    assert!(value.as_deref() == Some(expected), "{name} has changed");
+}
+
+/// Returns the lock file for the hash tag `x`.
+fn lock_file(disk: &Tmpfs) -> PathBuf {
+    let prefix = disk.store_dir().join("x-").display().to_string();
+    let is_match = |path: &PathBuf| path.display().to_string().starts_with(&prefix);
+    disk.store_files().into_iter().find(is_match).unwrap()
+}
+
+fn file_len(disk: &Tmpfs) -> u64 {
+    lock_file(disk).metadata().unwrap().len()
+}
+
+#[track_caller]
+fn assert_refused<T: Debug>(result: Result<T, Error>, disk: &Tmpfs, cause: &str) {
+    let error = result.unwrap_err();
+    assert!(matches!(error, Error::Unavailable { .. }), "{error:?}");
+    assert!(!error.outcome_is_unknown(), "{error:?}");
+    let (message, dir) = (error.to_string(), disk.store_dir());
+    assert!(message.contains(cause), "{message}");
+    assert!(message.contains(dir.to_str().unwrap()), "{message}");
+}
+
+#[tokio::test]
+async fn a_value_that_does_not_fit_is_refused_and_the_store_keeps_working() {
+    isolated_with_mounts(async {
+        let (disk, mut random) = (Tmpfs::mount(5), Random::seeded("values"));
+        let client = Client::connect(&disk.url()).await.unwrap();
+        let [first, second] = [800_000, 900_000].map(|len| random_bytes(&mut random, len));
+        commit(&client, "x", &first).await.unwrap();
+        commit(&client, "x", &second).await.unwrap();
+        let impatient = connect(&disk).await;
+        assert_refused(commit(&impatient, "y", &first).await, &disk, FULL);
+        assert_value(&client, "x", &second).await;
+        let other = client.mutex("other").lock().await.unwrap();
+        other.release().await.unwrap();
+        commit(&client, "x", b"1").await.unwrap();
+        assert_eq!(file_len(&disk), BLOCK_LEN);
+        commit(&client, "y", &first).await.unwrap();
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn a_refused_commit_keeps_the_old_value_and_frees_the_lock_and_the_space() {
+    isolated_with_mounts(async {
+        let disk = Tmpfs::mount(1);
+        let client = connect(&disk).await;
+        commit(&client, "x", b"old").await.unwrap();
+        assert_refused(
+            commit(&client, "x", &vec![b'a'; 600_000]).await,
+            &disk,
+            FULL,
+        );
+        let guard = step("the lock", client.value_mutex("x").lock()).await;
+        let guard = guard.unwrap();
+        assert_eq!(guard.value().unwrap(), b"old");
+        assert!(guard.was_abandoned());
+        assert!(file_len(&disk) <= 2 * BLOCK_LEN);
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn a_new_client_deletes_a_value_that_has_grown_until_the_disk_was_full() {
+    isolated_with_mounts(async {
+        let disk = Tmpfs::mount(1);
+        for name in ["x".to_owned(), format!("{{x}}{}", "n".repeat(1_000))] {
+            let client = connect(&disk).await;
+            let mut guard = client.value_mutex(&name).lock().await.unwrap();
+            let mut value = vec![b'a'; 20_000];
+            guard.store(value.clone()).await.unwrap();
+            disk.fill();
+            while guard.store(value.clone()).await.is_ok() {
+                value.extend([b'a'; 20]);
+            }
+            guard.release().await.unwrap();
+            disk.fill();
+
+            let operator = connect(&disk).await;
+            assert_value(&operator, &name, &value[20..]).await;
+            let mutex = operator.value_mutex(&name).fenced();
+            let mut guard = mutex.try_lock().await.unwrap().unwrap();
+            let before = file_len(&disk);
+            guard.clear().await.unwrap();
+            guard.release().await.unwrap();
+            assert!(file_len(&disk) < before - 30_000);
+            disk.free();
+        }
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn releases_that_lengthen_a_record_work_after_acquires_were_refused() {
+    isolated_with_mounts(async {
+        let disk = Tmpfs::mount(1);
+        let client = connect(&disk).await;
+        let minimum = client.mutex("{x}minimum").min_hold(LONG).lock().await;
+        let (run, job_guard) = (client.job("{x}job", LONG).try_start().await.unwrap()).unwrap();
+        let semaphore = client.semaphore("{x}semaphore");
+        semaphore.try_set_permits(0).await.unwrap();
+        let mut guards = vec![];
+        disk.fill();
+        // A lock with a minimum hold time needs no hold file, so only the lock file limits these.
+        let refused = loop {
+            let mutex = client.mutex(&format!("{{x}}{}", guards.len()));
+            match mutex.min_hold(LONG).try_lock().await {
+                Ok(guard) => guards.push(guard.unwrap()),
+                refused => break refused,
+            }
+        };
+        assert_refused(refused, &disk, FULL);
+        connect(&disk)
+            .await
+            .semaphore("{x}semaphore")
+            .release()
+            .await
+            .unwrap();
+        run.finish(RunOutcome::Succeeded).await.unwrap();
+        minimum.unwrap().release().await.unwrap();
+        job_guard.release().await.unwrap();
+        assert_eq!(semaphore.available_permits().await.unwrap(), 1);
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn a_full_disk_renews_locks_and_wakes_waiters() {
+    isolated_with_mounts(async {
+        let disk = Tmpfs::mount(1);
+        let (client, other) = (connect(&disk).await, connect(&disk).await);
+        commit(&client, "x", b"value").await.unwrap();
+        disk.fill();
+        assert_refused(client.mutex("new").try_lock().await, &disk, FULL);
+        let guard = client.mutex("x").ttl(TTL).lock().await.unwrap();
+        let waiter = tokio::spawn(async move { other.mutex("x").lock().await });
+        assert_outlasts_ttl(&guard.lease()).await;
+        assert!(!waiter.is_finished());
+        guard.release().await.unwrap();
+        let next = step("the waiter", waiter).await.unwrap().unwrap();
+        next.release().await.unwrap();
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn a_lock_acquired_on_a_full_disk_ends_with_its_process() {
+    isolated_with_mounts(async {
+        let disk = Tmpfs::mount(1);
+        let client = connect(&disk).await;
+        commit(&client, "x", b"value").await.unwrap();
+        disk.fill();
+        let mut holder = HolderProcess::spawn(env!("CARGO_BIN_EXE_holder"), &disk.url(), "x", &[]);
+        holder.held().await;
+        assert!(client.mutex("x").try_lock().await.unwrap().is_none());
+        holder.kill().await;
+        assert!(client.mutex("x").try_lock().await.unwrap().is_some());
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn only_a_lock_with_a_value_gets_an_empty_hold_file_and_a_renewal_completes_it() {
+    isolated_with_mounts(async {
+        let disk = Tmpfs::mount(1);
+        let client = connect(&disk).await;
+        commit(&client, "x", b"value").await.unwrap();
+        disk.fill();
+        assert_refused(client.mutex("{x}other").try_lock().await, &disk, FULL);
+        let guard = client.mutex("x").ttl(TTL).lock().await.unwrap();
+        let path = disk
+            .store_dir()
+            .join("holds")
+            .join(guard.hold_id().as_str());
+        assert_eq!(fs::read(&path).unwrap(), b"");
+        disk.free();
+        let is_complete = async || fs::read(&path).unwrap().starts_with(b"renewed");
+        eventually("a renewal writes the hold file", is_complete).await;
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn a_hand_over_on_a_full_disk_releases_only_a_lock_that_is_not_shared() {
+    isolated_with_mounts(async {
+        let disk = Tmpfs::mount(1);
+        let client = connect(&disk).await;
+        commit(&client, "x", b"value").await.unwrap();
+        disk.fill();
+        let mutex = client.mutex("x").ttl(LONG);
+        assert!(!mutex.lock().await.unwrap().hand_over().await.unwrap());
+        assert!(!mutex.is_locked().await.unwrap());
+        disk.fill();
+        let guard = mutex.lock().await.unwrap();
+        let _inherited = guard.hold_file().unwrap();
+        assert!(guard.hand_over().await.unwrap());
+        assert!(mutex.is_locked().await.unwrap());
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn a_sweep_frees_the_space_of_an_expired_value() {
+    isolated_with_mounts(async {
+        let disk = Tmpfs::mount(1);
+        let client = connect(&disk).await;
+        // The token outlasts the value, so the file is not simply removed.
+        let mutex = client.value_mutex("x").fenced();
+        let guard = mutex.value_ttl(Duration::from_millis(200)).lock().await;
+        guard.unwrap().commit(vec![b'a'; 50_000]).await.unwrap();
+        disk.fill();
+        let has_shrunk = async || {
+            connect(&disk).await.close().await;
+            file_len(&disk) == BLOCK_LEN
+        };
+        eventually("the sweep of a new client shrinks the file", has_shrunk).await;
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn a_read_only_disk_refuses_requests_and_changes_nothing() {
+    isolated_with_mounts(async {
+        let disk = Tmpfs::mount(1);
+        let running = connect(&disk).await;
+        commit(&running, "x", b"value").await.unwrap();
+        let before = fs::read(lock_file(&disk)).unwrap();
+        disk.remount_read_only();
+        for client in [running, connect(&disk).await] {
+            let (mutex, counter) = (client.mutex("x"), client.counter("new"));
+            let (locked, added) = tokio::join!(mutex.try_lock(), counter.fetch_add(1));
+            assert_refused(locked, &disk, READ_ONLY);
+            assert_refused(added, &disk, READ_ONLY);
+        }
+        assert_eq!(fs::read(lock_file(&disk)).unwrap(), before);
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn a_holder_loses_its_lock_when_the_disk_becomes_read_only() {
+    isolated_with_mounts(async {
+        let disk = Tmpfs::mount(1);
+        let client = connect(&disk).await;
+        let short = client.mutex("short").ttl(TTL).lock().await.unwrap();
+        let long = client.mutex("long").ttl(LONG).lock().await.unwrap();
+        disk.cover_read_only();
+        assert_refused(long.release().await, &disk, READ_ONLY);
+        step("the loss", short.lost()).await;
+    })
+    .await;
 }
 
 #[tokio::test]
@@ -26,7 +307,7 @@ async fn a_full_disk_rejects_new_locks_and_keeps_held_ones() {
         let builder = || Client::builder().call_timeout(REPLY_TIMEOUT);
         let client = builder().connect(&url).await.unwrap();
         let other = builder().connect(&url).await.unwrap();
-        let holds = || std::fs::read_dir(dir.path().join("locks/holds")).unwrap();
+        let holds = || fs::read_dir(dir.path().join("locks/holds")).unwrap();
         let mut guards = vec![];
         limit_file_size(Some(4_096));
         let refused = loop {
@@ -47,22 +328,14 @@ async fn a_full_disk_rejects_new_locks_and_keeps_held_ones() {
             guards.len(),
             "the failed acquire left a file"
         );
-        // A release may need disk space too. If it fails, the reaper retries it.
-        let released = guards.pop().unwrap().release().await;
-        let acceptable = released
-            .as_ref()
-            .map_or_else(Error::is_retryable, |()| true);
-        assert!(acceptable, "{released:?}");
-        limit_file_size(None);
-        let freed = async || other.list("*").await.unwrap().len() == guards.len();
-        eventually("the lock is released", freed).await;
-        let next = client.mutex("{x}next").try_lock().await.unwrap();
-        guards.extend(next);
+        guards.pop().unwrap().release().await.unwrap();
+        assert_eq!(other.list("*").await.unwrap().len(), guards.len());
         for guard in guards {
             guard.release().await.unwrap();
         }
         assert_eq!(other.list("*").await.unwrap(), []);
         assert_eq!(holds().count(), 0);
+        limit_file_size(None);
     })
     .await;
 }

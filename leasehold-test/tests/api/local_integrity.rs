@@ -76,7 +76,10 @@ const CORRUPTIONS: [(&str, Corruption); 7] = [
         file.truncate(DESCRIPTOR_SIZE + 8);
     }),
     ("missing state", |file| file.truncate(2 * DESCRIPTOR_SIZE)),
-    ("truncated state", |file| file.truncate(file.len() - 1)),
+    ("truncated state", |file| {
+        let (_, state) = newest(file);
+        file.truncate(state + 8);
+    }),
     ("corrupt state", |file| {
         let (_, state) = newest(file);
         flip(file, state + 8);

@@ -374,7 +374,8 @@ impl<S: Side> Guard<S> {
     ///
     /// Returns `true` if another process has the [hold file] open, in which case the lock stays
     /// held until that process closes it. Otherwise, behaves like [`release`](Self::release) and
-    /// returns `false`.
+    /// returns `false`. On a [full disk](crate::manual::choosing#a-full-or-read-only-disk), a
+    /// transferred lock may last only until its TTL expires.
     ///
     /// # Errors
     ///

@@ -5,15 +5,15 @@ use std::fs::{self, OpenOptions, Permissions, TryLockError};
 use std::io::{self, Read};
 use std::os::unix::fs::{FileExt, OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
 use super::dir::FILE_MODE;
-use super::format::Header;
+use super::format::{Header, Plan};
 use super::reserve::TransientFile;
-use super::sys::{io_error, is_at};
+use super::space::{Contents, Space};
+use super::sys::{io_error, is_at, is_full};
 use crate::error::{Error, Result};
 use crate::model::Timestamp;
 use crate::op::Keyspace;
@@ -85,6 +85,27 @@ impl Record {
         })
     }
 
+    fn encode(&self) -> Result<Vec<u8>> {
+        let mut payload =
+            serde_json::to_vec(self).map_err(|error| Error::protocol(error.to_string()))?;
+        if self.uses_floor {
+            payload.push(b'\n');
+        }
+        Ok(payload)
+    }
+
+    /// Returns `true` if committing this record would truncate the file at `path`.
+    pub(super) fn would_shrink(&self, path: &Path) -> bool {
+        let file_len = fs::metadata(path).map_or(0, |metadata| metadata.len());
+        let file_len = usize::try_from(file_len).unwrap_or(usize::MAX);
+        self.encode()
+            .is_ok_and(|payload| Space::new(&self.state, payload.len()).is_exceeded_by(file_len))
+    }
+
+    fn contents(&self, payload: &[u8]) -> Contents {
+        Contents::new(&self.state, &self.waiters, payload.len())
+    }
+
     pub(super) fn is_empty(&self) -> bool {
         self.state.is_empty() && self.waiters.is_empty()
     }
@@ -151,7 +172,7 @@ pub(super) fn is_lock_file(name: &str) -> bool {
 pub(super) struct LockedFile {
     path: PathBuf,
     file: TransientFile,
-    bytes: Vec<u8>,
+    payload: Vec<u8>,
     header: Header,
 }
 
@@ -178,6 +199,13 @@ impl CommitError {
         let (Self::NotWritten(error) | Self::Unknown(error)) = self;
         error
     }
+}
+
+/// The step at which a write failed.
+enum WriteError {
+    /// The file still contains the old record, and can be written again.
+    Payload(io::Error),
+    Descriptor(io::Error),
 }
 
 impl LockedFile {
@@ -253,13 +281,13 @@ impl LockedFile {
         Ok(Self {
             path: path.to_owned(),
             file,
-            bytes,
+            payload: header.payload(&bytes).to_vec(),
             header,
         })
     }
 
     pub(super) fn read_record(&self, boot_id: &str) -> Result<Record> {
-        Record::decode(self.payload(), boot_id).map_err(|error| with_path(&self.path, error))
+        Record::decode(&self.payload, boot_id).map_err(|error| with_path(&self.path, error))
     }
 
     pub(super) fn path(&self) -> &Path {
@@ -268,50 +296,100 @@ impl LockedFile {
 
     /// Writes `record` if it changed, or removes the file if `record` is empty. Returns the
     /// resulting generation, which is 0 for a removed file.
-    pub(super) fn commit(self, record: &Record) -> Result<u64, CommitError> {
+    pub(super) fn commit(mut self, record: &Record) -> Result<u64, CommitError> {
         // If the removal fails, write the empty record instead.
         if record.is_empty() && fs::remove_file(&self.path).is_ok() {
             return Ok(0);
         }
-        let mut payload = serde_json::to_vec(record)
-            .map_err(|error| CommitError::NotWritten(Error::protocol(error.to_string())))?;
-        if record.uses_floor {
-            payload.push(b'\n');
+        let payload = record.encode().map_err(CommitError::NotWritten)?;
+        let space = Space::new(&record.state, payload.len());
+        if payload != self.payload {
+            let mut written = self.replace(&payload, space.preferred_len());
+            if matches!(&written, Err(WriteError::Payload(error)) if is_full(error)) {
+                let old = self.read_record(&record.boot_id);
+                let old = old.map_err(CommitError::NotWritten)?;
+                let (old, new) = (old.contents(&self.payload), record.contents(&payload));
+                written = self.replace(&payload, space.required_len(old, new));
+            }
+            match written {
+                Ok(()) => self.payload = payload,
+                Err(error) => return Err(self.fail(error)),
+            }
         }
-        if payload == self.payload() {
-            return Ok(self.header.generation);
+        if space.is_exceeded_by(self.header.file_len) {
+            // The record is committed either way, and the next commit tries again.
+            let _ = self.shrink(space.preferred_len());
         }
-        let [(payload_offset, body), (descriptor_offset, descriptor)] =
-            self.header.plan_writes(&payload);
-        self.write(payload_offset, &body)
-            .map_err(|error| CommitError::NotWritten(file_error(&self.path, error)))?;
-        self.write(descriptor_offset, &descriptor)
-            .map_err(|error| {
-                CommitError::Unknown(Error::Unavailable {
-                    message: format!("{}: {error}", self.path.display()),
-                    source: Some(Arc::new(error)),
-                    outcome_unknown: true,
-                })
-            })?;
-        Ok(self.header.generation.max(1) + 1)
+        Ok(self.header.generation)
     }
 
     /// Unlocks the file without writing, and removes it if it has never had a record.
     pub(super) fn abort(self, error: Error) -> CommitError {
-        if self.payload().is_empty() {
+        if self.payload.is_empty() {
             let _ = fs::remove_file(&self.path);
         }
         CommitError::NotWritten(error)
     }
 
-    fn write(&self, offset: usize, bytes: &[u8]) -> io::Result<()> {
-        let offset = u64::try_from(offset).unwrap_or(u64::MAX);
-        self.file.write_all_at(bytes, offset)
+    fn fail(self, error: WriteError) -> CommitError {
+        match error {
+            WriteError::Payload(error) => {
+                let error = file_error(&self.path, error);
+                self.abort(error)
+            }
+            WriteError::Descriptor(error) => {
+                CommitError::Unknown(file_error(&self.path, error).with_unknown_outcome())
+            }
+        }
     }
 
-    fn payload(&self) -> &[u8] {
-        self.header.payload(&self.bytes)
+    /// Replaces the payload, and extends the file to at least `min_file_len`.
+    fn replace(&mut self, payload: &[u8], min_file_len: usize) -> Result<(), WriteError> {
+        if self.header.len_after(payload.len(), min_file_len) > self.header.file_len {
+            // Otherwise the current payload would split the free space in two.
+            self.move_to_front()?;
+        }
+        self.write(self.header.plan_writes(payload, min_file_len))
     }
+
+    /// Truncates the file to `file_len`, or as close to it as the payload allows.
+    fn shrink(&mut self, file_len: usize) -> Result<(), WriteError> {
+        self.move_to_front()?;
+        let file_len = file_len.max(self.header.payload_end());
+        self.truncate(file_len).map_err(WriteError::Payload)
+    }
+
+    /// Writes the current payload again at the front of the file, if there is room.
+    fn move_to_front(&mut self) -> Result<(), WriteError> {
+        if self.payload.is_empty() || !self.header.fits_in_front(self.payload.len()) {
+            return Ok(());
+        }
+        self.write(self.header.plan_writes(&self.payload, 0))
+    }
+
+    fn write(&mut self, plan: Plan) -> Result<(), WriteError> {
+        let [(payload_offset, body), (descriptor_offset, descriptor)] = plan.writes;
+        if let Err(error) = self.file.write_all_at(&body, to_u64(payload_offset)) {
+            // A partial write may have taken all the space that other files could use.
+            let _ = self.truncate(self.header.file_len);
+            return Err(WriteError::Payload(error));
+        }
+        self.file
+            .write_all_at(&descriptor, to_u64(descriptor_offset))
+            .map_err(WriteError::Descriptor)?;
+        self.header = plan.header;
+        Ok(())
+    }
+
+    fn truncate(&mut self, file_len: usize) -> io::Result<()> {
+        self.file.set_len(to_u64(file_len))?;
+        self.header.file_len = file_len;
+        Ok(())
+    }
+}
+
+fn to_u64(offset: usize) -> u64 {
+    u64::try_from(offset).unwrap_or(u64::MAX)
 }
 
 fn open(path: &Path, create: bool) -> Result<Option<TransientFile>> {
@@ -410,6 +488,29 @@ mod tests {
         let after = lock_now(&path).read_record("another").unwrap();
         assert_eq!(after.state.names().collect::<Vec<_>>(), ["s"]);
         assert_eq!(after.state.text("s").unwrap(), Some("5"));
+    }
+
+    #[test]
+    fn file_without_a_reserve_is_resized_for_its_record() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("a-00000000");
+        let mut record = sample_record(&lock_now(&path), "boot");
+        // An older client leaves its record at the front, in the middle or at the end.
+        for (payload_end, file_len) in [(0, 0), (0, 90_000), (40_000, 90_000), (90_000, 90_000)] {
+            let header = Header::parse(&[]).unwrap();
+            let plan = header.plan_writes(&record.encode().unwrap(), payload_end);
+            let [(_, mut bytes), (_, descriptor)] = plan.writes;
+            bytes[..descriptor.len()].copy_from_slice(&descriptor);
+            bytes.resize(bytes.len().max(file_len), b'x');
+            fs::write(&path, bytes).unwrap();
+            record
+                .state
+                .set_field("key", &format!("{payload_end}-{file_len}"), 1)
+                .unwrap();
+            lock_now(&path).commit(&record).unwrap();
+            assert_eq!(lock_now(&path).read_record("boot").unwrap(), record);
+            assert_eq!(fs::metadata(&path).unwrap().len(), 4096);
+        }
     }
 
     #[test]

@@ -3,6 +3,9 @@
 //! The file starts with two 32-byte descriptors, each of which points to a payload. A writer stores
 //! the new payload where it does not overlap the current one, then overwrites the older descriptor
 //! to point to it.
+//!
+//! Payloads alternate between the front and the end of the file, so that the free space is in one
+//! piece. Readers accept any offset: older clients write directly behind the current payload.
 
 use std::ops::Range;
 
@@ -23,10 +26,21 @@ pub(super) struct Header {
     pub(super) generation: u64,
     /// The byte range of the current payload. Empty if the file has never had one.
     payload: Range<usize>,
+    pub(super) file_len: usize,
 }
 
-/// Offsets and the bytes to write there, in order.
-pub(super) type Writes = [(usize, Vec<u8>); 2];
+/// The writes that replace a file's payload.
+pub(super) struct Plan {
+    /// Offsets and the bytes to write there, in order. Only the second changes what a reader sees.
+    pub(super) writes: [(usize, Vec<u8>); 2],
+    /// The header after both writes.
+    pub(super) header: Header,
+}
+
+/// Returns the length of a file in which payloads of `payload_len` can replace one another.
+pub(super) fn file_len_for(payload_len: usize) -> usize {
+    HEADER_LEN + 2 * payload_len
+}
 
 #[derive(Clone, Copy)]
 struct Descriptor {
@@ -47,6 +61,7 @@ impl Header {
                 newest: None,
                 generation: 0,
                 payload: HEADER_LEN..HEADER_LEN,
+                file_len: bytes.len(),
             });
         }
         let found = [
@@ -82,6 +97,7 @@ impl Header {
             newest: Some(index),
             generation: newest.generation,
             payload,
+            file_len: bytes.len(),
         })
     }
 
@@ -90,28 +106,58 @@ impl Header {
         bytes.get(self.payload.clone()).unwrap_or_default()
     }
 
-    /// Returns the writes that replace the current payload with `payload`.
-    pub(super) fn plan_writes(&self, payload: &[u8]) -> Writes {
-        let offset = if payload.len() <= self.payload.start - HEADER_LEN {
+    /// Returns the offset at which the current payload ends. The file can be truncated to it.
+    pub(super) fn payload_end(&self) -> usize {
+        self.payload.end
+    }
+
+    /// Returns `true` if there is room for `payload_len` bytes before the current payload.
+    pub(super) fn fits_in_front(&self, payload_len: usize) -> bool {
+        payload_len <= self.payload.start - HEADER_LEN
+    }
+
+    /// Returns the file's length after [`Self::plan_writes`].
+    pub(super) fn len_after(&self, payload_len: usize, min_file_len: usize) -> usize {
+        if min_file_len <= self.file_len && self.fits_in_front(payload_len) {
+            self.file_len.max(HEADER_LEN)
+        } else {
+            let end = self.payload.end + payload_len;
+            end.max(self.file_len).max(min_file_len)
+        }
+    }
+
+    /// Returns the writes that replace the current payload with `payload`, and extend the file to
+    /// at least `min_file_len`.
+    pub(super) fn plan_writes(&self, payload: &[u8], min_file_len: usize) -> Plan {
+        let file_len = self.len_after(payload.len(), min_file_len);
+        let offset = if file_len == self.file_len && self.fits_in_front(payload.len()) {
             HEADER_LEN
         } else {
-            self.payload.end
+            file_len - payload.len()
         };
+        let (index, start, mut body) = match self.newest {
+            Some(newest) => (1 - newest, offset.min(self.file_len), vec![]),
+            // Write the header with the payload, so that a partial write is not mistaken for
+            // another application's file.
+            None => (0, 0, initial_header().to_vec()),
+        };
+        // Fill the gap with zeros, because a hole would reserve no disk space.
+        body.resize(offset - start, 0);
+        body.extend_from_slice(payload);
         let descriptor = Descriptor {
-            generation: self.generation.max(1) + 1,
+            generation: self.generation.max(1).saturating_add(1),
             offset,
             length: payload.len(),
             crc: crc32fast::hash(payload),
         };
-        let descriptor = descriptor.encode();
-        match self.newest {
-            Some(newest) => [
-                (offset, payload.to_vec()),
-                ((1 - newest) * DESCRIPTOR_LEN, descriptor),
-            ],
-            // Write the header with the payload, so that a partial write is not mistaken for
-            // another application's file.
-            None => [(0, [&initial_header(), payload].concat()), (0, descriptor)],
+        Plan {
+            writes: [(start, body), (index * DESCRIPTOR_LEN, descriptor.encode())],
+            header: Self {
+                newest: Some(index),
+                generation: descriptor.generation,
+                payload: offset..offset + payload.len(),
+                file_len,
+            },
         }
     }
 }
@@ -183,10 +229,18 @@ mod tests {
         bytes[offset..offset + part.len()].copy_from_slice(part);
     }
 
-    fn write(bytes: &mut Vec<u8>, payload: &[u8]) {
-        for (offset, part) in Header::parse(bytes).unwrap().plan_writes(payload) {
+    fn plan(bytes: &[u8], payload: &[u8], min_file_len: usize) -> Plan {
+        let header = Header::parse(bytes).unwrap();
+        header.plan_writes(payload, min_file_len)
+    }
+
+    fn write(bytes: &mut Vec<u8>, payload: &[u8], min_file_len: usize) {
+        let plan = plan(bytes, payload, min_file_len);
+        for (offset, part) in plan.writes {
+            assert!(offset <= bytes.len(), "the write leaves a hole");
             write_at(bytes, offset, &part);
         }
+        assert_eq!(Header::parse(bytes).unwrap(), plan.header);
     }
 
     fn payload(bytes: &[u8]) -> Result<Vec<u8>> {
@@ -199,7 +253,7 @@ mod tests {
         let mut all = vec![];
         for length in [10, 30, 31, 5, 200, 199, 64, 0, 1] {
             let current = vec![u8::try_from(length).unwrap(); length];
-            write(&mut bytes, &current);
+            write(&mut bytes, &current, file_len_for(length));
             all.push((bytes.clone(), current.clone(), previous));
             previous = current;
         }
@@ -215,12 +269,23 @@ mod tests {
     }
 
     #[test]
+    fn payloads_within_the_reserve_do_not_extend_the_file() {
+        let mut bytes = vec![];
+        write(&mut bytes, &[1; 10], file_len_for(100));
+        for length in [20, 100, 100, 1, 99, 100, 50, 51, 100] {
+            write(&mut bytes, &vec![2; length], 0);
+            assert_eq!(bytes.len(), file_len_for(100));
+        }
+    }
+
+    #[test]
     fn torn_write_leaves_the_old_or_new_payload() {
         let mut starts = snapshots();
         starts.push((vec![], vec![], vec![]));
         for (bytes, old, _) in starts {
-            for new in [vec![7; 3], vec![8; 50], vec![9; 500]] {
-                let writes = Header::parse(&bytes).unwrap().plan_writes(&new);
+            let payloads = [vec![7; 3], vec![8; 50], vec![9; 500], old.clone()];
+            for (new, min_file_len) in payloads.iter().flat_map(|new| [(new, 0), (new, 700)]) {
+                let writes = plan(&bytes, new, min_file_len).writes;
                 let mut written = bytes.clone();
                 for (index, (offset, part)) in writes.iter().enumerate() {
                     for done in 0..part.len() {
@@ -230,7 +295,7 @@ mod tests {
                     }
                     write_at(&mut written, *offset, part);
                 }
-                assert_eq!(payload(&written).unwrap(), new);
+                assert_eq!(&payload(&written).unwrap(), new);
             }
         }
     }
@@ -238,14 +303,14 @@ mod tests {
     #[test]
     fn write_succeeds_after_a_torn_write() {
         for (bytes, _, _) in snapshots() {
-            let writes = Header::parse(&bytes).unwrap().plan_writes(&[1; 40]);
+            let writes = plan(&bytes, &[1; 40], 700).writes;
             for (torn, (offset, part)) in writes.iter().enumerate() {
                 let mut bytes = bytes.clone();
                 for (offset, part) in &writes[..torn] {
                     write_at(&mut bytes, *offset, part);
                 }
                 write_at(&mut bytes, *offset, &part[..part.len() / 2]);
-                write(&mut bytes, &[2; 41]);
+                write(&mut bytes, &[2; 41], 0);
                 assert_eq!(payload(&bytes).unwrap(), [2; 41]);
             }
         }

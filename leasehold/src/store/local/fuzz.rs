@@ -1,7 +1,7 @@
 //! The fuzz targets for lock files and hold files.
 
 use super::file::Record;
-use super::format::Header;
+use super::format::{Header, file_len_for};
 use super::hold::{HoldFileState, release_dead_hold};
 use super::tokens;
 use crate::model::{Name, Now};
@@ -49,7 +49,10 @@ fn check_write(mut bytes: Vec<u8>) {
 }
 
 fn write(bytes: &mut Vec<u8>, header: &Header, payload: &[u8]) {
-    for (offset, part) in header.plan_writes(payload) {
+    for (offset, part) in header
+        .plan_writes(payload, file_len_for(payload.len()))
+        .writes
+    {
         write_at(bytes, offset, &part);
     }
 }

@@ -3,6 +3,9 @@
 //! The holder keeps an OS lock on the file. The kernel releases that lock when the last process
 //! with the descriptor exits, so other processes can detect a dead holder without waiting for a
 //! TTL.
+//!
+//! Deleting a value needs its lock, so on a full disk such a lock is granted with an empty hold
+//! file. Older clients also read that as a fixed lease, which only its holder can renew.
 
 use std::collections::{BTreeSet, HashMap};
 use std::fs::{self, File, FileTimes, OpenOptions, TryLockError};
@@ -16,7 +19,8 @@ use std::time::{Duration, UNIX_EPOCH};
 use super::dir::{self, FILE_MODE};
 use super::file::is_lock_file;
 use super::reserve::{self, Standby, TransientFile};
-use super::sys::{io_error, is_at, is_exhausted};
+use super::space;
+use super::sys::{io_error, is_at, is_exhausted, is_full};
 use crate::error::{Error, Result};
 use crate::model::{HoldId, LeaseTerm, Name, Now, Ttl};
 use crate::op::keyspace::Value;
@@ -139,7 +143,7 @@ impl HoldFiles {
         let keys: BTreeSet<_> = keys.iter().collect();
         for key in keys {
             for hold in state.holds(key).iter().filter_map(|id| self.find_own(id)) {
-                match hold.sync(lock_file, now) {
+                match hold.sync(lock_file, || space::has_value(state, key), now) {
                     Ok(true) => created.push(hold),
                     Ok(false) => {}
                     Err(error) => {
@@ -262,20 +266,18 @@ pub(super) fn read_stale(path: &Path) -> Option<StaleHoldFile> {
     Some(StaleHoldFile { lock_file })
 }
 
+fn is_empty(file: &File) -> bool {
+    file.metadata().is_ok_and(|metadata| metadata.len() == 0)
+}
+
 /// Locks a new hold file and moves it to `path`. Returns `false` if a concurrent sweep interfered.
-fn lock_and_rename(
-    file: &File,
-    temp_path: &Path,
-    path: &Path,
-    file_state: HoldFileState,
-) -> io::Result<bool> {
+fn lock_and_rename(file: &File, temp_path: &Path, path: &Path) -> io::Result<bool> {
     match file.try_lock() {
         Ok(()) => {}
         // A sweep has locked the file and is about to remove it.
         Err(TryLockError::WouldBlock) => return Ok(false),
         Err(TryLockError::Error(error)) => return Err(error),
     }
-    file_state.write(file)?;
     match fs::rename(temp_path, path) {
         Ok(()) => Ok(is_at(file, path)),
         // A sweep removed the file before we locked it.
@@ -348,13 +350,18 @@ impl HoldFile {
     }
 
     /// Creates the file of a newly granted hold and returns `true`, or protects an existing file
-    /// from cleaners.
-    fn sync(&self, lock_file: &Path, now: Now) -> io::Result<bool> {
+    /// from cleaners. `may_be_empty` decides whether a full disk fails the grant.
+    fn sync(
+        &self,
+        lock_file: &Path,
+        may_be_empty: impl Fn() -> bool,
+        now: Now,
+    ) -> io::Result<bool> {
         let mut phase = self.phase.lock();
         match &mut *phase {
             Phase::Pending => {
                 *phase = Phase::Locked {
-                    file: self.create(lock_file)?,
+                    file: self.create(lock_file, may_be_empty)?,
                     shared: false,
                     refreshed_ms: now.mono_ms,
                     standby: Standby::open(lock_file),
@@ -372,9 +379,12 @@ impl HoldFile {
                 // Failures are harmless: a hold without a file lasts for its TTL. That is also the
                 // safer choice for a shared file, since child processes would not have the new one.
                 if is_at(file, &self.path) {
+                    if is_empty(file) {
+                        let _ = self.write_contents(file, lock_file);
+                    }
                     let time = UNIX_EPOCH + Duration::from_millis(now.epoch_ms);
                     let _ = file.set_times(FileTimes::new().set_accessed(time).set_modified(time));
-                } else if !*shared && let Ok(new) = self.create(lock_file) {
+                } else if !*shared && let Ok(new) = self.create(lock_file, may_be_empty) {
                     *file = new;
                 }
             }
@@ -384,8 +394,7 @@ impl HoldFile {
     }
 
     /// Locks the file before giving it its final name, so that its holder never appears dead.
-    fn create(&self, lock_file: &Path) -> io::Result<File> {
-        let lock_file = lock_file.file_name().unwrap_or_default().as_encoded_bytes();
+    fn create(&self, lock_file: &Path, may_be_empty: impl Fn() -> bool) -> io::Result<File> {
         let mut options = OpenOptions::new();
         options.read(true).write(true).create(true).mode(FILE_MODE);
         for attempt in 0..MAX_CREATE_ATTEMPTS {
@@ -398,9 +407,10 @@ impl HoldFile {
                 }
                 opened => opened?,
             };
-            let renamed = file.write_all_at(lock_file, STATE_LINE_LEN).and_then(|()| {
-                lock_and_rename(&file, Path::new(&temp_path), &self.path, self.file_state())
-            });
+            let renamed = match self.write_contents(&file, lock_file) {
+                Err(error) if !(is_full(&error) && may_be_empty()) => Err(error),
+                Ok(()) | Err(_) => lock_and_rename(&file, Path::new(&temp_path), &self.path),
+            };
             if matches!(renamed, Ok(true)) {
                 return Ok(file);
             }
@@ -410,6 +420,12 @@ impl HoldFile {
         Err(io::Error::other(
             "another process keeps removing the new file",
         ))
+    }
+
+    fn write_contents(&self, file: &File, lock_file: &Path) -> io::Result<()> {
+        let lock_file = lock_file.file_name().unwrap_or_default().as_encoded_bytes();
+        file.write_all_at(lock_file, STATE_LINE_LEN)?;
+        self.file_state().write(file)
     }
 
     /// Duplicates the descriptor for a child process to inherit.
@@ -448,7 +464,7 @@ impl HoldFile {
             ..self.file_state()
         };
         if transferring.write(file).is_err() {
-            return false;
+            return self.transfer_unmarked(&mut phase);
         }
         *phase = Phase::Unlocked;
         let reopened =
@@ -479,6 +495,29 @@ impl HoldFile {
             }
             Ok(()) | Err(TryLockError::Error(_)) => false,
         }
+    }
+
+    /// Transfers a hold whose file cannot be written. Removing the file also keeps the close from
+    /// looking like a crash, but the hold then lasts exactly until its TTL expires.
+    fn transfer_unmarked(&self, phase: &mut Phase) -> bool {
+        let Ok(reopened) = TransientFile::open(&self.path, OpenOptions::new().read(true)) else {
+            return false;
+        };
+        if fs::remove_file(&self.path).is_err() {
+            return false;
+        }
+        *phase = Phase::Closed;
+        let is_shared = matches!(reopened.try_lock_shared(), Err(TryLockError::WouldBlock));
+        if is_shared {
+            log!(
+                warn,
+                local_store_failed,
+                "cannot write to a transferred hold file, so the lock will expire after its TTL, \
+                 even if its holder is still running",
+                file = self.path.display()
+            );
+        }
+        is_shared
     }
 
     /// Removes the file, after which only the TTL applies to the hold.

@@ -3,7 +3,8 @@
 //! The keys of each hash tag are stored in a small file that is updated under an OS lock
 //! ([`mod@file`], [`mod@format`]). Each hold is tied to its process by an OS lock on a separate
 //! file ([`hold`]). Waiters are woken by datagrams ([`notify`]), and also poll to detect dead
-//! holders ([`shared`]). Unused files are removed by [`sweep`].
+//! holders ([`shared`]). Unused files are removed by [`sweep`]. Each file reserves the disk
+//! space that its releases and deletes need ([`space`]).
 //!
 //! An update costs time in proportion to the size of its file, so concurrent requests share one
 //! ([`batch`]), and idempotency keys do not accumulate in it ([`results`]).
@@ -21,6 +22,7 @@ mod notify;
 mod reserve;
 mod results;
 mod shared;
+mod space;
 mod subscriptions;
 mod sweep;
 mod sys;
@@ -318,6 +320,11 @@ impl LocalStore {
         let mut results = Keyspace::default();
         for key in &result_keys {
             results.copy_from(state, key);
+        }
+        // Such requests changed nothing, like the delete of a missing name. A file for their
+        // idempotency keys would only make them fail on a full disk.
+        if !existed && *state == results {
+            *state = Keyspace::default();
         }
         let exists = !state.is_empty();
         let commit = || shared.commit(locked, record, &dead);

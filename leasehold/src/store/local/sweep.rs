@@ -198,7 +198,8 @@ impl Sweeper {
         // blocks every user of that file.
         if let Ok(Some(mut record)) = Record::peek(path, &self.shared.boot_id) {
             let pruned = self.prune(&mut record, drop_tokens)?;
-            if !record.is_empty() && pruned.dead.is_empty() && pruned.highest_token.is_none() {
+            let has_pruned = !pruned.dead.is_empty() || pruned.highest_token.is_some();
+            if !record.is_empty() && !has_pruned && !record.would_shrink(path) {
                 return Ok(Visit::Kept);
             }
         }

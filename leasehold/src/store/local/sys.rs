@@ -21,7 +21,11 @@ pub(super) fn is_at(file: &File, path: &Path) -> bool {
 
 /// Wraps an I/O error that occurred before anything was modified.
 pub(super) fn io_error(context: &str, error: io::Error) -> Error {
-    let hint = fd_limit_hint(&error).unwrap_or_default();
+    let hint = if is_full(&error) {
+        "; the local store is full: free space on its file system, or delete values".to_owned()
+    } else {
+        fd_limit_hint(&error).unwrap_or_default()
+    };
     Error::Unavailable {
         message: format!("{context}: {error}{hint}"),
         source: Some(Arc::new(error)),
@@ -33,6 +37,12 @@ pub(super) fn io_error(context: &str, error: io::Error) -> Error {
 pub(super) fn is_exhausted(error: &io::Error) -> bool {
     let errno = Errno::from_io_error(error);
     errno == Some(Errno::MFILE) || errno == Some(Errno::NFILE)
+}
+
+/// Returns `true` if the file system, a quota or the limit on file sizes leaves no room to write.
+pub(super) fn is_full(error: &io::Error) -> bool {
+    use io::ErrorKind::{FileTooLarge, QuotaExceeded, StorageFull};
+    matches!(error.kind(), StorageFull | QuotaExceeded | FileTooLarge)
 }
 
 /// Returns the descriptor limit of the process, if it has one.

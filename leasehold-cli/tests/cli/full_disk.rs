@@ -1,0 +1,47 @@
+//! The local store on a full or read-only tmpfs.
+
+use leasehold_test::{Tmpfs, isolated_with_mounts};
+
+use crate::support::{Fixture, Process, ProcessOutput};
+
+/// Runs `script` in a shell whose `$LEASEHOLD` uses the store on `disk`.
+fn shell(disk: &Tmpfs, script: &str) -> ProcessOutput {
+    let (fixture, mut command) = (Fixture::local(), std::process::Command::new("sh"));
+    fixture.configure(&mut command);
+    command.env("LEASEHOLD_DIR", disk.store_dir());
+    Process::spawn(command.args(["-ec", script])).wait()
+}
+
+fn assert_succeeds(disk: &Tmpfs, script: &str) {
+    let result = shell(disk, script);
+    assert_eq!(result.code, 0, "{script}: {result:?}");
+}
+
+#[tokio::test]
+async fn an_operator_deletes_and_unlocks_on_a_full_disk() {
+    isolated_with_mounts(async {
+        let disk = Tmpfs::mount(1);
+        let setup = "head -c 100000 /dev/zero >value
+            $LEASEHOLD run big -- $LEASEHOLD value big set --stdin <value
+            $LEASEHOLD acquire stuck --lease 1h
+            $LEASEHOLD counter count set 1
+            $LEASEHOLD semaphore slots set 3
+            $LEASEHOLD run --once-per 1d nightly -- true";
+        assert_succeeds(&disk, setup);
+        for command in [
+            "unlock stuck --force",
+            "counter count delete",
+            "semaphore slots delete",
+            "job nightly reset",
+            "run big -- $LEASEHOLD value big delete",
+        ] {
+            disk.fill();
+            assert_succeeds(&disk, &format!("$LEASEHOLD {command}"));
+        }
+        for file in disk.store_files() {
+            assert!(file.metadata().unwrap().len() <= 8_192, "{file:?}");
+        }
+        assert_succeeds(&disk, "$LEASEHOLD run other -- true");
+    })
+    .await;
+}
