@@ -400,9 +400,10 @@ pub(crate) enum Command {
 
     /// Check that the servers are configured safely for locks
     ///
-    /// Checks eviction, persistence, ACLs, replication, failover and clock skew, without changing
-    /// any setting. Exits with 78 if it finds an error, with 1 if the worst finding is a warning,
-    /// and with 0 otherwise.
+    /// Acquires and releases scratch locks, also on the local store. On a server, checks eviction,
+    /// persistence, ACLs, replication, failover and clock skew, without changing any setting. Exits
+    /// with 78 if it finds an error, with 1 if the worst finding is a warning, and with 0
+    /// otherwise.
     ///
     /// It checks every server behind the URL, including replicas, sentinels and cluster nodes. For
     /// a RedLock, it also warns on stderr about each server that does not count toward the quorum

@@ -1,5 +1,7 @@
 //! The local store on a full or read-only tmpfs.
 
+use std::fs;
+
 use leasehold_test::{Tmpfs, isolated_with_mounts};
 
 use crate::support::{Fixture, Process, ProcessOutput};
@@ -42,6 +44,35 @@ async fn an_operator_deletes_and_unlocks_on_a_full_disk() {
             assert!(file.metadata().unwrap().len() <= 8_192, "{file:?}");
         }
         assert_succeeds(&disk, "$LEASEHOLD run other -- true");
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn doctor_leaves_no_files_and_fails_on_a_full_disk() {
+    isolated_with_mounts(async {
+        let disk = Tmpfs::mount(1);
+        assert_succeeds(&disk, "$LEASEHOLD doctor");
+        disk.fill();
+        let result = shell(&disk, "$LEASEHOLD doctor");
+        assert_eq!(result.code, 78, "{result:?}");
+        assert!(result.stdout.contains("No space left"), "{result:?}");
+        assert!(disk.store_files().is_empty());
+        let sockets = fs::read_dir(disk.store_dir().join("w")).unwrap();
+        assert_eq!(sockets.count(), 0);
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn doctor_fails_on_a_read_only_disk() {
+    isolated_with_mounts(async {
+        let disk = Tmpfs::mount(1);
+        assert_succeeds(&disk, "$LEASEHOLD run job -- true");
+        disk.remount_read_only();
+        let result = shell(&disk, "$LEASEHOLD doctor");
+        assert_eq!(result.code, 78, "{result:?}");
+        assert!(result.stdout.contains("Read-only file"), "{result:?}");
     })
     .await;
 }

@@ -5,7 +5,7 @@ use std::fs;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use leasehold::{Client, Error, RunOutcome};
+use leasehold::{Client, Error, Examined, RunOutcome, Severity, Topic};
 use leasehold_test::{
     HolderProcess, LONG, Random, TTL, Tmpfs, assert_outlasts_ttl, eventually, isolated_async,
     isolated_with_mounts, step,
@@ -294,6 +294,35 @@ async fn a_holder_loses_its_lock_when_the_disk_becomes_read_only() {
         disk.cover_read_only();
         assert_refused(long.release().await, &disk, READ_ONLY);
         step("the loss", short.lost()).await;
+    })
+    .await;
+}
+
+#[track_caller]
+fn assert_locking_error(reports: &[Examined], cause: &str, fix: &str) {
+    let finding = &reports[0].findings[0];
+    assert_eq!(finding.severity, Severity::Error, "{reports:?}");
+    assert_eq!(finding.topic, Topic::Locking);
+    assert!(finding.seen.contains(cause), "{finding:?}");
+    assert!(finding.cure.as_ref().unwrap().contains(fix), "{finding:?}");
+}
+
+#[tokio::test]
+async fn examine_reports_a_full_or_read_only_disk_and_leaves_no_files() {
+    isolated_with_mounts(async {
+        let disk = Tmpfs::mount(1);
+        let examine = async || {
+            let builder = Client::builder().call_timeout(REPLY_TIMEOUT);
+            let reports = builder.examine(&disk.url()).await.unwrap();
+            assert_eq!(disk.store_files(), [] as [PathBuf; 0]);
+            reports
+        };
+        assert_eq!(examine().await[0].worst(), Some(Severity::Note));
+        disk.fill();
+        assert_locking_error(&examine().await, FULL, "free space");
+        disk.free();
+        disk.remount_read_only();
+        assert_locking_error(&examine().await, READ_ONLY, "read-write");
     })
     .await;
 }

@@ -129,8 +129,8 @@ impl Client {
 
     /// Checks whether the store is configured safely for locking.
     ///
-    /// On Redis, this acquires, renews and releases scratch locks under the client's prefix, and
-    /// waits for a release notification. The other
+    /// This acquires, renews and releases scratch locks under the client's prefix, and waits for a
+    /// release notification. On Redis, the other
     /// [checks](crate::manual::operations#checking-a-deployment-with-doctor) cover eviction,
     /// persistence, ACL permissions, failover, clock skew and servers that cannot exclude.
     ///

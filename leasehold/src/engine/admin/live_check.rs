@@ -1,7 +1,8 @@
 //! The live check of `examine`: acquires, renews and releases scratch locks as any caller would.
 //!
 //! The store's own checks read settings and try single commands. Only this one shows whether locks
-//! work through the client's handshake, routing, scripts and pub/sub connection.
+//! work through the client's handshake, routing, scripts and pub/sub connection, or in the local
+//! store's directory.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -9,6 +10,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 
+use super::advice::Advice;
 use crate::engine::acquire::acquisition::acquire;
 use crate::engine::base::dispatch::{self, AcquireArgs};
 use crate::engine::base::kind::Kind;
@@ -18,7 +20,7 @@ use crate::engine::release::owned_hold::OwnedHold;
 use crate::engine::release::send::stop_renewal;
 use crate::engine::state::Engine;
 use crate::engine::wait::subscriptions::Poller;
-use crate::error::{Error, Refusal, Result};
+use crate::error::{Error, Result};
 use crate::model::{Examined, Finding, LeaseTerm, Name, Severity, Topic, Ttl};
 use crate::op::renew::Renewal;
 use crate::op::reply::Released;
@@ -37,6 +39,7 @@ const PUBSUB_TIMEOUT: Duration = Duration::from_secs(3);
 pub(crate) async fn run(engine: &Arc<Engine>, reports: &mut [Examined]) -> Result<()> {
     let mut check = LiveCheck {
         engine,
+        advice: Advice::of(&engine.shared.store),
         ttl: Ttl::renewed(TTL)?,
         findings: vec![],
     };
@@ -47,7 +50,7 @@ pub(crate) async fn run(engine: &Arc<Engine>, reports: &mut [Examined]) -> Resul
 
 /// Adds to `reports` that the check could not start, because connecting failed with `error`.
 pub(crate) fn report_connect_error(reports: &mut [Examined], error: &Error) {
-    add_findings(reports, vec![Step::Connect.failure(error)]);
+    add_findings(reports, vec![Step::Connect.failure(error, Advice::Server)]);
 }
 
 fn add_findings(reports: &mut [Examined], findings: Vec<Finding>) {
@@ -66,6 +69,7 @@ fn add_findings(reports: &mut [Examined], findings: Vec<Finding>) {
 
 struct LiveCheck<'a> {
     engine: &'a Arc<Engine>,
+    advice: Advice,
     ttl: Ttl,
     findings: Vec<Finding>,
 }
@@ -101,7 +105,7 @@ impl LiveCheck<'_> {
 
     /// Records the first failure of each step.
     fn fail(&mut self, step: Step, error: &Error) {
-        let finding = step.failure(error);
+        let finding = step.failure(error, self.advice);
         if self.findings.iter().all(|known| known.why != finding.why) {
             self.findings.push(finding);
         }
@@ -146,7 +150,7 @@ impl LiveCheck<'_> {
     async fn acquire_all(&mut self, names: &[Name]) -> Vec<OwnedHold> {
         let mut holds = vec![];
         for result in join_all(names.iter().map(|name| self.try_acquire(name))).await {
-            let busy = || Error::protocol("the server reported a free lock as held");
+            let busy = || Error::protocol("the store reported a free lock as held");
             match result.and_then(|hold| hold.ok_or_else(busy)) {
                 Ok(hold) => holds.push(hold),
                 Err(error) => self.fail(Step::Acquire, &error),
@@ -164,10 +168,11 @@ impl LiveCheck<'_> {
             Ok(None) => {}
             Ok(Some(second)) => {
                 holds.push(second);
-                let seen = "the server granted a scratch lock that was already held";
+                let seen = "the store granted a scratch lock that was already held";
                 let why = "two clients can hold the same lock";
                 let finding = Finding::new(Severity::Error, Topic::Exclusion, seen, why);
-                self.findings.push(finding.with_fix(ONE_MASTER_FIX));
+                self.findings
+                    .push(finding.with_fix(self.advice.for_exclusion()));
             }
             Err(error) => self.fail(Step::Contend, &error),
         }
@@ -213,7 +218,7 @@ impl LiveCheck<'_> {
         if self.engine.shared.execute(submit).await? == vec![true; batch.len()] {
             Ok(())
         } else {
-            Err(Error::Lost("the server no longer had the lock"))
+            Err(Error::Lost("the store no longer had the lock"))
         }
     }
 
@@ -231,9 +236,10 @@ impl LiveCheck<'_> {
         let submit =
             |store: &Store, options| dispatch::release(store, &hold.spec, release_options(options));
         let released = shared.execute(submit).await?;
+        hold.spec.unregister();
         owned.disarm();
         let problem = if subscribed.is_none() {
-            format!("the server did not confirm a subscription within {PUBSUB_TIMEOUT:?}")
+            format!("the store did not confirm a subscription within {PUBSUB_TIMEOUT:?}")
         } else if released == (Released::Freed { subscribers: None }) {
             "the server refused to publish the release notification".to_owned()
         } else {
@@ -246,7 +252,7 @@ impl LiveCheck<'_> {
             }
             format!("the release notification did not arrive within {PUBSUB_TIMEOUT:?}")
         };
-        self.findings.push(wake_up_failed(&problem));
+        self.findings.push(wake_up_failed(&problem, self.advice));
         Ok(())
     }
 }
@@ -259,9 +265,6 @@ fn release_options(options: RequestOptions) -> RequestOptions {
     }
 }
 
-const ONE_MASTER_FIX: &str = "make the URL lead to one master that does not evict keys; a proxy or \
-                              load balancer must send all requests for a key to the same server";
-
 /// A step that locks cannot do without.
 #[derive(Clone, Copy)]
 enum Step {
@@ -273,7 +276,7 @@ enum Step {
 }
 
 impl Step {
-    fn failure(self, error: &Error) -> Finding {
+    fn failure(self, error: &Error, advice: Advice) -> Finding {
         let (step, why) = match self {
             Self::Connect => ("connecting a client", "no client can use this URL"),
             Self::Acquire => ("acquiring a scratch lock", "locks cannot be acquired"),
@@ -291,30 +294,7 @@ impl Step {
             ),
         };
         let seen = format!("{step} failed: {error}");
-        Finding::new(Severity::Error, Topic::Locking, seen, why).with_fix(fix(error))
-    }
-}
-
-fn fix(error: &Error) -> &'static str {
-    match error {
-        Error::Refused(Refusal::Permission(_)) => {
-            "grant the user the missing command or keys, and check that `prefix` matches the \
-             user's key patterns"
-        }
-        Error::Refused(Refusal::Auth(_)) => "check the user name and password on every server",
-        Error::Refused(Refusal::Tls(_)) => "check the certificate of every server",
-        Error::Refused(Refusal::ReadOnly(_)) => "use the URL of the master or primary endpoint",
-        Error::Refused(Refusal::OutOfMemory(_)) => "raise maxmemory, or delete unused keys",
-        Error::Config(_) => "change the URL or setting as the error describes",
-        Error::Lost(_) => ONE_MASTER_FIX,
-        _ if error.is_retryable() => {
-            "check that the masters and any required replicas are reachable and accept writes, \
-             and then check again"
-        }
-        _ => {
-            "enable Lua scripts and the rejected command on the server or proxy (managed Redis: in \
-             the provider's console or parameter group), or connect without the proxy"
-        }
+        Finding::new(Severity::Error, Topic::Locking, seen, why).with_fix(advice.for_error(error))
     }
 }
 
@@ -326,11 +306,8 @@ fn batch_rejected(error: &Error) -> Finding {
     )
 }
 
-fn wake_up_failed(problem: &str) -> Finding {
+fn wake_up_failed(problem: &str, advice: Advice) -> Finding {
     let seen = format!("waking a waiter failed: {problem}");
     let why = "waiters rely on polling, and notice a release within about two seconds";
-    Finding::new(Severity::Warning, Topic::Announcements, seen, why).with_fix(
-        "allow the user to publish and subscribe to the lock channels, and check that the server \
-         and any proxy support pub/sub",
-    )
+    Finding::new(Severity::Warning, Topic::Announcements, seen, why).with_fix(advice.for_wake_up())
 }

@@ -1,5 +1,6 @@
 //! Operations on locks that this client need not hold: inspect, list, diagnose and force-unlock.
 
+mod advice;
 pub(crate) mod live_check;
 mod records;
 mod scan;
@@ -66,14 +67,12 @@ pub(crate) fn sustaining_file(engine: &Engine, hold: &HoldId) -> Option<PathBuf>
     }
 }
 
-/// Runs the store's checks and, on Redis, the live check.
+/// Runs the store's checks and the live check.
 pub(crate) async fn examine(engine: &Arc<Engine>) -> Result<Vec<Examined>> {
     let shared = &engine.shared;
     let examine = pin!(async {
         let mut reports = shared.store.examine(engine.prefix()?).await?;
-        if matches!(shared.store, Store::Redis(_)) {
-            live_check::run(engine, &mut reports).await?;
-        }
+        live_check::run(engine, &mut reports).await?;
         Ok::<_, Error>(reports)
     });
     let reports = shared.shutdown.while_open(examine).await?;
