@@ -23,18 +23,27 @@ impl TestServer {
     ///
     /// If the setup fails.
     pub async fn start() -> Self {
+        Self::start_with(&[]).await
+    }
+
+    /// Like [`start`](Self::start), with arguments for the master.
+    ///
+    /// # Panics
+    ///
+    /// If the setup fails.
+    pub async fn start_with(args: &[&str]) -> Self {
         let topology = std::env::var("LEASEHOLD_TOPOLOGY").unwrap_or_default();
         let (server, companion) = match topology.as_str() {
-            "" => (Server::start().await, None),
-            "cluster" => (Cluster::single_node(&[]).await, None),
+            "" => (Server::start_with(args).await, None),
+            "cluster" => (Cluster::single_node(args).await, None),
             "replicas" => {
-                let server = Server::start().await;
+                let server = Server::start_with(args).await;
                 let replica_of = ["--replicaof", "127.0.0.1", &server.port().to_string()];
                 let replica = Server::start_with(&replica_of).await;
                 (server, Some(replica))
             }
             "sentinel" => {
-                let server = Server::start().await;
+                let server = Server::start_with(args).await;
                 let sentinel = Server::start_with(&[SENTINEL]).await;
                 let port = server.port().to_string();
                 let monitor = ["SENTINEL", "MONITOR", "locks", "127.0.0.1", &port, "1"];

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::call::{Call, Reply, RwCall, acquired, run};
+use super::call::{Call, Form, Reply, RwCall, acquired, run_in_form};
 use crate::client::Client;
 use crate::error::{Error, Result};
 use crate::model::{HoldId, Name, Ttl};
@@ -10,7 +10,12 @@ use crate::op::fence::TokenKey;
 use crate::op::{fair, mutex, plain, queue, rw};
 
 /// Runs an acquire. With a `token_ttl`, it is fenced.
-pub(super) async fn call(client: &Client, call: &Call, token_ttl: Option<Ttl>) -> Result<Reply> {
+pub(super) async fn call(
+    client: &Client,
+    call: &Call,
+    token_ttl: Option<Ttl>,
+    form: Form,
+) -> Result<Reply> {
     let mut mutex = match call {
         Call::Acquire {
             name,
@@ -67,11 +72,13 @@ pub(super) async fn call(client: &Client, call: &Call, token_ttl: Option<Ttl>) -
                 mutex,
                 waiter_ttl: *place,
             };
-            run(client, &op, acquired).await
+            run_in_form(client, &op, form, acquired).await
         }
-        Call::PlainAcquire { .. } => run(client, &plain::Acquire(mutex), acquired).await,
-        Call::Rw(_) => run(client, &rw::Write::new(mutex), acquired).await,
-        _ => run(client, &mutex, acquired).await,
+        Call::PlainAcquire { .. } => {
+            run_in_form(client, &plain::Acquire(mutex), form, acquired).await
+        }
+        Call::Rw(_) => run_in_form(client, &rw::Write::new(mutex), form, acquired).await,
+        _ => run_in_form(client, &mutex, form, acquired).await,
     }
 }
 

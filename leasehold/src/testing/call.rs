@@ -8,7 +8,7 @@ use crate::error::{Error, Result};
 use crate::model::{HoldId, Name, Token, Ttl};
 use crate::op::reply::{Acquired, Released};
 use crate::op::{Operation, renew};
-use crate::store::Outcome;
+use crate::store::{Outcome, RequestOptions, Store};
 
 /// A raw store operation, including the arguments that the client normally chooses.
 #[derive(Clone, Debug)]
@@ -102,6 +102,28 @@ pub enum Call {
         request: HoldId,
         count: Count,
     },
+}
+
+/// How a client may send a [`Call`] to a server.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub enum Form {
+    /// As the operation's own script.
+    Script,
+    /// As a native command, or in one script with concurrent calls.
+    Shortcut,
+    /// In one script with the other half of a hand-off, which is a release and then an acquire.
+    HandOff,
+}
+
+impl Form {
+    /// Returns the store, and the options for one request in this form.
+    pub(super) fn target(self, client: &Client) -> (&Store, RequestOptions) {
+        let (store, mut options) = introspect::target(client.engine());
+        options.optimistic = self != Self::Script;
+        options.is_hand_off = self == Self::HandOff;
+        (store, options)
+    }
 }
 
 /// A raw operation on a semaphore, latch or counter.
@@ -257,7 +279,7 @@ pub(super) fn acquired(reply: &Acquired) -> Reply {
 /// Renders the result of a release. The strings are public API, so they do not use `Debug`.
 pub(super) fn released(reply: &Released) -> Reply {
     match reply {
-        Released::HandedOff => unreachable!("only a waiter takes over a lock"),
+        Released::HandedOff => debug_reply(&format_args!("HandedOff")),
         Released::Freed { subscribers } => {
             let published = subscribers.is_some();
             debug_reply(&format_args!("Freed {{ announced: {published} }}"))
@@ -282,7 +304,16 @@ pub(super) async fn run<O: Operation>(
     op: &O,
     read: impl FnOnce(&O::Reply) -> Reply,
 ) -> Result<Reply> {
-    let (store, options) = introspect::target(client.engine());
+    run_in_form(client, op, Form::Script, read).await
+}
+
+pub(super) async fn run_in_form<O: Operation>(
+    client: &Client,
+    op: &O,
+    form: Form,
+    read: impl FnOnce(&O::Reply) -> Reply,
+) -> Result<Reply> {
+    let (store, options) = form.target(client);
     render(store.submit(op.clone(), options).await, read)
 }
 

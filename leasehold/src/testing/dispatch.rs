@@ -1,6 +1,8 @@
 //! Converts a [`Call`] into an operation and runs it.
 
-use super::call::{Call, Reply, RwCall, acquired, debug_reply, released, render, renewals, run};
+use super::call::{
+    Call, Form, Reply, RwCall, acquired, debug_reply, released, render, renewals, run, run_in_form,
+};
 use super::{acquire, counts, inspect, permits};
 use crate::client::Client;
 use crate::engine::Kind;
@@ -16,11 +18,21 @@ use crate::op::{MERGED_SCRIPTS, SCRIPTS, any, fair, multi, plain, queue, renew, 
 /// Returns the operation's error. A rejection with [`Error::Protocol`](crate::Error::Protocol),
 /// such as for a key of the wrong type, is returned as a [`Reply`] instead.
 pub async fn call(client: &Client, call: &Call) -> Result<Reply> {
+    call_in_form(client, call, Form::Script).await
+}
+
+/// Like [`call`], but lets a server's client send an acquire or release in another form. The first
+/// poll queues the request.
+///
+/// # Errors
+///
+/// See [`call`].
+pub async fn call_in_form(client: &Client, call: &Call, form: Form) -> Result<Reply> {
     match call.clone() {
         Call::Acquire { .. }
         | Call::AcquireFenced { .. }
         | Call::FairAcquire { .. }
-        | Call::PlainAcquire { .. } => acquire::call(client, call, None).await,
+        | Call::PlainAcquire { .. } => acquire::call(client, call, None, form).await,
         Call::AcquireAll { wanted, ttl } => {
             let named = |(name, hold): (String, _)| Ok((Name::new(&name)?, hold));
             let locks = wanted.into_iter().map(named).collect::<Result<_>>()?;
@@ -32,15 +44,37 @@ pub async fn call(client: &Client, call: &Call) -> Result<Reply> {
             hold,
             leave,
             ttl,
-        } => release(client, Kind::Mutex, &name, hold, leave, Ttl::fixed(ttl)?).await,
+        } => {
+            release(
+                client,
+                form,
+                Kind::Mutex,
+                &name,
+                hold,
+                leave,
+                Ttl::fixed(ttl)?,
+            )
+            .await
+        }
         Call::FairRelease {
             name,
             hold,
             leave,
             ttl,
-        } => release(client, Kind::Fair, &name, hold, leave, Ttl::fixed(ttl)?).await,
+        } => {
+            release(
+                client,
+                form,
+                Kind::Fair,
+                &name,
+                hold,
+                leave,
+                Ttl::fixed(ttl)?,
+            )
+            .await
+        }
         Call::PlainRelease { name, hold } => {
-            release(client, Kind::Plain, &name, hold, 0, Ttl::DEFAULT).await
+            release(client, form, Kind::Plain, &name, hold, 0, Ttl::DEFAULT).await
         }
         Call::Renew(holds) => run(client, &renew::Batch(renewals(holds)?), debug_reply).await,
         Call::PlainRenew(holds) => run(client, &plain::Batch(renewals(holds)?), debug_reply).await,
@@ -63,7 +97,7 @@ pub async fn call(client: &Client, call: &Call) -> Result<Reply> {
             run(client, &op, read).await
         }
         Call::Permits(call) => permits::call(client, call, None).await,
-        Call::Rw(call) => call_rw(client, call).await,
+        Call::Rw(call) => call_rw(client, call, form).await,
         Call::Count {
             name,
             request,
@@ -72,7 +106,7 @@ pub async fn call(client: &Client, call: &Call) -> Result<Reply> {
     }
 }
 
-async fn call_rw(client: &Client, call: RwCall) -> Result<Reply> {
+async fn call_rw(client: &Client, call: RwCall, form: Form) -> Result<Reply> {
     match call {
         RwCall::Read {
             name,
@@ -83,9 +117,9 @@ async fn call_rw(client: &Client, call: RwCall) -> Result<Reply> {
         } => {
             let (name, ttl) = (Name::new(&name)?, Ttl::fixed(ttl)?);
             let op = rw::Read::new(name, hold, (count, ttl), under.as_ref());
-            run(client, &op, acquired).await
+            run_in_form(client, &op, form, acquired).await
         }
-        RwCall::Write { .. } => acquire::call(client, &Call::Rw(call), None).await,
+        RwCall::Write { .. } => acquire::call(client, &Call::Rw(call), None, form).await,
         RwCall::Release {
             name,
             hold,
@@ -93,7 +127,7 @@ async fn call_rw(client: &Client, call: RwCall) -> Result<Reply> {
             writes,
         } => {
             let kind = if writes { Kind::Write } else { Kind::Read };
-            release(client, kind, &name, hold, leave, Ttl::DEFAULT).await
+            release(client, form, kind, &name, hold, leave, Ttl::DEFAULT).await
         }
         RwCall::Renew(holds) => run(client, &rw::Batch::new(renewals(holds)?), debug_reply).await,
         RwCall::ForceUnlock { name } => force_unlock(client, Kind::Write, &name).await,
@@ -103,6 +137,7 @@ async fn call_rw(client: &Client, call: RwCall) -> Result<Reply> {
 
 async fn release(
     client: &Client,
+    form: Form,
     kind: Kind,
     name: &str,
     hold: HoldId,
@@ -110,7 +145,7 @@ async fn release(
     ttl: Ttl,
 ) -> Result<Reply> {
     let spec = HoldSpec::new(kind, &Name::new(name)?, hold, LeaseTerm::Fixed(ttl));
-    let (store, options) = introspect::target(client.engine());
+    let (store, options) = form.target(client);
     let response = dispatch::release_to(store, &spec, count, ttl, options);
     render(response.await, released)
 }

@@ -7,7 +7,7 @@ use crate::engine::introspect;
 use crate::error::{Error, Result};
 use crate::model::{ClientId, Name};
 use crate::op::keyspace::Value;
-use crate::op::{Operation, mutex, plain};
+use crate::op::{Keyspace, Operation, mutex, plain};
 use crate::store::Store;
 use crate::store::memory::{Memory, MemoryStore};
 
@@ -151,6 +151,29 @@ pub fn contents(client: &Client, key: &str) -> Result<Vec<String>> {
 pub fn age(client: &Client, time: Duration) -> Result<()> {
     let millis = u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
     memory(client)?.with(|state, _| state.age(millis));
+    Ok(())
+}
+
+/// A copy of the keys of an in-memory store.
+#[derive(Debug)]
+pub struct Saved(Keyspace);
+
+/// Copies the keys of the in-memory store.
+///
+/// # Errors
+///
+/// Returns [`Error::Config`] if the client does not use the in-memory store.
+pub fn save(client: &Client) -> Result<Saved> {
+    Ok(memory(client)?.with(|state, _| Saved(state.clone())))
+}
+
+/// Replaces the keys of the in-memory store with those that were saved from it.
+///
+/// # Errors
+///
+/// Returns [`Error::Config`] if the client does not use the in-memory store.
+pub fn restore(client: &Client, saved: &Saved) -> Result<()> {
+    memory(client)?.with(|state, _| state.clone_from(&saved.0));
     Ok(())
 }
 

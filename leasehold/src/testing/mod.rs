@@ -17,13 +17,13 @@ mod settings;
 mod value;
 
 pub use crate::engine::introspect::Stats;
-pub use call::{Call, Count, PermitCall, Reply, RwCall};
+pub use call::{Call, Count, Form, PermitCall, Reply, RwCall};
 pub use client::{deadline, flavour, make_fair, make_side, set_slow_poll, stats};
-pub use dispatch::{call, merged_scripts, scripts};
+pub use dispatch::{call, call_in_form, merged_scripts, scripts};
 pub use election::{read_leader, write_leader};
 pub use memory::{
-    age, contents, delete, free, hold_back_subscriptions, keys, meanwhile, members, persist, plant,
-    records, write,
+    Saved, age, contents, delete, free, hold_back_subscriptions, keys, meanwhile, members, persist,
+    plant, records, restore, save, write,
 };
 pub use run_once::{RunOnceCall, call_run_once};
 pub use rw_writer::{WriterCall, call_writer};

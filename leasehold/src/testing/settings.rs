@@ -3,7 +3,7 @@
 use std::num::NonZeroU64;
 use std::time::Duration;
 
-use super::call::{Call, PermitCall, Reply, debug_reply, run};
+use super::call::{Call, Form, PermitCall, Reply, debug_reply, run};
 use super::{acquire, permits};
 use crate::client::Client;
 use crate::error::Result;
@@ -30,7 +30,7 @@ pub async fn call_with_token_ttl(
     call: &Call,
     token_ttl: Duration,
 ) -> Result<Reply> {
-    acquire::call(client, call, Some(Ttl::of_token(token_ttl)?)).await
+    acquire::call(client, call, Some(Ttl::of_token(token_ttl)?), Form::Script).await
 }
 
 /// Raises the fencing token counter of the lock `name` to `token`, as a RedLock does.
