@@ -23,6 +23,7 @@ mod host_lists;
 mod late_requests;
 mod lazy;
 mod loops;
+mod permit_aliases;
 mod permit_size;
 mod permits;
 mod pipelining;

@@ -10,6 +10,7 @@ mod invalidation;
 mod latch;
 mod multi;
 mod mutex;
+mod names;
 mod permits;
 mod run_once;
 mod rw;

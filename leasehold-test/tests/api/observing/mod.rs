@@ -6,6 +6,7 @@ mod alerts;
 mod compat;
 mod manual;
 mod mistakes;
+mod names;
 mod recorder;
 mod subscriber;
 

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use leasehold::Error;
-use leasehold_test::{Backend, Kind, LONG, eventually};
+use leasehold::{Error, Wire};
+use leasehold_test::{Backend, Kind, LONG, eventually, long_timeouts};
 
 pub(super) async fn any_bytes_pass_from_holder_to_holder(kind: Kind) {
     let backend = Backend::start(kind).await;
@@ -26,6 +26,28 @@ pub(super) async fn any_bytes_pass_from_holder_to_holder(kind: Kind) {
     guard.clear().await.unwrap();
     assert_eq!((guard.value(), mutex.get().await.unwrap()), (None, None));
     guard.release().await.unwrap();
+}
+
+pub(super) async fn floats_in_json_read_back_exactly(kind: Kind) {
+    let backend = Backend::start(kind).await;
+    let mutex = backend.client().await.value_mutex("v").json::<Vec<f64>>();
+    let floats: Vec<_> = (6_400..6_600).map(|n| f64::from(n) / 7.0).collect();
+    let mut guard = mutex.lock().await.unwrap();
+    guard.store(floats.clone()).await.unwrap();
+    assert_eq!(guard.value(), Some(&floats));
+    assert_eq!(mutex.get().await.unwrap(), Some(floats));
+}
+
+pub(super) async fn a_holder_whose_name_a_plain_lock_has_taken_is_lost(kind: Kind) {
+    let backend = Backend::start(kind).await;
+    let client = backend.build(long_timeouts().ttl(LONG)).await;
+    let mut stale = client.value_mutex("v").lock().await.unwrap();
+    backend.remove("v").await;
+    let plain = client.mutex("v").wire(Wire::Plain).lock().await.unwrap();
+    let result = stale.store(vec![1]).await;
+    assert!(matches!(result, Err(Error::Lost(_))), "{result:?}");
+    assert!(!stale.is_held());
+    plain.release().await.unwrap();
 }
 
 pub(super) async fn a_stale_holder_changes_nothing(kind: Kind) {
