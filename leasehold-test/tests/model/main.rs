@@ -1,5 +1,5 @@
-//! Model tests: stores against their specification, the RedLock protocol, and the properties of
-//! parsers.
+//! Model tests: stores against their specification, programs under odd names, the RedLock
+//! protocol, and the properties of parsers.
 #![allow(
     clippy::unwrap_used,
     clippy::expect_used,
@@ -8,9 +8,10 @@
 )]
 
 mod connection_strings;
+mod inputs;
 mod parsers;
+mod programs;
 mod quorum_model;
-mod rw_writers;
+mod shrink;
 mod stores;
 mod urls;
-mod values;

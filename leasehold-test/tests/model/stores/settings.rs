@@ -1,84 +1,71 @@
-//! Differential tests of semaphores with a size and of token counters that expire.
+//! Steps of semaphores with a size and of token counters that expire.
 
 use std::num::NonZeroU64;
-use std::time::Duration;
 
-use leasehold::testing::{self, Call, PermitCall, Reply, RwCall};
-use leasehold::{Client, HoldId, Token};
-use leasehold_test::{Backend, Kind, Random};
+use leasehold::testing::{Call, PermitCall, RwCall};
+use leasehold::{HoldId, Token};
+use leasehold_test::Random;
 
-use super::{
-    FOREIGN_VALUES, HOLDS, PERMITS, Pair, Step, TTLS, compare_replies, random_permit_call, run,
-    shrink,
-};
+use super::calls::{HOLDS, PERMITS, random_permit_call, random_ttl};
+use super::names::Names;
+use super::step::{Foreign, Request, Step};
+use super::{Scenario, assert_matches_memory};
+use crate::inputs::{SideKey, tagged};
 
-const SEMAPHORE: &str = "app:{t}:a";
-/// Tokens of this lock follow the clock.
-const LOCK: &str = "m";
-/// The counter of this lock is raised far ahead of the clock. Aging does not advance the clock, so
-/// its tokens can decrease.
-const RAISED_LOCK: &str = "n";
-
-#[derive(Clone, Debug)]
-pub(crate) enum Configured {
-    Sized(PermitCall, NonZeroU64),
-    Expiring(Call, Duration),
-    Raise(Token, Option<Duration>),
+/// Returns the name of a semaphore, and the one that has the same set of permits if there is one.
+fn semaphores(names: &Names) -> Vec<String> {
+    vec![names.lock.clone(), tagged(&names.lock)]
 }
 
-impl Configured {
-    async fn send(&self, client: &Client) -> Result<Reply, String> {
-        let reply = match self {
-            Self::Sized(call, size) => testing::call_sized(client, call, *size).await,
-            Self::Expiring(call, ttl) => testing::call_with_token_ttl(client, call, *ttl).await,
-            Self::Raise(token, ttl) => {
-                testing::raise_token(client, RAISED_LOCK, *token, *ttl).await
-            }
-        };
-        reply.map_err(|error| error.to_string())
-    }
-
-    pub(super) async fn compare(&self, pair: &mut Pair) -> Result<(), String> {
-        let (expected, other) = (
-            self.send(&pair.memory).await?,
-            self.send(&pair.other).await?,
-        );
-        compare_replies(&expected, &other)?;
-        match self {
-            Self::Expiring(call, _) => pair.compare_tokens(call, &expected, &other),
-            Self::Sized(..) | Self::Raise(..) => Ok(()),
-        }
-    }
-}
-
-fn random_ttl(random: &mut Random) -> Duration {
-    Duration::from_secs(*random.one_of(&TTLS))
-}
-
-fn random_permit_step(random: &mut Random) -> Step {
-    let (name, ttl) = (SEMAPHORE.to_owned(), random_ttl(random));
+fn permit_step(random: &mut Random, names: &Names) -> Step {
+    let (name, ttl) = (
+        random.one_of(&semaphores(names)).clone(),
+        random_ttl(random),
+    );
     let hold = random.one_of(&PERMITS).parse().unwrap();
-    let call = match random.between(0, 6) {
-        0 => PermitCall::Inspect { name, hold },
-        1 => PermitCall::Add {
+    let call = match random.between(0, 16) {
+        0 => return Foreign::age(random).into(),
+        1 => return Foreign::Delete(name).into(),
+        2..4 => PermitCall::Inspect { name, hold },
+        4..6 => PermitCall::Add {
             name,
             permits: *random.one_of(&[-1, 0, 2]),
         },
-        2 => PermitCall::Acquire { name, hold, ttl },
-        _ => random_permit_call(random, name, ttl),
+        6..8 => PermitCall::Acquire { name, hold, ttl },
+        _ => random_permit_call(random, names, name, ttl),
     };
     match NonZeroU64::new(random.between(0, 4)) {
-        Some(size) => Step::Configured(Configured::Sized(call, size)),
-        None => Step::Call(Call::Permits(call)),
+        Some(size) => Request::Sized(call, size).into(),
+        None => Call::Permits(call).into(),
     }
 }
 
+#[tokio::test]
+async fn sized_semaphores_match_the_memory_store() {
+    let scenario = Scenario {
+        inspected: semaphores,
+        step: permit_step,
+    };
+    assert_matches_memory("sized semaphores", scenario).await;
+}
+
+/// Returns the lock whose counter is raised far ahead of the clock. Aging does not advance the
+/// clock, so its tokens can decrease.
+fn raised_lock(names: &Names) -> &String {
+    &names.same_slot[0]
+}
+
 /// Returns an acquire, and the call that frees its lock.
-fn random_acquire(random: &mut Random) -> (Call, Call) {
+fn random_acquire(random: &mut Random, names: &Names) -> (Call, Call) {
     let hold: HoldId = random.one_of(&HOLDS[..2]).parse().unwrap();
     let (count, ttl) = (*random.one_of(&[1, 1, 1, 2]), random_ttl(random));
     let kind = random.between(0, 4);
-    let name = if kind < 2 { LOCK } else { RAISED_LOCK }.to_owned();
+    let name = if kind < 2 {
+        &names.lock
+    } else {
+        raised_lock(names)
+    }
+    .clone();
     let free = match (kind, name.clone()) {
         (0, name) => Call::ForceUnlock { name },
         (1, name) => Call::PlainForceUnlock { name },
@@ -115,47 +102,28 @@ fn random_acquire(random: &mut Random) -> (Call, Call) {
     (acquire, free)
 }
 
-fn random_step(random: &mut Random, foreign: bool) -> Step {
-    let (acquire, free) = random_acquire(random);
-    match random.between(if foreign { 0 } else { 6 }, 24) {
-        0..3 => Step::Age(Duration::from_millis(random.between(1, 100) * 1000 + 17)),
-        3..5 => Step::Delete(SEMAPHORE),
-        5 => Step::Overwrite(
-            "redisson_lock_token:{n}",
-            random.one_of::<&str>(&FOREIGN_VALUES),
-        ),
-        6..12 => random_permit_step(random),
-        12..17 => Step::Configured(Configured::Expiring(acquire, random_ttl(random))),
-        17 => Step::Call(acquire),
-        18..22 => Step::Call(free),
+fn token_step(random: &mut Random, names: &Names) -> Step {
+    let (acquire, free) = random_acquire(random, names);
+    let raised = raised_lock(names);
+    match random.between(0, 16) {
+        0..3 => Foreign::age(random).into(),
+        3 => Foreign::overwrite(random, &SideKey::Token.of(raised)).into(),
+        4..9 => Request::Expiring(acquire, random_ttl(random)).into(),
+        9 => acquire.into(),
+        10..14 => free.into(),
         _ => {
             let token = Token::new(*random.one_of(&[2, 5, 1 << 60, (1 << 60) + 1]));
             let ttl = Some(random_ttl(random)).filter(|_| random.between(0, 4) > 0);
-            Step::Configured(Configured::Raise(token, ttl))
-        }
-    }
-}
-
-async fn assert_matches_memory(kind: Kind, what: &str) {
-    let mut random = Random::seeded(what);
-    for _ in 0..leasehold_test::iterations(2, 10) {
-        let step = |_| random_step(&mut random, kind == Kind::Redis);
-        let mut steps: Vec<_> = (0..150).map(step).collect();
-        let store = Backend::start(kind).await;
-        if let Err((number, error)) = run(&store, &steps).await {
-            steps.truncate(number + 1);
-            let (steps, error) = shrink(kind, steps, error).await;
-            panic!("{kind:?} and memory disagree: {error}\nafter {steps:#?}");
+            Request::RaiseToken(raised.clone(), token, ttl).into()
         }
     }
 }
 
 #[tokio::test]
-async fn sizes_and_token_ttls_on_redis_match_the_memory_store() {
-    assert_matches_memory(Kind::Redis, "sizes and token TTLs on Redis").await;
-}
-
-#[tokio::test]
-async fn sizes_and_token_ttls_on_the_local_store_match_the_memory_store() {
-    assert_matches_memory(Kind::Local, "sizes and token TTLs on the local store").await;
+async fn token_ttls_match_the_memory_store() {
+    let scenario = Scenario {
+        inspected: |names| vec![names.lock.clone(), raised_lock(names).clone()],
+        step: token_step,
+    };
+    assert_matches_memory("token TTLs", scenario).await;
 }
