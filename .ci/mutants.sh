@@ -13,6 +13,10 @@ part_mutants() (
         patches+=("$mutant_patches/$name.patch")
         grep -qs '^Test: ' "${patches[-1]}" || die "${patches[-1]} is missing or has no Test: line"
     done
+    local servers=$PWD/target/servers server
+    for server in $(servers_of_mutants "${patches[@]}"); do
+        need_server "${!server}"
+    done
     enter_copy_of_sources
     omit_unnamed_tests
     export CARGO_TARGET_DIR=$mutants_dir/target CARGO_INCREMENTAL=1
@@ -28,7 +32,11 @@ part_mutants() (
         name=$(basename -s .patch "$patch") started=$SECONDS
         read -r suite test < <(tests_of_mutants "$patch")
         git apply --unidiff-zero --recount "$patch" || die "$patch does not apply"
-        if test_result_is "0 passed; 1 failed" "$suite" "$test" "$name"; then
+        server=$(servers_of_mutants "$patch")
+        server=${server:+${!server}}
+        server=${server:+$servers/${server/=/-}/bin/${server%=*}}
+        if LEASEHOLD_REDIS_SERVER=${server:-${LEASEHOLD_REDIS_SERVER:-redis-server}} \
+            test_result_is "0 passed; 1 failed" "$suite" "$test" "$name"; then
             echo "check: $name: detected in $((SECONDS - started)) s"
         else
             echo "check: $name: the test passed, hung or did not build; see $mutants_dir/$name.log"
@@ -55,6 +63,11 @@ enter_copy_of_sources() {
 # Prints the suite and the test that each patch names, without duplicates.
 tests_of_mutants() {
     sed -n 's/^Test: //p' "$@" | sort -u
+}
+
+# Prints the variables of ./check that the patches name as their server.
+servers_of_mutants() {
+    sed -n 's/^Server: //p' "$@" | sort -u
 }
 
 # Runs one test and checks its summary: test_result_is SUMMARY SUITE TEST LOG_NAME.
