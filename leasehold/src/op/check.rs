@@ -57,11 +57,6 @@ fn collision(key: &str) -> String {
     })
 }
 
-/// Returns `true` if `error` is the [`wrong_type`] of `key`.
-pub(crate) fn is_wrong_type(error: &Error, key: &str) -> bool {
-    matches!(error, Error::Protocol(_)) && error.to_string() == wrong_type(key).to_string()
-}
-
 pub(super) fn overflow(key: &str) -> Error {
     Error::protocol(format!(
         "the number in the key {key:?} would be too large, so it was not changed"

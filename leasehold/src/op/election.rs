@@ -68,8 +68,8 @@ impl Operation for Write {
         *is_held
     }
 
-    fn loss_reply(&self) -> Option<bool> {
-        Some(false)
+    fn reports_loss(&self, is_held: &bool) -> bool {
+        !is_held
     }
 
     fn apply(&self, state: &mut Keyspace, now: Now) -> Result<bool> {
@@ -104,7 +104,7 @@ impl Operation for Write {
 pub(crate) struct Read(pub(crate) Keys);
 
 /// The current leader.
-#[derive(Clone, PartialEq, Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Current {
     pub(crate) leader: Leader,
     /// The remaining TTL of the lock, if it has one.

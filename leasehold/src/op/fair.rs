@@ -67,10 +67,6 @@ impl Operation for Acquire {
         }
     }
 
-    fn loss_reply(&self) -> Option<Acquired> {
-        self.mutex.loss_reply()
-    }
-
     fn apply(&self, state: &mut Keyspace, now: Now) -> Result<Acquired> {
         let hold = &self.mutex.hold;
         let mut queue = Queue::take(state, &self.keys, now)?;
@@ -120,8 +116,8 @@ impl Operation for Release {
         self.mutex.args(out);
     }
 
-    fn loss_reply(&self) -> Option<Released> {
-        Some(Released::Gone)
+    fn reports_loss(&self, released: &Released) -> bool {
+        *released == Released::Gone
     }
 
     fn apply(&self, state: &mut Keyspace, now: Now) -> Result<Released> {

@@ -101,8 +101,8 @@ impl Operation for Claim {
         *claimed
     }
 
-    fn loss_reply(&self) -> Option<bool> {
-        Some(false)
+    fn reports_loss(&self, claimed: &bool) -> bool {
+        !claimed
     }
 
     fn apply(&self, state: &mut Keyspace, _now: Now) -> Result<bool> {

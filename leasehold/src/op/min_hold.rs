@@ -48,8 +48,8 @@ impl Operation for MutexRelease {
         self.0.args(out, self.0.name.mutex_channel());
     }
 
-    fn loss_reply(&self) -> Option<Released> {
-        Some(Released::Gone)
+    fn reports_loss(&self, released: &Released) -> bool {
+        *released == Released::Gone
     }
 
     fn apply(&self, state: &mut Keyspace, now: Now) -> Result<Released> {
@@ -82,8 +82,8 @@ impl Operation for PlainRelease {
         self.0.args(out, self.0.name.plain_channel());
     }
 
-    fn loss_reply(&self) -> Option<Released> {
-        Some(Released::Gone)
+    fn reports_loss(&self, released: &Released) -> bool {
+        *released == Released::Gone
     }
 
     fn apply(&self, state: &mut Keyspace, now: Now) -> Result<Released> {

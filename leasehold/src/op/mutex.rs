@@ -61,10 +61,6 @@ impl Operation for Acquire {
         });
     }
 
-    fn loss_reply(&self) -> Option<Acquired> {
-        (self.count > 1).then_some(Acquired::Gone)
-    }
-
     fn merge(&self, is_hand_off: bool) -> Option<Merge> {
         if is_hand_off && self.count == 1 {
             return Some(Merge::TakeOver(Wire::Redisson));
@@ -128,8 +124,8 @@ impl Operation for Release {
         (is_hand_off && self.target == 0).then_some(Merge::HandOff(Wire::Redisson))
     }
 
-    fn loss_reply(&self) -> Option<Released> {
-        Some(Released::Gone)
+    fn reports_loss(&self, released: &Released) -> bool {
+        *released == Released::Gone
     }
 
     fn apply(&self, state: &mut Keyspace, now: Now) -> Result<Released> {

@@ -40,14 +40,9 @@ pub(crate) trait Operation: Clone + Send + Sync + 'static {
     fn needs_replication(&self, reply: &Self::Reply) -> bool {
         reply.is_held()
     }
-    /// Returns the reply that says that the caller's hold is lost, if this request needs one hold
-    /// in its first key. A store also gives that reply if the key now has another type.
-    fn loss_reply(&self) -> Option<Self::Reply> {
-        None
-    }
     /// Returns `true` if the reply says that a hold is lost. Only a master is trusted with that.
-    fn reports_loss(&self, reply: &Self::Reply) -> bool {
-        self.loss_reply().as_ref() == Some(reply)
+    fn reports_loss(&self, _reply: &Self::Reply) -> bool {
+        false
     }
     /// Applies the script's effect to an in-memory keyspace.
     fn apply(&self, state: &mut Keyspace, now: Now) -> Result<Self::Reply>;

@@ -97,8 +97,8 @@ impl Operation for Release {
         })
     }
 
-    fn loss_reply(&self) -> Option<Released> {
-        Some(Released::Gone)
+    fn reports_loss(&self, released: &Released) -> bool {
+        *released == Released::Gone
     }
 
     fn apply(&self, state: &mut Keyspace, _now: Now) -> Result<Released> {

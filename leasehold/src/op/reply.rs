@@ -59,7 +59,7 @@ impl Raw {
 }
 
 /// The result of an operation, or a part of one.
-pub(crate) trait Reply: PartialEq + Sized + Send + Sync + 'static {
+pub(crate) trait Reply: Sized + Send + Sync + 'static {
     /// Parses the form in which scripts normally return this type.
     fn parse(raw: Raw) -> Result<Self>;
 

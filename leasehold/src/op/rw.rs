@@ -98,10 +98,6 @@ impl Operation for Read {
         (self.count == 1 && self.write_hold.is_none()).then_some(Merge::AcquireReaders)
     }
 
-    fn loss_reply(&self) -> Option<Acquired> {
-        (self.count > 1).then_some(Acquired::Gone)
-    }
-
     fn apply(&self, state: &mut Keyspace, now: Now) -> Result<Acquired> {
         let (lock, [first, this]) = (self.name.as_str(), &self.keys);
         let fields = state.hash(lock)?;
@@ -168,10 +164,6 @@ impl Operation for Write {
         self.0.args_with(out, |out| {
             out.text(WRITING);
         });
-    }
-
-    fn loss_reply(&self) -> Option<Acquired> {
-        self.0.loss_reply()
     }
 
     fn apply(&self, state: &mut Keyspace, now: Now) -> Result<Acquired> {
@@ -286,8 +278,8 @@ impl Operation for Release {
         (self.target == 0 && self.first.is_some()).then_some(Merge::ReleaseReaders)
     }
 
-    fn loss_reply(&self) -> Option<Released> {
-        Some(Released::Gone)
+    fn reports_loss(&self, released: &Released) -> bool {
+        *released == Released::Gone
     }
 
     fn apply(&self, state: &mut Keyspace, now: Now) -> Result<Released> {

@@ -52,7 +52,7 @@ fn field<'a>(state: &'a Keyspace, key: &str, name: &str) -> Result<Option<&'a st
 }
 
 /// What a new holder finds. It has no `Debug`, because the value may be a secret.
-#[derive(Default, PartialEq)]
+#[derive(Default)]
 pub(crate) struct Found {
     pub(crate) value: Option<Vec<u8>>,
     pub(crate) was_abandoned: bool,
@@ -134,7 +134,7 @@ pub(crate) enum ReadMode {
 }
 
 /// The reply to a [`Read`].
-#[derive(Clone, PartialEq)]
+#[derive(Clone)]
 pub(crate) struct Current {
     pub(crate) value: Option<Arc<Vec<u8>>>,
     /// How long the lock is held unless it is renewed. `None` if it is free, or was not read.
@@ -203,8 +203,8 @@ impl Operation for Release {
         out.text(self.keys.lock.mutex_channel()).publish();
     }
 
-    fn loss_reply(&self) -> Option<Released> {
-        Some(Released::Gone)
+    fn reports_loss(&self, released: &Released) -> bool {
+        *released == Released::Gone
     }
 
     fn apply(&self, state: &mut Keyspace, _now: Now) -> Result<Released> {
@@ -306,8 +306,8 @@ impl Operation for Write {
         *reply != Released::Gone
     }
 
-    fn loss_reply(&self) -> Option<Released> {
-        Some(Released::Gone)
+    fn reports_loss(&self, reply: &Released) -> bool {
+        *reply == Released::Gone
     }
 
     fn apply(&self, state: &mut Keyspace, now: Now) -> Result<Released> {

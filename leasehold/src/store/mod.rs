@@ -70,8 +70,7 @@ impl Store {
                     if options.track {
                         store.track(&op.keys());
                     }
-                    let outcome = store.run(&op, &options.in_flight, options.deadline).await;
-                    outcome.or_loss(&op)
+                    store.run(&op, &options.in_flight, options.deadline).await
                 })
             }
             Self::Redis(store) => match store.get() {

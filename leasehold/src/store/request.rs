@@ -9,8 +9,6 @@ use futures_util::future::{BoxFuture, FutureExt};
 
 use crate::error::{Error, Result};
 use crate::model::Timestamp;
-use crate::op::Operation;
-use crate::op::check::is_wrong_type;
 
 /// The result of a request.
 #[derive(Debug)]
@@ -32,17 +30,6 @@ impl<T> Outcome<T> {
         match self {
             Self::Done(reply) => Ok(reply),
             Self::NotExecuted(error) | Self::Unknown(error) => Err(error),
-        }
-    }
-
-    /// Reports a loss if the key of the hold that `op` needs has been given another type.
-    pub(crate) fn or_loss<O: Operation<Reply = T>>(self, op: &O) -> Self {
-        match &self {
-            Self::NotExecuted(error) => match op.loss_reply() {
-                Some(loss) if is_wrong_type(error, op.keys()[0]) => Self::Done(loss),
-                _ => self,
-            },
-            Self::Done(_) | Self::Unknown(_) => self,
         }
     }
 

@@ -136,7 +136,8 @@ pub(super) fn random_steps(random: &mut Random, primitives: &[Primitive]) -> Vec
             22 => Action::List,
             _ => {
                 // A client that uses the name for another kind of lock.
-                primitive = *random.one_of(&[Primitive::Mutex, Primitive::Plain]);
+                primitive =
+                    *random.one_of(&[Primitive::Mutex, Primitive::Plain, Primitive::ReadWrite]);
                 Action::Acquire
             }
         };

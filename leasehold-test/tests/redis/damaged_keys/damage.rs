@@ -94,7 +94,6 @@ pub(super) struct Damage {
     /// A script that reads this value has seen the damage.
     pub(super) value: Vec<u8>,
     pub(super) validity: Validity,
-    pub(super) has_wrong_type: bool,
 }
 
 impl Damage {
@@ -139,14 +138,12 @@ pub(super) fn variants(
     let mut variants = vec![];
     let mut add = |write: Command, ttl: u64, value: &[u8], validity| {
         let expire = command(&format!("PEXPIRE {key} {ttl}"));
-        let has_wrong_type = write[0] != format.verb().as_bytes();
         let (setup, value) = ([&others[..], &[write, expire]].concat(), value.to_vec());
         variants.push(Damage {
             setup,
             key,
             value,
             validity,
-            has_wrong_type,
         });
     };
     for (verb, args) in TYPES {

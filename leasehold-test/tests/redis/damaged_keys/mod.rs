@@ -133,7 +133,6 @@ async fn check(
         key,
         value,
         validity,
-        ..
     } = damage;
     let (work, observed) = harness.trace(invocation, setup, (key, value)).await;
     if work >= MAX_WORK {
@@ -154,15 +153,11 @@ async fn check(
     let must_reject = invalid && unrelated.is_none() && !is_optional(invocation.script, key);
     let is_batch = invocation.script.ends_with("renew");
     let rejected = must_reject || outcome.is_err();
-    // A lock of another type cannot contain the caller's hold.
-    let is_loss = |reply: &str| reply == "Gone" && *key == LOCK && damage.has_wrong_type;
     let violated = match &outcome {
         Err(_) if is_batch => Some("one key failed a batch"),
         Err(_) if *validity == Validity::Valid => Some("rejected a valid value"),
         Err(error) if !error.contains(&format!("{key:?}")) => Some("did not name the key"),
-        Ok(reply) if must_reject && reply != "[false, false]" && !is_loss(reply) => {
-            Some("accepted an invalid value")
-        }
+        Ok(reply) if must_reject && reply != "[false, false]" => Some("accepted an invalid value"),
         _ if rejected && before != after => Some("changed data"),
         _ => None,
     };

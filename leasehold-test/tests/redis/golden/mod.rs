@@ -397,7 +397,7 @@ async fn a_key_of_another_type_is_not_reported_as_busy() {
     let fixture = Fixture::new().await;
     fixture.server.query::<u64>(&["RPUSH", "foo", "x"]).await;
     assert_eq!(fixture.acquire(A, 1, 30_000).await.0, "Protocol");
-    assert_eq!(fixture.release(A, 0, 30_000).await, "Gone");
+    assert_eq!(fixture.release(A, 0, 30_000).await, "Protocol");
     let taken = fixture.client.mutex("foo").try_lock().await;
     assert!(matches!(taken, Err(Error::Protocol(_))));
     assert_eq!(fixture.server.query::<u64>(&["LLEN", "foo"]).await, 1);

@@ -7,6 +7,7 @@ use std::time::Duration;
 use super::acquisition::acquire;
 use crate::engine::base::dispatch;
 use crate::engine::base::kind::Kind;
+use crate::engine::base::replaced::is_replaced;
 use crate::engine::base::request::{AcquireRequest, WaitLimit};
 use crate::engine::base::shared::Shared;
 use crate::engine::base::spec::HoldSpec;
@@ -135,7 +136,11 @@ pub(crate) async fn downgrade(writer: Arc<OwnedHold>) -> Result<OwnedHold> {
     hold.check_not_lost()?;
     let mut request = request_beside(&writer, Kind::Read);
     request.downgrades = Some(hold.id().clone());
-    let grant = acquire(engine, &request, WaitLimit::NO_WAIT).await?;
+    let grant = acquire(engine, &request, WaitLimit::NO_WAIT).await;
+    let grant = match grant.map_err(Error::from) {
+        Err(error) if is_replaced(&engine.shared, &hold.spec, &error).await => None,
+        grant => grant?,
+    };
     let reader = grant.ok_or(LossReason::NotInStore)?.hold;
     // The read request also succeeds on a free lock, so it does not prove that the write hold
     // lasted until then. The release does, but it sends no request while other guards share the

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use super::acquisition::acquire;
 use super::existing_hold::request_beside;
 use crate::engine::base::kind::Kind;
+use crate::engine::base::replaced::is_replaced;
 use crate::engine::base::request::WaitLimit;
 use crate::engine::hold::reentrancy::ReentrantHold;
 use crate::engine::release::owned_hold::OwnedHold;
@@ -35,7 +36,9 @@ pub(crate) async fn try_upgrade(
     let result = acquire(engine, &request, WaitLimit::NO_WAIT)
         .await
         .map_err(Error::from);
-    if let Err(Error::Lost(_)) = result {
+    if let Err(error) = &result
+        && (matches!(error, Error::Lost(_)) || is_replaced(&engine.shared, &hold.spec, error).await)
+    {
         hold.mark_lost(LossReason::NotInStore);
     }
     // If the read hold was lost during the call, dropping the grant releases the write hold.

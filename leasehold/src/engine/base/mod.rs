@@ -8,6 +8,7 @@ pub(super) mod exit;
 pub(super) mod kind;
 pub(super) mod reaper;
 pub(super) mod repeats;
+pub(super) mod replaced;
 pub(super) mod request;
 pub(super) mod retry;
 pub(super) mod shared;

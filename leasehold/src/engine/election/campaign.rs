@@ -8,6 +8,7 @@ use tokio::sync::watch;
 
 use crate::engine::acquire::acquisition::acquire;
 use crate::engine::base::repeats::warn_once;
+use crate::engine::base::replaced::is_replaced;
 use crate::engine::base::request::{AcquireRequest, WaitLimit, WaitTimer};
 use crate::engine::base::retry::{Retry, retry};
 use crate::engine::base::shared::Shared;
@@ -176,7 +177,11 @@ impl Publisher {
             biased;
             () = hold.wait(Until::Ended) => {}
             is_held = shared.shutdown.while_open(call) => {
-                if !is_held? {
+                let is_held = match is_held {
+                    Err(error) if is_replaced(shared, &hold.spec, &error).await => false,
+                    is_held => is_held?,
+                };
+                if !is_held {
                     hold.mark_lost(LossReason::NotInStore);
                 }
             }

@@ -13,12 +13,12 @@ use tokio::sync::watch;
 use super::granted::Hold;
 use crate::engine::base::dispatch::{self, AcquireArgs};
 use crate::engine::base::kind::Kind;
+use crate::engine::base::replaced::is_replaced;
 use crate::engine::base::retry::retry;
 use crate::engine::base::shared::Shared;
 use crate::error::{Error, Result};
 use crate::model::lease::LossReason;
 use crate::model::{HoldId, LeaseTerm, Name, Owner, Timestamp};
-use crate::op::check::is_wrong_type;
 use crate::op::reply::{Acquired, Released};
 use crate::store::{Outcome, RequestOptions};
 use crate::sync::Mutex;
@@ -196,12 +196,7 @@ impl ReentrantHold {
             return Outcome::Done(count);
         }
         let spec = &self.hold.spec;
-        let stored = match dispatch::inspect_hold(&shared.store, spec, options).await {
-            Outcome::NotExecuted(error) if is_wrong_type(&error, spec.name.as_str()) => {
-                Outcome::Done(dispatch::StoredHold::default())
-            }
-            stored => stored,
-        };
+        let stored = dispatch::inspect_hold(&shared.store, spec, options).await;
         stored.map(|stored| {
             if stored.count == 0 {
                 self.hold.mark_lost(LossReason::NotInStore);
@@ -274,7 +269,13 @@ impl ReentrantHold {
 
     /// Lowers the stored count to the number of entries, retrying until `deadline`.
     pub(crate) async fn reconcile(&self, shared: &Shared, deadline: Timestamp) -> Result<()> {
-        retry(shared.clock, deadline, || self.decrement(shared, deadline)).await
+        match retry(shared.clock, deadline, || self.decrement(shared, deadline)).await {
+            Err(error) if is_replaced(shared, &self.hold.spec, &error).await => {
+                self.hold.mark_lost(LossReason::NotInStore);
+                Ok(())
+            }
+            result => result,
+        }
     }
 
     /// Reconciles again if a delayed request on an older connection may have changed the count.

@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use super::hand_off::HandOff;
 use crate::engine::base::dispatch;
+use crate::engine::base::replaced::is_replaced;
 use crate::engine::base::retry::retry;
 use crate::engine::base::shared::Shared;
 use crate::engine::base::spec::HoldSpec;
@@ -100,7 +101,10 @@ async fn send_release(engine: &Engine, hold: &Hold) -> Result<()> {
         }
         outcome
     };
-    let reply = retry(shared.clock, call_deadline, attempt).await?;
+    let reply = match retry(shared.clock, call_deadline, attempt).await {
+        Err(error) if is_replaced(shared, spec, &error).await => Released::Gone,
+        reply => reply?,
+    };
     on_release_reply(shared, spec, hand_off, reply);
     match reply {
         Released::Freed { .. } | Released::HandedOff => Ok(()),

@@ -76,7 +76,7 @@ impl ValueHold {
         let op = write::new(engine, hold.name(), hold.id(), update);
         let options = hold.spec.options(engine.shared.call_deadline());
         let on_lost = || hold.mark_lost(LossReason::NotInStore);
-        write::send(engine, &op, options, || (), on_lost)
+        write::send(engine, &op, Some(&hold.spec), options, || (), on_lost)
             .await
             .map(drop)
     }
@@ -102,7 +102,7 @@ impl ValueHold {
         let span = shared.telemetry.release_span(&spec.name, &spec.id);
         let hand_off = HandOff::begin(engine, spec, shared.clock.now());
         let wake_waiters = || hand_off.iter().for_each(HandOff::on_submitted);
-        let requests = write::send(engine, &op, options, wake_waiters, || ());
+        let requests = write::send(engine, &op, Some(spec), options, wake_waiters, || ());
         let result = in_span(&span, pin!(requests)).await;
         if let Err(Error::Lost(_)) = result {
             shared

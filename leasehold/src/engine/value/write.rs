@@ -3,7 +3,9 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use crate::engine::base::replaced::is_replaced;
 use crate::engine::base::retry::retry;
+use crate::engine::base::spec::HoldSpec;
 use crate::engine::state::Engine;
 use crate::error::{Error, Result};
 use crate::model::{HoldId, Name};
@@ -25,9 +27,16 @@ pub(crate) async fn store_as(
         new(engine, name, hold, update),
         engine.shared.call_deadline(),
     );
-    send(engine, &op, RequestOptions::new(deadline), || (), || ())
-        .await
-        .map(drop)
+    send(
+        engine,
+        &op,
+        None,
+        RequestOptions::new(deadline),
+        || (),
+        || (),
+    )
+    .await
+    .map(drop)
 }
 
 pub(super) fn new(engine: &Engine, name: &Name, hold: &HoldId, update: Update) -> Write {
@@ -38,6 +47,7 @@ pub(super) fn new(engine: &Engine, name: &Name, hold: &HoldId, update: Update) -
 pub(super) async fn send(
     engine: &Engine,
     op: &Write,
+    own_hold: Option<&HoldSpec>,
     options: RequestOptions,
     on_submitted: impl Fn(),
     on_lost: impl FnOnce(),
@@ -55,7 +65,13 @@ pub(super) async fn send(
         may_have_written.fetch_or(matches!(outcome, Outcome::Unknown(_)), Ordering::Relaxed);
         outcome
     };
-    let error = match retry(shared.clock, options.deadline, attempt).await {
+    let mut reply = retry(shared.clock, options.deadline, attempt).await;
+    if let (Err(error), Some(spec)) = (&reply, own_hold)
+        && is_replaced(shared, spec, error).await
+    {
+        reply = Ok(Released::Gone);
+    }
+    let error = match reply {
         Ok(Released::Gone) => {
             on_lost();
             NOT_HOLDER

@@ -66,8 +66,8 @@ impl Operation for Upgrade {
         self.write.token_ttl_arg(out);
     }
 
-    fn loss_reply(&self) -> Option<Acquired> {
-        Some(Acquired::Gone)
+    fn reports_loss(&self, reply: &Acquired) -> bool {
+        *reply == Acquired::Gone
     }
 
     fn apply(&self, state: &mut Keyspace, now: Now) -> Result<Acquired> {

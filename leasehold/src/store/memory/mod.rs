@@ -270,7 +270,6 @@ impl MemoryStore {
             }
             op.apply(keyspace, now)
         });
-        let outcome = Outcome::from(result).or_loss(&op);
         #[cfg(feature = "test-util")]
         if let Some(callback) = { self.before_reply.lock().take() } {
             callback();
@@ -281,7 +280,7 @@ impl MemoryStore {
                 return Outcome::Unknown(error);
             }
             options.in_flight.completed(CONNECTION);
-            outcome
+            result.into()
         })
     }
 

@@ -69,11 +69,10 @@ fn submit_to<O: Operation>(
     let mut call = TypedCall { op, reply: None };
     request.send_if_connected(&call);
     Box::pin(async move {
-        let outcome = request.finish(&mut call).await.and_then(|()| {
+        request.finish(&mut call).await.and_then(|()| {
             call.reply
                 .ok_or_else(|| Error::protocol("the reply was not parsed"))
-        });
-        outcome.or_loss(&call.op)
+        })
     })
 }
 
