@@ -98,6 +98,7 @@ impl Operation for Acquire {
 
     fn apply(&self, state: &mut Keyspace, now: Now) -> Result<Self::Reply> {
         let (holder, hold) = (&*self.keys.holder, self.mutex.hold.as_str());
+        state.hash(self.keys.lock.as_str())?;
         state.record(&self.keys.value)?;
         state.record(holder)?;
         let is_own = field(state, holder, "hold")?.map(|previous| previous == hold);
