@@ -1,13 +1,19 @@
-//! The permit semaphores `x` and `{x}` beside permits that have no mark, and under an ACL.
+//! The permit semaphores `x` and `{x}` beside other libraries' permits, and under an ACL.
 
-use leasehold::{Error, PermitSemaphore};
+use leasehold::PermitSemaphore;
 use leasehold_test::{Server, long_timeouts};
 
-/// Adds a permit as Redisson or Leasehold 0.1.1 would have acquired it.
-async fn add_unmarked_permit(server: &Server, name: &str) {
-    let id = "0123456789a\0\0\0\0\u{1}";
-    let add = ["ZADD", "{x}:timeout", "4102444800000", id];
-    server.query::<()>(&add).await;
+/// The marks of a permit of Leasehold 0.1.1, of `x` and of `{x}`. Redisson's IDs can have any.
+const MARKS: [u8; 3] = [0, 1, 2];
+
+/// Makes `name` a semaphore of size 2, one of whose permits another client holds.
+async fn add_foreign_permit(server: &Server, name: &str, mark: u8) {
+    let id = (u128::from(mark) << 38).to_be_bytes();
+    let mut add = redis::cmd("ZADD");
+    add.arg("{x}:timeout").arg("4102444800000").arg(&id);
+    add.exec_async(&mut server.connection().await)
+        .await
+        .unwrap();
     server.query::<()>(&["SET", name, "1"]).await;
 }
 
@@ -17,26 +23,24 @@ async fn semaphore(url: &str, name: &str) -> leasehold::Result<PermitSemaphore> 
 }
 
 #[tokio::test]
-async fn an_unmarked_permit_of_the_alias_is_a_collision() {
-    for [held, other] in [["x", "{x}"], ["{x}", "x"]] {
+async fn a_permit_of_an_older_client_is_no_collision_with_a_counter() {
+    for [name, counter] in [["x", "{x}"], ["{x}", "x"]] {
         let server = Server::start().await;
-        add_unmarked_permit(&server, held).await;
-        let other = semaphore(&server.url(), other).await.unwrap();
-        let refused = other.acquire().await;
-        assert!(matches!(refused, Err(Error::Protocol(_))), "{refused:?}");
-        let held = semaphore(&server.url(), held).await.unwrap();
-        held.acquire().await.unwrap().release().await.unwrap();
+        add_foreign_permit(&server, name, MARKS[0]).await;
+        server.query::<()>(&["SET", counter, "7"]).await;
+        let semaphore = semaphore(&server.url(), name).await.unwrap();
+        semaphore.acquire().await.unwrap().release().await.unwrap();
     }
 }
 
 #[tokio::test]
 async fn a_semaphore_needs_no_permission_for_its_alias() {
-    for name in ["x", "{x}"] {
+    for (name, alias_mark) in [("x", MARKS[2]), ("{x}", MARKS[1])] {
         let server = Server::start().await;
         let keys = format!("~{name} ~{{x}}:timeout ~leasehold:client:*");
         let user = format!("ACL SETUSER app on >secret +@all allchannels {keys}");
         server.query::<()>(&Vec::from_iter(user.split(' '))).await;
-        add_unmarked_permit(&server, name).await;
+        add_foreign_permit(&server, name, alias_mark).await;
         let url = server.url().replace("//", "//app:secret@");
         let semaphore = semaphore(&url, name).await.unwrap();
         let permit = semaphore.acquire().await.unwrap();

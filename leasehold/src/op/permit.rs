@@ -136,14 +136,14 @@ fn parse_count(text: &str) -> Option<i64> {
 }
 
 /// Returns `true` if the permit `id` belongs to the other name that has the same set of permits.
-/// Other libraries mark no permits, so that name must also exist.
+/// Another library's random ID can have any mark, so that name must also exist.
 fn belongs_to_alias(state: &Keyspace, name: &Name, id: &str) -> bool {
-    let exists = |alias: Name| {
-        let text = state.text(alias.as_str()).unwrap_or_default();
-        text.and_then(parse_count).is_some()
+    let Some(alias) = name.alias() else {
+        return false;
     };
-    u128::from_str_radix(id, 16).map(permit_mark) != Ok(name.permit_mark())
-        && name.alias().is_some_and(exists)
+    let count = state.text(alias.as_str()).unwrap_or_default();
+    u128::from_str_radix(id, 16).map(permit_mark) == Ok(alias.permit_mark())
+        && count.and_then(parse_count).is_some()
 }
 
 /// Judges by the permit that expires first, because only one name at a time may have permits.
