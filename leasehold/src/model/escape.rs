@@ -22,8 +22,8 @@ const EMPTY: &str = "%";
 ///
 /// # Building a name
 ///
-/// Leasehold stores auxiliary keys beside a lock. No text can turn a name into such a key of
-/// another lock if you follow these rules:
+/// Leasehold stores [side keys](crate::manual::choosing#names) beside a lock. No text can turn a
+/// name into a side key of another lock if you follow these rules:
 ///
 /// 1. Start the name, or the client's [prefix](crate::ClientBuilder::prefix), with fixed text such
 ///    as `lock:`. It must not start with `leasehold` or `redisson`.
@@ -75,6 +75,7 @@ mod tests {
 
     use super::*;
     use crate::model::Name;
+    use crate::model::side_key::ROLES;
 
     const HOLD: &str = "71b96ce8-2746-4f0c-9d6e-0d7c1f3a5b11:7";
 
@@ -126,24 +127,13 @@ mod tests {
 
     /// Returns the keys that belong to `name`, for one hold ID.
     fn derived_keys(name: &Name) -> Vec<String> {
-        let start = name.lease_key_prefix();
-        vec![
-            name.permits_key(),
-            name.value_key(),
-            name.holder_key(),
-            name.runs_key(),
-            name.job_key(),
-            name.leader_key(),
-            name.write_intents_key(),
-            name.token_key(),
-            name.queue_key(),
-            name.idempotency_key(&HOLD.parse().unwrap()),
-            name.prefixed("redisson_lock_timeout"),
-            name.prefixed("leasehold_waiting"),
-            format!("{start}leasehold_clients"),
-            format!("{start}leasehold_newest"),
-            format!("{start}{HOLD}:rwlock_timeout:7"),
-        ]
+        let mut keys = Vec::from(ROLES.map(|(_, derive)| derive(name)));
+        keys.push(name.idempotency_key(&HOLD.parse().unwrap()));
+        keys.push(format!(
+            "{}{HOLD}:rwlock_timeout:7",
+            name.lease_key_prefix()
+        ));
+        keys
     }
 
     /// Returns a name that has `key` as a derived key. Such a name is a part of `key`, and a colon,

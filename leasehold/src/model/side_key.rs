@@ -9,7 +9,7 @@ use super::Name;
 type Role = (&'static str, fn(&Name) -> String);
 
 /// The keys that contain the ID of a hold or request are left out, because no name can foresee one.
-const ROLES: [Role; 13] = [
+pub(super) const ROLES: [Role; 13] = [
     ("fencing token counter", Name::token_key),
     ("value", Name::value_key),
     ("holder record", Name::holder_key),
@@ -53,12 +53,16 @@ impl SideKey {
         })
     }
 
-    /// Like [`parse`](Self::parse), but only if the name has the mark of a library. Others end in
+    /// Like [`parse`](Self::parse), but only if the name mentions a library. The others end in
     /// `:timeout`, which is a natural name and whose collisions always cause an error.
     pub(crate) fn reserved(name: &Name) -> Option<Self> {
         let name = name.as_str();
-        let has_mark = name.contains("leasehold_") || name.starts_with("redisson_");
-        has_mark.then(|| Self::parse(name)).flatten()
+        let is_reserved = name.contains("leasehold_") || name.starts_with("redisson_");
+        if is_reserved && name.contains('{') {
+            Self::parse(name)
+        } else {
+            None
+        }
     }
 }
 

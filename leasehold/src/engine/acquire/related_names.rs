@@ -1,6 +1,6 @@
 //! Warns of a name that shares a key with another name.
 //!
-//! A program may have such a name for each entity, so only the first of each form is reported.
+//! A program may have such a name for each entity, so each form is reported once while in use.
 
 use crate::engine::base::kind::Kind;
 use crate::engine::base::request::AcquireRequest;
