@@ -122,12 +122,9 @@ async fn shortcuts_of_plain_locks_match_single_operations() {
 }
 
 fn reader_step(random: &mut Random, names: &Names) -> Step {
+    // A merged script has only readers of one Leasehold client.
     let own_client = &HOLDS[3][..36];
-    let mut readers: Vec<_> = (1..=READERS).map(|n| format!("{own_client}:{n}")).collect();
-    // A foreign reader turns the shortcuts of a crowded lock off for a while.
-    if random.between(0, 8) == 0 {
-        readers.push(HOLDS[0].to_owned());
-    }
+    let readers = (1..=READERS).map(|n| format!("{own_client}:{n}")).collect();
     let holds = distinct_holds(random, readers);
     // Leases that end at almost the same time could compare differently in the two stores.
     let any_ttl = |random: &mut Random| Duration::from_secs(random.between(30, 300));
