@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use leasehold::{Client, Error, Examined, RunOutcome, Severity, Topic};
 use leasehold_test::{
-    HolderProcess, LONG, Random, TTL, Tmpfs, assert_outlasts_ttl, eventually, isolated_async,
+    LONG, Random, TTL, Tmpfs, assert_outlasts_ttl, eventually, isolated_async,
     isolated_with_mounts, step,
 };
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
@@ -191,57 +191,20 @@ async fn a_full_disk_renews_locks_and_wakes_waiters() {
 }
 
 #[tokio::test]
-async fn a_lock_acquired_on_a_full_disk_ends_with_its_process() {
-    isolated_with_mounts(async {
-        let disk = Tmpfs::mount(1);
-        let client = connect(&disk).await;
-        commit(&client, "x", b"value").await.unwrap();
-        disk.fill();
-        let mut holder = HolderProcess::spawn(env!("CARGO_BIN_EXE_holder"), &disk.url(), "x", &[]);
-        holder.held().await;
-        assert!(client.mutex("x").try_lock().await.unwrap().is_none());
-        holder.kill().await;
-        assert!(client.mutex("x").try_lock().await.unwrap().is_some());
-    })
-    .await;
-}
-
-#[tokio::test]
-async fn only_a_lock_with_a_value_gets_an_empty_hold_file_and_a_renewal_completes_it() {
+async fn only_a_lock_with_a_value_is_granted_without_a_hold_file() {
     isolated_with_mounts(async {
         let disk = Tmpfs::mount(1);
         let client = connect(&disk).await;
         commit(&client, "x", b"value").await.unwrap();
         disk.fill();
         assert_refused(client.mutex("{x}other").try_lock().await, &disk, FULL);
-        let guard = client.mutex("x").ttl(TTL).lock().await.unwrap();
-        let path = disk
-            .store_dir()
-            .join("holds")
-            .join(guard.hold_id().as_str());
-        assert_eq!(fs::read(&path).unwrap(), b"");
-        disk.free();
-        let is_complete = async || fs::read(&path).unwrap().starts_with(b"renewed");
-        eventually("a renewal writes the hold file", is_complete).await;
-    })
-    .await;
-}
-
-#[tokio::test]
-async fn a_hand_over_on_a_full_disk_releases_only_a_lock_that_is_not_shared() {
-    isolated_with_mounts(async {
-        let disk = Tmpfs::mount(1);
-        let client = connect(&disk).await;
-        commit(&client, "x", b"value").await.unwrap();
-        disk.fill();
         let mutex = client.mutex("x").ttl(LONG);
-        assert!(!mutex.lock().await.unwrap().hand_over().await.unwrap());
-        assert!(!mutex.is_locked().await.unwrap());
-        disk.fill();
         let guard = mutex.lock().await.unwrap();
-        let _inherited = guard.hold_file().unwrap();
-        assert!(guard.hand_over().await.unwrap());
-        assert!(mutex.is_locked().await.unwrap());
+        assert!(guard.hold_file().unwrap().is_none());
+        let other = connect(&disk).await;
+        assert!(other.mutex("x").try_lock().await.unwrap().is_none());
+        assert!(!guard.hand_over().await.unwrap());
+        assert!(!mutex.is_locked().await.unwrap());
     })
     .await;
 }

@@ -358,7 +358,8 @@ impl<S: Side> Guard<S> {
     }
 
     /// Returns the file whose OS lock keeps this lock held, or `None` if the store is not local.
-    /// A lock with [`min_hold`](crate::Mutex::min_hold) has no such file either.
+    /// A lock with [`min_hold`](crate::Mutex::min_hold) has no such file either, nor has one that
+    /// was acquired on a [full disk](crate::manual::choosing#a-full-or-read-only-disk).
     ///
     /// If a child process inherits the file descriptor, the OS lock lasts until the child has also
     /// closed it. See [`hand_over`](Self::hand_over).
@@ -374,8 +375,7 @@ impl<S: Side> Guard<S> {
     ///
     /// Returns `true` if another process has the [hold file] open, in which case the lock stays
     /// held until that process closes it. Otherwise, behaves like [`release`](Self::release) and
-    /// returns `false`. On a [full disk](crate::manual::choosing#a-full-or-read-only-disk), a
-    /// transferred lock may last only until its TTL expires.
+    /// returns `false`.
     ///
     /// # Errors
     ///

@@ -84,7 +84,7 @@ impl HoldFile {
         match *self {}
     }
 
-    pub(crate) fn inheritable_fd(&self) -> Result<File> {
+    pub(crate) fn inheritable_fd(&self) -> Result<Option<File>> {
         match *self {}
     }
 

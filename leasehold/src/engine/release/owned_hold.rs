@@ -177,7 +177,7 @@ impl OwnedHold {
     /// Returns a descriptor of the hold file, if the store is local.
     pub(crate) fn hold_file(&self) -> Result<Option<File>> {
         let file = self.hold.spec.file.as_ref();
-        file.map(|file| file.inheritable_fd()).transpose()
+        file.map_or(Ok(None), |file| file.inheritable_fd())
     }
 }
 

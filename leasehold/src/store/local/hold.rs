@@ -3,9 +3,6 @@
 //! The holder keeps an OS lock on the file. The kernel releases that lock when the last process
 //! with the descriptor exits, so other processes can detect a dead holder without waiting for a
 //! TTL.
-//!
-//! Deleting a value needs its lock, so on a full disk such a lock is granted with an empty hold
-//! file. Older clients also read that as a fixed lease, which only its holder can renew.
 
 use std::collections::{BTreeSet, HashMap};
 use std::fs::{self, File, FileTimes, OpenOptions, TryLockError};
@@ -67,6 +64,8 @@ pub(crate) struct HoldFile {
 enum Phase {
     /// The hold has not been granted, and has no file.
     Pending,
+    /// The disk had no room for the file, so only the TTL applies.
+    Omitted,
     Locked {
         file: File,
         /// Whether another process may have a copy of the descriptor.
@@ -143,9 +142,21 @@ impl HoldFiles {
         let keys: BTreeSet<_> = keys.iter().collect();
         for key in keys {
             for hold in state.holds(key).iter().filter_map(|id| self.find_own(id)) {
-                match hold.sync(lock_file, || space::has_value(state, key), now) {
+                match hold.sync(lock_file, now) {
                     Ok(true) => created.push(hold),
                     Ok(false) => {}
+                    // Only a holder can delete the value, and so make room.
+                    Err(error) if is_full(&error) && space::has_value(state, key) => {
+                        *hold.phase.lock() = Phase::Omitted;
+                        created.push(hold);
+                        log!(
+                            warn,
+                            local_store_failed,
+                            "cannot create a hold file, so the lock depends on its TTL",
+                            lock = key,
+                            error
+                        );
+                    }
                     Err(error) => {
                         created.iter().for_each(|hold| hold.unlink(Phase::Pending));
                         let dir = self.dir.display();
@@ -266,18 +277,20 @@ pub(super) fn read_stale(path: &Path) -> Option<StaleHoldFile> {
     Some(StaleHoldFile { lock_file })
 }
 
-fn is_empty(file: &File) -> bool {
-    file.metadata().is_ok_and(|metadata| metadata.len() == 0)
-}
-
 /// Locks a new hold file and moves it to `path`. Returns `false` if a concurrent sweep interfered.
-fn lock_and_rename(file: &File, temp_path: &Path, path: &Path) -> io::Result<bool> {
+fn lock_and_rename(
+    file: &File,
+    temp_path: &Path,
+    path: &Path,
+    file_state: HoldFileState,
+) -> io::Result<bool> {
     match file.try_lock() {
         Ok(()) => {}
         // A sweep has locked the file and is about to remove it.
         Err(TryLockError::WouldBlock) => return Ok(false),
         Err(TryLockError::Error(error)) => return Err(error),
     }
+    file_state.write(file)?;
     match fs::rename(temp_path, path) {
         Ok(()) => Ok(is_at(file, path)),
         // A sweep removed the file before we locked it.
@@ -350,18 +363,13 @@ impl HoldFile {
     }
 
     /// Creates the file of a newly granted hold and returns `true`, or protects an existing file
-    /// from cleaners. `may_be_empty` decides whether a full disk fails the grant.
-    fn sync(
-        &self,
-        lock_file: &Path,
-        may_be_empty: impl Fn() -> bool,
-        now: Now,
-    ) -> io::Result<bool> {
+    /// from cleaners.
+    fn sync(&self, lock_file: &Path, now: Now) -> io::Result<bool> {
         let mut phase = self.phase.lock();
         match &mut *phase {
             Phase::Pending => {
                 *phase = Phase::Locked {
-                    file: self.create(lock_file, may_be_empty)?,
+                    file: self.create(lock_file)?,
                     shared: false,
                     refreshed_ms: now.mono_ms,
                     standby: Standby::open(lock_file),
@@ -379,22 +387,20 @@ impl HoldFile {
                 // Failures are harmless: a hold without a file lasts for its TTL. That is also the
                 // safer choice for a shared file, since child processes would not have the new one.
                 if is_at(file, &self.path) {
-                    if is_empty(file) {
-                        let _ = self.write_contents(file, lock_file);
-                    }
                     let time = UNIX_EPOCH + Duration::from_millis(now.epoch_ms);
                     let _ = file.set_times(FileTimes::new().set_accessed(time).set_modified(time));
-                } else if !*shared && let Ok(new) = self.create(lock_file, may_be_empty) {
+                } else if !*shared && let Ok(new) = self.create(lock_file) {
                     *file = new;
                 }
             }
-            Phase::Locked { .. } | Phase::Unlocked | Phase::Closed => {}
+            Phase::Omitted | Phase::Locked { .. } | Phase::Unlocked | Phase::Closed => {}
         }
         Ok(false)
     }
 
     /// Locks the file before giving it its final name, so that its holder never appears dead.
-    fn create(&self, lock_file: &Path, may_be_empty: impl Fn() -> bool) -> io::Result<File> {
+    fn create(&self, lock_file: &Path) -> io::Result<File> {
+        let lock_file = lock_file.file_name().unwrap_or_default().as_encoded_bytes();
         let mut options = OpenOptions::new();
         options.read(true).write(true).create(true).mode(FILE_MODE);
         for attempt in 0..MAX_CREATE_ATTEMPTS {
@@ -407,10 +413,9 @@ impl HoldFile {
                 }
                 opened => opened?,
             };
-            let renamed = match self.write_contents(&file, lock_file) {
-                Err(error) if !(is_full(&error) && may_be_empty()) => Err(error),
-                Ok(()) | Err(_) => lock_and_rename(&file, Path::new(&temp_path), &self.path),
-            };
+            let renamed = file.write_all_at(lock_file, STATE_LINE_LEN).and_then(|()| {
+                lock_and_rename(&file, Path::new(&temp_path), &self.path, self.file_state())
+            });
             if matches!(renamed, Ok(true)) {
                 return Ok(file);
             }
@@ -422,15 +427,12 @@ impl HoldFile {
         ))
     }
 
-    fn write_contents(&self, file: &File, lock_file: &Path) -> io::Result<()> {
-        let lock_file = lock_file.file_name().unwrap_or_default().as_encoded_bytes();
-        file.write_all_at(lock_file, STATE_LINE_LEN)?;
-        self.file_state().write(file)
-    }
-
-    /// Duplicates the descriptor for a child process to inherit.
-    pub(crate) fn inheritable_fd(&self) -> Result<File> {
+    /// Duplicates the descriptor for a child process to inherit, if the hold has a file.
+    pub(crate) fn inheritable_fd(&self) -> Result<Option<File>> {
         let mut phase = self.phase.lock();
+        if matches!(*phase, Phase::Omitted) {
+            return Ok(None);
+        }
         let Phase::Locked { file, shared, .. } = &mut *phase else {
             return Err(Error::unavailable(format!(
                 "cannot share hold file {:?}: the lock was already released or transferred",
@@ -446,7 +448,7 @@ impl HoldFile {
             )
         })?;
         *shared = true;
-        Ok(copy)
+        Ok(Some(copy))
     }
 
     /// Closes this process's descriptor. Returns `true` if another process may still have one.
@@ -464,7 +466,7 @@ impl HoldFile {
             ..self.file_state()
         };
         if transferring.write(file).is_err() {
-            return self.transfer_unmarked(&mut phase);
+            return false;
         }
         *phase = Phase::Unlocked;
         let reopened =
@@ -495,29 +497,6 @@ impl HoldFile {
             }
             Ok(()) | Err(TryLockError::Error(_)) => false,
         }
-    }
-
-    /// Transfers a hold whose file cannot be written. Removing the file also keeps the close from
-    /// looking like a crash, but the hold then lasts exactly until its TTL expires.
-    fn transfer_unmarked(&self, phase: &mut Phase) -> bool {
-        let Ok(reopened) = TransientFile::open(&self.path, OpenOptions::new().read(true)) else {
-            return false;
-        };
-        if fs::remove_file(&self.path).is_err() {
-            return false;
-        }
-        *phase = Phase::Closed;
-        let is_shared = matches!(reopened.try_lock_shared(), Err(TryLockError::WouldBlock));
-        if is_shared {
-            log!(
-                warn,
-                local_store_failed,
-                "cannot write to a transferred hold file, so the lock will expire after its TTL, \
-                 even if its holder is still running",
-                file = self.path.display()
-            );
-        }
-        is_shared
     }
 
     /// Removes the file, after which only the TTL applies to the hold.
