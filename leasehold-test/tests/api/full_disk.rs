@@ -172,6 +172,24 @@ async fn releases_that_lengthen_a_record_work_after_acquires_were_refused() {
 }
 
 #[tokio::test]
+async fn a_value_can_be_deleted_after_other_names_have_filled_its_file() {
+    isolated_with_mounts(async {
+        let disk = Tmpfs::mount(1);
+        let client = connect(&disk).await;
+        commit(&client, "x", &[b'a'; 20_000]).await.unwrap();
+        disk.fill();
+        let mut counters = 0;
+        while (client.counter(&format!("{{x}}{counters}")).store(1).await).is_ok() {
+            counters += 1;
+        }
+        let mut guard = client.value_mutex("x").try_lock().await.unwrap().unwrap();
+        guard.clear().await.unwrap();
+        guard.release().await.unwrap();
+    })
+    .await;
+}
+
+#[tokio::test]
 async fn a_full_disk_renews_locks_and_wakes_waiters() {
     isolated_with_mounts(async {
         let disk = Tmpfs::mount(1);

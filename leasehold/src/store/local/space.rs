@@ -1,8 +1,8 @@
 //! Decides how much disk space a lock file reserves, and which writes may use it on a full disk.
 //!
 //! A write needs room for the new record beside the current one. A file therefore has space for two
-//! records, each with some *headroom* to grow. While the file cannot be extended, a longer value
-//! gets none of the headroom and a new holder gets half, so that releases find the rest.
+//! records, each with some *headroom* to grow. While the file cannot be extended, the holder that
+//! can delete a value gets half of the headroom, releases get the rest, and new data gets none.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -54,8 +54,10 @@ impl Space {
         } else if new.payload_len <= old.payload_len {
             // A file from an older client has no reserve, and must still be able to shrink.
             return 0;
-        } else if new.entries > old.entries {
+        } else if new.value_holders > old.value_holders {
             self.headroom / 2
+        } else if new.entries > old.entries {
+            self.headroom
         } else {
             0
         };
@@ -76,6 +78,8 @@ pub(super) struct Contents {
     payload_len: usize,
     /// The encoded length of all values.
     value_len: usize,
+    /// The number of holders of the locks that have a value.
+    value_holders: usize,
     /// The number of holders, waiters and keys without a TTL. Releases and deletes add none: the
     /// keys that make them idempotent have a TTL.
     entries: usize,
@@ -87,11 +91,15 @@ impl Contents {
         waiters: &BTreeMap<String, BTreeSet<String>>,
         payload_len: usize,
     ) -> Self {
-        let mut value_len = 0;
+        let (mut value_len, mut value_holders) = (0, 0);
         let mut entries = waiters.values().map(BTreeSet::len).sum();
         for key in state.names() {
             let is_permanent = state.pttl(key, 0) == -1;
-            entries += usize::from(is_permanent) + state.holds(key).len();
+            let holders = state.holds(key).len();
+            entries += usize::from(is_permanent) + holders;
+            if has_value(state, key) {
+                value_holders += holders;
+            }
             match state.value(key) {
                 Some(Value::Hash(fields)) => {
                     let encoded = fields.get(VALUE_FIELD).map(serde_json::to_vec);
@@ -105,6 +113,7 @@ impl Contents {
         Self {
             payload_len,
             value_len,
+            value_holders,
             entries,
         }
     }
