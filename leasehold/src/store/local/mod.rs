@@ -324,7 +324,9 @@ impl LocalStore {
         // Such requests changed nothing, like the delete of a missing name. A file for their
         // idempotency keys would only make them fail on a full disk.
         if !existed && *state == results {
-            *state = Keyspace::default();
+            for key in &result_keys {
+                state.remove(key);
+            }
         }
         let exists = !state.is_empty();
         let commit = || shared.commit(locked, record, &dead);
