@@ -3,7 +3,7 @@
 use std::cell::RefCell;
 
 use futures_util::future::{FutureExt, LocalBoxFuture, join_all};
-use leasehold::{Client, PermitSemaphore, RwLock, Wire};
+use leasehold::{Client, Error, PermitSemaphore, RwLock, Wire};
 use leasehold_test::{Cluster, LONG, eventually, long_timeouts, step, within};
 use tokio::sync::Barrier;
 
@@ -332,4 +332,22 @@ async fn a_latch_is_counted_down(case: Case<'_>) {
     assert!(latch.try_set(2).await.unwrap());
     case.during_migration(latch.count_down()).await.unwrap();
     assert_eq!(latch.count().await.unwrap(), 1, "{}", case.name);
+}
+
+#[tokio::test]
+async fn a_semaphore_collides_with_its_alias_wherever_that_count_is() {
+    let cluster = Cluster::without_replicas(2, &[]).await;
+    let client = long_timeouts().connect(&cluster.url()).await.unwrap();
+    for (alias, first) in [("y", &["y"][..]), ("z", &["{z}", "{z}:timeout"])] {
+        let other = client.permit_semaphore(&format!("{{{alias}}}"));
+        other.set_permits(1).await.unwrap();
+        let held = client.permit_semaphore(alias).size(1).fixed_lease(LONG);
+        let _ = held.acquire().await.unwrap().forget();
+        let source = cluster.master_of(alias, None).await;
+        cluster.mark_migrating(alias, source, 1 - source).await;
+        let first = Vec::from_iter(first.iter().map(|&key| key.to_owned()));
+        cluster.migrate(&first, source, 1 - source).await;
+        let refused = step("the acquire", other.try_acquire()).await;
+        assert!(matches!(refused, Err(Error::Protocol(_))), "{refused:?}");
+    }
 }

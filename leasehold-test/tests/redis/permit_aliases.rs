@@ -8,7 +8,8 @@ const MARKS: [u8; 3] = [0, 1, 2];
 
 /// Makes `name` a semaphore of size 2, one of whose permits another client holds.
 async fn add_foreign_permit(server: &Server, name: &str, mark: u8) {
-    let id = (u128::from(mark) << 38).to_be_bytes();
+    let client = 0x1b22_5577_95d6_4e04_b591_cd00_0000_0000;
+    let id = (client | u128::from(mark) << 38).to_be_bytes();
     let mut add = redis::cmd("ZADD");
     add.arg("{x}:timeout").arg("4102444800000").arg(&id);
     add.exec_async(&mut server.connection().await)

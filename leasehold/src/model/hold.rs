@@ -79,8 +79,12 @@ impl ClientId {
     }
 }
 
-/// Returns the mark of a permit ID. That of another library's permit is arbitrary.
+/// Returns the mark of a permit ID, or 0 unless it starts like a client ID.
 pub(crate) fn permit_mark(id: u128) -> u8 {
+    let client = ClientId::from_prefix(id).0;
+    if client.get_version_num() != 4 || client.get_variant() != uuid::Variant::RFC4122 {
+        return 0;
+    }
     (id >> SERIAL_BITS).to_le_bytes()[0] % 4
 }
 

@@ -136,7 +136,7 @@ fn parse_count(text: &str) -> Option<i64> {
 }
 
 /// Returns `true` if the permit `id` belongs to the other name that has the same set of permits.
-/// Another library's random ID can have any mark, so that name must also exist.
+/// Another library's random ID can have that mark by chance, so that name must also exist.
 fn belongs_to_alias(state: &Keyspace, name: &Name, id: &str) -> bool {
     let Some(alias) = name.alias() else {
         return false;
