@@ -31,9 +31,10 @@ local function write_hint(prefix, size, newest, ttl)
     end
 end
 
+-- A writer's ACL need not allow GET, and a denied command would be logged.
 local function delete_hint(prefix)
     local key = hint_key(prefix)
-    if stored_hint(key) then
+    if redis.pcall('exists', key) == 1 and stored_hint(key) then
         redis.pcall('del', key)
     end
 end
