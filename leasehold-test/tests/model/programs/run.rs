@@ -1,10 +1,11 @@
 //! Runs a program on one store, and describes the result of each step without its names.
 
 use std::pin::pin;
+use std::time::Duration;
 
 use leasehold::{Client, Error, Owner, Status, testing};
-use leasehold_test::{Backend, HANG, LONG, eventually, long_timeouts, waiters_parked};
-use tokio::time::timeout;
+use leasehold_test::{Backend, HANG, LONG, long_timeouts, waiters_parked};
+use tokio::time::{sleep, timeout};
 
 use super::guards::{self, Guard, SECOND_MEMBER, Target};
 use super::outcome::{Result, Stop};
@@ -118,12 +119,18 @@ impl Run<'_> {
                 Err(Stop::Error(Error::Protocol(_) | Error::NoQuorum(_))) => Observed::Refused,
                 Err(Stop::Error(error)) => return Err((number, format!("{error:?}"))),
             });
-            for (client, _) in &self.clients {
-                let is_idle = async || testing::stats(client).owed == 0;
-                eventually("the background releases end", is_idle).await;
-            }
+            let settled = timeout(HANG, self.settle()).await;
+            settled.map_err(|_| (number, "a background release did not end".to_owned()))?;
         }
         Ok(observed)
+    }
+
+    /// Waits for the releases that dropped guards and failed calls have started.
+    async fn settle(&self) {
+        let is_idle = |(client, _): &(Client, Owner)| testing::stats(client).owed == 0;
+        while !self.clients.iter().all(is_idle) {
+            sleep(Duration::from_millis(1)).await;
+        }
     }
 
     fn names_collision(&self, error: &Error) -> bool {
