@@ -141,7 +141,10 @@ pub(crate) async fn downgrade(writer: Arc<OwnedHold>) -> Result<OwnedHold> {
         Err(error) if is_replaced(&engine.shared, &hold.spec, &error).await => None,
         grant => grant?,
     };
-    let reader = grant.ok_or(LossReason::NotInStore)?.hold;
+    let Some(reader) = grant.map(|grant| grant.hold) else {
+        hold.mark_lost(LossReason::NotInStore);
+        return Err(LossReason::NotInStore.into());
+    };
     // The read request also succeeds on a free lock, so it does not prove that the write hold
     // lasted until then. The release does, but it sends no request while other guards share the
     // hold.

@@ -14,7 +14,7 @@ pub(in crate::engine) async fn is_replaced(
     spec: &HoldSpec,
     error: &Error,
 ) -> bool {
-    if !matches!(error, Error::Protocol(_)) {
+    if !matches!(error, Error::Protocol(_)) || !spec.kind.has_lease() {
         return false;
     }
     let check = |store: &Store, options| dispatch::renew(store, spec, None, options);

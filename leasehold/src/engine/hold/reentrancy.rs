@@ -257,8 +257,11 @@ impl ReentrantHold {
                 }
                 // The store has another count, or no hold.
                 Outcome::Done(false) => {}
-                Outcome::NotExecuted(_) => {
+                Outcome::NotExecuted(ref error) => {
                     *stored = self.count_after_rejection(count);
+                    if is_replaced(shared, spec, error).await {
+                        self.hold.mark_lost(LossReason::NotInStore);
+                    }
                     return outcome;
                 }
                 Outcome::Unknown(_) => return outcome,

@@ -13,6 +13,7 @@ use crate::engine::base::dispatch;
 use crate::engine::base::exit::warn_unreleased_lock;
 use crate::engine::base::kind::Kind;
 use crate::engine::base::reaper::{Cleanup, Work};
+use crate::engine::base::replaced::is_replaced;
 use crate::engine::base::retry::retry;
 use crate::engine::base::shared::Shared;
 use crate::engine::base::shutdown::ShutdownReason;
@@ -166,6 +167,9 @@ impl BackgroundRelease {
             let result = retry(clock, deadline, attempt).await;
             match &result {
                 Ok(_) | Err(Error::Closed(_)) => break result,
+                Err(error) if is_replaced(&self.shared, &self.spec, error).await => {
+                    break Ok(Released::Gone);
+                }
                 Err(error) if !error.is_retryable() && !has_warned => {
                     has_warned = true;
                     log!(
