@@ -49,6 +49,19 @@ async fn an_operator_deletes_and_unlocks_on_a_full_disk() {
 }
 
 #[tokio::test]
+async fn run_warns_that_its_command_inherits_no_lock_on_a_full_disk() {
+    isolated_with_mounts(async {
+        let disk = Tmpfs::mount(1);
+        assert_succeeds(&disk, "$LEASEHOLD run v -- $LEASEHOLD value v set 1");
+        disk.fill();
+        let result = shell(&disk, "$LEASEHOLD run v -- true");
+        assert_eq!(result.code, 0, "{result:?}");
+        assert!(result.stderr.contains("no child process"), "{result:?}");
+    })
+    .await;
+}
+
+#[tokio::test]
 async fn doctor_leaves_no_files_and_fails_on_a_full_disk() {
     isolated_with_mounts(async {
         let disk = Tmpfs::mount(1);

@@ -24,7 +24,7 @@ use crate::op::keyspace::Value;
 use crate::op::queue::Keys;
 use crate::op::{Keyspace, Operation, fair, mutex, permit, plain, rw};
 use crate::sync::Mutex;
-use crate::telemetry::log;
+use crate::telemetry::{config_warning, log};
 
 /// The suffix of a hold file's name until the file is locked.
 const TEMP_SUFFIX: &str = ".new";
@@ -149,13 +149,10 @@ impl HoldFiles {
                     Err(error) if is_full(&error) && space::has_value(state, key) => {
                         *hold.phase.lock() = Phase::Omitted;
                         created.push(hold);
-                        log!(
-                            warn,
-                            local_store_failed,
-                            "cannot create a hold file, so the lock depends on its TTL",
-                            lock = key,
-                            error
-                        );
+                        config_warning(&format!(
+                            "cannot create a hold file for {key:?}, so the lock is not tied to \
+                             this process, and no child process inherits it: {error}"
+                        ));
                     }
                     Err(error) => {
                         created.iter().for_each(|hold| hold.unlink(Phase::Pending));
