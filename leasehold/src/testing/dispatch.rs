@@ -45,16 +45,8 @@ pub async fn call_in_form(client: &Client, call: &Call, form: Form) -> Result<Re
             leave,
             ttl,
         } => {
-            release(
-                client,
-                form,
-                Kind::Mutex,
-                &name,
-                hold,
-                leave,
-                Ttl::fixed(ttl)?,
-            )
-            .await
+            let ttl = Ttl::fixed(ttl)?;
+            release(client, form, Kind::Mutex, &name, hold, leave, ttl).await
         }
         Call::FairRelease {
             name,
@@ -62,16 +54,8 @@ pub async fn call_in_form(client: &Client, call: &Call, form: Form) -> Result<Re
             leave,
             ttl,
         } => {
-            release(
-                client,
-                form,
-                Kind::Fair,
-                &name,
-                hold,
-                leave,
-                Ttl::fixed(ttl)?,
-            )
-            .await
+            let ttl = Ttl::fixed(ttl)?;
+            release(client, form, Kind::Fair, &name, hold, leave, ttl).await
         }
         Call::PlainRelease { name, hold } => {
             release(client, form, Kind::Plain, &name, hold, 0, Ttl::DEFAULT).await
