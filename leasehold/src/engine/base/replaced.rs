@@ -18,6 +18,8 @@ pub(in crate::engine) async fn is_replaced(
         return false;
     }
     let check = |store: &Store, options| dispatch::renew(store, spec, None, options);
-    // Boxed, so that the requests that succeed allocate less.
-    matches!(Box::pin(shared.execute(check)).await, Ok(false))
+    // Releases continue after `close`, so the check must too. It is boxed, so that the requests
+    // that succeed allocate less.
+    let check = Box::pin(shared.execute_until(shared.call_deadline(), check));
+    matches!(check.await, Ok(false))
 }
