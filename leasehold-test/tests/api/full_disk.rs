@@ -11,15 +11,12 @@ use leasehold_test::{
     isolated_with_mounts, step,
 };
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
-use tokio::signal::unix::{SignalKind, signal};
 
 use crate::timing::REPLY_TIMEOUT;
 
 const FULL: &str = "No space left on device";
 const READ_ONLY: &str = "Read-only file system";
 const BLOCK_LEN: u64 = 4_096;
-/// `SIGXFSZ`, which terminates a process that exceeds the limit unless it is handled.
-const SIGXFSZ: i32 = 25;
 
 /// Limits the size of every file to `bytes`. `None` restores the hard limit.
 fn limit_file_size(bytes: Option<u64>) {
@@ -311,7 +308,6 @@ async fn examine_reports_a_full_or_read_only_disk_and_leaves_no_files() {
 #[tokio::test]
 async fn a_full_disk_rejects_new_locks_and_keeps_held_ones() {
     isolated_async(async {
-        let _listener = signal(SignalKind::from_raw(SIGXFSZ)).unwrap();
         let dir = tempfile::tempdir().unwrap();
         let url = format!("local:{}", dir.path().join("locks").display());
         let builder = || Client::builder().call_timeout(REPLY_TIMEOUT);

@@ -13,7 +13,7 @@ use super::dir::FILE_MODE;
 use super::format::{Header, Plan};
 use super::reserve::TransientFile;
 use super::space::{Contents, Space};
-use super::sys::{io_error, is_at, is_full};
+use super::sys::{check_file_size_limit, io_error, is_at, is_full};
 use crate::error::{Error, Result};
 use crate::model::Timestamp;
 use crate::op::Keyspace;
@@ -369,6 +369,7 @@ impl LockedFile {
 
     fn write(&mut self, plan: Plan) -> Result<(), WriteError> {
         let [(payload_offset, body), (descriptor_offset, descriptor)] = plan.writes;
+        check_file_size_limit(to_u64(payload_offset + body.len())).map_err(WriteError::Payload)?;
         if let Err(error) = self.file.write_all_at(&body, to_u64(payload_offset)) {
             // A partial write may have taken all the space that other files could use.
             let _ = self.truncate(self.header.file_len);

@@ -45,6 +45,15 @@ pub(super) fn is_full(error: &io::Error) -> bool {
     matches!(error.kind(), StorageFull | QuotaExceeded | FileTooLarge)
 }
 
+/// Fails if a write that ends at `end` would exceed the limit on file sizes. The kernel would
+/// terminate the process with `SIGXFSZ` instead.
+pub(super) fn check_file_size_limit(end: u64) -> io::Result<()> {
+    match rustix::process::getrlimit(rustix::process::Resource::Fsize).current {
+        Some(limit) if end > limit => Err(Errno::FBIG.into()),
+        _ => Ok(()),
+    }
+}
+
 /// Returns the descriptor limit of the process, if it has one.
 pub(super) fn fd_limit() -> Option<u64> {
     rustix::process::getrlimit(rustix::process::Resource::Nofile).current
