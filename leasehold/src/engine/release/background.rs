@@ -165,24 +165,21 @@ impl BackgroundRelease {
             let resubmit = || self.submit(None, deadline).right_future();
             let attempt = || failed.take().unwrap_or_else(resubmit);
             let result = retry(clock, deadline, attempt).await;
-            match &result {
+            let error = match &result {
                 Ok(_) | Err(Error::Closed(_)) => break result,
-                Err(error) if is_replaced(&self.shared, &self.spec, error).await => {
-                    break Ok(Released::Gone);
-                }
-                Err(error) if !error.is_retryable() && !has_warned => {
-                    has_warned = true;
-                    log!(
-                        warn,
-                        release_failed,
-                        "release rejected; the lock may stay held until its lease expires",
-                        lock = self.spec.name.as_str(),
-                        error
-                    );
-                }
-                Err(_) => {}
+                Err(error) => error,
+            };
+            if !error.is_retryable() && !has_warned {
+                has_warned = true;
+                log!(
+                    warn,
+                    release_failed,
+                    "release rejected; the lock may stay held until its lease expires",
+                    lock = self.spec.name.as_str(),
+                    error
+                );
             }
-            if !self.is_kept_alive() {
+            if !self.is_kept_alive() || is_replaced(&self.shared, &self.spec, error).await {
                 break result;
             }
             let next_attempt = clock.now().after(Backoff::RETRY.delay(u32::MAX));

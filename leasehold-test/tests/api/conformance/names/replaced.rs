@@ -1,7 +1,7 @@
 //! Another kind of lock takes the name of a lock that was removed.
 
-use leasehold::{Client, Error, MutexGuard, Wire};
-use leasehold_test::{Backend, Kind, LONG, long_timeouts};
+use leasehold::{Client, Error, MutexGuard, Wire, testing};
+use leasehold_test::{Backend, Kind, LONG, eventually, long_timeouts};
 
 async fn replace(backend: &Backend, client: &Client) -> MutexGuard {
     backend.remove("x").await;
@@ -10,11 +10,12 @@ async fn replace(backend: &Backend, client: &Client) -> MutexGuard {
 
 pub(super) async fn a_dropped_guard_of_a_replaced_lock_leaves_nothing_to_release(kind: Kind) {
     let backend = Backend::start(kind).await;
-    let (client, other) = backend.clients().await;
+    let client = backend.build(long_timeouts()).await;
     let stale = client.rw_lock("x").write().await.unwrap();
-    let plain = replace(&backend, &other).await;
+    let plain = replace(&backend, &client).await;
     drop(stale);
-    assert_eq!(client.close().await.unreleased, 0);
+    let is_idle = async || testing::stats(&client).owed == 0;
+    eventually("the background release ends", is_idle).await;
     plain.release().await.unwrap();
 }
 
