@@ -5,9 +5,11 @@ use std::sync::Arc;
 
 use super::call::Call;
 use crate::engine::base::kind::Kind;
+use crate::engine::base::replaced::is_replaced;
 use crate::engine::hold::reentrancy::OwnerSlot;
 use crate::engine::release::background::release_in_background;
 use crate::engine::release::owned_hold::OwnedHold;
+use crate::model::lease::LossReason;
 use crate::model::{HoldId, Timestamp};
 use crate::store::Outcome;
 
@@ -72,7 +74,13 @@ impl Reentry {
             deadline,
             call.fails_fast(deadline),
         );
-        outcome.await.map(|entered| {
+        let outcome = outcome.await;
+        if let Outcome::NotExecuted(error) = &outcome
+            && is_replaced(call.shared(), &hold.hold.spec, error).await
+        {
+            hold.hold.mark_lost(LossReason::NotInStore);
+        }
+        outcome.map(|entered| {
             let entry = self.entry.take().filter(|_| entered)?;
             call.engine.watchdog.reschedule(entry.hold());
             Some(entry)

@@ -257,11 +257,8 @@ impl ReentrantHold {
                 }
                 // The store has another count, or no hold.
                 Outcome::Done(false) => {}
-                Outcome::NotExecuted(ref error) => {
+                Outcome::NotExecuted(_) => {
                     *stored = self.count_after_rejection(count);
-                    if is_replaced(shared, spec, error).await {
-                        self.hold.mark_lost(LossReason::NotInStore);
-                    }
                     return outcome;
                 }
                 Outcome::Unknown(_) => return outcome,

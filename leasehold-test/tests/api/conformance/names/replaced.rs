@@ -36,4 +36,13 @@ pub(super) async fn every_guard_of_a_replaced_hold_learns_of_the_loss(kind: Kind
     assert!(matches!(lock.write().await, Err(Error::Protocol(_))));
     assert!(!outer.is_held());
     plain.release().await.unwrap();
+
+    // A mutex and a read-write lock are both hashes, so a later request finds the difference.
+    let mutex = client.mutex("x").fixed_lease(LONG).owner(&client.owner());
+    let outer = mutex.lock().await.unwrap();
+    backend.remove("x").await;
+    let reader = client.rw_lock("x").read().await.unwrap();
+    assert!(!matches!(mutex.try_lock().await, Ok(Some(_))));
+    assert!(!outer.is_held());
+    reader.release().await.unwrap();
 }
