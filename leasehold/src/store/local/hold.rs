@@ -150,8 +150,8 @@ impl HoldFiles {
                         *hold.phase.lock() = Phase::Omitted;
                         created.push(hold);
                         config_warning(&format!(
-                            "cannot create a hold file for {key:?}, so the lock is not tied to \
-                             this process, and no child process inherits it: {error}"
+                            "cannot create a hold file for {key:?}: {error}; this lock would \
+                             outlast a killed holder, and no child process would inherit it"
                         ));
                     }
                     Err(error) => {
