@@ -155,7 +155,8 @@ async fn a_late_batch_adds_no_reader_while_a_writer_holds_or_waits() {
         eval.extend([hold, "1", "1000", "", "{x}:"]);
     }
     let writer = format!("{hold}0:write");
-    let waiting = ["SET", "{x}:leasehold_writers", "1", "EX", "600"];
+    let intent = "redis.call('zadd', KEYS[1], 1, 'writer'); redis.call('expire', KEYS[1], 600)";
+    let waiting = ["EVAL", intent, "1", "{x}:leasehold_writers"];
     let writing = ["HSET", "x", "mode", "write", &writer, "1"];
     for change in [&waiting[..], &writing] {
         server.query::<()>(change).await;
