@@ -22,6 +22,19 @@ async fn connect(server: &Server, call_timeout: Duration) -> Client {
 }
 
 #[tokio::test]
+async fn close_reports_a_damaged_lock_as_unreleased() {
+    let server = Server::start().await;
+    let client = connect(&server, LONG).await;
+    let writer = client.rw_lock("x").fixed_lease(LONG).write().await.unwrap();
+    let mut fields: Vec<String> = server.query(&["HKEYS", "x"]).await;
+    fields.retain(|field| field != "mode");
+    server.query::<()>(&["HSET", "x", &fields[0], "text"]).await;
+    drop(writer);
+    let report = client.close().await;
+    assert_eq!((report.released, report.unreleased), (0, 1));
+}
+
+#[tokio::test]
 async fn close_abandons_releases_for_an_unreachable_server() {
     let mut server = Server::start().await;
     let client = connect(&server, WAIT).await;

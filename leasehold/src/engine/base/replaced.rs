@@ -1,4 +1,4 @@
-//! Tells a damaged lock from a lost one whose name another kind of lock has taken.
+//! Recognizes a lost hold whose name another kind of lock has taken.
 
 use super::dispatch;
 use super::shared::Shared;
@@ -8,7 +8,8 @@ use crate::store::Store;
 
 /// Returns `true` if a request of the hold has failed with `error` because the hold is lost.
 ///
-/// A script rejects a key of another format, whereas a renewal finds the hold missing from it.
+/// A script rejects a key of another format, whereas a renewal finds the hold missing from it. A
+/// hold whose own count is damaged cannot be renewed either, and so also counts as lost.
 pub(in crate::engine) async fn is_replaced(
     shared: &Shared,
     spec: &HoldSpec,
