@@ -306,6 +306,23 @@ async fn examine_reports_a_full_or_read_only_disk_and_leaves_no_files() {
 }
 
 #[tokio::test]
+async fn a_lock_file_beyond_the_limit_on_file_sizes_grants_no_lock() {
+    isolated_async(async {
+        let dir = tempfile::tempdir().unwrap();
+        let url = format!("local:{}", dir.path().join("locks").display());
+        let builder = Client::builder().call_timeout(REPLY_TIMEOUT);
+        let client = builder.connect(&url).await.unwrap();
+        commit(&client, "x", &[b'v'; 3_000]).await.unwrap();
+        limit_file_size(Some(2 * BLOCK_LEN));
+        let refused = client.value_mutex("x").try_lock().await.unwrap_err();
+        limit_file_size(None);
+        assert!(refused.to_string().contains("ulimit -f"), "{refused}");
+        assert_value(&client, "x", &[b'v'; 3_000]).await;
+    })
+    .await;
+}
+
+#[tokio::test]
 async fn a_full_disk_rejects_new_locks_and_keeps_held_ones() {
     isolated_async(async {
         let dir = tempfile::tempdir().unwrap();
@@ -327,6 +344,7 @@ async fn a_full_disk_rejects_new_locks_and_keeps_held_ones() {
         };
         assert!(matches!(refused, Error::Unavailable { .. }), "{refused:?}");
         assert!(!refused.outcome_is_unknown(), "{refused:?}");
+        assert!(refused.to_string().contains("ulimit -f"), "{refused}");
         assert!(guards.len() > 3, "{}", guards.len());
         assert_eq!(other.list("*").await.unwrap().len(), guards.len());
         assert_eq!(

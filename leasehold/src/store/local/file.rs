@@ -369,7 +369,8 @@ impl LockedFile {
 
     fn write(&mut self, plan: Plan) -> Result<(), WriteError> {
         let [(payload_offset, body), (descriptor_offset, descriptor)] = plan.writes;
-        check_file_size_limit(to_u64(payload_offset + body.len())).map_err(WriteError::Payload)?;
+        // Even if this write is within the limit, the next one may be at the end of the file.
+        check_file_size_limit(to_u64(plan.header.file_len)).map_err(WriteError::Payload)?;
         if let Err(error) = self.file.write_all_at(&body, to_u64(payload_offset)) {
             // A partial write may have taken all the space that other files could use.
             let _ = self.truncate(self.header.file_len);

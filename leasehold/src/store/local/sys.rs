@@ -21,7 +21,9 @@ pub(super) fn is_at(file: &File, path: &Path) -> bool {
 
 /// Wraps an I/O error that occurred before anything was modified.
 pub(super) fn io_error(context: &str, error: io::Error) -> Error {
-    let hint = if is_full(&error) {
+    let hint = if error.kind() == io::ErrorKind::FileTooLarge {
+        "; raise the limit on file sizes (`ulimit -f`), or delete values".to_owned()
+    } else if is_full(&error) {
         "; the local store is full: free space on its file system, or delete values".to_owned()
     } else {
         fd_limit_hint(&error).unwrap_or_default()
@@ -45,11 +47,11 @@ pub(super) fn is_full(error: &io::Error) -> bool {
     matches!(error.kind(), StorageFull | QuotaExceeded | FileTooLarge)
 }
 
-/// Fails if a write that ends at `end` would exceed the limit on file sizes. The kernel would
-/// terminate the process with `SIGXFSZ` instead.
-pub(super) fn check_file_size_limit(end: u64) -> io::Result<()> {
+/// Fails if `file_len` exceeds the limit on file sizes. The kernel terminates a process that writes
+/// beyond the limit with `SIGXFSZ`.
+pub(super) fn check_file_size_limit(file_len: u64) -> io::Result<()> {
     match rustix::process::getrlimit(rustix::process::Resource::Fsize).current {
-        Some(limit) if end > limit => Err(Errno::FBIG.into()),
+        Some(limit) if file_len > limit => Err(Errno::FBIG.into()),
         _ => Ok(()),
     }
 }
