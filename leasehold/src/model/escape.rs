@@ -28,8 +28,8 @@ const EMPTY: &str = "%";
 /// 1. Start the name, or the client's [prefix](crate::ClientBuilder::prefix), with fixed text such
 ///    as `lock:`. It must not start with `leasehold` or `redisson`.
 /// 2. Escape each text separately, and put a `:` between any two.
-/// 3. If the name or the prefix has a hash tag, a text that follows the last `:` must have `=`
-///    before it, or braces around it.
+/// 3. If the name or the prefix has a hash tag, put `=` before any escaped text that follows the
+///    last `:`, or put braces around it.
 ///
 /// | Name, including the prefix | Safe for every text |
 /// |---|---|
