@@ -313,10 +313,13 @@ async fn a_lock_file_beyond_the_limit_on_file_sizes_grants_no_lock() {
         let builder = Client::builder().call_timeout(REPLY_TIMEOUT);
         let client = builder.connect(&url).await.unwrap();
         commit(&client, "x", &[b'v'; 3_000]).await.unwrap();
-        limit_file_size(Some(2 * BLOCK_LEN));
-        let refused = client.value_mutex("x").try_lock().await.unwrap_err();
-        limit_file_size(None);
-        assert!(refused.to_string().contains("ulimit -f"), "{refused}");
+        // The lower limits leave no room for the hold file either.
+        for limit in [2 * BLOCK_LEN, 45, 0] {
+            limit_file_size(Some(limit));
+            let refused = client.value_mutex("x").try_lock().await.unwrap_err();
+            limit_file_size(None);
+            assert!(refused.to_string().contains("ulimit -f"), "{refused}");
+        }
         assert_value(&client, "x", &[b'v'; 3_000]).await;
     })
     .await;

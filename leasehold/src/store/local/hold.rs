@@ -17,7 +17,7 @@ use super::dir::{self, FILE_MODE};
 use super::file::is_lock_file;
 use super::reserve::{self, Standby, TransientFile};
 use super::space;
-use super::sys::{io_error, is_at, is_exhausted, is_full};
+use super::sys::{check_file_size_limit, io_error, is_at, is_exhausted, is_full};
 use crate::error::{Error, Result};
 use crate::model::{HoldId, LeaseTerm, Name, Now, Ttl};
 use crate::op::keyspace::Value;
@@ -398,6 +398,7 @@ impl HoldFile {
     /// Locks the file before giving it its final name, so that its holder never appears dead.
     fn create(&self, lock_file: &Path) -> io::Result<File> {
         let lock_file = lock_file.file_name().unwrap_or_default().as_encoded_bytes();
+        check_file_size_limit(STATE_LINE_LEN + lock_file.len() as u64)?;
         let mut options = OpenOptions::new();
         options.read(true).write(true).create(true).mode(FILE_MODE);
         for attempt in 0..MAX_CREATE_ATTEMPTS {
@@ -557,6 +558,7 @@ impl HoldFileState {
             .renewed_ttl_ms
             .map_or_else(|| "fixed".to_owned(), |ttl| format!("renewed {ttl}"));
         let transferring = if self.transferring { " yielding" } else { "" };
+        check_file_size_limit(STATE_LINE_LEN)?;
         // Pad to a fixed length, because truncating a file makes some file systems flush it.
         file.write_all_at(
             format!("{:<40}\n", format!("{lease}{transferring}")).as_bytes(),

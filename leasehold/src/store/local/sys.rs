@@ -22,7 +22,7 @@ pub(super) fn is_at(file: &File, path: &Path) -> bool {
 /// Wraps an I/O error that occurred before anything was modified.
 pub(super) fn io_error(context: &str, error: io::Error) -> Error {
     let hint = if error.kind() == io::ErrorKind::FileTooLarge {
-        "; raise the limit on file sizes (`ulimit -f`), or delete values".to_owned()
+        "; raise the limit on file sizes (`ulimit -f`)".to_owned()
     } else if is_full(&error) {
         "; the local store is full: free space on its file system, or delete values".to_owned()
     } else {
