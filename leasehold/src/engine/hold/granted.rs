@@ -1,6 +1,7 @@
 //! A granted hold: what this client knows of its lease, and the signal that it has ended.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use tokio::sync::Notify;
@@ -14,11 +15,15 @@ use crate::store::Clock;
 use crate::sync::Mutex;
 use crate::telemetry::Telemetry;
 
+static NEXT_NUMBER: AtomicU64 = AtomicU64::new(0);
+
 /// The lease state of one hold. It sends no requests: the watchdog renews it, and an `OwnedHold`
 /// releases it.
 pub(crate) struct Hold {
     pub(in crate::engine) spec: HoldSpec,
     pub(super) created_at: Timestamp,
+    /// Orders the holds that were created at the same time.
+    pub(super) number: u64,
     token: Option<Token>,
     clock: Clock,
     state: Mutex<State>,
@@ -88,6 +93,7 @@ impl Hold {
         Arc::new(Self {
             spec,
             created_at: now,
+            number: NEXT_NUMBER.fetch_add(1, Ordering::Relaxed),
             token,
             clock: shared.clock,
             state,

@@ -34,15 +34,15 @@ pub(super) struct Schedule {
     pub(super) alarm: Timestamp,
 }
 
-/// The creation time and address of a hold. Its ID is not unique: a Java thread uses one ID for all
+/// The creation time and number of a hold. Its ID is not unique: a Java thread uses one ID for all
 /// of its locks, and this client can adopt them.
-type Key = (Timestamp, usize);
+type Key = (Timestamp, u64);
 
 const FIRST_KEY: Key = (Timestamp::from_origin(Duration::ZERO), 0);
-const LAST_KEY: Key = (Timestamp::NEVER, usize::MAX);
+const LAST_KEY: Key = (Timestamp::NEVER, u64::MAX);
 
 fn key(hold: &Hold) -> Key {
-    (hold.created_at, std::ptr::from_ref(hold).addr())
+    (hold.created_at, hold.number)
 }
 
 impl Schedule {
@@ -194,7 +194,7 @@ impl Schedule {
 
     /// Returns the holds that have not had their first check, oldest first.
     fn untracked(&self) -> impl Iterator<Item = &Arc<Hold>> {
-        let after = |until| Bound::Excluded((until, usize::MAX));
+        let after = |until| Bound::Excluded((until, u64::MAX));
         let start = self.tracked_until.map_or(Bound::Unbounded, after);
         (self.watched.range((start, Bound::Unbounded))).map(|(_, (hold, _))| hold)
     }
