@@ -4,17 +4,20 @@
 //! |---|---|
 //! | `monotonic_time` | The clock for leases. It must keep running while the host is suspended. |
 //! | `unix_time` | The time since the Unix epoch. |
-//! | `configure_tcp` | Sets the socket options that the system supports. |
+//! | `host_name` | For the client record. |
+//! | `TcpStream`, `configure_tcp` | A socket, and the options that the system supports. |
 //! | `Socket` | Moves a socket between runtimes. |
 //! | `socket_path`, `connect_unix` | For `unix:` URLs. |
 //! | `THREADS_OUTLIVE_MAIN` | Whether other threads still run while the main thread's destructors do. |
 //! | `boot_id`, `network_file_system`, `SOCKET_PATH_LEN` | For the local store, on Unix only. |
+//!
+//! `leasehold-sim` replaces the clocks, the host name and the TCP socket.
 
 #[cfg(all(unix, not(target_os = "macos")))]
 mod linux;
 #[cfg(target_os = "macos")]
 mod macos;
-mod socket;
+pub(crate) mod socket;
 mod tcp;
 #[cfg(unix)]
 mod unix;
@@ -27,6 +30,7 @@ pub(crate) use linux::*;
 pub(crate) use macos::*;
 pub(crate) use socket::Socket;
 pub(crate) use tcp::configure_tcp;
+pub(crate) use tokio::net::TcpStream;
 #[cfg(unix)]
 pub(crate) use unix::*;
 #[cfg(windows)]
@@ -34,3 +38,7 @@ pub(crate) use windows::*;
 
 #[cfg(feature = "blocking")]
 pub(crate) const THREADS_OUTLIVE_MAIN: bool = cfg!(unix);
+
+pub(crate) fn host_name() -> String {
+    gethostname::gethostname().to_string_lossy().into_owned()
+}

@@ -37,7 +37,7 @@ pub(crate) fn client_info(id: ClientId, label: &str) -> Arc<SharedClientInfo> {
 }
 
 pub(crate) fn host_name() -> String {
-    truncate(&gethostname::gethostname().to_string_lossy())
+    truncate(&crate::store::host_name())
 }
 
 fn truncate(name: &str) -> String {

@@ -2,10 +2,8 @@
 
 use std::error::Error as StdError;
 
-use tokio::net::TcpStream;
-
 use crate::error::{Error, Result};
-use crate::platform::Socket;
+use crate::platform::{Socket, TcpStream};
 use crate::store::url::StoreUrl;
 
 /// An empty TLS configuration.

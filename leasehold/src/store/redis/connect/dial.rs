@@ -8,7 +8,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use tokio::net::TcpStream;
 use tokio::runtime;
 
 use super::address_map::AddressMap;
@@ -17,7 +16,7 @@ use super::reauth::Reauthentication;
 use super::settings::Settings;
 use crate::error::{Error, Refusal, Result};
 use crate::model::Timestamp;
-use crate::platform::{self, Socket};
+use crate::platform::{self, Socket, TcpStream};
 use crate::store::credentials::{Credentials, Login};
 use crate::store::redis::address::Address;
 use crate::store::redis::error::{self, LoginError};

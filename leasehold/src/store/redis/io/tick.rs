@@ -10,14 +10,15 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 use tokio::task::coop;
-use tokio::time::{Sleep, sleep};
+
+use crate::sync::time::sleep;
 
 /// The longest time until a tick.
 pub(crate) const TICK: Duration = Duration::from_millis(250);
 
 /// Dropping it cancels the tick.
 #[derive(Default)]
-pub(super) struct Tick(OnceLock<Pin<Box<Sleep>>>);
+pub(super) struct Tick(OnceLock<Pin<Box<dyn Future<Output = ()> + Send + Sync>>>);
 
 impl Tick {
     /// Makes the current runtime call `on_tick`, possibly before this returns.
