@@ -1,6 +1,6 @@
 -- Acquires the write lock for the only reader, which keeps its read hold. Idempotent.
 -- The first write of a successful upgrade is one that a server at maxmemory rejects.
--- A lock with more than 128 fields is busy, even if the other readers have expired.
+-- If there are too many expired readers for one call, it only removes some of them.
 -- KEYS[1]  the lock
 -- KEYS[2]  the read hold's first lease key
 -- KEYS[3]  the fencing token counter, if fenced
@@ -10,7 +10,7 @@
 -- ARGV[4]  the prefix of the lease keys
 -- ARGV[5]  TTL of the fencing token counter in ms, if it expires
 -- reply    nil: acquired | a string: acquired, with this token | -3: the read hold is lost
---          | else the lock's TTL in ms, or -1
+--          | 0: call again | else the lock's TTL in ms, or -1
 local lock, first_key, token_key = KEYS[1], KEYS[2], KEYS[3]
 local field, reader, ttl, prefix = ARGV[1], ARGV[2], ARGV[3], ARGV[4]
 
@@ -19,23 +19,45 @@ if is_error(mode) then
     return probe_hash(lock) or mode
 end
 
--- Returns the fields of the other readers if all of them are known to have expired, or false.
+-- Limits on the work of one call. Pages can be empty after an earlier call has removed readers.
+local MAX_EXPIRED, MAX_PAGES = 512, 512
+
+-- Returns the fields of other readers that are known to have expired, and whether there are no
+-- further readers. Returns false as soon as it finds one that may hold the lock.
 local function expired_readers()
-    if redis.call('hlen', lock) > SMALL_LOCK then
-        return false
-    end
-    local expired, fields = {}, redis.call('hgetall', lock)
-    for i = 1, #fields, 2 do
-        local other = fields[i]
-        if other ~= 'mode' and other ~= reader then
-            if not maintains_lease_keys(prefix, other)
-                or stored_lease(lock, prefix, other, fields[i + 1]) ~= EXPIRED then
+    local expired, cursor, fields = {}, '0', nil
+    local is_small = redis.call('hlen', lock) <= SMALL_LOCK
+    for _ = 1, MAX_PAGES do
+        if is_small then
+            fields = redis.call('hgetall', lock)
+        else
+            -- The permission for HSCAN is optional.
+            cursor, fields = read_page(lock, cursor)
+            if not fields then
                 return false
             end
-            table.insert(expired, other)
+        end
+        for i = 1, #fields, 2 do
+            local other = fields[i]
+            if other ~= 'mode' and other ~= reader then
+                if not maintains_lease_keys(prefix, other)
+                    or stored_lease(lock, prefix, other, fields[i + 1]) ~= EXPIRED then
+                    return false
+                end
+                table.insert(expired, other)
+            end
+        end
+        if cursor == '0' or #expired >= MAX_EXPIRED then
+            break
         end
     end
-    return expired
+    return expired, cursor == '0'
+end
+
+local function remove(fields)
+    for _, other in ipairs(fields) do
+        redis.call('hdel', lock, other)
+    end
 end
 
 local lock_ttl = redis.call('pttl', lock)
@@ -52,9 +74,17 @@ if is_new then
     if read_count == 0 or redis.call('pttl', first_key) == EXPIRED then
         return probe_hash(lock) or -3
     end
-    expired = mode == 'read' and expired_readers()
-    if not expired then
-        return probe_hash(lock) or lock_ttl
+    local is_alone = false
+    if mode == 'read' then
+        expired, is_alone = expired_readers()
+    end
+    if not is_alone then
+        local failure = probe_hash(lock)
+        if failure or not expired or #expired == 0 then
+            return failure or lock_ttl
+        end
+        remove(expired)
+        return 0
     end
 end
 -- Get the token first, so that a failure leaves no hold behind.
@@ -74,7 +104,5 @@ if is_error(extended) then
     end
     return extended
 end
-for _, other in ipairs(expired) do
-    redis.call('hdel', lock, other)
-end
+remove(expired)
 return token

@@ -8,10 +8,9 @@ use crate::op::keyspace::Fields;
 use crate::op::reply::{Acquired, remaining};
 use crate::op::{Args, KeyList, Keyspace, Operation, Script, fence, mutex, scripts};
 
-/// A lock with more fields counts as busy without a search for expired readers.
-const MAX_FIELDS: usize = 128;
-
 /// Acquires the write lock if `reader` is the only holder.
+///
+/// The script limits its work. It reports the lock as busy for no time if it must be called again.
 #[derive(Clone, Debug)]
 pub(crate) struct Upgrade {
     /// Its `hold` is the field of the write hold.
@@ -35,7 +34,7 @@ impl Upgrade {
 
     /// Returns the fields of the other readers, if all of them are known to have expired.
     fn expired_readers(&self, state: &Keyspace, fields: &Fields, now: Now) -> Option<Vec<String>> {
-        if fields.len() > MAX_FIELDS || fields.get(MODE)? != READING {
+        if fields.get(MODE)? != READING {
             return None;
         }
         let if_expired = |(field, count): (&String, &String)| {
