@@ -140,8 +140,9 @@ impl ClientBuilder {
 
     /// Sets how long the client waits for the reply to a single command.
     ///
-    /// Defaults to 2 seconds. After two consecutive timeouts, the client replaces the connection.
-    /// While a backlog of requests keeps getting replies, only the limits of each call apply.
+    /// Defaults to 2 seconds. Only the time in which the server sends nothing counts. After one
+    /// timeout, a call that cannot be retried fails. Other calls keep waiting, within their own
+    /// limits. After two consecutive timeouts, the client replaces the connection, and they retry.
     #[doc(alias = "command_timeout")]
     #[must_use]
     pub fn response_timeout(mut self, timeout: Duration) -> Self {

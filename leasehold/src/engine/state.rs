@@ -23,7 +23,7 @@ use crate::error::{Error, Result};
 use crate::model::{ClientId, HoldId, Name, Owner};
 use crate::op::Operation;
 use crate::store::url::StoreUrl;
-use crate::store::{SharedClientInfo, Store};
+use crate::store::{Purpose, SharedClientInfo, Store};
 
 /// How long a detached request is retried. Stores keep its idempotency key for twice as long.
 const DETACHED_TIMEOUT: Duration = Duration::from_secs(30);
@@ -228,7 +228,7 @@ impl Engine {
         self.shared.reaper.spawn(async move {
             let deadline = shared.clock.now().after(DETACHED_TIMEOUT);
             let submit = |store: &Store, options| store.submit(op.clone(), options);
-            let result = shared.execute_until(deadline, submit).await;
+            let result = shared.execute_until(deadline, Purpose::Call, submit).await;
             drop(in_flight);
             let _ = sender.send(result);
         });

@@ -32,6 +32,11 @@ impl Timestamp {
     pub(crate) const fn since(self, earlier: Self) -> Duration {
         Duration::from_nanos(self.0.saturating_sub(earlier.0))
     }
+
+    /// Returns the middle of the time until `end`, or this time if `end` is earlier.
+    pub(crate) fn halfway_to(self, end: Self) -> Self {
+        self.after(end.since(self) / 2)
+    }
 }
 
 /// Saturates after 584 years. Every call and hold has several timestamps, so their size matters.

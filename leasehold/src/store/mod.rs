@@ -192,6 +192,17 @@ impl Store {
         }
     }
 
+    /// Makes renewals avoid the connection on which one for `name` is `overdue`. Returns `true` if
+    /// they have another one, on which a copy could be faster.
+    pub(crate) fn divert_renewals(&self, name: &Name, overdue: &InFlight) -> bool {
+        match (self, overdue.oldest()) {
+            (Self::Redis(store), Some(connection)) => store
+                .get()
+                .is_ok_and(|store| store.divert_renewals(name, connection)),
+            _ => false,
+        }
+    }
+
     /// Waits until the server of `name` is connected, or an attempt to connect to it has failed.
     pub(crate) async fn wait_for_connection(&self, name: &Name, deadline: Timestamp) -> Result<()> {
         match self {

@@ -56,8 +56,11 @@ impl<T> From<Result<T>> for Outcome<T> {
 /// How to send one request.
 #[derive(Clone, Debug)]
 pub(crate) struct RequestOptions {
-    /// The store neither sends the request nor waits for its reply after this time.
+    /// The store does not send the request after this time. Nor does it wait for the reply, unless
+    /// `late_reply_until` is set.
     pub(crate) deadline: Timestamp,
+    /// Once the request is sent, the store keeps waiting for its outcome until this later time.
+    pub(crate) late_reply_until: Option<Timestamp>,
     /// Shared by all requests of one hold.
     pub(crate) in_flight: Arc<InFlight>,
     /// The caller derives a lease deadline from a read. The TTL may come from a write that no
@@ -80,6 +83,11 @@ pub(crate) struct RequestOptions {
 pub(crate) enum Purpose {
     /// Executes in the order of submission. The acquire of a hand-off may move up to its release.
     Call,
+    /// A call that any later request may pass during an overload. Its response must be dropped
+    /// before the next request of its hold is submitted.
+    Independent,
+    /// Keeps waiters in the queue of a fair lock. It may pass calls.
+    Heartbeat,
     /// Ends a hold. It may pass calls, unless one of the same hold may be among them.
     Release,
     /// Keeps a hold alive. It is not ordered with other requests.
@@ -98,6 +106,7 @@ impl RequestOptions {
     pub(crate) fn tracked(in_flight: &Arc<InFlight>, deadline: Timestamp) -> Self {
         Self {
             deadline,
+            late_reply_until: None,
             in_flight: Arc::clone(in_flight),
             sets_deadline: false,
             optimistic: false,
@@ -106,6 +115,10 @@ impl RequestOptions {
             fail_fast: false,
             track: false,
         }
+    }
+
+    pub(crate) fn reply_deadline(&self) -> Timestamp {
+        self.late_reply_until.unwrap_or(self.deadline)
     }
 }
 

@@ -274,19 +274,17 @@ impl RenewSpan {
         });
     }
 
-    /// Reports the end of the batch, with one error for each hold that was not confirmed.
-    pub(crate) fn finish(self, errors: &[Error], is_new_outage: impl FnOnce() -> bool) {
-        let must_warn = !errors.is_empty() && is_new_outage();
-        let (holds, error) = (errors.len(), errors.first().map(Error::to_string));
-        self.within(move |telemetry, span| {
-            let Some(error) = error else {
-                span.record("outcome", "answered");
-                return;
-            };
-            span.record("outcome", "unknown");
-            if !must_warn {
-                return;
-            }
+    /// Reports the end of the batch, and whether every hold has its answer.
+    pub(crate) fn finish(self, is_answered: bool) {
+        self.within(move |_, span| {
+            span.record("outcome", if is_answered { "answered" } else { "unknown" });
+        });
+    }
+
+    /// Warns that the renewal of this many holds has failed or is overdue.
+    pub(crate) fn unconfirmed(&self, holds: usize, error: &Error) {
+        let error = error.to_string();
+        self.within(move |telemetry, _| {
             event!(
                 warn,
                 uncertain,

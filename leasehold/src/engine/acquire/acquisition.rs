@@ -15,6 +15,7 @@
 
 use std::pin::pin;
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 
@@ -31,7 +32,7 @@ use crate::error::{Error, Result};
 use crate::model::lease::LossReason;
 use crate::model::{Timestamp, Token};
 use crate::op::reply::Acquired;
-use crate::store::{Outcome, RequestOptions};
+use crate::store::{Outcome, Purpose, RequestOptions};
 use crate::telemetry::in_span;
 
 /// Why an acquisition failed.
@@ -176,9 +177,7 @@ impl<'a> Acquisition<'a> {
             match step {
                 NextStep::Return(grant) => return Ok(Some(grant)),
                 NextStep::Wait(until) => {
-                    let (hold, reentry) =
-                        (attempt.as_ref().map(Attempt::id), self.reentry.as_deref());
-                    if !Box::pin(self.wait.until_released(until, hold, reentry)).await {
+                    if !Box::pin(self.until_released(until, attempt.as_ref())).await? {
                         break;
                     }
                 }
@@ -192,6 +191,32 @@ impl<'a> Acquisition<'a> {
             attempt.dequeue().await;
         }
         Ok(None)
+    }
+
+    /// Sleeps until the lock may be free. Returns `false` if the call is over.
+    async fn until_released(
+        &mut self,
+        busy_until: Timestamp,
+        attempt: Option<&Attempt<'_>>,
+    ) -> Result<bool> {
+        let hold = attempt.map(Attempt::id);
+        let released = self
+            .wait
+            .until_released(busy_until, hold, self.reentry.as_deref());
+        let entry = attempt.and_then(Attempt::queue_entry);
+        let (Some(entry), WaitLimit::Unbounded { outage }) = (entry, self.call.limit) else {
+            return Ok(released.await);
+        };
+        // Heartbeats replace this waiter's polls, so their outage is its own.
+        let asleep_since = self.call.shared().clock.now();
+        tokio::select! {
+            biased;
+            continues = released => {
+                self.outage = entry.unanswered_since(asleep_since).map(Outage::new);
+                Ok(continues)
+            }
+            () = entry.unanswered_for(outage, asleep_since) => Err(Error::Timeout(outage)),
+        }
     }
 
     fn now(&self) -> Timestamp {
@@ -272,8 +297,16 @@ impl<'a> Acquisition<'a> {
         let enqueue = request.waiter_ttl.filter(|_| self.wait.may_wait);
         let first = self.wait.blocked_on;
         let attempt = slot.get_or_insert_with(|| Attempt::new(engine, request, first, enqueue));
+        let is_hand_off = self.wait.on_request(now);
+        // A fair lock serves its waiters in the order in which their requests arrive.
+        let is_ordered = is_hand_off || enqueue.is_some();
         let options = RequestOptions {
-            is_hand_off: self.wait.on_request(now),
+            is_hand_off,
+            purpose: if is_ordered {
+                Purpose::Call
+            } else {
+                Purpose::Independent
+            },
             fail_fast: self.call.fails_fast(deadline),
             track: self.wait.must_track(),
             ..attempt.options(deadline)
@@ -296,12 +329,15 @@ impl<'a> Acquisition<'a> {
             }
         };
         if let (Some(last), Acquired::Busy(_) | Acquired::OtherBusy(_)) = (own_release, reply) {
-            self.has_awaited_own_release = true;
             let released = engine.shared.reaper.delayed.finished(request.names(), last);
             let released = Box::pin(engine.shared.clock.timeout_at(deadline, released));
-            if released.await.is_some() {
-                return Ok(NextStep::Retry);
-            }
+            return match released.await {
+                Some(()) => {
+                    self.has_awaited_own_release = true;
+                    Ok(NextStep::Retry)
+                }
+                None => self.on_failure(now, Error::Timeout(deadline.since(now))),
+            };
         }
         self.on_reply(slot, reply, now)
     }
@@ -329,6 +365,10 @@ impl<'a> Acquisition<'a> {
             return self.on_grant(attempt, sent_at, token);
         }
         self.wait.on_reply();
+        if request.upgrades.is_some() && reply == Acquired::Busy(Some(Duration::ZERO)) {
+            // The store has removed some of the expired readers, and has not seen a live one.
+            return Ok(NextStep::Retry);
+        }
         if let Acquired::Busy(_) | Acquired::Missing = reply {
             self.outage = None;
             let busy_until = self.wait.on_busy(reply, sent_at);

@@ -98,6 +98,10 @@ impl<'a> Attempt<'a> {
         &self.spec.id
     }
 
+    pub(super) fn queue_entry(&self) -> Option<&QueueEntry> {
+        self.queue_entry.as_deref()
+    }
+
     pub(super) fn is_in_flight(&self) -> bool {
         self.spec.in_flight.is_pending()
     }

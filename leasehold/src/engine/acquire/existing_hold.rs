@@ -17,7 +17,7 @@ use crate::engine::state::Engine;
 use crate::error::{Error, Result};
 use crate::model::lease::{LossReason, Tracker};
 use crate::model::{HoldId, LeaseTerm, Ttl};
-use crate::store::Store;
+use crate::store::{Purpose, Store};
 
 /// Takes over a hold that another client acquired.
 pub(crate) async fn adopt(
@@ -102,7 +102,7 @@ pub(crate) fn extend(
         let deadline = shared.call_deadline().min(hold.deadline());
         let submit =
             |store: &Store, options| dispatch::renew(store, &hold.spec, Some(ttl), options);
-        let renewal = pin!(shared.execute_until(deadline, submit));
+        let renewal = pin!(shared.execute_until(deadline, Purpose::Call, submit));
         let result = shared.call(renewal).await;
         match result {
             Ok(true) => hold.confirm(sent_at, Some(ttl)),

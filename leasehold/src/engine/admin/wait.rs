@@ -10,7 +10,7 @@ use crate::engine::wait::subscriptions::{Poller, Subscription, TTL_RESOLUTION};
 use crate::error::Result;
 use crate::model::{LockKind, Name};
 use crate::op::any::Inspect;
-use crate::store::{RequestOptions, Store};
+use crate::store::{Purpose, RequestOptions, Store};
 
 /// Returns `false` only if a reply at the end of `wait` still shows a holder.
 pub(crate) async fn wait_until_free(engine: &Engine, name: &Name, wait: Duration) -> Result<bool> {
@@ -27,7 +27,9 @@ pub(crate) async fn wait_until_free(engine: &Engine, name: &Name, wait: Duration
         let mut subscription = None;
         loop {
             let retry_until = deadline.max(clock.now().after(MIN_REQUEST_TIME));
-            let lock = shared.execute_until(retry_until, inspect).await?;
+            let lock = shared
+                .execute_until(retry_until, Purpose::Independent, inspect)
+                .await?;
             let Some(lock) = lock.filter(|lock| lock.holder_count > 0) else {
                 return Ok(true);
             };

@@ -4,7 +4,7 @@ use super::dispatch;
 use super::shared::Shared;
 use super::spec::HoldSpec;
 use crate::error::Error;
-use crate::store::Store;
+use crate::store::{Purpose, Store};
 
 /// Returns `true` if a request of the hold has failed with `error` because the hold is lost.
 ///
@@ -21,6 +21,6 @@ pub(in crate::engine) async fn is_replaced(
     let check = |store: &Store, options| dispatch::renew(store, spec, None, options);
     // Releases continue after `close`, so the check must too. It is boxed, so that the requests
     // that succeed allocate less.
-    let check = Box::pin(shared.execute_until(shared.call_deadline(), check));
+    let check = Box::pin(shared.execute_until(shared.call_deadline(), Purpose::Call, check));
     matches!(check.await, Ok(false))
 }

@@ -150,6 +150,7 @@ impl Shared {
     pub(crate) fn exit_options(&self) -> RequestOptions {
         RequestOptions {
             fail_fast: true,
+            purpose: Purpose::Release,
             ..RequestOptions::new(self.clock.now().after(EXIT_TIMEOUT))
         }
     }
@@ -159,9 +160,11 @@ impl Shared {
     pub(crate) async fn execute_until<T>(
         &self,
         deadline: Timestamp,
+        purpose: Purpose,
         submit: impl Fn(&Store, RequestOptions) -> Response<T>,
     ) -> Result<T> {
-        let options = RequestOptions::new(deadline);
+        let mut options = RequestOptions::new(deadline);
+        options.purpose = purpose;
         let attempt = || {
             let response = submit(&self.store, options.clone());
             let idempotent = response.idempotent;
@@ -180,7 +183,7 @@ impl Shared {
         &self,
         submit: impl Fn(&Store, RequestOptions) -> Response<T>,
     ) -> Result<T> {
-        let call = pin!(self.execute_until(self.call_deadline(), submit));
+        let call = pin!(self.execute_until(self.call_deadline(), Purpose::Independent, submit));
         self.call(call).await
     }
 

@@ -20,7 +20,7 @@ use crate::error::{Error, Result};
 use crate::model::lease::LossReason;
 use crate::model::{Timestamp, Token};
 use crate::op::election::{Keys, RECORD_TTL_MS, Write};
-use crate::store::Store;
+use crate::store::{Purpose, Store};
 use crate::sync::Mutex;
 use crate::telemetry::log;
 
@@ -172,7 +172,8 @@ impl Publisher {
     async fn write(&self, request: &Write, timeout: Duration) -> Result<()> {
         let (shared, hold) = (&self.shared, &self.hold);
         let submit = |store: &Store, options| store.submit(request.clone(), options);
-        let call = pin!(shared.execute_until(shared.clock.now().after(timeout), submit));
+        let call =
+            pin!(shared.execute_until(shared.clock.now().after(timeout), Purpose::Call, submit));
         tokio::select! {
             biased;
             () = hold.wait(Until::Ended) => {}

@@ -4,11 +4,12 @@
 //! checks the affected holds without waiting for their next renewal.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use futures_util::future::{FutureExt, join_all};
+use futures_util::future::{FutureExt, join_all, select};
 use tokio::sync::watch;
 
 use super::client_record::RecordRefresher;
@@ -23,7 +24,7 @@ use crate::error::Error;
 use crate::model::lease::LossReason;
 use crate::model::{Name, Timestamp, Ttl};
 use crate::op::renew::Renewal;
-use crate::store::{Outcome, Purpose};
+use crate::store::{Outcome, Purpose, RequestOptions};
 use crate::sync::task::JoinSet;
 use crate::sync::{Mutex, MutexGuard};
 use crate::telemetry::{RenewSpan, log};
@@ -219,6 +220,8 @@ impl Watchdog {
         let checks = holds.iter().map(|hold| renewal(hold, None)).collect();
         let mut options = self.shared.renewal_options(self.shared.call_deadline());
         options.purpose = Purpose::Check(holds.len());
+        // The next checks wait for this reply, so that they do not pile up on a slow connection.
+        options.late_reply_until = Some(Timestamp::NEVER);
         let response = dispatch::renew_all(&self.shared.store, kind, checks, options);
         if let Outcome::Done(held) = response.await {
             (self.shared.stats.checks).fetch_add(holds.len() as u64, Ordering::Relaxed);
@@ -271,7 +274,10 @@ impl Watchdog {
                 vec![error; holds.len()]
             }
         };
-        span.finish(&errors, || self.is_new_outage(&holds));
+        if let Some(error) = errors.first() {
+            self.report_failure(&span, &holds, errors.len(), error);
+        }
+        span.finish(errors.is_empty());
         // The watchdog's task reads the new schedule when it joins this one.
         let now = self.shared.clock.now();
         let mut schedule = self.schedule.lock();
@@ -284,15 +290,16 @@ impl Watchdog {
         }
     }
 
-    /// Returns `true` if the store has confirmed one of the failing `holds` since the last report.
-    fn is_new_outage(&self, holds: &[Arc<Hold>]) -> bool {
+    /// Warns that `failed` of the `holds` are unconfirmed. That happens once for each outage: only
+    /// if the store has confirmed one of them since the last warning.
+    fn report_failure(&self, span: &RenewSpan, holds: &[Arc<Hold>], failed: usize, error: &Error) {
         let since = holds.iter().filter_map(|hold| hold.failing_since()).max();
         let mut reported_at = self.outage_reported_at.lock();
-        let is_new = since > *reported_at;
-        if is_new {
+        if since > *reported_at {
             *reported_at = Some(self.shared.clock.now());
+            drop(reported_at);
+            span.unconfirmed(failed, error);
         }
-        is_new
     }
 
     /// Renews one hold of a rejected batch. Returns the error if that fails too.
@@ -309,23 +316,87 @@ impl Watchdog {
         Some(failure.error)
     }
 
-    /// Sends one renewal request, and applies its reply to the holds.
+    /// Renews `holds` with one request, and waits for its reply for as long as their leases last.
+    ///
+    /// If half of that time passes without a reply, sends a copy on the store's other connection.
+    /// That gives both connections the same time, and the first success counts.
     async fn send(&self, kind: Kind, holds: &[Arc<Hold>], span: &RenewSpan) -> Result<(), Failure> {
+        let clock = self.shared.clock;
+        let started = clock.now();
+        let options = self.options(holds);
+        let in_flight = Arc::clone(&options.in_flight);
+        let overdue_at = started.halfway_to(options.reply_deadline());
+        let mut first = pin!(self.request(kind, holds, options, span));
+        if let Some(result) = clock.timeout_at(overdue_at, &mut first).await {
+            return result;
+        }
+        // Some may have been released or detached since.
+        let active: Vec<_> = holds
+            .iter()
+            .filter(|hold| hold.is_active())
+            .cloned()
+            .collect();
+        // A request that still waits for a connection will report why.
+        if active.is_empty() || !in_flight.is_pending() {
+            return first.await;
+        }
+        let error = Error::Timeout(overdue_at.since(started));
+        active
+            .iter()
+            .for_each(|hold| hold.record_renewal_error(&error));
+        self.report_failure(span, &active, active.len(), &error);
+        if !self
+            .shared
+            .store
+            .divert_renewals(active[0].name(), &in_flight)
+        {
+            return first.await;
+        }
+        let copy = pin!(self.request(kind, &active, self.options(&active), span));
+        match select(first, copy).await.factor_first() {
+            (Err(failure), other) if !failure.rejected => other.await,
+            (result, _) => result,
+        }
+    }
+
+    fn options(&self, holds: &[Arc<Hold>]) -> RequestOptions {
+        let now = self.shared.clock.now();
+        let mut next_period = Timestamp::NEVER;
+        let mut useful_until = Timestamp::NEVER;
+        for hold in holds {
+            let period_end = now.after(hold.term().ttl().period());
+            next_period = next_period.min(period_end);
+            useful_until = useful_until.min(match hold.renewal_ttl() {
+                // A renewal after the deadline would extend a lock that this client has lost.
+                Some(_) => hold.deadline(),
+                // The end of a lease that is only checked must not fail the others.
+                None => hold.deadline().max(period_end),
+            });
+        }
+        // If there is no connection, the reason is reported while the leases are still valid.
+        let mut options = self.shared.renewal_options(next_period.min(useful_until));
+        options.late_reply_until = Some(useful_until);
+        options
+    }
+
+    /// Sends one renewal request, and applies its reply to the holds.
+    async fn request(
+        &self,
+        kind: Kind,
+        holds: &[Arc<Hold>],
+        options: RequestOptions,
+        span: &RenewSpan,
+    ) -> Result<(), Failure> {
         let shared = &self.shared;
         shared.stats.renewal_batches.fetch_add(1, Ordering::Relaxed);
         let sent_at = shared.clock.now();
+        let deadline = options.deadline;
         let ttls: Vec<_> = holds.iter().map(|hold| hold.renewal_ttl()).collect();
-        let (mut renewals, mut deadline) = (vec![], Timestamp::NEVER);
-        for (hold, &ttl) in holds.iter().zip(&ttls) {
-            // After one renewal period, a new request is as good as this one.
-            deadline = deadline.min(sent_at.after(hold.term().ttl().period()));
-            // A renewal after the lease's deadline would extend a lock that this client has lost.
-            if ttl.is_some() {
-                deadline = deadline.min(hold.deadline());
-            }
-            renewals.push(renewal(hold, ttl));
-        }
-        let options = shared.renewal_options(deadline);
+        let renewals = holds
+            .iter()
+            .zip(&ttls)
+            .map(|(hold, ttl)| renewal(hold, *ttl))
+            .collect();
         let response = dispatch::renew_all(&shared.store, kind, renewals, options);
         let (error, rejected) = match response.await {
             Outcome::Done(held) if held.len() == holds.len() => {

@@ -8,6 +8,7 @@ use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use tokio::sync::Notify;
 
 use super::slow_poll::{self, Observation};
@@ -20,15 +21,13 @@ use crate::error::Error;
 use crate::model::{HoldId, Name, Timestamp, WaiterTtl};
 use crate::op::fair::{self, WaiterState};
 use crate::op::queue;
-use crate::store::{Outcome, RequestOptions};
+use crate::store::{Outcome, Purpose, RequestOptions};
 use crate::sync::Mutex;
 use crate::sync::task::{self, JoinSet};
 use crate::telemetry::log;
 
 /// The maximum number of waiters per request, which limits how long a script blocks the server.
 const MAX_BATCH: usize = 500;
-/// Limits the requests in flight during an outage if the waiter TTL is long.
-const MAX_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The fair lock queues in which a client has waiters.
 pub(crate) struct Heartbeats {
@@ -47,6 +46,8 @@ type Key = (Name, Duration);
 struct Waiters {
     ids: BTreeSet<HoldId>,
     next_heartbeat: Timestamp,
+    /// When the first heartbeat since the store's last reply was sent.
+    unanswered_since: Option<Timestamp>,
 }
 
 /// A waiter's entry in a queue in the store, which gets heartbeats until this is dropped.
@@ -57,6 +58,27 @@ pub(crate) struct QueueEntry {
     predecessor: Option<u64>,
     /// Makes `close` wait until the waiter has left the queue.
     _in_flight: InFlightGuard,
+}
+
+impl QueueEntry {
+    /// Returns since when the heartbeats have had no reply, but no time before `earliest`.
+    pub(crate) fn unanswered_since(&self, earliest: Timestamp) -> Option<Timestamp> {
+        let queues = self.heartbeats.queues.lock();
+        Some(queues.get(&self.key)?.unanswered_since?.max(earliest))
+    }
+
+    /// Waits until [`Self::unanswered_since`] is `outage` ago.
+    pub(crate) async fn unanswered_for(&self, outage: Duration, earliest: Timestamp) {
+        let clock = self.heartbeats.shared.clock;
+        loop {
+            let now = clock.now();
+            let end = self.unanswered_since(earliest).unwrap_or(now).after(outage);
+            if end <= now {
+                return;
+            }
+            clock.sleep_until(end).await;
+        }
+    }
 }
 
 impl Drop for QueueEntry {
@@ -74,8 +96,9 @@ impl Drop for QueueEntry {
     }
 }
 
-fn max_interval(waiter_ttl: Duration) -> Duration {
-    waiter_ttl / 3
+/// Returns when a heartbeat without a reply must be repeated, so that waiters keep their places.
+fn repeat_at(sent_at: Timestamp, waiter_ttl: Duration) -> Timestamp {
+    sent_at.after(waiter_ttl / 2)
 }
 
 impl Heartbeats {
@@ -111,6 +134,7 @@ impl Heartbeats {
             Waiters {
                 ids: BTreeSet::new(),
                 next_heartbeat,
+                unanswered_since: None,
             }
         });
         waiters.ids.insert(spec.id.clone());
@@ -145,14 +169,15 @@ impl Heartbeats {
                 () = self.queue_added.notified() => {}
                 Some(_) = requests.join_next() => {}
             }
-            for (key, ids) in self.take_due(clock.now()) {
-                requests.spawn(Arc::clone(&self).send(key, ids));
+            let now = clock.now();
+            for (key, ids) in self.take_due(now) {
+                requests.spawn(Arc::clone(&self).send(key, ids, now));
             }
         }
     }
 
     fn interval(&self, waiter_ttl: Duration) -> Duration {
-        max_interval(waiter_ttl).min(slow_poll::interval(&self.shared))
+        (waiter_ttl / 3).min(slow_poll::interval(&self.shared))
     }
 
     fn next_heartbeat(&self) -> Timestamp {
@@ -165,55 +190,81 @@ impl Heartbeats {
         let mut due = vec![];
         for (key, waiters) in self.queues.lock().iter_mut() {
             if waiters.next_heartbeat <= now {
-                waiters.next_heartbeat = now.after(self.interval(key.1));
+                waiters.next_heartbeat = repeat_at(now, key.1);
+                waiters.unanswered_since.get_or_insert(now);
                 due.push((key.clone(), waiters.ids.iter().cloned().collect()));
             }
         }
         due
     }
 
-    /// Sends the batches of one queue in sequence, so that the server can run other requests
-    /// between them. Wakes the waiters that must send an acquire request again.
-    async fn send(self: Arc<Self>, (name, waiter_ttl): Key, ids: Vec<HoldId>) {
-        let timeout = max_interval(waiter_ttl).min(MAX_TIMEOUT);
-        let wake = |id: &HoldId| {
-            let channel = fair::channel(&name, id.as_str());
-            self.subscriptions.wake_waiters(&channel);
+    /// Sends the heartbeat of one queue, and schedules the next.
+    async fn send(self: Arc<Self>, key: Key, ids: Vec<HoldId>, now: Timestamp) {
+        let next = now.after(self.interval(key.1));
+        join_all(
+            ids.chunks(MAX_BATCH)
+                .map(|batch| self.send_batch(&key, batch, next)),
+        )
+        .await;
+        if let Some(waiters) = self.queues.lock().get_mut(&key)
+            && waiters.next_heartbeat == repeat_at(now, key.1)
+        {
+            // No later heartbeat has been sent.
+            waiters.next_heartbeat = next;
+        }
+    }
+
+    /// Sends one request, and wakes the waiters that must send an acquire request again.
+    async fn send_batch(&self, key: &Key, ids: &[HoldId], deadline: Timestamp) {
+        let (name, waiter_ttl) = key;
+        let channel = |id: &HoldId| fair::channel(name, id.as_str());
+        let wake = |id: &HoldId| self.subscriptions.wake_waiters(&channel(id));
+        let op = fair::Heartbeat {
+            keys: queue::Keys::new(name),
+            holds: ids.to_vec(),
+            waiter_ttl: *waiter_ttl,
         };
-        for batch in ids.chunks(MAX_BATCH) {
-            let op = fair::Heartbeat {
-                keys: queue::Keys::new(&name),
-                holds: batch.to_vec(),
-                waiter_ttl,
-            };
-            let mut options = RequestOptions::new(self.shared.clock.now().after(timeout));
-            options.fail_fast = true;
-            match self.shared.store.submit(op, options).await {
-                Outcome::Done(states) => {
-                    for (id, state) in batch.iter().zip(states) {
-                        match state {
-                            WaiterState::Missing => wake(id),
-                            WaiterState::MayAcquire if self.shared.has_slow_poll() => {
-                                let channel = fair::channel(&name, id.as_str());
-                                self.subscriptions
-                                    .on_polled(&channel, Observation::AVAILABLE);
-                            }
-                            WaiterState::MayAcquire | WaiterState::Queued => {}
+        let options = RequestOptions {
+            purpose: Purpose::Heartbeat,
+            fail_fast: true,
+            // A late reply still tells which waiters must join the queue again.
+            late_reply_until: Some(deadline.after(self.shared.call_timeout.max(*waiter_ttl))),
+            ..RequestOptions::new(deadline)
+        };
+        match self.shared.store.submit(op, options).await {
+            Outcome::Done(states) => {
+                self.on_answer(key);
+                for (id, state) in ids.iter().zip(states) {
+                    match state {
+                        WaiterState::Missing => wake(id),
+                        WaiterState::MayAcquire if self.shared.has_slow_poll() => {
+                            self.subscriptions
+                                .on_polled(&channel(id), Observation::AVAILABLE);
                         }
+                        WaiterState::MayAcquire | WaiterState::Queued => {}
                     }
                 }
-                // The store may only be overloaded, and a request per waiter would keep it so. The
-                // waiter TTL leaves time for another heartbeat.
-                Outcome::NotExecuted(error @ Error::Timeout(_)) | Outcome::Unknown(error) => {
-                    self.log_failure(name.as_str(), &error);
-                }
-                // The waiters' own requests keep their entries or report the outage. Their
-                // subscriptions may not show one, for example on a replica.
-                Outcome::NotExecuted(error) => {
-                    self.log_failure(name.as_str(), &error);
-                    batch.iter().for_each(wake);
-                }
             }
+            // The store may only be overloaded, and a request per waiter would keep it so. The
+            // waiter TTL leaves time for another heartbeat.
+            Outcome::NotExecuted(error @ Error::Timeout(_)) | Outcome::Unknown(error) => {
+                self.log_failure(name.as_str(), &error);
+            }
+            // The waiters' own requests keep their entries or report the outage. Their
+            // subscriptions may not show one, for example on a replica.
+            Outcome::NotExecuted(error) => {
+                if !error.is_retryable() {
+                    self.on_answer(key);
+                }
+                self.log_failure(name.as_str(), &error);
+                ids.iter().for_each(wake);
+            }
+        }
+    }
+
+    fn on_answer(&self, key: &Key) {
+        if let Some(waiters) = self.queues.lock().get_mut(key) {
+            waiters.unanswered_since = None;
         }
     }
 

@@ -4,6 +4,7 @@ use futures_util::future::try_join_all;
 
 use super::connect::capabilities::PROBE_KEY;
 use super::error;
+use super::io::lanes::Priority;
 use super::resp::{Value, cmd};
 use super::session::master;
 use super::session::state::Session;
@@ -35,11 +36,13 @@ async fn ping(session: &Session, deadline: Timestamp) -> Result<()> {
         command.arg(PROBE_KEY);
     }
     // Locks work without this command, and a redirect shows that a cluster node is up.
-    if let Value::ServerError(rejection) = connection.send(&command, deadline).await?
+    if let Value::ServerError(rejection) = connection
+        .send(&command, Priority::Normal, deadline)
+        .await?
         && !error::refuses_command(&rejection)
         && error::classify(&rejection, "").redirect.is_none()
     {
         return Err(error::classify(&rejection, "").error);
     }
-    master::verify(connection, deadline).await
+    master::verify(connection, Priority::High, deadline).await
 }

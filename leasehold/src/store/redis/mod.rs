@@ -130,6 +130,14 @@ impl RedisStore {
         }
     }
 
+    pub(super) fn divert_renewals(&self, name: &Name, connection: u64) -> bool {
+        self.discovery.get().is_some_and(|topology| {
+            let slot = topology.route(|| Some(name.as_str()));
+            let divert = |node: &Node| node.divert_renewals(name.as_str(), connection);
+            topology.with_node(slot, divert) == Some(true)
+        })
+    }
+
     pub(super) async fn wait_for_connection(&self, name: &Name, deadline: Timestamp) -> Result<()> {
         let mut options = RequestOptions::new(deadline);
         options.fail_fast = true;

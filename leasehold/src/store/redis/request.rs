@@ -9,14 +9,16 @@
 use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
+use tokio::sync::OwnedSemaphorePermit;
 
 use super::connect::capabilities::Capabilities;
 use super::error::{self, ErrorClass, Redirect};
 use super::io::handle::PendingReply;
+use super::io::lanes::Priority;
 use super::io::merge::{self, MergeKey};
-use super::io::queue::{Priority, Reply};
+use super::io::queue::Reply;
 use super::pubsub_mode::PubSubMode;
-use super::resp::{Commands, Value};
+use super::resp::{Commands, ServerError, Value};
 use super::script;
 use super::script::ScriptMode;
 use super::session::master;
@@ -63,8 +65,10 @@ fn submit_to<O: Operation>(
         idempotent: O::IDEMPOTENT,
         replicas,
         options,
+        form: Form::First,
         sent: None,
-        has_waited: false,
+        redirects: 0,
+        admission: None,
     };
     let mut call = TypedCall { op, reply: None };
     request.send_if_connected(&call);
@@ -136,9 +140,24 @@ struct Request {
     idempotent: bool,
     replicas: u32,
     options: RequestOptions,
+    form: Form,
     sent: Option<Sent>,
-    /// The request has been through the queue once, so it need not wait there again.
-    has_waited: bool,
+    redirects: u32,
+    /// Lets a check be in flight.
+    admission: Option<OwnedSemaphorePermit>,
+}
+
+/// How the operation is encoded. If the server does not execute one form, it gets the next.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Form {
+    /// Native commands or an entry of a merged script if the options allow it, or else the script.
+    First,
+    /// The operation's own script, which handles a busy lock and reports why it is rejected.
+    Script,
+    /// The same after `SCRIPT LOAD`, because the server did not know its hash.
+    Reload,
+    /// Its text. A proxy has loaded it on another shard, or the server has flushed it again.
+    Text,
 }
 
 /// The node that a script call goes to.
@@ -157,19 +176,21 @@ struct Sent {
     is_native: bool,
 }
 
-/// What follows a reply.
-enum Step<'a> {
-    Return(Outcome<()>),
-    Await(BoxFuture<'a, Outcome<()>>),
+/// Where the request goes next.
+enum Route {
+    Master,
+    /// The connection of the last reply.
+    Same(Target),
+    /// The cluster node that this session's server has named.
+    Redirect(Arc<Session>, Redirect),
 }
 
-impl Step<'_> {
-    async fn run(self) -> Outcome<()> {
-        match self {
-            Self::Return(outcome) => outcome,
-            Self::Await(rest) => rest.await,
-        }
-    }
+/// What follows a reply.
+enum Step {
+    /// The server has not executed the request.
+    Send(Form, Route),
+    Verify(Target, ReplyChecks),
+    Return(Outcome<()>),
 }
 
 impl Drop for Request {
@@ -182,20 +203,38 @@ impl Drop for Request {
 impl Request {
     /// Sends the request unless it is sent, and takes it to its outcome.
     async fn finish(&mut self, call: &mut dyn Call) -> Outcome<()> {
-        let Some(sent) = &mut self.sent else {
-            return self.send_when_connected(call).await;
-        };
-        let rest = {
-            let connection = &sent.target.session.connection;
-            let reply = connection
-                .receive(&mut sent.reply, self.options.deadline)
-                .await;
+        let mut route = Route::Master;
+        let verified = loop {
+            if self.sent.is_none()
+                && let Err(error) = Box::pin(self.send_when_connected(call, route)).await
+            {
+                return Outcome::NotExecuted(error);
+            }
+            let reply = self.receive().await;
             match self.on_reply(call, reply) {
+                Step::Send(form, next) => {
+                    self.form = form;
+                    route = next;
+                }
+                Step::Verify(target, checks) => break Box::pin(self.verify(call, target, checks)),
                 Step::Return(outcome) => return outcome,
-                Step::Await(rest) => rest,
             }
         };
-        rest.await
+        verified.await
+    }
+
+    async fn receive(&mut self) -> Result<Reply> {
+        let Some(Sent { target, reply, .. }) = &mut self.sent else {
+            unreachable!("only a request that was sent has a reply");
+        };
+        let connection = &target.session.connection;
+        let deadline = self.options.reply_deadline();
+        if self.idempotent {
+            // A retry on this connection could not be answered any sooner.
+            connection.receive(reply, deadline).await
+        } else {
+            Box::pin(connection.receive_promptly(reply, deadline)).await
+        }
     }
 
     /// Cancels the request if it is still queued.
@@ -223,8 +262,29 @@ impl Request {
             && let Some(session) = self.open_session(call)
         {
             // After an error, `finish` tries again and reports it.
-            self.sent = self.send(call, session).ok();
+            self.sent = self.send(call, session, false).ok();
         }
+    }
+
+    async fn send_when_connected(&mut self, call: &dyn Call, route: Route) -> Result<()> {
+        let (session, is_asking) = match (route, &*self.topology) {
+            (Route::Same(target), _) => (target.session, target.is_asking),
+            (Route::Redirect(source, redirect), Topology::Cluster(cluster)) => {
+                let session = cluster.redirect(&source, &redirect, self.options.deadline);
+                (session.await?, matches!(redirect, Redirect::Ask(..)))
+            }
+            (_, topology) => match self.open_session(call) {
+                Some(session) => (session, false),
+                None => (topology.session_for(self.slot, &self.options).await?, false),
+            },
+        };
+        if let (Purpose::Check(holds), Form::First) = (self.options.purpose, self.form) {
+            let admission =
+                Clock::Boot.timeout_at(self.options.deadline, session.admit_check(holds));
+            self.admission = admission.await.flatten();
+        }
+        self.sent = Some(self.send(call, session, is_asking)?);
+        Ok(())
     }
 
     fn is_urgent(&self) -> bool {
@@ -232,12 +292,22 @@ impl Request {
     }
 
     fn priority(&self, target: &Target) -> Priority {
-        // An earlier request without a reply may have acquired a lock that nobody renews.
-        let may_pass =
-            self.options.purpose == Purpose::Release || self.has_waited || target.follows_pending;
+        // A request need not wait in the queue twice. And an earlier one without a reply may have
+        // acquired a lock that nobody renews.
+        let is_new = self.form == Form::First && !target.follows_pending;
+        match self.options.purpose {
+            // The commands that track the keys must follow their request.
+            Purpose::Independent if is_new && !self.options.track => Priority::Unordered,
+            Purpose::Independent | Purpose::Call if is_new => Priority::Normal,
+            _ => self.follow_up_priority(),
+        }
+    }
+
+    /// Returns the priority of the commands that finish what this or an earlier request has begun.
+    fn follow_up_priority(&self) -> Priority {
         if self.is_urgent() {
             Priority::Urgent
-        } else if may_pass && self.options.in_flight.has_one_live() {
+        } else if self.options.in_flight.has_one_live() {
             Priority::High
         } else {
             Priority::Normal
@@ -245,14 +315,18 @@ impl Request {
     }
 
     fn open_session(&self, call: &dyn Call) -> Option<Arc<Session>> {
-        let key = self.is_urgent().then(|| call.keys().first().copied());
-        let renewal = key
-            .flatten()
-            .and_then(|key| self.topology.renewal_session(self.slot, key));
-        renewal.or_else(|| self.topology.try_session(self.slot))
+        if self.is_urgent()
+            && let Some(key) = call.keys().first()
+        {
+            return self
+                .topology
+                .with_node(self.slot, |node| node.renewal_session(key))?;
+        }
+        self.topology.try_session(self.slot)
     }
 
-    fn send(&self, call: &dyn Call, session: Arc<Session>) -> Result<Sent> {
+    /// Queues the request in its current form.
+    fn send(&self, call: &dyn Call, session: Arc<Session>, is_asking: bool) -> Result<Sent> {
         let capabilities = session.connection.capabilities;
         if capabilities.may_misroute_keys() {
             self.check_one_hash_tag(call)?;
@@ -260,74 +334,82 @@ impl Request {
         if capabilities.lacks_getex {
             script::check_runs_before_6_2(call.script())?;
         }
-        Commands::with_spare(|commands| self.enqueue(call, session, commands))
+        let merge = self.merge(call, capabilities);
+        let target = self.mark_in_flight(session, is_asking)?;
+        let priority = self.priority(&target);
+        let sent = Commands::with_spare(|commands| {
+            let handle = &target.session.connection.handle;
+            let is_native = self.encode_native(call, merge, &target, commands);
+            let reply = if is_native {
+                handle.submit(commands, priority)
+            } else {
+                self.encode_script(call, &target, commands);
+                let merge = merge.map(|script| MergeKey {
+                    script,
+                    slot: self.topology.slot(call.keys()[0]),
+                });
+                handle.submit_mergeable(commands, priority, merge)
+            };
+            Sent {
+                target,
+                reply,
+                is_native,
+            }
+        });
+        self.track(call, &sent.target, priority);
+        Ok(sent)
     }
 
-    fn enqueue(
+    /// Adds the commands that replace the script. Returns `false` if there are none.
+    fn encode_native(
         &self,
         call: &dyn Call,
-        session: Arc<Session>,
+        merge: Option<Merge>,
+        target: &Target,
         commands: &mut Commands,
-    ) -> Result<Sent> {
-        let (capabilities, mode) = (session.connection.capabilities, self.topology.pubsub_mode());
-        let merge = self.merge(call, capabilities);
+    ) -> bool {
         // A hand-off saves more than a native command does, which saves more than other merges.
-        if self.options.optimistic
+        if self.form == Form::First
+            && self.options.optimistic
             && !matches!(merge, Some(Merge::HandOff(_) | Merge::TakeOver(_)))
             && let Some(native) = call.native()
         {
-            native::add(&native, mode, &session.delete_if_equal, commands);
+            let mode = self.topology.pubsub_mode();
+            native::add(&native, mode, &target.session.delete_if_equal, commands);
         }
-        let is_native = commands.count() > 0;
-        if !is_native {
-            session.load_once(call.script());
-            call.encode(capabilities.scripts, mode, commands);
+        commands.count() > 0
+    }
+
+    fn encode_script(&self, call: &dyn Call, target: &Target, commands: &mut Commands) {
+        let scripts = match self.form {
+            Form::First | Form::Script => {
+                target.session.load_once(call.script());
+                target.session.connection.capabilities.scripts
+            }
+            Form::Reload => {
+                commands.append(&script::source(call.script()).load());
+                ScriptMode::Hash
+            }
+            Form::Text => ScriptMode::Text,
+        };
+        if target.is_asking {
+            commands.cmd(&["ASKING"]);
         }
-        let merge = merge.filter(|_| !is_native).map(|script| MergeKey {
-            script,
-            slot: self.topology.slot(call.keys()[0]),
-        });
-        let target = self.mark_in_flight(session, false)?;
-        let reply = target.session.connection.handle.submit_mergeable(
-            commands,
-            self.priority(&target),
-            merge,
-        );
-        self.track(call, &target);
-        Ok(Sent {
-            target,
-            reply,
-            is_native,
-        })
+        call.encode(scripts, self.topology.pubsub_mode(), commands);
     }
 
     /// Returns the merged script in which the request may run, if it has suitable neighbors.
     fn merge(&self, call: &dyn Call, server: Capabilities) -> Option<Merge> {
-        if server.scripts != ScriptMode::Hash || server.may_misroute_keys() {
+        if self.form != Form::First
+            || server.scripts != ScriptMode::Hash
+            || server.may_misroute_keys()
+        {
             return None;
         }
         // A retry runs alone, and in its order.
         let is_hand_off = self.options.is_hand_off && !self.options.in_flight.is_pending();
         call.merge(is_hand_off)
             .filter(|_| is_hand_off || self.options.optimistic)
-    }
-
-    /// Sends the script again after `commands`, and returns all replies.
-    async fn resend(
-        &self,
-        call: &dyn Call,
-        target: &Target,
-        mut commands: Commands,
-        scripts: ScriptMode,
-    ) -> Result<Vec<Value>> {
-        if target.is_asking {
-            commands.cmd(&["ASKING"]);
-        }
-        call.encode(scripts, self.topology.pubsub_mode(), &mut commands);
-        let connection = &target.session.connection;
-        connection
-            .send_with_priority(&commands, self.priority(target), self.options.deadline)
-            .await
     }
 
     /// Rejects a request whose keys a proxy may keep on different shards. The engine then sends one
@@ -346,38 +428,19 @@ impl Request {
         ))
     }
 
-    fn track(&self, call: &dyn Call, target: &Target) {
+    fn track(&self, call: &dyn Call, target: &Target, priority: Priority) {
         if self.options.track {
-            target.session.track(&call.keys(), self.priority(target));
+            target.session.track(&call.keys(), priority);
         }
-    }
-
-    fn send_when_connected<'a>(&'a mut self, call: &'a mut dyn Call) -> BoxFuture<'a, Outcome<()>> {
-        Box::pin(async move {
-            let session = match self.open_session(call) {
-                Some(session) => Ok(session),
-                None => self.topology.session_for(self.slot, &self.options).await,
-            };
-            let _permit = match (&session, self.options.purpose) {
-                (Ok(session), Purpose::Check(holds)) => {
-                    let admitted = session.admit_check(holds);
-                    Clock::Boot
-                        .timeout_at(self.options.deadline, admitted)
-                        .await
-                }
-                _ => None,
-            };
-            match session.clone().and_then(|session| self.send(call, session)) {
-                Ok(sent) => self.sent = Some(sent),
-                Err(error) => return Outcome::NotExecuted(error),
-            }
-            self.finish(call).await
-        })
     }
 
     /// Records the request before its first byte can be written, unless its deadline has passed.
     fn mark_in_flight(&self, session: Arc<Session>, is_asking: bool) -> Result<Target> {
-        if !Clock::Boot.is_before(self.options.deadline) {
+        let deadline = match self.form {
+            Form::First => self.options.deadline,
+            _ => self.options.reply_deadline(),
+        };
+        if !Clock::Boot.is_before(deadline) {
             let message = "timed out before the request could be sent";
             return Err(Error::unavailable(message));
         }
@@ -390,44 +453,43 @@ impl Request {
         })
     }
 
-    fn on_reply<'a>(&'a mut self, call: &'a mut dyn Call, reply: Result<Reply>) -> Step<'a> {
+    fn on_reply(&mut self, call: &mut dyn Call, reply: Result<Reply>) -> Step {
         let Some(Sent {
             target, is_native, ..
         }) = self.stop_waiting()
         else {
             unreachable!("only a request that was sent has a reply");
         };
-        self.has_waited = true;
-        let failure = match reply {
-            Ok(reply) if reply.is_merged => {
-                return self.on_merged_reply(call, target, reply.into_last());
-            }
-            Ok(reply) if is_native => match (native::script_reply(&reply.values), &reply.values[0])
-            {
-                (Some(raw), _) => return self.accept(call, target, Ok(raw)),
-                (None, first @ Value::ServerError(error)) if native::is_final(error) => {
-                    Ok(first.clone())
+        match reply {
+            Ok(reply) if reply.is_merged => self.on_merged_reply(call, target, reply.into_last()),
+            Ok(reply) if is_native => self.on_native_reply(call, target, &reply.values),
+            Ok(reply) => self.on_script_reply(call, target, reply),
+            Err(error) => {
+                self.topology.mark_stale();
+                if self.options.purpose == Purpose::Renewal {
+                    target.session.mark_overdue();
                 }
-                (None, _) => return self.send_own_script(call, &target),
-            },
-            reply => match reply.map(Reply::into_last) {
-                failure @ (Ok(Value::ServerError(_)) | Err(_)) => failure,
-                Ok(reply) => return self.accept(call, target, script::raw(reply)),
-            },
-        };
-        Step::Await(Box::pin(self.recover(call, target, failure)))
+                Step::Return(Outcome::Unknown(error))
+            }
+        }
     }
 
-    fn on_merged_reply<'a>(
-        &'a mut self,
-        call: &'a mut dyn Call,
-        target: Target,
-        reply: Value,
-    ) -> Step<'a> {
+    fn on_native_reply(&mut self, call: &mut dyn Call, target: Target, replies: &[Value]) -> Step {
+        match (native::script_reply(replies), &replies[0]) {
+            (Some(raw), _) => self.accept(call, target, Ok(raw)),
+            (None, Value::ServerError(error)) if native::is_final(error) => {
+                let rejection = classify(call, &target, error);
+                self.on_rejection(target, rejection)
+            }
+            (None, _) => self.fall_back(&target),
+        }
+    }
+
+    fn on_merged_reply(&self, call: &mut dyn Call, target: Target, reply: Value) -> Step {
         let reason = match reply {
             Value::Int(entry) => match merge::script_reply(entry) {
                 Some(raw) => return self.accept(call, target, Ok(raw)),
-                None => return self.send_own_script(call, &target),
+                None => return self.fall_back(&target),
             },
             Value::Bytes(token) => return self.accept(call, target, Ok(Raw::Bytes(token))),
             Value::ServerError(error) => {
@@ -436,7 +498,7 @@ impl Request {
                     self.topology.enforce_slots();
                 }
                 if rejection.no_effect {
-                    return self.send_own_script(call, &target);
+                    return self.fall_back(&target);
                 }
                 error::server_message(&error)
             }
@@ -446,122 +508,62 @@ impl Request {
         Step::Return(Outcome::Unknown(Error::outage_reply(reason)))
     }
 
-    /// Follows a shortcut that had no effect. The operation's script handles a busy lock, and
-    /// reports why a request is rejected.
-    fn send_own_script<'a>(&'a mut self, call: &'a mut dyn Call, target: &Target) -> Step<'a> {
+    /// Follows a shortcut that had no effect.
+    fn fall_back(&self, target: &Target) -> Step {
         self.on_not_executed(target);
-        (self.options.optimistic, self.options.is_hand_off) = (false, false);
-        Step::Await(self.send_when_connected(call))
+        Step::Send(Form::Script, Route::Master)
     }
 
-    /// Handles a missing reply or an error reply. Loads the script and follows redirects.
-    async fn recover(
-        &self,
-        call: &mut dyn Call,
-        mut target: Target,
-        mut reply: Result<Value>,
-    ) -> Outcome<()> {
-        for redirects in 0.. {
-            let rejection = match self.load_if_missing(call, &target, reply).await {
-                Ok(Ok(reply)) => {
-                    self.track(call, &target);
-                    return self.accept(call, target, script::raw(reply)).run().await;
-                }
-                Ok(Err(rejection)) => rejection,
-                Err(error) => {
-                    self.topology.mark_stale();
-                    if self.options.purpose == Purpose::Renewal
-                        && matches!(error, Error::Timeout(_))
-                    {
-                        target.session.on_renewal_timeout();
-                    }
-                    return Outcome::Unknown(error);
-                }
-            };
-            self.on_rejection(&target, &rejection);
-            if !rejection.no_effect && rejection.error.is_retryable() {
-                return Outcome::Unknown(rejection.error);
+    fn on_script_reply(&mut self, call: &mut dyn Call, target: Target, mut reply: Reply) -> Step {
+        let last = reply.values.pop().unwrap_or_default();
+        let Value::ServerError(error) = &last else {
+            return self.accept(call, target, script::raw(last));
+        };
+        let rejection = match (self.form, reply.values.first()) {
+            (Form::Text, _) => {
+                script::eval_refused(&last).unwrap_or_else(|| classify(call, &target, error))
             }
-            let (Some(redirect), Topology::Cluster(cluster)) =
-                (rejection.redirect, &*self.topology)
-            else {
-                return Outcome::NotExecuted(rejection.error);
-            };
-            if redirects == MAX_REDIRECTS {
-                break;
+            _ if !script::is_missing(&last) => classify(call, &target, error),
+            (Form::Reload, Some(Value::ServerError(load))) => script::load_failed(load),
+            (form, _) => {
+                self.on_not_executed(&target);
+                let next = if form == Form::Reload {
+                    Form::Text
+                } else {
+                    Form::Reload
+                };
+                return Step::Send(next, Route::Same(target));
             }
-            let (deadline, is_asking) =
-                (self.options.deadline, matches!(redirect, Redirect::Ask(..)));
-            let session = cluster.redirect(&target.session, &redirect, deadline).await;
-            target = match session.and_then(|session| self.mark_in_flight(session, is_asking)) {
-                Ok(target) => target,
-                Err(error) => return Outcome::NotExecuted(error),
-            };
-            target.session.load_once(call.script());
-            let scripts = target.session.connection.capabilities.scripts;
-            let replies = self.resend(call, &target, Commands::default(), scripts);
-            reply = replies.await.map(|mut all| all.pop().unwrap_or_default());
-        }
-        Outcome::NotExecuted(Error::unavailable(
-            "too many redirects: the cluster nodes disagree on which one serves the key's slot",
-        ))
+        };
+        self.on_rejection(target, rejection)
     }
 
-    /// Returns the script's reply or the server's rejection, after loading a missing script.
-    ///
-    /// After the outer error, the server may have executed the script.
-    async fn load_if_missing(
-        &self,
-        call: &dyn Call,
-        target: &Target,
-        reply: Result<Value>,
-    ) -> Result<Result<Value, ErrorClass>> {
-        let mut reply = reply?;
-        if script::is_missing(&reply) {
-            let load = script::source(call.script()).load();
-            let mut replies = self.resend(call, target, load, ScriptMode::Hash).await?;
-            reply = replies.pop().unwrap_or_default();
-            if script::is_missing(&reply) {
-                if let Some(Value::ServerError(rejection)) = replies.first() {
-                    return Ok(Err(script::load_failed(rejection)));
-                }
-                // A proxy has loaded it on another shard, or the server has flushed it again.
-                let replies = self.resend(call, target, Commands::default(), ScriptMode::Text);
-                reply = replies.await?.pop().unwrap_or_default();
-                if let Some(rejection) = script::eval_refused(&reply) {
-                    return Ok(Err(rejection));
-                }
-            }
-        }
-        Ok(match reply {
-            Value::ServerError(error) if target.session.connection.capabilities.refuses_scripts => {
-                Err(script::disabled(&error))
-            }
-            Value::ServerError(error) => Err(script::refused(&error, call.script(), &call.keys())),
-            reply => Ok(reply),
-        })
-    }
-
-    fn on_rejection(&self, target: &Target, rejection: &ErrorClass) {
-        let connection = &target.session.connection;
+    fn on_rejection(&mut self, target: Target, rejection: ErrorClass) -> Step {
         if rejection.reconnect {
-            connection.close();
+            target.session.connection.close();
         }
         if rejection.cross_slot {
             self.topology.enforce_slots();
         }
         if rejection.no_effect {
-            self.on_not_executed(target);
+            self.on_not_executed(&target);
+        } else if rejection.error.is_retryable() {
+            return Step::Return(Outcome::Unknown(rejection.error));
         }
+        let (Some(redirect), Topology::Cluster(_)) = (rejection.redirect, &*self.topology) else {
+            return Step::Return(Outcome::NotExecuted(rejection.error));
+        };
+        self.redirects += 1;
+        if self.redirects > MAX_REDIRECTS {
+            return Step::Return(Outcome::NotExecuted(Error::unavailable(
+                "too many redirects: the cluster nodes disagree on which one serves the key's slot",
+            )));
+        }
+        Step::Send(Form::Script, Route::Redirect(target.session, redirect))
     }
 
-    /// Parses a script's reply, and makes sure that the caller can rely on it.
-    fn accept<'a>(
-        &'a self,
-        call: &'a mut dyn Call,
-        target: Target,
-        reply: Result<Raw>,
-    ) -> Step<'a> {
+    /// Parses a script's reply, and decides whether the caller can rely on it yet.
+    fn accept(&self, call: &mut dyn Call, target: Target, reply: Result<Raw>) -> Step {
         let (connection, in_flight) = (&target.session.connection, &self.options.in_flight);
         let checks = match reply.and_then(|raw| call.set_reply(raw)) {
             Ok(checks) => checks,
@@ -574,7 +576,7 @@ impl Request {
             || self.replicas > 0
             || !connection.is_open()
         {
-            return Step::Await(Box::pin(self.verify(call, target, checks)));
+            return Step::Verify(target, checks);
         }
         Step::Return(Outcome::Done(()))
     }
@@ -582,9 +584,11 @@ impl Request {
     async fn verify(&self, call: &dyn Call, target: Target, checks: ReplyChecks) -> Outcome<()> {
         let (session, options) = (&target.session, &self.options);
         let (connection, in_flight) = (&session.connection, &options.in_flight);
+        let priority = self.follow_up_priority();
+        let deadline = options.reply_deadline();
         // A script that reports a loss has changed nothing, so the caller can retry on the master.
         if checks.reports_loss
-            && let Err(error) = master::verify(connection, options.deadline).await
+            && let Err(error) = master::verify(connection, priority, deadline).await
         {
             return Outcome::NotExecuted(error);
         }
@@ -592,7 +596,7 @@ impl Request {
         if let Some(oldest) = in_flight.oldest() {
             killed = session
                 .peers
-                .kill_since(oldest, connection, options.deadline)
+                .kill_since(oldest, connection, priority, deadline)
                 .await;
         }
         if !checks.needs_replication && !options.sets_deadline {
@@ -612,13 +616,20 @@ impl Request {
 
     /// Waits for the replicas, and checks that the server has not restarted since its reply.
     async fn confirm_grant(&self, call: &dyn Call, target: &Target) -> Result<()> {
-        let (session, deadline) = (&target.session, self.options.deadline);
+        let session = &target.session;
+        let priority = self.follow_up_priority();
         if self.replicas > 0 {
             let (keys, replication) = (call.keys(), session.replication());
-            let waited = replication.wait(&keys, target.is_asking, self.replicas, deadline);
+            let waited = replication.wait(
+                &keys,
+                target.is_asking,
+                self.replicas,
+                priority,
+                &self.options,
+            );
             let waited = waited.await;
             // The write that precedes `WAIT` has ended the tracking of its key.
-            self.track(call, target);
+            self.track(call, target, priority);
             waited?;
         }
         // The caller may read a reply long after it arrived. The watchdog revalidates holds after a
@@ -630,5 +641,13 @@ impl Request {
             )));
         }
         Ok(())
+    }
+}
+
+fn classify(call: &dyn Call, target: &Target, error: &ServerError) -> ErrorClass {
+    if target.session.connection.capabilities.refuses_scripts {
+        script::disabled(error)
+    } else {
+        script::refused(error, call.script(), &call.keys())
     }
 }

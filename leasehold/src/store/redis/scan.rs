@@ -7,6 +7,7 @@ use futures_util::future::{join_all, try_join};
 
 use super::connect::identity::Identity;
 use super::error;
+use super::io::lanes::Priority;
 use super::reply;
 use super::resp::{Value, cmd};
 use super::session::state::Session;
@@ -103,7 +104,12 @@ async fn scan(
         .arg(key_type)
         .arg("COUNT")
         .number(PAGE_SIZE);
-    let (next, keys) = parse_page(session.connection.send(&scan, deadline).await?)?;
+    let (next, keys) = parse_page(
+        session
+            .connection
+            .send(&scan, Priority::Normal, deadline)
+            .await?,
+    )?;
     let (mut names, mut binary) = (vec![], vec![]);
     for key in keys {
         match String::from_utf8(key) {
@@ -126,7 +132,10 @@ async fn warn_if_lock(session: &Session, key: &[u8], deadline: Timestamp) {
     let mut scan = cmd(&["HSCAN"]);
     // The pattern keeps an application's values out of the reply.
     scan.arg(key).arg(START).arg("MATCH").arg("????????-*:*");
-    let page = session.connection.send(&scan, deadline).await;
+    let page = session
+        .connection
+        .send(&scan, Priority::Normal, deadline)
+        .await;
     let (_, fields) = page.and_then(parse_page).unwrap_or_default();
     let field = fields.first().map(|field| String::from_utf8_lossy(field));
     if field.is_some_and(|field| HoldId::is_lock_hold(field.trim_end_matches(":write"))) {

@@ -165,6 +165,7 @@ impl Endpoint {
             let opened = self.open(credentials, pushes, deadline, &in_tls_handshake);
             let connection = opened.await?;
             let reply = handshake(self, &connection.handle).await?;
+            connection.handle.silence.limit(self.response_timeout);
             Ok((connection, reply))
         };
         Clock::Boot

@@ -12,7 +12,7 @@ use crate::store::redis::error::{self, LoginError};
 use crate::store::redis::io::codec::Pushes;
 use crate::store::redis::io::dialect::Dialect;
 use crate::store::redis::io::handle::Handle;
-use crate::store::redis::io::queue::Priority;
+use crate::store::redis::io::lanes::Priority;
 use crate::store::redis::io::task::Stream;
 use crate::store::redis::reply::string;
 use crate::store::redis::resp::{Commands, Value, cmd};

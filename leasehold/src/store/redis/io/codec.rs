@@ -2,6 +2,7 @@
 
 use std::collections::VecDeque;
 use std::io;
+use std::sync::Arc;
 
 use bytes::BytesMut;
 use smallvec::{SmallVec, smallvec};
@@ -10,7 +11,9 @@ use tokio::sync::mpsc;
 use super::merge::{Entry, MergeKey, Merger};
 use super::queue::{Reply, Request, Ticket};
 use crate::model::Timestamp;
+use crate::store::redis::reply::string;
 use crate::store::redis::resp::{Value, Words};
+use crate::store::{Event, EventHandler};
 
 /// Where the items of each push go. The channel is closed with the connection.
 #[derive(Default)]
@@ -21,12 +24,28 @@ pub(crate) enum Pushes {
     Resp3(mpsc::UnboundedSender<Vec<Value>>),
     /// The connection only subscribes. RESP2 servers send its pushes as arrays, and so does Kvrocks
     /// in RESP3. Dialing it reuses the dialect of the command connection, and selects no database.
-    PubSub(mpsc::UnboundedSender<Vec<Value>>),
+    PubSub {
+        /// Receives the messages. It only counts them, so a flood of them needs no memory.
+        messages: Arc<dyn EventHandler>,
+        others: mpsc::UnboundedSender<Vec<Value>>,
+    },
 }
 
 impl Pushes {
     pub(crate) fn is_pubsub(&self) -> bool {
-        matches!(self, Self::PubSub(_))
+        matches!(self, Self::PubSub { .. })
+    }
+
+    fn deliver(&self, items: Vec<Value>) {
+        match (self, &items[..]) {
+            (Self::Ignored, _) => {}
+            (Self::PubSub { messages, .. }, [_, channel, ..])
+                if kind_ends_with(&items, "message") =>
+            {
+                messages.on_event(Event::Message(&string(channel)));
+            }
+            (Self::Resp3(others) | Self::PubSub { others, .. }, _) => drop(others.send(items)),
+        }
     }
 }
 
@@ -38,7 +57,7 @@ pub(super) struct Codec {
     /// What has arrived for the first run.
     partial: Reply,
     /// The replies that the task has yet to deliver.
-    pub(super) complete: Vec<(Ticket, Reply)>,
+    pub(super) complete: Vec<(Option<Ticket>, Reply)>,
     /// The number of answered requests that the task still counts as in flight.
     pub(super) answered: usize,
     merger: Merger,
@@ -60,20 +79,14 @@ impl Codec {
         }
     }
 
-    /// Takes the commands of `batch` from the start of `bytes`, and adds them to `output`.
-    pub(super) fn encode(
-        &mut self,
-        batch: &[Request],
-        bytes: &mut &[u8],
-        now: Timestamp,
-        output: &mut BytesMut,
-    ) {
+    /// Adds the commands of `batch` to `output`.
+    pub(super) fn encode(&mut self, batch: &[Request], now: Timestamp, output: &mut BytesMut) {
         let may_merge = !self.merger.is_paused(now);
-        let entry = |request: &Request| Entry {
+        let entries = batch.iter().map(|request| Entry {
             key: request.merge.filter(|_| may_merge),
-            encoded: bytes.split_off(..request.bytes).unwrap_or_default(),
-        };
-        let mut batch: SmallVec<[_; 32]> = batch.iter().map(entry).zip(batch).collect();
+            encoded: &request.bytes,
+        });
+        let mut batch: SmallVec<[_; 32]> = entries.zip(batch).collect();
         pair_hand_offs(&mut batch);
         self.tickets
             .extend(batch.iter().map(|(_, request)| request.ticket));
@@ -102,9 +115,7 @@ impl Codec {
         match value {
             // A subscription is confirmed with a push, which is the reply to its request.
             Value::Push(items) if self.runs.is_empty() || !kind_ends_with(&items, "subscribe") => {
-                if let Pushes::Resp3(pushes) | Pushes::PubSub(pushes) = &self.pushes {
-                    let _ = pushes.send(items);
-                }
+                self.pushes.deliver(items);
                 return Ok(());
             }
             value => self.partial.values.push(value),
@@ -132,7 +143,7 @@ impl Codec {
     }
 
     fn answer(&mut self, reply: Reply) {
-        if let Some(Some(ticket)) = self.tickets.pop_front() {
+        if let Some(ticket) = self.tickets.pop_front() {
             self.complete.push((ticket, reply));
         }
         self.answered += 1;

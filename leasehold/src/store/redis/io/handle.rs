@@ -7,10 +7,11 @@ use std::task::{Context, Poll, ready};
 use super::codec::Pushes;
 use super::dialect::{self, Dialect, Withheld};
 use super::driver::{Driver, Standby};
+use super::lanes::Priority;
 use super::merge::MergeKey;
-use super::queue::{IoResult, Priority, Queue, Reply, Ticket};
+use super::queue::{IoResult, Queue, Reply, Ticket};
+use super::silence::{Monitor, Silence, Unresponsive};
 use super::task::{Stream, Task};
-use crate::model::Timestamp;
 use crate::store::redis::resp::{Commands, Value};
 use crate::threads::is_renewal_thread;
 
@@ -19,6 +20,7 @@ use crate::threads::is_renewal_thread;
 pub(crate) struct Handle {
     queue: Arc<Queue>,
     pub(crate) driver: Arc<Driver>,
+    pub(crate) silence: Arc<Silence>,
     pub(crate) dialect: Dialect,
 }
 
@@ -26,8 +28,11 @@ impl Handle {
     /// Creates the task for `stream`, which runs once its driver has an owner.
     pub(crate) fn new(stream: Box<dyn Stream>, dialect: Dialect, pushes: Pushes) -> Self {
         let queue = Arc::default();
+        let silence = Arc::default();
+        let monitor = Monitor::new(Arc::clone(&silence));
         Self {
-            driver: Driver::new(Task::new(stream, Arc::clone(&queue), pushes).run()),
+            driver: Driver::new(Task::new(stream, Arc::clone(&queue), monitor, pushes).run()),
+            silence,
             queue,
             dialect,
         }
@@ -45,13 +50,11 @@ impl Handle {
         priority: Priority,
         merge: Option<MergeKey>,
     ) -> PendingReply {
-        let priority = on_this_thread(priority);
         let (ticket, withheld) = self.push(commands, priority, merge, true);
         let standby = is_renewal_thread().then(|| self.driver.stand_by());
         PendingReply {
             queue: Arc::clone(&self.queue),
             ticket,
-            priority,
             withheld,
             _standby: standby.flatten(),
         }
@@ -59,28 +62,38 @@ impl Handle {
 
     /// Queues a request that cannot be canceled, and whose reply is discarded.
     pub(crate) fn submit_detached(&self, commands: &Commands, priority: Priority) {
-        self.push(commands, on_this_thread(priority), None, false);
+        self.push(commands, priority, None, false);
     }
 
-    /// Sends commands, and returns the reply to the last one.
+    /// Sends commands that set up or maintain the connection, and returns the last reply.
     pub(crate) async fn send(&self, commands: &Commands) -> IoResult<Value> {
         Ok(self
-            .submit(commands, Priority::Normal)
+            .submit(commands, Priority::Urgent)
             .receive()
             .await?
             .into_last())
     }
 
-    /// Sends commands, and returns one reply for each.
+    /// Like [`Handle::send`], but returns one reply for each command.
     pub(crate) async fn send_pipeline(&self, commands: &Commands) -> IoResult<Vec<Value>> {
-        let reply = self.submit(commands, Priority::Normal).receive().await?;
+        let reply = self.submit(commands, Priority::Urgent).receive().await?;
         Ok(reply.values.into_vec())
     }
 
-    /// Returns when a reply last arrived while requests had to wait, or a part of a large one.
-    /// During a large upload, returns when that should end.
-    pub(crate) fn backlog_moved_at(&self) -> Option<Timestamp> {
-        self.queue.backlog_moved_at()
+    /// Records that a renewal has waited too long for its reply.
+    pub(crate) fn mark_overdue(&self) {
+        self.queue.mark_overdue();
+    }
+
+    /// Returns `true` until the requests that were in flight at that time have their replies.
+    pub(crate) fn is_overdue(&self) -> bool {
+        self.queue.is_overdue()
+    }
+
+    /// Returns `true` if the connection has ended because the server was silent.
+    pub(crate) fn was_unresponsive(&self) -> bool {
+        let cause = self.queue.close_cause();
+        cause.is_some_and(|cause| Unresponsive::find(&cause).is_some())
     }
 
     fn push(
@@ -99,34 +112,18 @@ impl Handle {
     }
 }
 
-/// Everything that the renewal thread sends, such as `WAIT` or `AUTH`, keeps holds alive.
-fn on_this_thread(priority: Priority) -> Priority {
-    if is_renewal_thread() {
-        Priority::Urgent
-    } else {
-        priority
-    }
-}
-
 /// The reply to a queued request. Dropping it cancels the request if that is not written yet.
 pub(crate) struct PendingReply {
     queue: Arc<Queue>,
     /// `None` once the reply is received or canceled.
     ticket: Option<Ticket>,
-    pub(crate) priority: Priority,
     withheld: Withheld,
     _standby: Option<Standby>,
 }
 
 impl PendingReply {
-    pub(crate) async fn receive(&mut self) -> IoResult<Reply> {
-        let reply = poll_fn(|context| self.poll(context, false)).await?;
-        Ok(reply.unwrap_or_default())
-    }
-
-    /// Returns `None` if the next [tick](super::tick) precedes the reply.
-    pub(crate) fn receive_until_tick(&mut self) -> impl Future<Output = IoResult<Option<Reply>>> {
-        poll_fn(|context| self.poll(context, true))
+    pub(crate) fn receive(&mut self) -> impl Future<Output = IoResult<Reply>> {
+        poll_fn(|context| self.poll(context))
     }
 
     /// Gives up on the reply. Returns `true` if the request will never be written.
@@ -135,16 +132,14 @@ impl PendingReply {
         ticket.is_some_and(|ticket| self.queue.cancel(ticket))
     }
 
-    fn poll(&mut self, context: &Context<'_>, until_tick: bool) -> Poll<IoResult<Option<Reply>>> {
+    fn poll(&mut self, context: &Context<'_>) -> Poll<IoResult<Reply>> {
         let Some(ticket) = self.ticket else {
             unreachable!("a reply is received only once");
         };
-        let mut reply = ready!(self.queue.poll_reply(ticket, context, until_tick))?;
-        if let Some(reply) = &mut reply {
-            self.ticket = None;
-            for (position, error) in std::mem::take(&mut self.withheld) {
-                reply.values.insert(position, Value::ServerError(error));
-            }
+        let mut reply = ready!(self.queue.poll_reply(ticket, context))?;
+        self.ticket = None;
+        for (position, error) in std::mem::take(&mut self.withheld) {
+            reply.values.insert(position, Value::ServerError(error));
         }
         Poll::Ready(Ok(reply))
     }
@@ -161,10 +156,12 @@ mod tests {
     use futures_util::future::{BoxFuture, FutureExt};
     use futures_util::poll;
     use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream};
+    use tokio::sync::mpsc;
 
     use super::*;
     use crate::store::redis::io::task::MAX_BATCH;
     use crate::store::redis::resp::{cmd, split};
+    use crate::store::{Event, EventHandler};
 
     struct Link {
         handle: Handle,
@@ -256,10 +253,22 @@ mod tests {
 
     #[tokio::test]
     async fn only_a_subscriber_takes_an_array_for_a_message() {
-        for pushes in [Pushes::PubSub, Pushes::Resp3] {
-            let (sender, mut received) = tokio::sync::mpsc::unbounded_channel();
-            let pushes = pushes(sender);
-            let is_subscriber = pushes.is_pubsub();
+        struct Messages(mpsc::UnboundedSender<()>);
+        impl EventHandler for Messages {
+            fn on_event(&self, event: Event<'_>) {
+                assert!(matches!(event, Event::Message("c")));
+                self.0.send(()).unwrap();
+            }
+        }
+        for is_subscriber in [true, false] {
+            let (sender, mut received) = mpsc::unbounded_channel();
+            let messages = Arc::new(Messages(sender));
+            let (others, _) = mpsc::unbounded_channel();
+            let pushes = if is_subscriber {
+                Pushes::PubSub { messages, others }
+            } else {
+                Pushes::Resp3(others)
+            };
             let mut link = Link::with(pushes);
             let mut pending = link.submit("A");
             link.written().await;
@@ -268,7 +277,7 @@ mod tests {
             link.task.await;
             let reply = pending.receive().await.unwrap().into_last();
             assert_eq!(reply == Value::Int(1), is_subscriber);
-            assert_eq!(received.recv().await.is_some(), is_subscriber);
+            assert_eq!(received.try_recv().is_ok(), is_subscriber);
         }
     }
 
@@ -278,19 +287,5 @@ mod tests {
         link.server.write_all(b"+OK\r\n").await.unwrap();
         (&mut link.task).await;
         assert!(link.submit("A").receive().await.is_err());
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn ticks_come_although_the_task_never_runs() {
-        let link = Link::new();
-        for name in ["A", "B"] {
-            assert!(
-                link.submit(name)
-                    .receive_until_tick()
-                    .await
-                    .unwrap()
-                    .is_none()
-            );
-        }
     }
 }

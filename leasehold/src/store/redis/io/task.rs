@@ -20,7 +20,8 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::task::yield_now;
 
 use super::codec::{Codec, Pushes};
-use super::queue::{Queue, Requests};
+use super::queue::{Queue, Request};
+use super::silence::Monitor;
 use super::window::{Window, Write};
 use crate::model::Timestamp;
 use crate::store::Clock;
@@ -29,7 +30,7 @@ use crate::store::redis::resp::Decoder;
 /// The size of a full batch. With larger ones, the callers and the server would wait for each other
 /// instead of working in parallel.
 pub(super) const MAX_BATCH: usize = 32;
-/// The transfer of a request or reply of more bytes than this postpones the response timeout.
+/// The upload of a request of more bytes than this does not count as silence.
 const LARGE: usize = 16 << 10;
 /// The rate in bytes per ms that an upload is assumed to reach. Socket buffers hide its progress.
 const MIN_UPLOAD_RATE: usize = 128;
@@ -46,7 +47,8 @@ pub(super) struct Task {
     window: Window,
     /// The batches that lack a reply, oldest first.
     batches: VecDeque<Batch>,
-    taken: Requests,
+    taken: Vec<Request>,
+    silence: Monitor,
     unwritten: BytesMut,
     decoder: Decoder,
     codec: Codec,
@@ -61,13 +63,19 @@ struct Batch {
 }
 
 impl Task {
-    pub(super) fn new(stream: Box<dyn Stream>, queue: Arc<Queue>, pushes: Pushes) -> Self {
+    pub(super) fn new(
+        stream: Box<dyn Stream>,
+        queue: Arc<Queue>,
+        silence: Monitor,
+        pushes: Pushes,
+    ) -> Self {
         Self {
             stream,
             queue,
             window: Window::new(),
             batches: VecDeque::new(),
-            taken: Requests::default(),
+            taken: vec![],
+            silence,
             unwritten: BytesMut::new(),
             decoder: Decoder::default(),
             codec: Codec::new(pushes),
@@ -86,14 +94,15 @@ impl Task {
             let room = self.window.room();
             let ready = with_context(|context| self.queue.ready(room, context)).await;
             let has_other_callers = last_write > 1 || !self.batches.is_empty();
-            if has_other_callers && (before + 1..MAX_BATCH).contains(&ready) {
-                before = ready;
+            let may_grow = has_other_callers || ready.lacks_acquire;
+            if may_grow && (before + 1..MAX_BATCH).contains(&ready.requests) {
+                before = ready.requests;
                 // Resumes at the next submission, or after the other ready tasks have run.
                 yield_now().await;
                 continue;
             }
             before = 0;
-            if ready > 0 {
+            if ready.requests > 0 {
                 last_write = self.take_requests();
             }
             let is_full = self.window.room() == 0;
@@ -111,54 +120,51 @@ impl Task {
         let now = Clock::Boot.now();
         self.window.advance(now);
         self.queue.take(self.window.room(), &mut self.taken);
-        let count = self.taken.list.len();
+        let count = self.taken.len();
         let write = self.window.write(count, now);
         self.window.on_sent(count);
-        let (mut bytes, was_idle) = (&self.taken.bytes[..], self.batches.is_empty());
-        for batch in self.taken.list.make_contiguous().chunks(MAX_BATCH) {
+        let was_idle = self.batches.is_empty();
+        for batch in self.taken.chunks(MAX_BATCH) {
+            let sizes = batch.iter().map(|request| request.bytes.len());
             self.batches.push_back(Batch {
                 requests: batch.len(),
-                largest: batch.iter().fold(0, |max, request| request.bytes.max(max)),
+                largest: sizes.max().unwrap_or(0),
                 write,
             });
-            self.codec
-                .encode(batch, &mut bytes, now, &mut self.unwritten);
+            self.codec.encode(batch, now, &mut self.unwritten);
         }
-        if was_idle && let Some(end) = self.end_of_upload(now) {
-            self.queue
-                .deliver(std::iter::empty(), Some(end), &mut self.callers);
+        if was_idle {
+            self.silence.restart(self.end_of_upload(now));
         }
-        self.taken.bytes.clear();
-        let keys = self
-            .taken
-            .list
-            .drain(..)
-            .filter_map(|request| request.merge);
+        let keys = self.taken.drain(..).filter_map(|request| request.merge);
         count - keys.filter(|key| key.is_hand_off()).count()
     }
 
-    /// Returns when the server should have the next request that it must answer, if that may be
-    /// large. Later batches do not count, so they cannot hide a dead connection.
+    /// Returns when the server should have the next request that it must answer, if there is one.
+    /// Later batches do not count, so they cannot hide a dead connection.
     fn end_of_upload(&self, now: Timestamp) -> Option<Timestamp> {
         let bytes = self.batches.front()?.largest;
-        (bytes > LARGE).then(|| now.after(Duration::from_millis((bytes / MIN_UPLOAD_RATE) as u64)))
+        let millis = if bytes > LARGE {
+            bytes / MIN_UPLOAD_RATE
+        } else {
+            0
+        };
+        Some(now.after(Duration::from_millis(millis as u64)))
     }
 
-    /// Writes and reads as much as the stream allows.
+    /// Writes and reads as much as the stream allows. Fails if the connection is closed or dead.
     fn transfer(&mut self, context: &mut Context<'_>) -> io::Result<()> {
         // Read even after a failed write: the server may have said why it closed the connection.
         let written = self.poll_write(context);
-        let (before, buffered) = (self.codec.answered, self.decoder.buffered());
+        let received = self.decoder.received();
         let receive = |value| self.codec.receive(value);
         let read = self.decoder.poll_read(context, &mut self.stream, receive);
-        let now_buffered = self.decoder.buffered();
-        let is_downloading = now_buffered != buffered && now_buffered > LARGE;
-        if self.codec.answered > before || is_downloading {
-            self.deliver_replies(is_downloading);
+        if self.decoder.received() > received {
+            self.on_received();
         }
         match (read, written) {
             (Poll::Ready(error), _) | (_, Poll::Ready(Err(error))) => Err(error),
-            _ => Ok(()),
+            _ => self.silence.check(context),
         }
     }
 
@@ -173,11 +179,10 @@ impl Task {
         stream.poll_flush(context)
     }
 
-    fn deliver_replies(&mut self, is_downloading: bool) {
+    /// Handles new bytes, which need not complete a reply.
+    fn on_received(&mut self) {
         let now = Clock::Boot.now();
         self.window.advance(now);
-        let had_backlog =
-            is_downloading || self.window.room() == 0 || self.end_of_upload(now).is_some();
         while let Some(&Batch {
             requests, write, ..
         }) = self.batches.front()
@@ -187,11 +192,9 @@ impl Task {
             self.codec.answered -= requests;
             self.window.on_replies(requests, write, now);
         }
-        let moved_at = self
-            .end_of_upload(now)
-            .or_else(|| had_backlog.then_some(now));
+        self.silence.restart(self.end_of_upload(now));
         let replies = self.codec.complete.drain(..);
-        self.queue.deliver(replies, moved_at, &mut self.callers);
+        self.queue.deliver(replies, &mut self.callers);
         self.callers.drain(..).for_each(Waker::wake);
     }
 }

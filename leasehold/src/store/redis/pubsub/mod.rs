@@ -114,6 +114,7 @@ impl Supervisor {
             commands,
             table,
         } = self;
+        let events = Arc::clone(&table.events);
         let dialling = async {
             if is_reconnect {
                 backoff.sleep().await;
@@ -128,8 +129,9 @@ impl Supervisor {
                     }
                     continue;
                 }
+                let open = Session::open(&endpoint, *kind, slots_stale, Arc::clone(&events));
                 let opened = tokio::select! {
-                    opened = Session::open(&endpoint, *kind, slots_stale) => opened,
+                    opened = open => opened,
                     Ok(()) = server.changed() => continue,
                 };
                 match opened {
@@ -175,7 +177,6 @@ impl Supervisor {
         loop {
             session.send_changes(table);
             let next_timer = session.next_timer(table);
-            // Biased, so that a reply that has arrived is never reported as late.
             tokio::select! {
                 biased;
                 Ok(()) = server.changed() => {
@@ -187,7 +188,7 @@ impl Supervisor {
                 },
                 result = session.receive(table) => result?,
                 () = Clock::Boot.sleep_until(next_timer), if next_timer < Timestamp::NEVER => {
-                    session.on_timer(table)?;
+                    session.on_timer(table);
                 }
             }
         }

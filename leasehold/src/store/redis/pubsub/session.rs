@@ -9,21 +9,21 @@ use tokio::sync::{Notify, mpsc};
 use super::state::{SubscriptionState, SubscriptionTable};
 use crate::error::Result;
 use crate::model::Timestamp;
-use crate::store::Clock;
 use crate::store::redis::connect::dial::Endpoint;
 use crate::store::redis::connect::negotiation::RawConnection;
 use crate::store::redis::error;
 use crate::store::redis::io::codec::Pushes;
 use crate::store::redis::io::handle::PendingReply;
-use crate::store::redis::io::queue::Priority;
+use crate::store::redis::io::lanes::Priority;
 use crate::store::redis::pubsub_mode::PubSubMode;
 use crate::store::redis::reply::string;
 use crate::store::redis::resp::{Commands, ServerError, Value, cmd};
+use crate::store::{Clock, EventHandler};
 use crate::telemetry::log;
 
 /// The number of commands to pipeline, so that many channels take few round trips.
 const MAX_IN_FLIGHT: usize = 64;
-/// How long the connection may be idle before a `PING` is sent.
+/// The time from a reply to the next `PING`. Only a request shows that a connection is dead.
 const PING_INTERVAL: Duration = Duration::from_secs(1);
 /// The delay before resubscribing after `MOVED` or `CLUSTERDOWN`.
 const MOVED_RETRY_DELAY: Duration = Duration::from_millis(100);
@@ -47,7 +47,6 @@ pub(super) struct Session {
 
 struct Sent {
     request: Request,
-    deadline: Timestamp,
     reply: PendingReply,
 }
 
@@ -61,7 +60,6 @@ enum Request {
 /// A push or a reply, with its channel if it has one.
 #[derive(Debug)]
 enum Frame {
-    Message(String),
     Subscribed(String),
     Unsubscribed(String),
     Other(Value),
@@ -74,7 +72,6 @@ impl Frame {
         };
         let item = |index| items.get(index).map(string).unwrap_or_default();
         match item(0).as_str() {
-            "message" | "smessage" => Self::Message(item(1)),
             "subscribe" | "ssubscribe" => Self::Subscribed(item(1)),
             "unsubscribe" | "sunsubscribe" => Self::Unsubscribed(item(1)),
             _ => Self::Other(value),
@@ -87,10 +84,11 @@ impl Session {
         server: &Arc<Endpoint>,
         kind: PubSubMode,
         slots_stale: &Arc<Notify>,
+        messages: Arc<dyn EventHandler>,
     ) -> Result<Self> {
-        let (sender, pushes) = mpsc::unbounded_channel();
+        let (others, pushes) = mpsc::unbounded_channel();
         let (connection, ()) = server
-            .dial(Pushes::PubSub(sender), async |_, _| Ok(()))
+            .dial(Pushes::PubSub { messages, others }, async |_, _| Ok(()))
             .await?;
         // The name is only for `CLIENT LIST`, so the server may reject it.
         let name = cmd(&["CLIENT", "SETNAME", &server.name]);
@@ -111,12 +109,7 @@ impl Session {
 
     fn send(&mut self, command: &Commands, request: Request) {
         let reply = self.connection.handle.submit(command, Priority::Normal);
-        let deadline = Clock::Boot.now().after(self.server.response_timeout);
-        self.in_flight.push_back(Sent {
-            request,
-            deadline,
-            reply,
-        });
+        self.in_flight.push_back(Sent { request, reply });
     }
 
     /// Sends pending subscribes and unsubscribes, up to [`MAX_IN_FLIGHT`].
@@ -134,37 +127,27 @@ impl Session {
         }
     }
 
-    /// Returns when the next timeout, `PING` or retry is due.
+    /// Returns when the next `PING` or retry is due.
     pub(super) fn next_timer(&self, table: &SubscriptionTable) -> Timestamp {
         match self.in_flight.front() {
-            Some(sent) => self.retry_at.min(sent.deadline),
+            Some(_) => self.retry_at,
             None if table.is_idle() => Timestamp::NEVER,
             None => self.retry_at.min(self.last_received.after(PING_INTERVAL)),
         }
     }
 
-    pub(super) fn on_timer(&mut self, table: &mut SubscriptionTable) -> Result<(), String> {
+    pub(super) fn on_timer(&mut self, table: &mut SubscriptionTable) {
         let now = Clock::Boot.now();
         if now >= self.retry_at {
             self.retry_at = Timestamp::NEVER;
             table.retry(self.rejected.drain());
         }
-        match self.in_flight.front() {
-            Some(sent) if now >= sent.deadline => {
-                return Err("the server did not reply in time".to_owned());
-            }
-            None if now >= self.last_received.after(PING_INTERVAL) => {
-                self.send(&cmd(&["PING"]), Request::Ping);
-            }
-            _ => {}
+        if self.in_flight.is_empty() && now >= self.last_received.after(PING_INTERVAL) {
+            self.send(&cmd(&["PING"]), Request::Ping);
         }
-        Ok(())
     }
 
-    /// Applies the next reply or push to `table`. Cancel safe.
-    ///
-    /// Replies go first, so that a busy channel delays no confirmation. That loses no wakeup,
-    /// because waiters check the lock once their subscription is confirmed.
+    /// Applies the next reply or push to `table`. Messages do not pass through here. Cancel safe.
     pub(super) async fn receive(&mut self, table: &mut SubscriptionTable) -> Result<(), String> {
         let reply = async {
             let reply = self.in_flight.front_mut()?.reply.receive().await;
@@ -179,7 +162,6 @@ impl Session {
         };
         self.last_received = Clock::Boot.now();
         match (request, Frame::parse(value)) {
-            (_, Frame::Message(channel)) => table.on_message(&channel),
             (Some(Request::Subscribe(name)), Frame::Subscribed(channel)) if name == channel => {
                 table.confirm(&name, SubscriptionState::Subscribed);
             }

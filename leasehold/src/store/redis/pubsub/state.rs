@@ -14,7 +14,7 @@ pub(super) enum Command {
 
 /// The desired state of each channel, and its state on the current connection.
 pub(super) struct SubscriptionTable {
-    events: Arc<dyn EventHandler>,
+    pub(super) events: Arc<dyn EventHandler>,
     channels: HashMap<String, Channel>,
     /// Channels whose state may differ from the desired one.
     dirty: BTreeSet<String>,
@@ -124,16 +124,6 @@ impl SubscriptionTable {
         None
     }
 
-    pub(super) fn on_message(&self, channel: &str) {
-        if self
-            .channels
-            .get(channel)
-            .is_some_and(|channel| channel.wanted)
-        {
-            self.events.on_event(Event::Message(channel));
-        }
-    }
-
     /// Resets every subscription after the connection was lost.
     pub(super) fn on_disconnect(&mut self) {
         self.channels.retain(|_, channel| channel.wanted);
@@ -191,9 +181,7 @@ mod tests {
         assert_eq!(table.next_change(), Some(("c".to_owned(), true)));
         assert_eq!((table.next_change(), take_events(&log)), (None, vec![]));
         table.confirm("c", SubscriptionState::Subscribed);
-        table.on_message("c");
-        table.on_message("other");
-        assert_eq!(take_events(&log), [r#"Subscribed("c")"#, r#"Message("c")"#]);
+        assert_eq!(take_events(&log), [r#"Subscribed("c")"#]);
     }
 
     #[test]
@@ -205,7 +193,6 @@ mod tests {
         unsubscribe(&mut table);
         assert_eq!(table.next_change(), Some(("c".to_owned(), false)));
         subscribe(&mut table);
-        table.on_message("c");
         take_events(&log);
         // The unsubscribe confirmation must not be mistaken for that of the new subscribe.
         table.confirm("c", SubscriptionState::Unsubscribed);

@@ -20,6 +20,7 @@ const MAX_IDLE_BYTES: usize = 256 << 10;
 #[derive(Default)]
 pub(crate) struct Decoder {
     buffer: BytesMut,
+    received: u64,
 }
 
 impl Decoder {
@@ -34,6 +35,7 @@ impl Decoder {
             let before = self.buffer.len();
             // The parser starts an incomplete reply over, so read as much as possible first.
             let filled = self.poll_fill(context, stream);
+            self.received += (self.buffer.len() - before) as u64;
             if self.buffer.len() > before
                 && let Err(error) = self.decode(&mut receive)
             {
@@ -45,9 +47,9 @@ impl Decoder {
         }
     }
 
-    /// Returns how many bytes of an incomplete reply have arrived.
-    pub(crate) fn buffered(&self) -> usize {
-        self.buffer.len()
+    /// Returns how many bytes have arrived in total.
+    pub(crate) fn received(&self) -> u64 {
+        self.received
     }
 
     /// Reads until the buffer has reached its limit.

@@ -12,6 +12,7 @@ use crate::store::redis::connect::capabilities::Capabilities;
 use crate::store::redis::connect::identity::Identity;
 use crate::store::redis::error;
 use crate::store::redis::io::dialect::Dialect;
+use crate::store::redis::io::lanes::Priority;
 use crate::store::redis::reply::{info_fields, pairs};
 use crate::store::redis::resp::{Commands, Value};
 
@@ -47,7 +48,9 @@ pub(crate) async fn query(
     for (setting, _) in DURABLE_SETTINGS {
         pipeline.cmd(&["CONFIG", "GET", setting]);
     }
-    let replies = connection.send_pipeline(&pipeline, deadline).await?;
+    let replies = connection
+        .send_pipeline(&pipeline, Priority::Normal, deadline)
+        .await?;
     if let Some(Value::ServerError(rejection)) = replies.first()
         && !error::refuses_command(rejection)
     {

@@ -21,6 +21,7 @@ use crate::store::redis::connect::negotiation::RawConnection;
 use crate::store::redis::error;
 use crate::store::redis::io::codec::Pushes;
 use crate::store::redis::io::handle::Handle;
+use crate::store::redis::io::lanes::Priority;
 use crate::store::redis::pubsub_mode::PubSubMode;
 use crate::store::redis::reply::{info_fields, string};
 use crate::store::redis::resp::{Commands, Value, cmd};
@@ -121,7 +122,9 @@ async fn dial_after(
 pub(crate) async fn wait_for_demotion(connection: &Connection) {
     loop {
         Clock::Boot.sleep(ROLE_POLL_INTERVAL).await;
-        let role = connection.send(&cmd(&["ROLE"]), Timestamp::NEVER).await;
+        let role = connection
+            .send(&cmd(&["ROLE"]), Priority::Urgent, Timestamp::NEVER)
+            .await;
         if role.is_ok_and(|role| is_replica(&role)) {
             return;
         }
@@ -130,8 +133,12 @@ pub(crate) async fn wait_for_demotion(connection: &Connection) {
 
 /// Checks that the server is still a master, and closes the connection if it is not. A writable
 /// replica executes scripts too, but a key that it lacks may exist on the master.
-pub(crate) async fn verify(connection: &Connection, deadline: Timestamp) -> Result<()> {
-    if is_replica(&connection.send(&cmd(&["ROLE"]), deadline).await?) {
+pub(crate) async fn verify(
+    connection: &Connection,
+    priority: Priority,
+    deadline: Timestamp,
+) -> Result<()> {
+    if is_replica(&connection.send(&cmd(&["ROLE"]), priority, deadline).await?) {
         connection.close();
         return Err(Error::unavailable(format!(
             "{} was demoted to a replica during the request",

@@ -10,6 +10,7 @@ use crate::model::{ClientId, Timestamp};
 use crate::op::reply::Released;
 use crate::op::{Native, Raw};
 use crate::store::redis::error;
+use crate::store::redis::io::lanes::Priority;
 use crate::store::redis::pubsub_mode::PubSubMode;
 use crate::store::redis::resp::{Commands, ServerError, Value};
 
@@ -121,7 +122,11 @@ impl DeleteIfEqualProbe {
         for candidate in [DeleteIfEqual::Delifeq, DeleteIfEqual::Delex] {
             let mut delete = Commands::default();
             candidate.add(&key, "", &mut delete);
-            match connection.send(&delete, Timestamp::NEVER).await.ok()? {
+            match connection
+                .send(&delete, Priority::High, Timestamp::NEVER)
+                .await
+                .ok()?
+            {
                 Value::Int(_) => return Some(candidate),
                 // A cluster node redirects only commands that it knows and permits.
                 Value::ServerError(error) if error::classify(&error, "").redirect.is_some() => {

@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use super::connection::Connection;
 use crate::error::Result;
 use crate::model::Timestamp;
+use crate::store::redis::io::lanes::Priority;
 use crate::store::redis::resp::{Commands, Value};
 use crate::sync::Mutex;
 
@@ -43,6 +44,7 @@ impl Peers {
         &self,
         oldest: u64,
         connection: &Connection,
+        priority: Priority,
         deadline: Timestamp,
     ) -> Result<()> {
         let (mut kills, mut ids) = (Commands::default(), vec![]);
@@ -59,7 +61,7 @@ impl Peers {
         if ids.is_empty() {
             return Ok(());
         }
-        let replies = connection.send_pipeline(&kills, deadline).await?;
+        let replies = connection.send_pipeline(&kills, priority, deadline).await?;
         for (id, reply) in ids.iter().zip(replies) {
             if matches!(reply, Value::Int(_)) {
                 self.0.lock().remove(id);

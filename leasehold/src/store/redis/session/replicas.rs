@@ -16,11 +16,12 @@ use super::connection::Connection;
 use super::master;
 use crate::error::{Error, Refusal, Result};
 use crate::model::Timestamp;
-use crate::store::Clock;
 use crate::store::redis::error;
+use crate::store::redis::io::lanes::Priority;
 use crate::store::redis::resp::{Commands, Value, cmd};
 use crate::store::redis::script;
 use crate::store::redis::script::{ScriptMode, Source};
+use crate::store::{Clock, RequestOptions};
 
 const SCRIPT: &str = include_str!("replicas.lua");
 static HASH: LazyLock<String> = LazyLock::new(|| script::hash(SCRIPT));
@@ -46,6 +47,8 @@ struct Waiter {
     is_written: bool,
     /// The same for all callers of a client.
     replicas: u32,
+    priority: Priority,
+    /// The server waits for the replicas until this time.
     deadline: Timestamp,
     /// The result of the latest `WAIT` after the write. Closed when the caller gives up.
     acknowledged: watch::Sender<Result<Option<u64>>>,
@@ -72,8 +75,13 @@ impl Replication {
         keys: &[&str],
         is_asking: bool,
         replicas: u32,
-        deadline: Timestamp,
+        priority: Priority,
+        options: &RequestOptions,
     ) -> Result<()> {
+        // After a late reply, the replicas get half of the time that is left. The other half is for
+        // the round trip.
+        let halfway = Clock::Boot.now().halfway_to(options.reply_deadline());
+        let deadline = options.deadline.max(halfway);
         let mut write = Commands::default();
         source().call(self.connection.capabilities.scripts, keys, &mut write);
         let (acknowledged, mut progress) = watch::channel(Ok(None));
@@ -83,11 +91,14 @@ impl Replication {
             is_asking,
             is_written: false,
             replicas,
+            priority,
             deadline,
             acknowledged,
         });
         let finished = async { while progress.changed().await.is_ok() {} };
-        Clock::Boot.timeout_at(deadline, finished).await;
+        Clock::Boot
+            .timeout_at(options.reply_deadline(), finished)
+            .await;
         let count = match progress.borrow().clone()? {
             Some(count) if count >= u64::from(replicas) => return Ok(()),
             Some(count) => format!("only {count} of {replicas}"),
@@ -164,13 +175,15 @@ async fn write_and_wait(
     let timeout = latest.deadline.since(Clock::Boot.now()).min(max_timeout);
     // A timeout of 0 would block forever.
     pipeline.append(&wait_command(latest.replicas, timeout.as_millis() + 1));
+    let priorities = waiters.iter().map(|waiter| waiter.priority);
+    let priority = priorities.fold(Priority::Normal, Priority::min);
     let mut replies = connection
-        .send_pipeline(&pipeline, Timestamp::NEVER)
+        .send_pipeline(&pipeline, priority, Timestamp::NEVER)
         .await?;
     let count = parse_count(replies.pop().unwrap_or_default());
     if let Err(Error::Protocol(_)) = count {
         // A server that has become a replica rejects or interrupts `WAIT`.
-        master::verify(connection, Timestamp::NEVER).await?;
+        master::verify(connection, priority, Timestamp::NEVER).await?;
     }
     let count = count?;
     let unwritten = waiters.iter_mut().filter(|waiter| !waiter.is_written);
@@ -202,7 +215,7 @@ fn write_failed(connection: &Connection, reply: &Value) -> Error {
 pub(crate) async fn probe(connection: &Connection) -> Result<()> {
     match parse_count(
         connection
-            .send(&wait_command(0, 0), Timestamp::NEVER)
+            .send(&wait_command(0, 0), Priority::Normal, Timestamp::NEVER)
             .await?,
     ) {
         Ok(_) => Ok(()),

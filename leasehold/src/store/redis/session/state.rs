@@ -2,7 +2,7 @@
 
 use std::sync::{Arc, Once, OnceLock};
 
-use tokio::sync::{Notify, Semaphore, SemaphorePermit};
+use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 use tokio::task::JoinSet;
 
 use super::connection::Connection;
@@ -16,7 +16,7 @@ use crate::model::{ServerEpoch, Timestamp};
 use crate::op::{SCRIPTS, Script};
 use crate::store::EventHandler;
 use crate::store::redis::connect::settings::Runtimes;
-use crate::store::redis::io::queue::Priority;
+use crate::store::redis::io::lanes::Priority;
 use crate::store::redis::script;
 use crate::store::redis::script::ScriptMode;
 use crate::threads::is_renewal_thread;
@@ -30,10 +30,10 @@ pub(crate) struct Session {
     replication: [Replication; 2],
     pub(crate) delete_if_equal: Arc<DeleteIfEqualProbe>,
     pub(crate) tracking: Tracking,
-    checks: Semaphore,
-    /// The main connection, if this is the renewal connection.
-    main: Option<Arc<Connection>>,
-    pub(crate) renewal_timed_out: Notify,
+    checks: Arc<Semaphore>,
+    is_for_renewals: bool,
+    /// Notified when a renewal on this connection has waited too long for its reply.
+    pub(crate) became_overdue: Notify,
     /// Whether each script has been sent on this connection.
     loaded_scripts: [Once; SCRIPTS.len()],
     pub(crate) peers: Arc<Peers>,
@@ -49,7 +49,7 @@ pub(crate) struct SessionContext {
     /// Notified when the connection is lost or slow.
     pub(crate) on_trouble: Arc<Notify>,
     peers: Arc<Peers>,
-    main: Option<Arc<Connection>>,
+    is_for_renewals: bool,
 }
 
 impl SessionContext {
@@ -63,15 +63,16 @@ impl SessionContext {
             events: Arc::clone(events),
             on_trouble,
             peers: Arc::default(),
-            main: None,
+            is_for_renewals: false,
         }
     }
 
-    /// Returns the context of the renewal connection beside `main`.
-    pub(crate) fn for_renewals(&self, main: &Arc<Connection>) -> Self {
+    /// Returns the context of the renewal connection.
+    pub(crate) fn for_renewals(&self) -> Self {
         let mut context = self.clone();
         context.runtimes.client = self.runtimes.supervisor.clone();
-        (context.peers, context.main) = (Arc::default(), Some(Arc::clone(main)));
+        context.peers = Arc::default();
+        context.is_for_renewals = true;
         context
     }
 }
@@ -94,7 +95,6 @@ impl Session {
             dialled.capabilities,
             endpoint.response_timeout,
             raw.handle,
-            Arc::clone(&context.on_trouble),
         ));
         if let Some(peer) = dialled.peer {
             context.peers.insert(connection.id, peer);
@@ -110,9 +110,9 @@ impl Session {
                 Arc::clone(&context.events),
                 &mut tasks,
             ),
-            checks: Semaphore::new(MAX_CHECKED_HOLDS.into()),
-            main: context.main.clone(),
-            renewal_timed_out: Notify::new(),
+            checks: Arc::new(Semaphore::new(MAX_CHECKED_HOLDS.into())),
+            is_for_renewals: context.is_for_renewals,
+            became_overdue: Notify::new(),
             loaded_scripts: [const { Once::new() }; SCRIPTS.len()],
             connection,
             peers: Arc::clone(&context.peers),
@@ -131,23 +131,27 @@ impl Session {
 
     pub(crate) fn track(&self, keys: &[&str], priority: Priority) {
         self.tracking
-            .track(&self.connection, keys, priority, self.main.is_some());
+            .track(&self.connection, keys, priority, self.is_for_renewals);
     }
 
     /// Waits until a check of this many holds may be sent.
-    pub(crate) async fn admit_check(&self, holds: usize) -> Option<SemaphorePermit<'_>> {
+    pub(crate) async fn admit_check(&self, holds: usize) -> Option<OwnedSemaphorePermit> {
         let holds = u16::try_from(holds).unwrap_or(u16::MAX);
         let permits = holds.min(MAX_CHECKED_HOLDS).into();
-        self.checks.acquire_many(permits).await.ok()
+        Arc::clone(&self.checks)
+            .acquire_many_owned(permits)
+            .await
+            .ok()
     }
 
-    /// Lets the retry use another connection, if there is one.
-    pub(crate) fn on_renewal_timeout(&self) {
-        match &self.main {
-            Some(main) if main.is_open() => self.connection.close(),
-            Some(_) => {}
-            None => self.renewal_timed_out.notify_one(),
-        }
+    /// Makes renewals use the master's other connection until this one has caught up.
+    pub(crate) fn mark_overdue(&self) {
+        self.connection.handle.mark_overdue();
+        self.became_overdue.notify_one();
+    }
+
+    pub(crate) fn is_overdue(&self) -> bool {
+        self.connection.handle.is_overdue()
     }
 
     /// Queues `SCRIPT LOAD` ahead of a script's first call. Waiting for `NOSCRIPT` instead would

@@ -19,6 +19,7 @@ use crate::store::redis::connect::probe::{ProbeConnection, discovery_failed};
 use crate::store::redis::connect::settings::{Runtimes, Settings};
 use crate::store::redis::error::{self, Redirect};
 use crate::store::redis::io::codec::Pushes;
+use crate::store::redis::io::lanes::Priority;
 use crate::store::redis::pubsub::PubSub;
 use crate::store::redis::pubsub_mode::PubSubMode;
 use crate::store::redis::reply::string;
@@ -361,7 +362,10 @@ impl Shared {
                 requests.spawn(async move {
                     let (connection, request) = (&session.connection, slot_map_request());
                     let deadline = Clock::Boot.now().after(connection.response_timeout());
-                    let replies = connection.send_pipeline(&request, deadline).await.ok()?;
+                    let replies = connection
+                        .send_pipeline(&request, Priority::Urgent, deadline)
+                        .await
+                        .ok()?;
                     Some((Source::Connected, parse_slot_map(&replies, &address).ok()?))
                 });
             }

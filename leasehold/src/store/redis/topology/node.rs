@@ -82,9 +82,31 @@ impl Node {
         }
     }
 
-    /// Returns the renewal connection for a request on `key`, if it is open.
+    /// Returns the open connection for a renewal of `key`: the renewal connection, unless only that
+    /// one is overdue.
     pub(crate) fn renewal_session(&self, key: &str) -> Option<Arc<Session>> {
-        self.renewal.session(key)
+        self.sessions_for(key)
+            .min_by_key(|session| session.is_overdue())
+    }
+
+    /// Marks `connection` as overdue. Returns `true` if a renewal of `key` can use another one.
+    pub(crate) fn divert_renewals(&self, key: &str, connection: u64) -> bool {
+        let mut has_other = false;
+        for session in self.sessions_for(key) {
+            if session.connection.id == connection {
+                session.mark_overdue();
+            } else {
+                has_other |= !session.is_overdue();
+            }
+        }
+        has_other
+    }
+
+    fn sessions_for(&self, key: &str) -> impl Iterator<Item = Arc<Session>> {
+        self.renewal
+            .session(key)
+            .into_iter()
+            .chain(self.try_session())
     }
 
     /// Returns `true` if the latest attempt to connect failed.
@@ -217,7 +239,7 @@ impl Supervisor {
     fn start_renewals(&mut self, main: &Arc<Session>) {
         if self.context.runtimes.has_renewal_thread() {
             let server = self.endpoint.borrow().clone();
-            let context = self.context.for_renewals(&main.connection);
+            let context = self.context.for_renewals();
             let task = Arc::clone(&self.renewal).maintain(Arc::clone(main), server, context);
             self.renewal_task.spawn(task);
         }
@@ -277,9 +299,12 @@ impl Supervisor {
         // A host list has no sentinels to announce a failover, so it polls the server's role.
         let is_host_list = self.candidates.borrow().len() > 1;
         let mut demoted = pin!(wait_for_demotion(connection));
+        let mut silence = connection.handle.silence.subscribe();
         let reason = loop {
             tokio::select! {
                 () = connection.closed() => return "the socket was closed",
+                // A cluster may replace a silent master before the connection ends.
+                Ok(()) = silence.changed() => self.context.on_trouble.notify_one(),
                 () = &mut demoted, if is_host_list => break "the server was demoted to a replica",
                 Ok(()) = self.candidates.changed() => {
                     if !self.is_still_listed() {

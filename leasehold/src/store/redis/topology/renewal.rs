@@ -2,7 +2,7 @@
 //!
 //! It only isolates them from the faults and the load of the main connection. It runs no discovery:
 //! it follows the main connection, and is used only after proving that it reaches the same server.
-//! Until then, and after a renewal times out, those requests use the main connection.
+//! Until then, and while it is overdue, those requests use the main connection.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -14,7 +14,8 @@ use tokio::sync::Notify;
 use crate::error::{Error, Result};
 use crate::model::{Backoff, Timestamp};
 use crate::store::redis::connect::dial::Endpoint;
-use crate::store::redis::resp::{Value, cmd};
+use crate::store::redis::io::lanes::Priority;
+use crate::store::redis::resp::{Commands, Value, cmd};
 use crate::store::redis::session::connection::Connection;
 use crate::store::redis::session::master;
 use crate::store::redis::session::state::{ActiveSession, Session, SessionContext};
@@ -23,7 +24,7 @@ use crate::store::{Clock, Event, EventHandler};
 use crate::sync::Mutex;
 use crate::telemetry::log;
 
-/// The delay before connecting again. It outlasts the retry of a renewal that has timed out.
+/// The delay before connecting again.
 const RETRY: Backoff = Backoff::exponential(Duration::from_secs(2), Duration::from_secs(60), 2);
 /// The minimum time that the main connection may take for its part of the proof.
 const MIN_PROOF_TIME: Duration = Duration::from_millis(250);
@@ -75,8 +76,8 @@ impl RenewalConnection {
                 () = active.session.connection.closed() => failures = 1,
                 never = self.keep_alive(&main.connection) => match never {},
             }
-            // A timeout from before the proof says nothing about `main` now.
-            main.renewal_timed_out.notified().now_or_never();
+            // A renewal from before the proof says nothing about `main` now.
+            main.became_overdue.notified().now_or_never();
             context.events.on_event(Event::InvalidatedAll);
         }
     }
@@ -89,20 +90,20 @@ impl RenewalConnection {
         server: &Endpoint,
         context: &SessionContext,
     ) -> Option<ActiveSession> {
-        let (mut has_warned, mut is_suspect) = (false, false);
+        let mut has_warned = false;
         loop {
             if failures > 0 {
-                is_suspect = tokio::select! {
-                    () = Clock::Boot.sleep(RETRY.delay(failures - 1)) => false,
+                tokio::select! {
+                    () = Clock::Boot.sleep(RETRY.delay(failures - 1)) => {}
                     // The next proof finds out whether `main` must be replaced.
-                    () = main.renewal_timed_out.notified() => true,
-                };
+                    () = main.became_overdue.notified() => {}
+                }
                 self.used.notified().await;
             }
             if !main.connection.is_open() {
                 return None;
             }
-            match self.open(main, is_suspect, server, context).await {
+            match self.open(main, server, context).await {
                 Ok(active) => return Some(active),
                 Err(error) if !has_warned && !error.is_retryable() => {
                     has_warned = true;
@@ -131,12 +132,11 @@ impl RenewalConnection {
     /// The proof is a new key that one connection creates and the other deletes. A replica cannot
     /// delete it, and a former replica does not have it.
     ///
-    /// Closes `main` if its part is overdue and a renewal on it times out, or has just done so
-    /// (`is_suspect`). A lease might expire before the connection's own timeouts have added up.
+    /// Closes `main` if a renewal on it is overdue, and it has been silent for longer than all of
+    /// that took. The lease might expire before that connection ends by itself.
     async fn open(
         &self,
         main: &Session,
-        is_suspect: bool,
         server: &Endpoint,
         context: &SessionContext,
     ) -> Result<ActiveSession> {
@@ -145,16 +145,17 @@ impl RenewalConnection {
         let active = Session::start(dialled, context);
         let (own, key) = (&active.session.connection, self.key.lock().clone());
         let (create, delete) = master::temporary_key(Some(hash_tag(&key)));
-        let created = own.send(&create, Timestamp::NEVER).await?;
+        let created = send(own, &create).await?;
         let expected = Clock::Boot.now().since(started).max(MIN_PROOF_TIME);
         let is_stalled = async {
             Clock::Boot.sleep(expected).await;
-            if !is_suspect {
-                main.renewal_timed_out.notified().await;
-            }
+            let mut silence = main.connection.handle.silence.subscribe();
+            let _ = silence
+                .wait_for(|silence| *silence >= expected && main.is_overdue())
+                .await;
         };
         let deleted = tokio::select! {
-            deleted = main.connection.send(&delete, Timestamp::NEVER) => deleted?,
+            deleted = send(&main.connection, &delete) => deleted?,
             () = is_stalled => {
                 // A whole handshake was faster, so the fault is not the server's.
                 main.connection.close();
@@ -172,7 +173,7 @@ impl RenewalConnection {
         if deleted == Value::Int(1) {
             return Ok(active);
         }
-        own.send(&delete, Timestamp::NEVER).await?;
+        send(own, &delete).await?;
         Err(Error::config(
             "a new connection to this address reaches another master; after a failover, stop the \
              old master or make it a replica",
@@ -185,9 +186,16 @@ impl RenewalConnection {
         loop {
             Clock::Boot.sleep(PING_INTERVAL).await;
             self.used.notified().await;
-            let _ = main.send(&cmd(&["PING"]), Timestamp::NEVER).await;
+            let _ = send(main, &cmd(&["PING"])).await;
         }
     }
+}
+
+/// Sends a command ahead of any backlog, and waits for as long as the connection lasts.
+async fn send(connection: &Connection, command: &Commands) -> Result<Value> {
+    connection
+        .send(command, Priority::Urgent, Timestamp::NEVER)
+        .await
 }
 
 /// Stands by on `main` while it tracks holds, so that a blocked runtime does not hide their loss.

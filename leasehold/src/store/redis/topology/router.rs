@@ -96,16 +96,12 @@ impl Topology {
         self.with_node(slot, Node::try_session)?
     }
 
-    fn with_node<T>(&self, slot: u16, read: impl FnOnce(&Node) -> T) -> Option<T> {
+    /// Calls `read` with the master of `slot`, if it has one.
+    pub(crate) fn with_node<T>(&self, slot: u16, read: impl FnOnce(&Node) -> T) -> Option<T> {
         match self {
             Self::Single { node, .. } => Some(read(node)),
             Self::Cluster(cluster) => cluster.with_node(slot, read),
         }
-    }
-
-    /// Returns the renewal connection to the master of `slot` and `key`, if it is open.
-    pub(crate) fn renewal_session(&self, slot: u16, key: &str) -> Option<Arc<Session>> {
-        self.with_node(slot, |node| node.renewal_session(key))?
     }
 
     /// Waits for a session with the slot's master.

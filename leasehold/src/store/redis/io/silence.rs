@@ -1,0 +1,139 @@
+//! Decides whether a connection is dead: it has requests in flight, and has received nothing for
+//! two response timeouts.
+//!
+//! That depends neither on how long callers wait nor on how long a single reply takes. Written
+//! bytes are no evidence, because the kernel accepts megabytes for a peer that is gone.
+
+use std::io;
+use std::sync::{Arc, OnceLock};
+use std::task::Context;
+use std::time::Duration;
+
+use futures_util::future::{BoxFuture, FutureExt};
+use tokio::runtime;
+use tokio::sync::watch;
+
+use crate::model::Timestamp;
+use crate::store::Clock;
+
+/// The longest time between two measurements, and the shortest silence that is reported.
+const INTERVAL: Duration = Duration::from_millis(250);
+
+/// The reason for which a silent connection has ended.
+#[derive(Debug, thiserror::Error)]
+#[error("the server has not replied for {0:?}")]
+pub(crate) struct Unresponsive(pub(crate) Duration);
+
+impl Unresponsive {
+    pub(crate) fn find(cause: &io::Error) -> Option<&Self> {
+        cause.get_ref()?.downcast_ref()
+    }
+}
+
+/// What a connection's users share with its [`Monitor`].
+#[derive(Default)]
+pub(crate) struct Silence {
+    /// Unset during the handshake, which has the connect timeout instead.
+    response_timeout: OnceLock<Duration>,
+    /// The latest measurement, or zero if the server has sent anything since.
+    length: watch::Sender<Duration>,
+}
+
+impl Silence {
+    /// Makes the connection measure its silences, and end if one is too long.
+    pub(crate) fn limit(&self, response_timeout: Duration) {
+        let _ = self.response_timeout.set(response_timeout);
+    }
+
+    /// Returns a receiver that is updated with each measurement of a silence, and at its end.
+    pub(crate) fn subscribe(&self) -> watch::Receiver<Duration> {
+        self.length.subscribe()
+    }
+}
+
+/// Measures the silence. It is part of the connection's task, so it runs only while that reads.
+pub(super) struct Monitor {
+    shared: Arc<Silence>,
+    /// Since when the server owes a reply and has sent nothing. `None` if it owes none.
+    since: Option<Timestamp>,
+    is_reported: bool,
+    /// It outlasts the request that started it, so that a busy connection needs few timers.
+    timer: Option<Timer>,
+}
+
+struct Timer {
+    due: Timestamp,
+    runtime: runtime::Id,
+    sleep: BoxFuture<'static, ()>,
+}
+
+impl Timer {
+    fn new(due: Timestamp) -> Self {
+        Self {
+            due,
+            runtime: runtime::Handle::current().id(),
+            sleep: Clock::Boot.sleep_until(due).boxed(),
+        }
+    }
+
+    fn has_fired(&mut self, context: &mut Context<'_>) -> bool {
+        // The task has moved, perhaps because the timer's runtime is blocked or gone.
+        if self.runtime != runtime::Handle::current().id() {
+            *self = Self::new(self.due);
+        }
+        self.sleep.poll_unpin(context).is_ready()
+    }
+}
+
+impl Monitor {
+    pub(super) fn new(shared: Arc<Silence>) -> Self {
+        Self {
+            shared,
+            since: None,
+            is_reported: false,
+            timer: None,
+        }
+    }
+
+    /// Ends the current silence. The next one starts at `since`, if requests are in flight.
+    pub(super) fn restart(&mut self, since: Option<Timestamp>) {
+        self.since = since;
+        if std::mem::take(&mut self.is_reported) {
+            self.shared.length.send_replace(Duration::ZERO);
+        }
+    }
+
+    /// Fails if the connection is dead, and otherwise wakes the task for the next measurement.
+    /// The task must have read all that has arrived.
+    pub(super) fn check(&mut self, context: &mut Context<'_>) -> io::Result<()> {
+        let (Some(since), Some(&timeout)) = (&mut self.since, self.shared.response_timeout.get())
+        else {
+            return Ok(());
+        };
+        let limit = timeout.saturating_mul(2);
+        while self
+            .timer
+            .as_mut()
+            .is_none_or(|timer| timer.has_fired(context))
+        {
+            let now = Clock::Boot.now();
+            if let Some(timer) = &self.timer {
+                // A late timer means that this task could not run. After a pause of the process,
+                // the runtime may not know yet that a reply has arrived.
+                *since = since.after(now.since(timer.due.max(*since)));
+            }
+            let length = now.since(*since);
+            if length >= limit {
+                return Err(io::Error::new(io::ErrorKind::TimedOut, Unresponsive(limit)));
+            }
+            if length >= INTERVAL.min(timeout) {
+                self.shared.length.send_replace(length);
+                self.is_reported = true;
+            }
+            let next_timeout = if length < timeout { timeout } else { limit };
+            let delay = next_timeout.saturating_sub(length).min(INTERVAL);
+            self.timer = Some(Timer::new(now.after(delay)));
+        }
+        Ok(())
+    }
+}
