@@ -9,7 +9,6 @@
 )]
 
 mod clocks;
-mod connections;
 mod failover;
 mod faults;
 mod jobs;

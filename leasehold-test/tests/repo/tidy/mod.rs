@@ -217,6 +217,7 @@ fn every_test_file_is_declared_as_a_module() {
         "leasehold-test/tests",
         "leasehold-cli/tests",
         "leasehold-shuttle/tests",
+        "leasehold-sim/tests",
     ] {
         let sources: BTreeMap<_, _> = files(folder, "rs").into_iter().collect();
         for path in sources.keys().filter(|path| !path.ends_with("/main.rs")) {

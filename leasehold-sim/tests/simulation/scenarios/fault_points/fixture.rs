@@ -1,27 +1,27 @@
 //! Runs one operation with one injected fault.
 
-use std::sync::Arc;
+use leasehold_sim::sim::socket::ConnectionId;
+use leasehold_sim::sim::time::{sleep, timeout};
+use leasehold_sim::testing::{make_fair, make_side, set_slow_poll, stats};
+use leasehold_sim::{Client, Error, HoldId, Mutex, MutexGuard, Result};
 
-use leasehold::testing::{make_fair, make_side, stats};
-use leasehold::{Client, Error, HoldId, Mutex, MutexGuard, Result};
-use leasehold_test::proxy::{Action, Fault, Point, Proxy, Trigger};
-use leasehold_test::server::query;
-use leasehold_test::{HANG, Server, eventually, long_timeouts};
-use redis::aio::MultiplexedConnection;
-use tokio::time::{sleep, timeout};
+use super::rival::{HoldLog, Rival};
+use super::{Case, Failure, HANG, Operation, SHORT_DELAY, Variant, perform};
+use crate::scenarios::support::{App, eventually};
+use crate::world::link::Scope;
+use crate::world::server::Server;
+use crate::world::trap::{Point, Trap};
+use crate::world::wire;
 
-use crate::fault_points::rival::{HoldLog, Rival};
-use crate::fault_points::{Case, Failure, Operation, SHORT_DELAY, Variant, perform};
-use crate::support::connect;
+/// The subject's own address for the server.
+const PORT: u16 = 6000;
 
-/// The state of one case. Only the subject connects through the proxy.
+/// The state of one case.
 pub(crate) struct Fixture {
     case: Case,
     label: String,
-    server: Arc<Server>,
-    observer: MultiplexedConnection,
-    proxy: Proxy,
-    subject: Client,
+    server: Server,
+    subject: App,
     mutex: Mutex,
     theirs: Mutex,
     log: HoldLog,
@@ -33,17 +33,21 @@ pub(crate) struct Fixture {
 
 impl Fixture {
     /// Connects the clients without acquiring anything.
-    pub(crate) async fn new(server: Arc<Server>, case: Case) -> Self {
-        let proxy = Proxy::start(server.port()).await;
+    pub(crate) async fn new(server: Server, case: Case) -> Self {
+        wire::route(PORT, server.port);
         let url = match case.variant {
-            Variant::NoClientKill => proxy.url().replace("redis://", "redis://restricted@"),
-            _ => proxy.url(),
+            Variant::NoClientKill => format!("redis://restricted@127.0.0.1:{PORT}"),
+            _ => format!("redis://127.0.0.1:{PORT}"),
         };
-        let builder = long_timeouts().response_timeout(case.response_timeout());
-        let builder = builder.call_timeout(case.call_timeout());
-        let subject = builder.connect(&url).await.unwrap();
-        let others = connect(&server.url()).await;
-        for (client, writes) in [(&subject, case.variant == Variant::Writer), (&others, true)] {
+        let builder = Client::builder().response_timeout(case.response_timeout());
+        let subject = App::connect(builder.call_timeout(case.call_timeout()), &url).await;
+        let others = Client::connect(&server.url()).await.unwrap();
+        for (client, writes) in [
+            (&subject.client, case.variant == Variant::Writer),
+            (&others, true),
+        ] {
+            // The poll would hide a missing notification.
+            set_slow_poll(client, false);
             match case.variant {
                 Variant::Fair => make_fair(client),
                 Variant::Reader | Variant::Writer => make_side(client, writes),
@@ -52,16 +56,14 @@ impl Fixture {
         }
         let mutex = match case.operation {
             Operation::ReentrantAcquire | Operation::ReentrantRelease => {
-                case.mutex(&subject).owner(&subject.owner())
+                case.mutex(&subject.client).owner(&subject.client.owner())
             }
-            _ => case.mutex(&subject),
+            _ => case.mutex(&subject.client),
         };
         Self {
             case,
             label: format!("{case:?}"),
-            observer: server.connection().await,
             server,
-            proxy,
             subject,
             mutex,
             theirs: case.mutex(&others).outage(HANG),
@@ -79,9 +81,13 @@ impl Fixture {
             ..
         } = self.case;
         let consumed = self.set_up().await;
-        let fault = self.plan();
-        let call = tokio::spawn(perform(operation, self.mutex.clone(), consumed));
-        fault.fired().await;
+        let trap = wire::set(self.case.trap(Scope::Host(self.subject.host)));
+        let call = self
+            .subject
+            .host
+            .spawn(perform(operation, self.mutex.clone(), consumed));
+        let connection = trap.await;
+        self.fail(connection);
         let rival = self.rival();
         if operation.is_waiting() {
             self.release_all().await;
@@ -91,7 +97,7 @@ impl Fixture {
         if awaited {
             let result = timeout(HANG * 2, call).await;
             let result =
-                result.unwrap_or_else(|_| panic!("{}: the call did not return", self.label));
+                result.unwrap_or_else(|| panic!("{}: the call did not return", self.label));
             succeeded = self.check_result(result.unwrap());
         } else {
             call.abort();
@@ -100,18 +106,22 @@ impl Fixture {
                 self.guards.clear();
             }
         }
-        self.proxy.set_upstream(self.server.port());
+        wire::route(PORT, self.server.port);
         self.assert_server_agrees(succeeded).await;
         self.release_all().await;
         rival.finish(&self.label).await;
         if failure == Failure::DeliverLate {
             // The delayed request executes while the lock is free.
-            fault.resume();
+            wire::resume(connection);
             sleep(SHORT_DELAY).await;
             self.rival().finish(&self.label).await;
         }
         let description = format!("the client has no pending work: {}", self.label);
-        eventually(&description, async || stats(&self.subject).left() == 0).await;
+        eventually(HANG, &description, || async {
+            stats(&self.subject.client).left() == 0
+        })
+        .await;
+        wire::kill(self.subject.host);
     }
 
     /// Acquires the holds that the operation needs. Returns the guard that it consumes.
@@ -149,22 +159,23 @@ impl Fixture {
         consumed
     }
 
-    fn plan(&self) -> Fault {
-        if self.case.failure == Failure::Unreachable {
-            self.proxy.set_upstream(0);
+    /// Applies the failure to the connection that has stalled at the fault point.
+    fn fail(&self, connection: ConnectionId) {
+        match self.case.failure {
+            Failure::Mute | Failure::DeliverLate => return,
+            Failure::Cut => {}
+            Failure::Unreachable => wire::route(PORT, 0),
+            Failure::CutTwice => {
+                let scope = Scope::Host(self.subject.host);
+                let handshake = wire::set(Trap::new(
+                    scope,
+                    vec!["SETINFO".to_owned()],
+                    self.case.point,
+                ));
+                tokio::spawn(async { wire::cut(Scope::Connection(handshake.await)) });
+            }
         }
-        let then = match self.case.failure {
-            Failure::Cut | Failure::CutTwice | Failure::Unreachable => Action::Disconnect,
-            Failure::Mute | Failure::DeliverLate => Action::Stall,
-        };
-        if self.case.failure == Failure::CutTwice {
-            // `CLIENT` starts Leasehold's handshake on the next connection.
-            let handshake = Trigger::command("CLIENT").on(self.proxy.connections());
-            self.proxy
-                .inject(handshake, self.case.point, Action::Disconnect);
-        }
-        self.proxy
-            .inject(self.case.trigger(), self.case.point, then)
+        wire::cut(Scope::Connection(connection));
     }
 
     fn rival(&self) -> Rival {
@@ -217,9 +228,13 @@ impl Fixture {
             let adopted = self.theirs.adopt(hold.clone()).await.unwrap();
             return adopted.release().await.unwrap();
         }
-        let agree = async || {
-            let held = self.guards.iter().filter(|guard| !self.is_lost(guard));
-            self.count(hold).await == held.count()
+        let agree = || async {
+            let held = self
+                .guards
+                .iter()
+                .filter(|guard| !self.is_lost(guard))
+                .count();
+            self.count(hold).await == held
         };
         if succeeded {
             assert!(
@@ -228,7 +243,7 @@ impl Fixture {
                 self.label
             );
         } else {
-            eventually(&format!("{} is reconciled", self.label), agree).await;
+            eventually(HANG, &format!("{} is reconciled", self.label), agree).await;
         }
     }
 
@@ -244,16 +259,15 @@ impl Fixture {
     /// Returns the hold count stored on the server.
     async fn count(&self, hold: &HoldId) -> usize {
         let (name, hold) = (self.label.as_str(), hold.as_str());
-        let mut observer = self.observer.clone();
         if let Variant::Plain = self.case.variant {
-            let holder: Option<String> = query(&mut observer, &["GET", name]).await;
+            let holder: Option<String> = self.server.query(&["GET", name]).await;
             return usize::from(holder.as_deref() == Some(hold));
         }
         let field = match self.case.variant {
             Variant::Writer => format!("{hold}:write"),
             _ => hold.to_owned(),
         };
-        let count: Option<usize> = query(&mut observer, &["HGET", name, &field]).await;
+        let count: Option<usize> = self.server.query(&["HGET", name, &field]).await;
         count.unwrap_or(0)
     }
 

@@ -3,15 +3,14 @@
 use std::sync::{Arc, Mutex as StdMutex};
 use std::time::Duration;
 
-use leasehold::{Lease, Mutex, MutexGuard, Token};
-use leasehold_test::HANG;
+use leasehold_sim::sim::time::{sleep, timeout};
+use leasehold_sim::{Lease, Mutex, MutexGuard, Token};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
-use tokio::time::{sleep, timeout};
 
-use crate::fault_points::SHORT_DELAY;
+use super::{HANG, SHORT_DELAY};
 
-/// The pause between rounds. Hundreds of rivals run at once, and must not saturate the CPU.
+/// The pause between rounds.
 const ROUND_DELAY: Duration = Duration::from_millis(300);
 
 /// Every hold of one lock, in acquisition order.
@@ -68,7 +67,7 @@ impl Rival {
         self.stop.send_replace(true);
         let ended = timeout(HANG, self.task).await;
         ended
-            .unwrap_or_else(|_| panic!("{label}: the lock was not released"))
+            .unwrap_or_else(|| panic!("{label}: the lock was not released"))
             .unwrap();
     }
 }

@@ -1,0 +1,7 @@
+//! The simulated clock, threads and sockets. All of them run on one real thread.
+
+pub mod socket;
+pub(crate) mod thread;
+pub mod time;
+
+pub use thread::{Host, Suspension, next_timer, run_one_thread};

@@ -1,0 +1,130 @@
+//! When a client gives up on a silent connection or server, and when it must not.
+
+use leasehold_sim::sim::time::{now, sleep, timeout};
+use leasehold_sim::{Client, Error};
+
+use super::support::{App, count_lost, millis, secs};
+use crate::world::link::Effect;
+use crate::world::runner::simulate;
+use crate::world::server::Server;
+use crate::world::wire;
+
+#[test]
+fn a_silent_connection_is_replaced_however_impatient_the_callers_are() {
+    simulate(async {
+        let server = Server::start("").await;
+        let app = App::connect(Client::builder(), &server.url()).await;
+        let mutex = app.client.mutex("lock:a");
+        for patience in [millis(5), secs(1), secs(60)] {
+            let _silence = wire::impair(app.connection(0), Effect::Silence);
+            let started = now();
+            while !matches!(timeout(patience, mutex.is_locked()).await, Some(Ok(false))) {
+                assert!(now() - started < secs(5), "{patience:?}");
+            }
+            let took = now() - started;
+            assert!(
+                (secs(4)..millis(4300)).contains(&took),
+                "{patience:?}: {took:?}"
+            );
+        }
+    });
+}
+
+#[test]
+fn a_call_that_cannot_be_retried_fails_after_one_response_timeout() {
+    simulate(async {
+        let server = Server::start("").await;
+        let app = App::connect(Client::builder(), &server.url()).await;
+        server.set_paused(true);
+        let started = now();
+        let result = app.client.mutex("lock:a").force_unlock().await;
+        assert!(matches!(result, Err(Error::Timeout(_))), "{result:?}");
+        assert!((secs(2)..millis(2050)).contains(&(now() - started)));
+    });
+}
+
+#[test]
+fn a_pause_of_the_client_does_not_count_as_silence() {
+    simulate(async {
+        let server = Server::start("").await;
+        let app = App::connect(Client::builder(), &server.url()).await;
+        let mutex = app.client.mutex("lock:a");
+        server.set_paused(true);
+        assert!(timeout(millis(10), mutex.is_locked()).await.is_none());
+        let pause = app.host.pause();
+        sleep(secs(60)).await;
+        drop(pause);
+        sleep(secs(1)).await;
+        server.set_paused(false);
+        assert!(!mutex.is_locked().await.unwrap());
+        assert_eq!(app.connections_opened(), 1);
+    });
+}
+
+#[test]
+fn the_only_connection_is_replaced_in_time_for_a_short_lease() {
+    simulate(async {
+        let server = Server::start("").await;
+        for is_blocked in [false, true] {
+            let app = App::connect(Client::builder().ttl(secs(2)), &server.url()).await;
+            let guard = app
+                .client
+                .mutex(&format!("lock:{is_blocked}"))
+                .lock()
+                .await
+                .unwrap();
+            let _silence = wire::impair(app.connection(0), Effect::Silence);
+            let _block = is_blocked.then(|| app.host.block());
+            sleep(secs(10)).await;
+            assert_eq!(count_lost(&[guard]), 0, "{is_blocked}");
+        }
+    });
+}
+
+#[test]
+fn a_fair_waiter_reports_an_unresponsive_server_as_soon_as_any_other() {
+    simulate(async {
+        let server = Server::start("").await;
+        let app = App::connect(Client::builder(), &server.url()).await;
+        let _mutex = app
+            .client
+            .mutex("lock:a")
+            .fixed_lease(secs(600))
+            .lock()
+            .await
+            .unwrap();
+        let _fair = app
+            .client
+            .fair_mutex("lock:b")
+            .fixed_lease(secs(600))
+            .lock()
+            .await
+            .unwrap();
+        for outage in [secs(1), secs(3), secs(10)] {
+            let waiter = App::connect(Client::builder(), &server.url()).await;
+            let mutex = waiter.client.mutex("lock:a").outage(outage);
+            let fair = waiter.client.fair_mutex("lock:b").outage(outage);
+            let calls = [
+                waiter
+                    .host
+                    .spawn(async move { (mutex.lock().await.unwrap_err(), now()) }),
+                waiter
+                    .host
+                    .spawn(async move { (fair.lock().await.unwrap_err(), now()) }),
+            ];
+            sleep(secs(20)).await;
+            server.set_paused(true);
+            let paused_at = now();
+            for call in calls {
+                let (error, failed_at) = call.await.unwrap();
+                // The first request follows within 2 s. The last backoff is skipped.
+                let expected = paused_at + outage * 3 / 4..paused_at + outage + millis(2050);
+                assert!(
+                    expected.contains(&failed_at),
+                    "{failed_at:?}, {expected:?}: {error}"
+                );
+            }
+            server.set_paused(false);
+        }
+    });
+}

@@ -1,0 +1,10 @@
+//! Scripted simulations, each for one behavior.
+
+mod dead_connections;
+mod fault_points;
+mod memory;
+mod one_connection;
+mod overload;
+mod slow_links;
+mod support;
+mod upgrade;

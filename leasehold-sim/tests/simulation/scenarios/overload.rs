@@ -1,0 +1,69 @@
+//! More calls than a link can carry.
+
+use std::time::Duration;
+
+use leasehold_sim::Client;
+use leasehold_sim::sim::time::{now, sleep, timeout};
+use tokio::task::JoinSet;
+
+use super::support::{App, millis, secs};
+use crate::world::link::Effect;
+use crate::world::runner::simulate;
+use crate::world::server::Server;
+use crate::world::timeline::note;
+
+/// Carries about 200 cycles per second.
+const LINK: Effect = Effect::Rate(60_000);
+const BURST: u32 = 2000;
+/// The time for the backlog to build up, and the time that counts after it.
+const PHASE: Duration = secs(6);
+
+/// Returns the time per lock and unlock of a burst of patient callers, all of which must succeed.
+async fn cycle_time(client: &Client) -> Duration {
+    let started = now();
+    let mut calls = JoinSet::new();
+    for index in 0..BURST {
+        let mutex = client.mutex(&format!("lock:a{index}"));
+        calls.spawn(async move { mutex.lock().await.unwrap().release().await.unwrap() });
+    }
+    calls.join_all().await;
+    (now() - started) / BURST
+}
+
+/// Starts a call with a timeout after each `interval`, and returns the successes in one phase.
+async fn successes(client: &Client, interval: Duration) -> u32 {
+    let started = now();
+    let mut calls = JoinSet::new();
+    for index in (0..).take_while(|index| interval * *index < PHASE * 2) {
+        while now() < started + interval * index {
+            sleep(millis(1)).await;
+        }
+        let mutex = client.mutex(&format!("lock:b{index}"));
+        calls.spawn(async move {
+            let guard = timeout(secs(1), mutex.try_lock()).await;
+            matches!(guard, Some(Ok(Some(_)))) && (PHASE..PHASE * 2).contains(&(now() - started))
+        });
+    }
+    calls.join_all().await.into_iter().map(u32::from).sum()
+}
+
+#[test]
+fn callers_with_timeouts_get_most_of_the_capacity_of_an_overloaded_link() {
+    simulate(async {
+        let server = Server::start("").await;
+        let app = App::connect(Client::builder(), &server.url()).await;
+        let _link = app.impair(LINK);
+        let cycle = cycle_time(&app.client).await;
+        for load in [1.3, 3.0] {
+            let successes = successes(&app.client, cycle.div_f64(load)).await;
+            let share = (cycle * successes).div_duration_f64(PHASE);
+            note!("{share:.2} of the capacity, which is a cycle in {cycle:?}, at a load of {load}");
+            assert!(share >= 0.7, "{share} of the capacity at a load of {load}");
+            sleep(secs(5)).await;
+            assert_eq!(
+                server.query::<Vec<String>>(&["KEYS", "lock:*"]).await,
+                [""; 0]
+            );
+        }
+    });
+}

@@ -1,0 +1,167 @@
+//! A link that is slow but healthy loses no lock, and causes no reconnect.
+
+use futures_util::future::try_join_all;
+use leasehold_sim::sim::time::{now, sleep};
+use leasehold_sim::{Client, Error};
+
+use super::support::{App, count_lost, millis, secs};
+use crate::world::deployment::{Deployment, Topology};
+use crate::world::link::Effect;
+use crate::world::runner::simulate;
+use crate::world::server::Server;
+use crate::world::wire;
+
+#[test]
+fn many_renewals_on_a_narrow_link_are_sent_once() {
+    simulate(async {
+        let server = Server::start("").await;
+        let app = App::connect(Client::builder(), &server.url()).await;
+        let guards = app.hold(1500).await;
+        let bytes_in_a_minute = async || {
+            let before = app.bytes_sent();
+            sleep(secs(60)).await;
+            app.bytes_sent() - before
+        };
+        let normal = bytes_in_a_minute().await;
+        for effect in [Effect::Rate(25_000), Effect::SharedRate(25_000)] {
+            let _link = app.impair(effect);
+            let sent = bytes_in_a_minute().await;
+            assert_eq!(count_lost(&guards), 0, "{effect:?}");
+            assert_eq!(app.connections_opened(), 2, "{effect:?}");
+            assert!(
+                sent < normal + normal / 10,
+                "{effect:?}: {sent} bytes, normally {normal}"
+            );
+        }
+    });
+}
+
+#[test]
+fn renewals_avoid_a_throttled_connection_that_keeps_replying() {
+    simulate(async {
+        let server = Server::start("").await;
+        let app = App::connect(Client::builder().ttl(secs(6)), &server.url()).await;
+        let locks = (0..2000).map(|index| app.client.rw_lock(&format!("lock:{index}")));
+        let locks: Vec<_> = locks.collect();
+        let guards = try_join_all(locks.iter().map(|lock| lock.read()))
+            .await
+            .unwrap();
+        sleep(secs(1)).await;
+        let _link = wire::impair(app.connection(1), Effect::Rate(25_000));
+        sleep(secs(30)).await;
+        assert_eq!(count_lost(&guards), 0);
+        assert_eq!(app.connections_opened(), 2);
+    });
+}
+
+#[test]
+fn a_lease_tolerates_a_round_trip_of_almost_half_its_ttl() {
+    simulate(async {
+        let server = Server::start("").await;
+        for renewal_thread in [true, false] {
+            for round_trip in [millis(1100), millis(1450)] {
+                let builder = Client::builder()
+                    .ttl(secs(3))
+                    .renewal_thread(renewal_thread);
+                let app = App::connect(builder, &server.url()).await;
+                let _link = app.impair(Effect::Delay(round_trip));
+                let guards = app.hold(1).await;
+                sleep(secs(30)).await;
+                assert_eq!(count_lost(&guards), 0, "{round_trip:?}, {renewal_thread}");
+            }
+        }
+    });
+}
+
+#[test]
+fn a_reply_that_takes_longer_than_the_response_timeout_counts() {
+    simulate(async {
+        let server = Server::start("").await;
+        let app = App::connect(Client::builder(), &server.url()).await;
+        let _link = app.impair(Effect::Delay(secs(3)));
+        let started = now();
+        assert!(
+            app.client
+                .mutex("lock:a")
+                .try_lock()
+                .await
+                .unwrap()
+                .is_some()
+        );
+        assert!(now() - started < millis(3100));
+    });
+}
+
+#[test]
+fn fair_waiters_keep_their_places_while_replies_are_slow() {
+    simulate(async {
+        let server = Server::start("").await;
+        let app = App::connect(Client::builder(), &server.url()).await;
+        let other = App::connect(Client::builder(), &server.url()).await;
+        let guard = other.client.fair_mutex("lock:a").lock().await.unwrap();
+        let mut waiters = vec![];
+        for waiter in [&app, &app, &app, &app, &other] {
+            let mutex = waiter.client.fair_mutex("lock:a");
+            waiters.push(
+                waiter
+                    .host
+                    .spawn(async move { mutex.lock().await.map(|_| now()).unwrap() }),
+            );
+            sleep(millis(10)).await;
+        }
+        let _link = app.impair(Effect::Delay(millis(1900)));
+        sleep(secs(60)).await;
+        guard.release().await.unwrap();
+        let served_at = try_join_all(waiters).await.unwrap();
+        assert!(served_at.is_sorted(), "{served_at:?}");
+    });
+}
+
+#[test]
+fn the_wait_of_a_renewal_passes_a_backlog_without_the_renewal_thread() {
+    simulate(async {
+        let servers = Deployment::start(Topology::HostList, "").await;
+        let builder = Client::builder()
+            .ttl(secs(6))
+            .renewal_thread(false)
+            .replicas(1);
+        let app = App::connect(builder, &servers.urls()[0]).await;
+        let guards = app.hold(1).await;
+        let _link = app.impair(Effect::Rate(50_000));
+        for _ in 0..2500 {
+            let mutex = app.client.mutex("lock:queried");
+            app.host.spawn(async move {
+                loop {
+                    let _ = mutex.is_locked().await;
+                }
+            });
+        }
+        sleep(secs(20)).await;
+        assert_eq!(
+            count_lost(&guards),
+            0,
+            "{:?}",
+            guards[0].lease().renewal_error()
+        );
+    });
+}
+
+#[test]
+fn a_client_never_reports_its_own_released_lock_as_busy() {
+    simulate(async {
+        let server = Server::start("").await;
+        let app = App::connect(Client::builder(), &server.url()).await;
+        let lock = app.client.rw_lock("lock:a");
+        lock.write().await.unwrap().release().await.unwrap();
+        let () = server.query(&["SCRIPT", "FLUSH"]).await;
+        // This loads the script of the acquire again, but not that of the release.
+        let guard = lock.write().await.unwrap();
+        let _link = app.impair(Effect::Delay(millis(600)));
+        drop(guard);
+        let result = lock.try_write_for(secs(0)).await;
+        assert!(
+            matches!(result, Ok(Some(_)) | Err(Error::Timeout(_))),
+            "{result:?}"
+        );
+    });
+}

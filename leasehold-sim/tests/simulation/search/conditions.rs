@@ -1,0 +1,162 @@
+//! Decides which anomalies the injected faults explain, by the manual's guarantees page.
+
+use std::time::Duration;
+
+use leasehold_sim::sim::Host;
+
+use super::journal::{Anomaly, AnomalyKind, Fault, Injected};
+use super::plan::{BURST, Plan};
+use crate::world::deployment::Topology;
+use crate::world::link::Effect;
+
+/// Half of the default time for which a fair lock keeps a waiter's place.
+const MAX_FAIR_ROUND_TRIP: Duration = Duration::from_millis(2500);
+
+/// The faults that may have affected a host during some time, as if they all happened at once.
+#[derive(Debug)]
+pub(super) struct Conditions {
+    /// The delay of all connections.
+    round_trip: Duration,
+    /// Their bandwidth in bytes per second.
+    rate: Option<u32>,
+    flushes_scripts: bool,
+    /// The faults that are none of those.
+    others: Vec<Fault>,
+    /// A server may have lost a key during the time itself. An earlier loss has no lasting effect.
+    may_lose_keys: bool,
+}
+
+impl Conditions {
+    /// Also includes each earlier fault from which the host had no time to recover.
+    pub(super) fn new(
+        plan: &Plan,
+        faults: &[Injected],
+        host: Host,
+        mut since: Duration,
+        until: Duration,
+    ) -> Self {
+        let mut faults = faults.to_vec();
+        faults
+            .retain(|fault| fault.start <= until && fault.host.is_none_or(|victim| victim == host));
+        faults.sort_by_key(|fault| fault.end);
+        let may_lose_keys = faults.iter().any(|injected| match injected.fault {
+            _ if injected.end < since => false,
+            Fault::DataLoss | Fault::Deletion | Fault::SecondMaster => true,
+            Fault::Failover => !plan.waits_for_replica,
+            _ => false,
+        });
+        let mut conditions = Self {
+            may_lose_keys,
+            round_trip: Duration::ZERO,
+            rate: None,
+            flushes_scripts: false,
+            others: vec![],
+        };
+        while let Some(fault) = faults.pop_if(|fault| fault.end + plan.recovery_time() >= since) {
+            since = since.min(fault.start);
+            match fault.fault {
+                Fault::Link(Effect::Delay(delay)) => conditions.round_trip += delay,
+                Fault::Link(Effect::Rate(rate) | Effect::SharedRate(rate)) => {
+                    conditions.rate = Some(conditions.rate.map_or(rate, |other| other.min(rate)));
+                }
+                Fault::FlushScripts => conditions.flushes_scripts = true,
+                other => conditions.others.push(other),
+            }
+        }
+        conditions
+    }
+
+    pub(super) fn explain(&self, anomaly: &Anomaly, plan: &Plan) -> bool {
+        let is_disrupted = !self.others.is_empty();
+        match anomaly.kind {
+            AnomalyKind::Expired => !self.sustain_lease(plan),
+            // A client stays on its master until something breaks its main connection.
+            AnomalyKind::Missing if self.others == [Fault::SecondMaster] => self.is_slow(),
+            AnomalyKind::Missing => self.may_lose_keys,
+            AnomalyKind::Forgotten => self.may_lose_keys && self.has_any(&Fault::LOSING_WRITES),
+            AnomalyKind::Failed => is_disrupted || self.is_slow(),
+            // A failover can undo a release, and an acquire can arrive late on an old connection.
+            AnomalyKind::FalseBusy | AnomalyKind::Reconnected => {
+                is_disrupted || !self.is_usable(plan)
+            }
+            AnomalyKind::Overtaken(lead) => {
+                let request = self.request_time(plan);
+                is_disrupted
+                    || self.rate.is_some()
+                    || !self.is_usable(plan)
+                    || request > lead.min(MAX_FAIR_ROUND_TRIP).min(plan.ttl / 2)
+            }
+            AnomalyKind::KeptDead => self.has_any(&[Fault::Block, Fault::Pause]),
+            AnomalyKind::Unbounded => false,
+        }
+    }
+
+    /// Returns `true` if a lock may have had two holders.
+    pub(super) fn allow_two_holders(&self, plan: &Plan) -> bool {
+        // A RedLock does not count a server that has restarted.
+        plan.topology != Topology::RedLock && self.may_lose_keys
+    }
+
+    fn has_any(&self, faults: &[Fault]) -> bool {
+        faults.iter().any(|fault| self.others.contains(fault))
+    }
+
+    fn is_slow(&self) -> bool {
+        !self.round_trip.is_zero() || self.rate.is_some()
+    }
+
+    /// Returns `true` if no connection is silent for two response timeouts.
+    fn is_usable(&self, plan: &Plan) -> bool {
+        // The main and the renewal connection may share the bandwidth.
+        let burst = Duration::from_secs((2 * BURST).into());
+        let transfer = self.rate.map_or(Duration::ZERO, |rate| burst / rate);
+        self.round_trip + transfer < plan.response_timeout.mul_f64(1.9)
+    }
+
+    /// Returns how long a request takes, including the commands that follow it.
+    fn request_time(&self, plan: &Plan) -> Duration {
+        // A `WAIT` can have to wait for the previous one.
+        let round_trips = if plan.waits_for_replica { 3 } else { 1 };
+        let attempts = if self.flushes_scripts { 2 } else { 1 };
+        self.round_trip * round_trips * attempts
+    }
+
+    fn sustain_lease(&self, plan: &Plan) -> bool {
+        let mut faults = self.others.clone();
+        faults.retain(|fault| !(*fault == Fault::Block && plan.renewal_thread));
+        let attempts = if self.flushes_scripts { 2 } else { 1 };
+        let has_bandwidth = self
+            .rate
+            .is_none_or(|rate| rate >= 2 * attempts * plan.renewal_rate());
+        if !has_bandwidth || !self.is_usable(plan) {
+            return false;
+        }
+        let request = self.request_time(plan);
+        match faults[..] {
+            // A lease must last for its own request and for the next.
+            [] if self.rate.is_none() => request < plan.ttl.mul_f64(0.45),
+            []
+            | [
+                Fault::Connection {
+                    has_spare: true, ..
+                },
+            ] => request < plan.ttl / 6,
+            // The client must open a new connection.
+            [Fault::Cut] => !self.is_slow(),
+            [
+                Fault::Connection {
+                    effect: Effect::Silence,
+                    ..
+                },
+            ] => {
+                let notices_in_time = if plan.renewal_thread {
+                    plan.ttl >= Duration::from_secs(3)
+                } else {
+                    plan.ttl >= plan.response_timeout * 4
+                };
+                notices_in_time && !self.is_slow()
+            }
+            _ => false,
+        }
+    }
+}

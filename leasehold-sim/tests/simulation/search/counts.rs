@@ -1,0 +1,141 @@
+//! The work whose effects are counted: semaphores, latches, counters and the runs of a job.
+
+use std::time::Duration;
+
+use leasehold_sim::sim::time::timeout;
+use leasehold_sim::{Client, Result, RunOutcome};
+use leasehold_test::history::EventKind;
+
+use super::draw::any_scale;
+use super::journal::{AnomalyKind, Call, report};
+use super::locks::{self, PERMITS, watch_lease};
+use super::plan::{Lock, Work};
+use super::worker::{Worker, attempt_for};
+
+const SEMAPHORE_SIZE: u32 = 3;
+/// More than a run counts down.
+const LATCH_SIZE: u32 = 1_000_000;
+const JOB_PERIOD: Duration = Duration::from_secs(4);
+
+/// Returns the name that `work` uses, or the prefix of its names.
+pub(super) fn name(work: Work) -> String {
+    match work {
+        Work::Lock(lock) => locks::name(lock),
+        Work::Job | Work::Queries => format!("lock:{work:?}"),
+        Work::Semaphore | Work::Latch | Work::Counter => format!("count:{work:?}"),
+    }
+}
+
+/// Sets the count of `work`, if it has one.
+pub(super) async fn initialize(client: &Client, work: Work) -> Result<()> {
+    let name = name(work);
+    match work {
+        Work::Semaphore => {
+            client
+                .semaphore(&name)
+                .try_set_permits(SEMAPHORE_SIZE)
+                .await?
+        }
+        Work::Latch => client.latch(&name).try_set(LATCH_SIZE.into()).await?,
+        Work::Lock(Lock::Permits) => {
+            client
+                .permit_semaphore(&name)
+                .try_set_permits(PERMITS)
+                .await?
+        }
+        _ => true,
+    };
+    Ok(())
+}
+
+/// Records by how much the count of `work` has changed, if it has one.
+pub(super) async fn record_final(client: &Client, work: Work) -> Result<()> {
+    let name = name(work);
+    let count = match work {
+        Work::Semaphore => {
+            client.semaphore(&name).available_permits().await? - i64::from(SEMAPHORE_SIZE)
+        }
+        Work::Latch => client.latch(&name).count().await?.cast_signed() - i64::from(LATCH_SIZE),
+        Work::Counter => client.counter(&name).load().await?,
+        Work::Lock(Lock::Permits) => {
+            client.permit_semaphore(&name).available_permits().await? - PERMITS.cast_signed()
+        }
+        _ => return Ok(()),
+    };
+    Call::start(vec![name]).record(&EventKind::FinalCount { count });
+    Ok(())
+}
+
+/// Makes a call that changes a count by `delta` if it returns `true`. Its effect stays uncertain
+/// if it fails, so it is canceled only if all calls are: each such call could hide a duplicate.
+async fn update(
+    worker: &Worker,
+    work: Work,
+    delta: i64,
+    future: impl Future<Output = Result<bool>>,
+) -> bool {
+    let call = Call::start(vec![name(work)]);
+    call.record(&EventKind::Updating { delta });
+    let Some(is_applied) = attempt_for(worker.plan().patience, &call, future).await else {
+        return false;
+    };
+    let delta = if is_applied { delta } else { 0 };
+    call.record(&EventKind::Updated {
+        delta,
+        acknowledged: true,
+    });
+    is_applied
+}
+
+pub(super) async fn use_semaphore(worker: &Worker) {
+    let semaphore = worker.client().semaphore(&name(Work::Semaphore));
+    // Permits can leak, so an unlimited wait might never end.
+    let acquire = semaphore.try_acquire_for(any_scale(Duration::from_secs(4), 6));
+    if update(worker, Work::Semaphore, -1, acquire).await {
+        worker.think().await;
+        update(worker, Work::Semaphore, 1, semaphore.release_if_exists(1)).await;
+    }
+}
+
+pub(super) async fn count_down(worker: &Worker) {
+    let latch = worker.client().latch(&name(Work::Latch));
+    update(worker, Work::Latch, -1, async {
+        latch.count_down().await.map(|()| true)
+    })
+    .await;
+}
+
+pub(super) async fn increment(worker: &Worker) {
+    let counter = worker.client().counter(&name(Work::Counter));
+    update(worker, Work::Counter, 1, async {
+        counter.fetch_add(1).await.map(|_| true)
+    })
+    .await;
+}
+
+pub(super) async fn run_job(worker: &Worker) {
+    let job = worker.client().job(&name(Work::Job), JOB_PERIOD);
+    let call = Call::start(vec![name(Work::Job)]);
+    let Some(Ok((run, guard))) = worker.attempt(&call, job.try_start()).await else {
+        return;
+    };
+    let earlier = worker
+        .shared
+        .job_runs
+        .lock()
+        .unwrap()
+        .insert(run.period().start(), call.started);
+    if let Some(earlier) = earlier {
+        let description = format!("the job ran twice in {:?}", run.period());
+        report(
+            AnomalyKind::Forgotten,
+            earlier.min(call.started),
+            description,
+        );
+    }
+    let work = timeout(any_scale(JOB_PERIOD * 2, 8), worker.over());
+    watch_lease(worker.plan(), &call, &guard.lease(), work).await;
+    worker
+        .attempt(&call, run.finish(RunOutcome::Succeeded))
+        .await;
+}

@@ -1,0 +1,40 @@
+//! Up to thousands of locks that one host holds throughout a run, for the load of their renewals.
+
+use std::any::Any;
+
+use leasehold_sim::Lease;
+use tokio::task::JoinSet;
+
+use super::journal::Call;
+use super::locks::watch_lease;
+use super::worker::Worker;
+
+/// The locks use this many hash tags, so that a cluster can renew them in batches.
+const TAGS: u32 = 4;
+
+pub(super) fn name(index: u32) -> String {
+    format!("lock:{{{}}}{index}", index % TAGS)
+}
+
+/// Must start before the faults do.
+pub(super) async fn hold(worker: Worker) {
+    let holders = (0..worker.plan().crowd).map(|index| hold_one(worker.clone(), name(index)));
+    holders.collect::<JoinSet<_>>().join_all().await;
+}
+
+async fn hold_one(worker: Worker, name: String) {
+    let (lease, _guard): (Lease, Box<dyn Any + Send>) = if worker.plan().crowd_reads {
+        let guard = worker.client().rw_lock(&name).read().await.unwrap();
+        (guard.lease(), Box::new(guard))
+    } else {
+        let guard = worker.client().mutex(&name).lock().await.unwrap();
+        (guard.lease(), Box::new(guard))
+    };
+    watch_lease(
+        worker.plan(),
+        &Call::start(vec![name]),
+        &lease,
+        worker.over(),
+    )
+    .await;
+}

@@ -1,0 +1,214 @@
+//! What the workers and the nemesis record during a run, for the oracles to check after it.
+
+use std::cell::RefCell;
+use std::time::Duration;
+
+use leasehold_sim::sim::Host;
+use leasehold_sim::sim::time::now;
+use leasehold_test::history::event::nanos;
+use leasehold_test::history::{Event, EventKind, KILLED};
+
+use crate::world::link::Effect;
+use crate::world::timeline::note;
+
+thread_local! {
+    static JOURNAL: RefCell<Journal> = RefCell::default();
+}
+
+#[derive(Default)]
+pub(super) struct Journal {
+    pub(super) events: Vec<Event>,
+    /// In the order in which they began.
+    pub(super) faults: Vec<Injected>,
+    pub(super) anomalies: Vec<Anomaly>,
+    calls: u64,
+}
+
+/// A fault, as far as the oracles need to know it.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Fault {
+    /// Affects all connections of a host.
+    Link(Effect),
+    /// Affects one connection. `has_spare` if the host has a second one for renewals.
+    Connection {
+        effect: Effect,
+        has_spare: bool,
+    },
+    Cut,
+    Block,
+    Pause,
+    Kill,
+    FlushScripts,
+    /// Servers may not answer, but keep all data.
+    Outage,
+    /// The same, but they keep only the writes for which a client has awaited the replica.
+    Failover,
+    DataLoss,
+    /// Removes the keys of locks, but neither values nor counts.
+    Deletion,
+    SecondMaster,
+}
+
+impl Fault {
+    /// The faults after which a server may lack any recent write.
+    pub(super) const LOSING_WRITES: [Self; 3] =
+        [Self::Failover, Self::DataLoss, Self::SecondMaster];
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Injected {
+    pub(super) fault: Fault,
+    /// `None` if it affects all hosts.
+    pub(super) host: Option<Host>,
+    pub(super) start: Duration,
+    pub(super) end: Duration,
+}
+
+/// Something that happens only because of a fault. The oracles decide whether one explains it.
+#[derive(Debug)]
+pub(super) struct Anomaly {
+    pub(super) kind: AnomalyKind,
+    pub(super) host: Host,
+    /// The cause lies between this time and `at`.
+    pub(super) since: Duration,
+    pub(super) at: Duration,
+    pub(super) description: String,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum AnomalyKind {
+    /// A renewed lease has expired.
+    Expired,
+    /// The servers lack a lock whose lease is valid, or would let it expire first.
+    Missing,
+    /// A committed value or a job's claim is gone.
+    Forgotten,
+    /// A call has returned an error.
+    Failed,
+    /// A lock that has no other user was reported as busy.
+    FalseBusy,
+    /// A waiter for a fair lock was passed by one that came this much later.
+    Overtaken(Duration),
+    /// A client keeps a connection that has stopped replying.
+    KeptDead,
+    /// A client has closed a command connection.
+    Reconnected,
+    /// A client has too many connections, or has written too much to one.
+    Unbounded,
+}
+
+pub(super) fn take() -> Journal {
+    JOURNAL.take()
+}
+
+/// Reports an anomaly of the current host.
+pub(super) fn report(kind: AnomalyKind, since: Duration, description: String) {
+    report_for(Host::current(), kind, since, description);
+}
+
+pub(super) fn report_for(host: Host, kind: AnomalyKind, since: Duration, description: String) {
+    note!("{host} {kind:?}: {description}");
+    let anomaly = Anomaly {
+        kind,
+        host,
+        since,
+        at: now(),
+        description,
+    };
+    JOURNAL.with_borrow_mut(|journal| journal.anomalies.push(anomaly));
+}
+
+/// Records an event of the current host that concerns no lock.
+pub(super) fn record(what: EventKind) {
+    record_for("", 0, what);
+}
+
+fn record_for(lock: &str, op: u64, what: EventKind) {
+    let by = Host::current().to_string();
+    note!("{by} {lock} [{op}] {what:?}");
+    let event = Event {
+        at: nanos(now()),
+        by,
+        lock: lock.to_owned(),
+        op,
+        what,
+    };
+    JOURNAL.with_borrow_mut(|journal| journal.events.push(event));
+}
+
+/// Records the events of one call, for each of its locks.
+pub(super) struct Call {
+    pub(super) locks: Vec<String>,
+    pub(super) started: Duration,
+    op: u64,
+}
+
+impl Call {
+    pub(super) fn start(locks: Vec<String>) -> Self {
+        let op = JOURNAL.with_borrow_mut(|journal| {
+            journal.calls += 1;
+            journal.calls
+        });
+        Self {
+            locks,
+            started: now(),
+            op,
+        }
+    }
+
+    pub(super) fn record(&self, what: &EventKind) {
+        for lock in &self.locks {
+            record_for(lock, self.op, what.clone());
+        }
+    }
+
+    /// Reports an anomaly whose cause lies within this call.
+    pub(super) fn report(&self, kind: AnomalyKind, what: &str) {
+        report(
+            kind,
+            self.started,
+            format!("{} [{}] {what}", self.locks[0], self.op),
+        );
+    }
+}
+
+/// Records a fault from its creation until it is dropped.
+pub(super) struct ActiveFault(usize);
+
+impl ActiveFault {
+    pub(super) fn begin(fault: Fault, host: Option<Host>) -> Self {
+        let injected = Injected {
+            fault,
+            host,
+            start: now(),
+            end: now(),
+        };
+        let active = JOURNAL.with_borrow_mut(|journal| {
+            journal.faults.push(injected);
+            Self(journal.faults.len() - 1)
+        });
+        active.record(true);
+        active
+    }
+
+    fn record(&self, begins: bool) {
+        let Injected { fault, host, .. } = JOURNAL.with_borrow(|journal| journal.faults[self.0]);
+        let name = match fault {
+            Fault::Kill => KILLED.to_owned(),
+            _ => format!("{}: {fault:?}", self.0),
+        };
+        let victim = host.map(|host| host.to_string()).unwrap_or_default();
+        record(EventKind::Fault {
+            name,
+            victim,
+            begins,
+        });
+    }
+}
+
+impl Drop for ActiveFault {
+    fn drop(&mut self) {
+        JOURNAL.with_borrow_mut(|journal| journal.faults[self.0].end = now());
+        self.record(false);
+    }
+}

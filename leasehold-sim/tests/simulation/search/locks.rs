@@ -1,0 +1,346 @@
+//! The work on every kind of lock that has a lease: acquire it, hold it, and release it.
+
+use std::time::Duration;
+
+use futures_util::FutureExt;
+use futures_util::future::BoxFuture;
+use leasehold_sim::guard::{Guard, Side};
+use leasehold_sim::sim::Host;
+use leasehold_sim::sim::time::{now, sleep, timeout};
+use leasehold_sim::testing::deadline;
+use leasehold_sim::{Lease, LeaseState, Loss, Mutex, RedLock, Result};
+use leasehold_test::history::EventKind;
+use leasehold_test::history::event::{ANY, nanos};
+
+use super::draw::{any_scale, one_in, some_of};
+use super::journal::{AnomalyKind, Call, report};
+use super::plan::{Lock, Plan};
+use super::worker::{Worker, align};
+use crate::world::deployment::Topology;
+use crate::world::server::Server;
+
+pub(super) const PERMITS: u64 = 2;
+
+#[derive(Clone, Copy, Debug)]
+enum Method {
+    Wait,
+    Try,
+    TryFor(Duration),
+}
+
+/// A guard of any kind.
+struct Held {
+    lease: Lease,
+    max_holders: u64,
+    /// Releases the lock, also if it is dropped.
+    release: BoxFuture<'static, Result<()>>,
+}
+
+impl Held {
+    fn exclusive(lease: Lease, release: impl Future<Output = Result<()>> + Send + 'static) -> Self {
+        Self {
+            lease,
+            max_holders: 1,
+            release: release.boxed(),
+        }
+    }
+
+    fn of<S: Side + Send + Sync + 'static>(guard: Guard<S>, max_holders: u64) -> Self {
+        Self {
+            max_holders,
+            ..Self::exclusive(guard.lease(), guard.release())
+        }
+    }
+}
+
+/// Acquires a guard by `$method`, or returns from the function. The handles share no trait.
+macro_rules! acquire {
+    ($method:expr, $handle:expr) => {
+        acquire!($method, $handle, lock, try_lock, try_lock_for)
+    };
+    ($method:expr, $handle:expr, $wait:ident, $try:ident, $try_for:ident $(, $value:expr)?) => {{
+        let handle = $handle;
+        let guard = match $method {
+            Method::Wait => Some(handle.$wait($($value)?).await?),
+            Method::Try => handle.$try($($value)?).await?,
+            Method::TryFor(wait) => handle.$try_for($($value,)? wait).await?,
+        };
+        let Some(guard) = guard else { return Ok(None) };
+        guard
+    }};
+}
+
+/// Returns the name of a lock, or the prefix of the names if there are several.
+pub(super) fn name(lock: Lock) -> String {
+    format!("lock:{lock:?}")
+}
+
+/// Returns the locks that a server has.
+pub(super) async fn stored(server: Server) -> Vec<String> {
+    let mut keys: Vec<String> = server.query(&["KEYS", "lock:*"]).await;
+    // That key is the semaphore's count, and a reader's lease key can start with its lock's name.
+    keys.retain(|key| *key != name(Lock::Permits) && !key.contains("rwlock_timeout"));
+    keys
+}
+
+pub(super) async fn cycle(worker: &Worker, lock: Lock) {
+    let suffixes = match lock {
+        Lock::Private => vec![format!(":{}:{}", Host::current(), worker.number)],
+        // Two of them share a slot.
+        Lock::Multi => some_of(&[":{a}1", ":{a}2", ":b"], 2)
+            .into_iter()
+            .map(str::to_owned)
+            .collect(),
+        _ => vec![String::new()],
+    };
+    let call = Call::start(suffixes.iter().map(|suffix| name(lock) + suffix).collect());
+    let method = match fastrand::u32(..8) {
+        0 => Method::Try,
+        1 => Method::TryFor(Duration::ZERO),
+        2 => Method::TryFor(any_scale(Duration::from_secs(8), 8)),
+        _ => Method::Wait,
+    };
+    call.record(&EventKind::Acquiring {
+        method: format!("{method:?}"),
+    });
+    match worker
+        .attempt(&call, acquire(worker, lock, &call, method))
+        .await
+    {
+        Some(Some(held)) => hold(worker, lock, &call, held).await,
+        Some(None) => {
+            call.record(&EventKind::Busy);
+            if lock == Lock::Private {
+                let since = call.started.saturating_sub(worker.plan().longest_ttl());
+                report(AnomalyKind::FalseBusy, since, call.locks[0].clone());
+            }
+        }
+        None => {}
+    }
+}
+
+async fn acquire(worker: &Worker, lock: Lock, call: &Call, method: Method) -> Result<Option<Held>> {
+    let client = worker.client();
+    let name = &call.locks[0];
+    let held = match lock {
+        Lock::Mutex | Lock::Private => Held::of(acquire!(method, mutex(worker, name)), 1),
+        Lock::Reentrant => {
+            let mutex = client.mutex(name).owner(&client.owner());
+            let guard = acquire!(method, &mutex);
+            let inner = mutex.lock().await?;
+            if one_in(2) {
+                inner.release().await?;
+            }
+            Held::of(guard, 1)
+        }
+        Lock::Fair => Held::of(acquire!(method, client.fair_mutex(name)), 1),
+        Lock::ReadWrite => return read_or_write(worker, name, method).await,
+        Lock::Permits => {
+            let semaphore = client.permit_semaphore(name).size(PERMITS);
+            Held::of(
+                acquire!(method, semaphore, acquire, try_acquire, try_acquire_for),
+                PERMITS,
+            )
+        }
+        Lock::Multi => {
+            let guard = acquire!(method, client.multi_lock(&call.locks));
+            Held::exclusive(guard.lease(), guard.release())
+        }
+        Lock::Value => return increment_value(worker, call, method).await,
+        Lock::Election => {
+            let election = client.election(name);
+            let guard = acquire!(
+                method,
+                election,
+                campaign,
+                try_campaign,
+                try_campaign_for,
+                "address"
+            );
+            Held::exclusive(guard.lease(), guard.resign())
+        }
+        Lock::Quorum => {
+            let Plan {
+                wire, is_fenced, ..
+            } = *worker.plan();
+            let lock = RedLock::new(&worker.clients, name)
+                .ttl(worker.plan().any_ttl())
+                .longest_lease(worker.plan().longest_ttl())
+                .wire(wire);
+            let guard = acquire!(method, if is_fenced { lock.fenced() } else { lock });
+            Held::exclusive(guard.lease(), guard.release())
+        }
+    };
+    Ok(Some(held))
+}
+
+fn mutex(worker: &Worker, name: &str) -> Mutex {
+    let mutex = worker
+        .client()
+        .mutex(name)
+        .wire(worker.plan().wire)
+        .ttl(worker.plan().any_ttl());
+    if worker.plan().is_fenced {
+        mutex.fenced()
+    } else {
+        mutex
+    }
+}
+
+async fn read_or_write(worker: &Worker, name: &str, method: Method) -> Result<Option<Held>> {
+    let lock = worker.client().rw_lock(name).ttl(worker.plan().any_ttl());
+    let lock = if one_in(3) {
+        lock.prefer_writers()
+    } else {
+        lock
+    };
+    let converts = one_in(4);
+    if one_in(3) {
+        let writer = acquire!(method, lock, write, try_write, try_write_for);
+        if converts {
+            return Ok(Some(Held::of(writer.downgrade().await?, ANY)));
+        }
+        return Ok(Some(Held::of(writer, 1)));
+    }
+    let reader = acquire!(method, lock, read, try_read, try_read_for);
+    if converts && let Some(writer) = reader.try_upgrade().await? {
+        return Ok(Some(Held::of(writer, 1)));
+    }
+    Ok(Some(Held::of(reader, ANY)))
+}
+
+/// Acquires the lock of a number, which the release increments.
+async fn increment_value(worker: &Worker, call: &Call, method: Method) -> Result<Option<Held>> {
+    let guard = acquire!(method, worker.client().value_mutex(&call.locks[0]));
+    let read = guard
+        .value()
+        .map_or(0, |bytes| u64::from_be_bytes(bytes[..].try_into().unwrap()));
+    let committed = &worker.shared.committed;
+    let (highest, committed_since) = *committed.lock().unwrap();
+    let since = committed_since.min(call.started);
+    if read < highest {
+        report(
+            AnomalyKind::Forgotten,
+            since,
+            format!("read {read} after the commit of {highest}"),
+        );
+    }
+    let next = (read + 1, call.started);
+    Ok(Some(Held::exclusive(guard.lease(), async move {
+        guard.commit(next.0.to_be_bytes().into()).await?;
+        let mut committed = committed.lock().unwrap();
+        if committed.0 == next.0 {
+            report(
+                AnomalyKind::Forgotten,
+                since,
+                format!("committed {} twice", next.0),
+            );
+        }
+        *committed = next.max(*committed);
+        Ok(())
+    })))
+}
+
+async fn hold(worker: &Worker, lock: Lock, call: &Call, held: Held) {
+    let Held {
+        lease,
+        max_holders,
+        release,
+    } = held;
+    call.record(&EventKind::Acquired {
+        hold: format!("{:?}", call.started),
+        token: lease.token().map(|token| token.get()),
+        until: nanos(deadline(&lease)),
+        max_holders,
+    });
+    // Reentrant locks and upgrades make further calls after their grant.
+    let is_new = !matches!(lock, Lock::Reentrant | Lock::ReadWrite);
+    assert!(
+        !is_new || now() < deadline(&lease),
+        "{lock:?} has expired on arrival"
+    );
+    // A semaphore's key is its count, which has no TTL.
+    let has_key = lock != Lock::Permits;
+    if has_key && one_in(2) {
+        check_stored(worker, call, &lease).await;
+    }
+    call.record(&EventKind::Enter { watches: true });
+    let time = any_scale(worker.plan().ttl * 2, 11);
+    let work = async {
+        if timeout(time, worker.over()).await.is_none() {
+            align(time).await;
+        }
+    };
+    watch_lease(worker.plan(), call, &lease, work).await;
+    call.record(&EventKind::Exit);
+    if has_key && one_in(2) {
+        check_stored(worker, call, &lease).await;
+    }
+    call.record(&EventKind::Releasing {
+        until: nanos(deadline(&lease)),
+    });
+    if lease.loss().is_none() && !one_in(3) && worker.attempt(call, release).await.is_some() {
+        call.record(&EventKind::Released { error: None });
+    }
+}
+
+/// Runs `work`, unless the lease is lost first, which it reports.
+pub(super) async fn watch_lease(plan: &Plan, call: &Call, lease: &Lease, work: impl Future) {
+    // A grant that was slow to arrive may leave no time for a renewal.
+    let is_timely = lease.remaining() > plan.ttl * 2 / 3;
+    let first_deadline = deadline(lease);
+    tokio::select! {
+        _ = work => return,
+        () = lease.lost() => {}
+    }
+    let loss = lease.loss().unwrap();
+    call.record(&EventKind::Lost {
+        reason: format!("{loss:?}"),
+    });
+    tokio::spawn(assert_stays_lost(lease.clone(), plan.ttl));
+    let confirmed_at = deadline(lease)
+        .min(now())
+        .saturating_sub(plan.longest_ttl());
+    let description = format!("{} is lost: {:?}", call.locks[0], lease.renewal_error());
+    if loss != Loss::Expired && now() < deadline(lease) {
+        // A RedLock can lose its servers one after another.
+        let since = if plan.topology == Topology::RedLock {
+            call.started
+        } else {
+            confirmed_at
+        };
+        report(AnomalyKind::Missing, since, description);
+    } else if is_timely || deadline(lease) > first_deadline {
+        report(AnomalyKind::Expired, confirmed_at, description);
+    }
+}
+
+async fn assert_stays_lost(lease: Lease, ttl: Duration) {
+    sleep(any_scale(ttl, 4)).await;
+    assert_eq!(lease.state(), LeaseState::Lost, "a loss was not final");
+}
+
+/// Checks that a server, or a majority of a RedLock, keeps the lock for as long as it is valid.
+async fn check_stored(worker: &Worker, call: &Call, lease: &Lease) {
+    let valid_until = deadline(lease);
+    let mut servers = 0;
+    for server in worker.shared.deployment.servers() {
+        let is_stored = match server
+            .try_query::<i64>(&["PTTL", &call.locks[0]])
+            .now_or_never()
+        {
+            Some(Ok(ttl)) => u64::try_from(ttl)
+                .is_ok_and(|ttl| now() + Duration::from_millis(ttl) >= valid_until),
+            // The server is down or busy, or the key is migrating.
+            Some(Err(error)) => !error.contains("Moved"),
+            None => true,
+        };
+        servers += usize::from(is_stored);
+    }
+    if servers <= worker.clients.len() / 2 && lease.loss().is_none() {
+        call.report(
+            AnomalyKind::Missing,
+            &format!("is stored on {servers} servers"),
+        );
+    }
+}

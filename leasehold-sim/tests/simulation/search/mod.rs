@@ -1,0 +1,93 @@
+//! The random search: a seed chooses the servers, the clients' work and the faults.
+
+mod conditions;
+mod counts;
+mod crowd;
+mod draw;
+mod journal;
+mod locks;
+mod monitor;
+mod nemesis;
+mod oracles;
+mod plan;
+mod run;
+mod worker;
+
+use std::collections::BTreeMap;
+use std::sync::Mutex;
+
+use leasehold_test::history::event;
+
+use crate::world::runner::{Simulation, number_in};
+use plan::Plan;
+
+const DEFAULT_SEEDS: u64 = 30;
+/// Every seed that is a multiple of this runs twice. The number of topologies is no factor of it.
+const REPEAT_EVERY: u64 = 7;
+
+/// Runs consecutive seeds from `SEED`: as many as `SEEDS` says, or for `SOAK` seconds.
+#[test]
+fn no_seed_violates_a_guarantee() {
+    let simulation = Simulation::new(|seed| run::run(Plan::new(seed)));
+    let soak = number_in("SOAK");
+    let (first, count) = match (number_in("SEED"), soak) {
+        (None, None) => (1, DEFAULT_SEEDS),
+        (Some(seed), None) => (seed, 1),
+        (seed, Some(_)) => (seed.unwrap_or_else(|| fastrand::u32(..).into()), u64::MAX),
+    };
+    let count = number_in("SEEDS").unwrap_or(count);
+    let seeds = (first..=u64::MAX).take(count.try_into().unwrap());
+    eprintln!("the first seed is {first}");
+    let started = event::now();
+    let elapsed = || (event::now() - started) / 1_000_000_000;
+    let seeds = Mutex::new(seeds.take_while(|_| soak.is_none_or(|limit| elapsed() < limit)));
+    let next_seed = || seeds.lock().unwrap().next();
+    let summary = Mutex::new(Summary::default());
+    let search = || {
+        while let Some(seed) = next_seed() {
+            let result = run_seed(&simulation, seed);
+            let mut summary = summary.lock().unwrap();
+            *summary
+                .seeds
+                .entry(format!("{:?}", Plan::topology(seed)))
+                .or_default() += 1;
+            if let Err(output) = result {
+                eprintln!(
+                    "seed {seed} failed after {} s of search:\n{output}",
+                    elapsed()
+                );
+                eprintln!("replay it with: {}\n", replay_command(seed));
+                summary.failed.push(seed);
+            }
+        }
+    };
+    std::thread::scope(|scope| {
+        for _ in 0..std::thread::available_parallelism().unwrap().get() {
+            scope.spawn(search);
+        }
+    });
+    let Summary { seeds, failed } = summary.into_inner().unwrap();
+    eprintln!("seeds in {} s: {seeds:?}", elapsed());
+    assert!(failed.is_empty(), "these seeds failed: {failed:?}");
+}
+
+#[derive(Default)]
+struct Summary {
+    /// The number of seeds that have run, by topology.
+    seeds: BTreeMap<String, u32>,
+    failed: Vec<u64>,
+}
+
+fn run_seed(simulation: &Simulation, seed: u64) -> Result<(), String> {
+    let digest = simulation.run(seed)?;
+    if seed.is_multiple_of(REPEAT_EVERY) && simulation.run(seed)? != digest {
+        return Err("determinism: a second run has another trace".to_owned());
+    }
+    Ok(())
+}
+
+fn replay_command(seed: u64) -> String {
+    let server = std::env::var("LEASEHOLD_REDIS_SERVER");
+    let server = server.as_deref().unwrap_or("redis-server");
+    format!("LEASEHOLD_REDIS_SERVER='{server}' SEED={seed} TIMELINE=events ./check sim")
+}

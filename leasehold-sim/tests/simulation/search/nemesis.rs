@@ -1,0 +1,270 @@
+//! Injects the faults of a plan at random times.
+
+use std::time::Duration;
+
+use leasehold_sim::sim::Host;
+use leasehold_sim::sim::time::{now, sleep, timeout};
+
+use super::draw::{any_scale, one_in, one_of, up_to};
+use super::journal::{ActiveFault, Fault};
+use super::plan::{ClientFault, Plan, ServerFault};
+use super::worker::Shared;
+use super::{counts, crowd, locks};
+use crate::world::deployment::{Topology, follow};
+use crate::world::link::{Effect, Scope};
+use crate::world::server::Server;
+use crate::world::trap::{Point, Trap};
+use crate::world::{ConnectionInfo, wire};
+
+/// Returns once the last fault has ended.
+pub(super) async fn run(shared: &Shared) {
+    let plan = &shared.plan;
+    let end = now() + plan.duration();
+    let on_clients = async || {
+        let pace = Pace::new(plan, end);
+        while !plan.client_faults.is_empty() && pace.next_fault().await {
+            disturb_client(shared, one_of(&plan.client_faults), pace.length()).await;
+        }
+    };
+    let overlapping = async {
+        if plan.client_faults.len() > 1 {
+            on_clients().await;
+        }
+    };
+    let on_servers = async {
+        let mut pace = Pace::new(plan, end);
+        if plan.server_faults == [ServerFault::DeleteKeys] {
+            // It takes no time, and clients need none to recover.
+            pace.max_gap = plan.ttl;
+        }
+        while !plan.server_faults.is_empty() && pace.next_fault().await {
+            disturb_servers(shared, one_of(&plan.server_faults), pace.length()).await;
+        }
+    };
+    tokio::join!(
+        on_clients(),
+        overlapping,
+        on_servers,
+        sleep(plan.duration())
+    );
+}
+
+/// The timing of a series of faults: few long ones, or many short ones.
+struct Pace {
+    max_gap: Duration,
+    max_length: Duration,
+    end: Duration,
+}
+
+impl Pace {
+    fn new(plan: &Plan, end: Duration) -> Self {
+        let speed = one_of(&[1, 1, 1, 4, 16]);
+        Self {
+            max_gap: plan.recovery_time() * 2 / speed,
+            max_length: (plan.ttl * 2 + plan.recovery_time() * 2) / speed,
+            end,
+        }
+    }
+
+    /// Waits for the time of the next fault. Returns `false` if the run is over.
+    async fn next_fault(&self) -> bool {
+        sleep(up_to(self.max_gap).min(self.end.saturating_sub(now()))).await;
+        now() < self.end
+    }
+
+    fn length(&self) -> Duration {
+        up_to(self.max_length)
+    }
+}
+
+async fn disturb_client(shared: &Shared, fault: ClientFault, length: Duration) {
+    let plan = &shared.plan;
+    let hosts = shared.hosts.borrow().clone();
+    // The first host holds the most locks.
+    let host = if one_in(2) { hosts[0] } else { one_of(&hosts) };
+    let begin = |fault| ActiveFault::begin(fault, Some(host));
+    match fault {
+        ClientFault::DelayHost => impair_host(host, delay(plan), length).await,
+        ClientFault::ThrottleHost => {
+            let rate = plan.renewal_rate() * one_of(&[1, 4, 4, 4, 5, 16]) / 2;
+            impair_host(
+                host,
+                one_of(&[Effect::Rate(rate), Effect::SharedRate(rate)]),
+                length,
+            )
+            .await;
+        }
+        ClientFault::SilenceHost => impair_host(host, Effect::Silence, length).await,
+        ClientFault::DelayConnection => impair_connection(host, delay(plan), length).await,
+        ClientFault::ThrottleConnection => {
+            let rate = plan.renewal_rate() / one_of(&[1, 3, 5, 8, 50]);
+            impair_connection(host, Effect::Rate(rate), length).await;
+        }
+        ClientFault::SilenceConnection => impair_connection(host, Effect::Silence, length).await,
+        ClientFault::CutHost => {
+            let _fault = begin(Fault::Cut);
+            wire::cut(Scope::Host(host));
+        }
+        ClientFault::CutConnection => {
+            if let Some(connection) = any_connection(host) {
+                // A cut at a random time would hardly ever lose a request or a reply.
+                let scope = Scope::Connection(connection.id);
+                let point = one_of(&Point::ALL);
+                timeout(length, wire::set(Trap::new(scope, vec![], point))).await;
+                let _fault = begin(Fault::Cut);
+                wire::cut(scope);
+            }
+        }
+        ClientFault::Block => {
+            let _fault = (begin(Fault::Block), host.block());
+            sleep(length).await;
+        }
+        ClientFault::Pause => {
+            let _fault = (begin(Fault::Pause), host.pause());
+            sleep(length).await;
+        }
+        ClientFault::Kill => {
+            let _fault = begin(Fault::Kill);
+            wire::kill(host);
+            let position = hosts.iter().position(|other| *other == host).unwrap();
+            shared
+                .hosts
+                .send_modify(|hosts| hosts[position] = Host::start());
+        }
+    }
+}
+
+/// Returns a delay, which is often close to what a lease or a connection tolerates.
+fn delay(plan: &Plan) -> Effect {
+    let limit = (plan.ttl / 2).min(plan.response_timeout * 2);
+    Effect::Delay(if one_in(3) {
+        any_scale(limit * 4, 10)
+    } else {
+        any_scale(limit, 2)
+    })
+}
+
+async fn impair_host(host: Host, effect: Effect, length: Duration) {
+    let _fault = ActiveFault::begin(Fault::Link(effect), Some(host));
+    impair(Scope::Host(host), effect, length).await;
+}
+
+async fn impair_connection(host: Host, effect: Effect, length: Duration) {
+    let Some(connection) = any_connection(host) else {
+        return;
+    };
+    let has_spare = wire::open_connections(host).iter().any(|other| {
+        connection.runs_scripts
+            && other.runs_scripts
+            && other.server == connection.server
+            && other.id != connection.id
+    });
+    let _fault = ActiveFault::begin(Fault::Connection { effect, has_spare }, Some(host));
+    impair(Scope::Connection(connection.id), effect, length).await;
+}
+
+async fn impair(scope: Scope, effect: Effect, length: Duration) {
+    let impairment = wire::impair(scope, effect);
+    sleep(length).await;
+    drop(impairment);
+    // The fault lasts until what it has delayed has arrived.
+    match effect {
+        Effect::Delay(round_trip) => sleep(round_trip / 2).await,
+        Effect::Rate(rate) | Effect::SharedRate(rate) => {
+            sleep(Duration::from_secs(1500) / rate).await;
+        }
+        Effect::Silence => {}
+    }
+}
+
+/// Chooses an open connection, most often one that runs scripts.
+fn any_connection(host: Host) -> Option<ConnectionInfo> {
+    let mut connections = wire::open_connections(host);
+    if !one_in(3) {
+        connections.retain(|connection| connection.runs_scripts);
+    }
+    fastrand::choice(connections)
+}
+
+async fn disturb_servers(shared: &Shared, fault: ServerFault, length: Duration) {
+    let Shared {
+        plan, deployment, ..
+    } = shared;
+    let (master, replica) = deployment
+        .roles(fastrand::usize(..deployment.shards.len()))
+        .await;
+    if fault == ServerFault::SecondMaster {
+        let _fault = ActiveFault::begin(Fault::SecondMaster, None);
+        deployment.promote(replica.unwrap()).await;
+        sleep(length).await;
+    }
+    let _fault = ActiveFault::begin(consequence(plan, fault), None);
+    match fault {
+        ServerFault::FlushScripts => return master.query(&["SCRIPT", "FLUSH"]).await,
+        ServerFault::DeleteKeys => {
+            for key in locks::stored(master).await {
+                let () = master.query(&["DEL", &key]).await;
+            }
+            return;
+        }
+        ServerFault::Pause => {
+            master.set_paused(true);
+            sleep(length).await;
+            master.set_paused(false);
+        }
+        ServerFault::Restart => restart(shared, master, length).await,
+        ServerFault::Failover => {
+            // The replica misses the master's last writes.
+            let lag = wire::impair(Scope::BetweenServers, Effect::Silence);
+            sleep(up_to(Duration::from_secs(1))).await;
+            master.kill();
+            wire::cut(Scope::BetweenServers);
+            drop(lag);
+            deployment.promote(replica.unwrap()).await;
+            sleep(length / 4).await;
+            deployment.rejoin(master, replica.unwrap());
+        }
+        ServerFault::Switchover => deployment.switch_over(master, replica.unwrap()).await,
+        ServerFault::Migration => {
+            let key = if one_in(4) {
+                crowd::name(0)
+            } else {
+                counts::name(one_of(&plan.work))
+            };
+            deployment.migrate(&key, length / 16).await;
+        }
+        ServerFault::SecondMaster => follow(master, replica.unwrap()).await,
+    }
+    deployment.settle().await;
+}
+
+/// Restarts `master`, and sometimes all other servers of a RedLock with it.
+async fn restart(shared: &Shared, master: Server, length: Duration) {
+    let is_red_lock = shared.plan.topology == Topology::RedLock;
+    let servers = if is_red_lock && one_in(2) {
+        shared.deployment.servers()
+    } else {
+        vec![master]
+    };
+    servers.iter().for_each(|server| server.kill());
+    sleep(any_scale(length, 8)).await;
+    servers.iter().for_each(|server| server.launch(&[]));
+    if is_red_lock {
+        // They do not count toward the quorum until then.
+        sleep(shared.plan.longest_ttl()).await;
+    }
+}
+
+/// Returns the worst that the guarantees page allows for `fault`.
+fn consequence(plan: &Plan, fault: ServerFault) -> Fault {
+    match (fault, plan.topology) {
+        (ServerFault::FlushScripts, _) => Fault::FlushScripts,
+        (ServerFault::Restart, _) if plan.is_durable => Fault::Outage,
+        (ServerFault::DeleteKeys, _) => Fault::Deletion,
+        (ServerFault::Restart | ServerFault::SecondMaster, _) => Fault::DataLoss,
+        (ServerFault::Failover, _)
+        | (ServerFault::Pause, Topology::Sentinel | Topology::Cluster)
+        | (ServerFault::Switchover, Topology::Sentinel) => Fault::Failover,
+        (ServerFault::Pause | ServerFault::Switchover | ServerFault::Migration, _) => Fault::Outage,
+    }
+}

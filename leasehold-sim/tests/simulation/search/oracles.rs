@@ -1,0 +1,148 @@
+//! Finds the violations in the journal of a run.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use leasehold_sim::sim::Host;
+use leasehold_test::history::{self, Event, EventKind, History};
+
+use super::conditions::Conditions;
+use super::journal::{Anomaly, AnomalyKind, Fault, Journal};
+use super::locks;
+use super::plan::{Lock, Plan};
+
+/// Of two calls that start within this time, either may reach the server first.
+const CONCURRENT: Duration = Duration::from_millis(20);
+
+type Checker = fn(&History) -> Vec<String>;
+
+pub(super) struct Oracles<'a> {
+    pub(super) plan: &'a Plan,
+    pub(super) journal: Journal,
+    /// Every host that has run, by its name in the events.
+    pub(super) hosts: BTreeMap<String, Host>,
+}
+
+impl Oracles<'_> {
+    pub(super) fn violations(&self) -> Vec<String> {
+        let mut violations = vec![];
+        let mut check = |name: &str, checker: Checker, history: &History| {
+            violations.extend(
+                checker(history)
+                    .iter()
+                    .map(|found| format!("{name}: {found}")),
+            );
+        };
+        let all = History::new(self.journal.events.clone());
+        check("errors", history::unexpected_errors, &all);
+        check("leaks", history::leaks, &all);
+        if !self
+            .journal
+            .faults
+            .iter()
+            .any(|fault| Fault::LOSING_WRITES.contains(&fault.fault))
+        {
+            check("counts", history::miscounts, &all);
+        }
+        let names: BTreeSet<_> = all.events.iter().map(|event| &event.lock).collect();
+        for name in names {
+            let history = self.history_of(name);
+            check("disorder", history::disorder, &history);
+            check("overruns", history::overruns, &history);
+            // A MultiLock leaves a lock free while it waits for another.
+            if !name.starts_with(&locks::name(Lock::Multi)) {
+                check("idle", history::idle, &history);
+            }
+            check(
+                "overlaps",
+                history::overlaps,
+                &self.without_lost_grants(history),
+            );
+        }
+        for anomaly in self
+            .journal
+            .anomalies
+            .iter()
+            .chain(&self.overtaken_waiters())
+        {
+            let Anomaly {
+                kind,
+                host,
+                since,
+                at,
+                description,
+            } = anomaly;
+            let conditions = self.conditions(*host, *since, *at);
+            if !conditions.explain(anomaly, self.plan) {
+                violations.push(format!(
+                    "{kind:?}: {host} at {at:.4?}: {description}; {conditions:?}"
+                ));
+            }
+        }
+        violations
+    }
+
+    fn conditions(&self, host: Host, since: Duration, until: Duration) -> Conditions {
+        Conditions::new(self.plan, &self.journal.faults, host, since, until)
+    }
+
+    /// Returns the events of one lock, and those that concern all.
+    fn history_of(&self, lock: &str) -> History {
+        let is_relevant = |event: &&Event| event.lock == lock || event.lock.is_empty();
+        History::new(
+            self.journal
+                .events
+                .iter()
+                .filter(is_relevant)
+                .cloned()
+                .collect(),
+        )
+    }
+
+    /// Removes the holds that a server may have forgotten.
+    fn without_lost_grants(&self, mut history: History) -> History {
+        let mut lost = BTreeSet::new();
+        for entry in history.entries() {
+            let since = Duration::from_nanos(entry.requested_at);
+            let until = Duration::from_nanos(entry.valid_span().1);
+            if self
+                .conditions(self.hosts[&entry.by], since, until)
+                .allow_two_holders(self.plan)
+            {
+                lost.insert(entry.op);
+            }
+        }
+        history.events.retain(|event| !lost.contains(&event.op));
+        history
+    }
+
+    /// Finds the calls that acquired the fair lock after a call that began later.
+    fn overtaken_waiters(&self) -> Vec<Anomaly> {
+        let mut history = self.history_of(&locks::name(Lock::Fair));
+        let mut not_waiting = BTreeSet::new();
+        for event in &history.events {
+            if matches!(&event.what, EventKind::Acquiring { method } if method != "Wait") {
+                not_waiting.insert(event.op);
+            }
+        }
+        history
+            .events
+            .retain(|event| !not_waiting.contains(&event.op));
+        let mut anomalies = vec![];
+        let mut latest_served = Duration::ZERO;
+        for entry in history.entries() {
+            let since = Duration::from_nanos(entry.requested_at);
+            if let Some(lead) = latest_served.checked_sub(since + CONCURRENT) {
+                anomalies.push(Anomaly {
+                    kind: AnomalyKind::Overtaken(lead),
+                    host: self.hosts[&entry.by],
+                    since,
+                    at: Duration::from_nanos(entry.since),
+                    description: format!("{} [{}] lost its place", entry.lock, entry.op),
+                });
+            }
+            latest_served = latest_served.max(since);
+        }
+        anomalies
+    }
+}

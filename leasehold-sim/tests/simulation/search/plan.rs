@@ -1,0 +1,296 @@
+//! What a seed chooses before the run.
+//!
+//! Each run has only a few kinds of work and of faults. With all of them at once, every lost lock
+//! would have an excuse, and one caller's requests would hide that another's are stuck.
+
+use std::time::Duration;
+
+use leasehold_sim::{Client, ClientBuilder, Wire};
+
+use super::draw::{one_in, one_of, some_of};
+use crate::world::deployment::Topology;
+
+/// The library's default.
+pub(super) const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
+/// The bytes that other requests can put ahead of a renewal, such as the text of their scripts.
+pub(super) const BURST: u32 = 24_000;
+
+#[derive(Debug)]
+pub(super) struct Plan {
+    pub(super) seed: u64,
+    pub(super) topology: Topology,
+    /// The servers keep every write across a restart.
+    pub(super) is_durable: bool,
+    pub(super) hosts: usize,
+    pub(super) ttl: Duration,
+    pub(super) response_timeout: Duration,
+    pub(super) renewal_thread: bool,
+    key_tracking: bool,
+    /// Grants wait for the replica.
+    pub(super) waits_for_replica: bool,
+    pub(super) wire: Wire,
+    pub(super) is_fenced: bool,
+    pub(super) work: Vec<Work>,
+    /// The number of tasks per host for each kind of work.
+    pub(super) tasks: u32,
+    /// Every call is canceled after this time, as in a request handler.
+    pub(super) patience: Option<Duration>,
+    /// The number of further locks that the first host holds throughout.
+    pub(super) crowd: u32,
+    pub(super) crowd_reads: bool,
+    pub(super) client_faults: Vec<ClientFault>,
+    pub(super) server_faults: Vec<ServerFault>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Work {
+    Lock(Lock),
+    Job,
+    Semaphore,
+    Latch,
+    Counter,
+    /// Requests that acquire nothing.
+    Queries,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Lock {
+    Mutex,
+    /// A mutex that only one task uses.
+    Private,
+    Reentrant,
+    Fair,
+    ReadWrite,
+    Permits,
+    Multi,
+    Value,
+    Election,
+    Quorum,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum ClientFault {
+    DelayHost,
+    ThrottleHost,
+    SilenceHost,
+    CutHost,
+    DelayConnection,
+    ThrottleConnection,
+    SilenceConnection,
+    CutConnection,
+    Block,
+    Pause,
+    Kill,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum ServerFault {
+    FlushScripts,
+    DeleteKeys,
+    Pause,
+    Restart,
+    Failover,
+    Switchover,
+    Migration,
+    /// The address moves to the promoted replica, while the old master keeps running.
+    SecondMaster,
+}
+
+const TOPOLOGIES: [Topology; 6] = [
+    Topology::RedLock,
+    Topology::Standalone,
+    Topology::HostList,
+    Topology::MovingAddress,
+    Topology::Sentinel,
+    Topology::Cluster,
+];
+
+const WORK: [Work; 14] = [
+    Work::Lock(Lock::Mutex),
+    Work::Lock(Lock::Private),
+    Work::Lock(Lock::Reentrant),
+    Work::Lock(Lock::Fair),
+    Work::Lock(Lock::ReadWrite),
+    Work::Lock(Lock::Permits),
+    Work::Lock(Lock::Multi),
+    Work::Lock(Lock::Value),
+    Work::Lock(Lock::Election),
+    Work::Job,
+    Work::Semaphore,
+    Work::Latch,
+    Work::Counter,
+    Work::Queries,
+];
+
+const CLIENT_FAULTS: [ClientFault; 11] = [
+    ClientFault::DelayHost,
+    ClientFault::ThrottleHost,
+    ClientFault::SilenceHost,
+    ClientFault::CutHost,
+    ClientFault::DelayConnection,
+    ClientFault::ThrottleConnection,
+    ClientFault::SilenceConnection,
+    ClientFault::CutConnection,
+    ClientFault::Block,
+    ClientFault::Pause,
+    ClientFault::Kill,
+];
+
+fn server_faults(topology: Topology) -> Vec<ServerFault> {
+    use ServerFault::{
+        DeleteKeys, Failover, FlushScripts, Migration, Pause, Restart, SecondMaster, Switchover,
+    };
+    let own: &[_] = match topology {
+        Topology::MovingAddress => return vec![DeleteKeys, Failover, SecondMaster],
+        Topology::RedLock => &[],
+        Topology::Standalone => &[DeleteKeys],
+        Topology::HostList | Topology::Sentinel => &[DeleteKeys, Failover, Switchover],
+        Topology::Cluster => &[Failover, Switchover, Migration],
+    };
+    [&[FlushScripts, Pause, Restart], own].concat()
+}
+
+impl Plan {
+    /// Consecutive seeds take turns, so that a short search covers every topology.
+    pub(super) fn topology(seed: u64) -> Topology {
+        TOPOLOGIES[usize::try_from(seed).unwrap() % TOPOLOGIES.len()]
+    }
+
+    pub(super) fn new(seed: u64) -> Self {
+        let mut plan = Self::any(seed);
+        match fastrand::u32(..8) {
+            _ if plan.topology == Topology::RedLock => {}
+            0 => plan.load_renewals(),
+            1 => plan.delay_waiters(),
+            2 => plan.race_stale_holders(),
+            _ => {}
+        }
+        plan
+    }
+
+    /// Combines many holds with little bandwidth, which independent choices would rarely do.
+    fn load_renewals(&mut self) {
+        self.ttl = Duration::from_secs(one_of(&[6, 12, 30]));
+        self.crowd = one_of(&[500, 1500]);
+        self.hosts = 1;
+        self.work.truncate(1);
+        self.client_faults = vec![one_of(&[
+            ClientFault::ThrottleHost,
+            ClientFault::ThrottleConnection,
+        ])];
+        self.server_faults.clear();
+    }
+
+    /// Likewise combines long queues of patient callers with long round trips.
+    fn delay_waiters(&mut self) {
+        self.ttl = Duration::from_secs(one_of(&[6, 12, 30]));
+        self.crowd = 0;
+        self.hosts = 2;
+        self.tasks = 5;
+        self.patience = None;
+        self.work.retain(|work| *work != Work::Lock(Lock::Fair));
+        self.work.push(Work::Lock(Lock::Fair));
+        self.client_faults = vec![ClientFault::DelayHost];
+        self.server_faults.clear();
+    }
+
+    /// Likewise combines contention with holders that have not noticed the loss of their locks.
+    fn race_stale_holders(&mut self) {
+        self.ttl = Duration::from_secs(one_of(&[1, 3]));
+        self.crowd = 0;
+        self.hosts = 3;
+        self.key_tracking = false;
+        self.work = [Lock::Mutex, Lock::ReadWrite, Lock::Value, Lock::Multi]
+            .map(Work::Lock)
+            .into();
+        self.client_faults.truncate(1);
+        self.server_faults = vec![ServerFault::DeleteKeys];
+    }
+
+    fn any(seed: u64) -> Self {
+        let topology = Self::topology(seed);
+        let ttl = Duration::from_secs(one_of(&[1, 3, 6, 12, 30]));
+        let (work, crowd) = match topology {
+            Topology::RedLock => (vec![Work::Lock(Lock::Quorum)], 0),
+            _ => (
+                some_of(&WORK, one_of(&[1, 2, 3, 5])),
+                one_of(&[0, 0, 0, 0, 1, 1, 1, 1, 30, 30, 300, 2000]),
+            ),
+        };
+        Self {
+            seed,
+            topology,
+            is_durable: !topology.has_replicas() && one_in(2),
+            hosts: fastrand::usize(1..=3),
+            ttl,
+            response_timeout: Duration::from_millis(one_of(&[500, 2000, 2000, 2000, 5000])),
+            renewal_thread: !one_in(5),
+            key_tracking: !one_in(5),
+            waits_for_replica: topology.has_replicas() && one_in(3),
+            wire: if one_in(2) {
+                Wire::Plain
+            } else {
+                Wire::default()
+            },
+            is_fenced: one_in(2),
+            work,
+            tasks: one_of(&[1, 2, 2, 5]),
+            patience: one_in(3).then(|| Duration::from_millis(one_of(&[50, 1000, 1000, 3000]))),
+            // Many short leases would take most of the search's time.
+            crowd: crowd.min(u32::try_from(ttl.as_secs().pow(2)).unwrap() * 30),
+            crowd_reads: one_in(3),
+            client_faults: some_of(&CLIENT_FAULTS, one_of(&[0, 1, 1, 1, 1, 2, 3, 11])),
+            server_faults: some_of(&server_faults(topology), one_of(&[0, 0, 1, 1, 6])),
+        }
+    }
+
+    pub(super) fn builder(&self) -> ClientBuilder {
+        Client::builder()
+            .ttl(self.ttl)
+            .response_timeout(self.response_timeout)
+            .renewal_thread(self.renewal_thread)
+            .key_tracking(self.key_tracking)
+            .replicas(self.waits_for_replica.into())
+    }
+
+    /// Returns the TTL of some locks, so that one request can carry different ones.
+    pub(super) fn longest_ttl(&self) -> Duration {
+        self.ttl + Duration::from_secs(3)
+    }
+
+    pub(super) fn any_ttl(&self) -> Duration {
+        if one_in(3) {
+            self.longest_ttl()
+        } else {
+            self.ttl
+        }
+    }
+
+    /// Returns for how long new faults begin.
+    pub(super) fn duration(&self) -> Duration {
+        Duration::from_secs(30) + self.ttl * 3
+    }
+
+    /// Returns how long a client may take to be connected again after a fault has ended: it has to
+    /// give up a connection and an attempt to connect, and to back off.
+    pub(super) fn recovery_time(&self) -> Duration {
+        self.response_timeout * 2 + CONNECT_TIMEOUT + Duration::from_secs(3)
+    }
+
+    /// Returns an upper bound on the bytes that one renewal of each of a host's locks sends.
+    pub(super) fn renewal_bytes(&self) -> u32 {
+        let per_hold = if self.crowd_reads { 300 } else { 125 };
+        // The write before `WAIT` names the keys again.
+        let per_hold = if self.waits_for_replica {
+            per_hold * 3 / 2
+        } else {
+            per_hold
+        };
+        self.crowd * per_hold + BURST
+    }
+
+    /// Returns the bytes per second that those renewals need.
+    pub(super) fn renewal_rate(&self) -> u32 {
+        self.renewal_bytes() * 3 / u32::try_from(self.ttl.as_secs()).unwrap()
+    }
+}

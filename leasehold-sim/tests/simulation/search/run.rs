@@ -1,0 +1,216 @@
+//! One run: starts the servers and hosts, injects the faults, lets everything finish, and checks.
+
+use std::collections::BTreeMap;
+use std::sync::Mutex;
+use std::time::Duration;
+
+use leasehold_sim::sim::Host;
+use leasehold_sim::sim::time::{now, sleep, timeout};
+use leasehold_sim::{Client, testing};
+use leasehold_test::history::EventKind;
+use leasehold_test::history::event::nanos;
+use tokio::sync::watch;
+use tokio::task::JoinSet;
+
+use super::journal::{self, AnomalyKind, Call};
+use super::oracles::Oracles;
+use super::plan::{Plan, ServerFault, Work};
+use super::worker::{Shared, Worker};
+use super::{counts, crowd, locks, monitor, nemesis};
+use crate::world::deployment::{Deployment, Topology};
+use crate::world::runner::fail;
+use crate::world::server::DURABLE;
+use crate::world::timeline::note;
+
+/// How long a lock may be free while a call waits for it. The slow poll takes longer.
+const SLACK: Duration = Duration::from_millis(1200);
+/// How long a waiter for a RedLock can take to notice a release that it has missed.
+const LATE_WAKEUP: Duration = Duration::from_secs(16);
+/// The number of violations of each kind that a failure prints.
+const MAX_REPORTED: usize = 2;
+
+pub(super) async fn run(plan: Plan) {
+    note!("{plan:?}");
+    let shared = set_up(plan).await;
+    let plan = &shared.plan;
+    // A lock that a fault has left behind must expire first.
+    let mut recovery = plan.recovery_time() + plan.longest_ttl();
+    if plan.topology == Topology::RedLock {
+        recovery += LATE_WAKEUP;
+    }
+    journal::record(EventKind::Run {
+        seed: plan.seed,
+        ttl: nanos(recovery),
+        slack: nanos(SLACK),
+    });
+    let supervisors: JoinSet<_> = (0..plan.hosts)
+        .map(|position| supervise(shared, position))
+        .collect();
+    sleep(Duration::from_millis(500)).await;
+    nemesis::run(shared).await;
+    note!("the faults have ended");
+    sleep(recovery + SLACK * 3).await;
+    shared.is_over.send_replace(true);
+    let hosts = timeout(plan.duration() + recovery, supervisors.join_all()).await;
+    let hosts = hosts
+        .unwrap_or_else(|| fail(&format!("{plan:?}\nhang: a call did not finish")))
+        .concat();
+    inspect_servers(shared).await;
+    let oracles = Oracles {
+        plan,
+        journal: journal::take(),
+        hosts: hosts
+            .into_iter()
+            .map(|host| (host.to_string(), host))
+            .collect(),
+    };
+    let violations = oracles.violations();
+    if !violations.is_empty() {
+        fail(&format!("{plan:?}\n{}", summarize(&violations)));
+    }
+}
+
+async fn set_up(plan: Plan) -> &'static Shared {
+    let settings = if plan.is_durable { DURABLE } else { "" };
+    let deployment = Deployment::start(plan.topology, settings).await;
+    if plan.topology == Topology::RedLock {
+        // A new server does not count toward the quorum until then.
+        sleep(plan.longest_ttl() + Duration::from_secs(2)).await;
+    }
+    let client = Client::connect(&deployment.urls()[0]).await.unwrap();
+    for work in &plan.work {
+        counts::initialize(&client, *work).await.unwrap();
+    }
+    client.close().await;
+    Box::leak(Box::new(Shared {
+        hosts: watch::Sender::new((0..plan.hosts).map(|_| Host::start()).collect()),
+        is_over: watch::Sender::new(false),
+        committed: Mutex::default(),
+        job_runs: Mutex::default(),
+        plan,
+        deployment,
+    }))
+}
+
+/// Runs the program on the host at `position`, and on each that replaces it. Returns all of them.
+async fn supervise(shared: &'static Shared, position: usize) -> Vec<Host> {
+    let mut started = vec![];
+    let mut hosts = shared.hosts.subscribe();
+    loop {
+        let host = hosts.borrow()[position];
+        let has_crowd = position == 0 && started.is_empty();
+        started.push(host);
+        journal::record(EventKind::Started {
+            worker: host.to_string(),
+        });
+        tokio::select! {
+            biased;
+            _ = hosts.wait_for(|hosts| hosts[position] != host) => {}
+            _ = host.spawn(program(shared, has_crowd)) => return started,
+            () = monitor::watch(&shared.plan, host) => {}
+        }
+    }
+}
+
+async fn program(shared: &'static Shared, has_crowd: bool) {
+    let plan = &shared.plan;
+    let mut clients = vec![];
+    for url in shared.deployment.urls() {
+        clients.push(connect(plan, &url).await);
+    }
+    let worker = |number| Worker {
+        shared,
+        clients: clients.clone(),
+        number,
+    };
+    let mut tasks = JoinSet::new();
+    if has_crowd {
+        tasks.spawn(crowd::hold(worker(0)));
+    }
+    for work in &plan.work {
+        for number in 0..plan.tasks {
+            tasks.spawn(repeat(worker(number), *work));
+        }
+    }
+    tasks.join_all().await;
+    // Dropped guards are released in the background, and after a reconnect again for 3 s.
+    sleep(SLACK + Duration::from_secs(3)).await;
+    let stats: Vec<_> = clients.iter().map(testing::stats).collect();
+    note!("{stats:?}");
+    journal::record(EventKind::Exited {
+        message: stats[0].woken_by_message,
+        gap: stats[0].woken_by_gap,
+        poll: stats[0].woken_to_look,
+        timer: stats[0].woken_by_timer,
+        left: stats.iter().map(|stats| stats.left()).sum(),
+    });
+}
+
+/// Retries, because a host that replaces a killed one can start during a fault.
+async fn connect(plan: &Plan, url: &str) -> Client {
+    loop {
+        let started = now();
+        match plan.builder().connect(url).await {
+            Ok(client) => return client,
+            Err(error) => journal::report(AnomalyKind::Failed, started, error.to_string()),
+        }
+        sleep(Duration::from_secs(1)).await;
+    }
+}
+
+async fn repeat(worker: Worker, work: Work) {
+    worker.think().await;
+    while !worker.is_over() {
+        match work {
+            Work::Lock(lock) => locks::cycle(&worker, lock).await,
+            Work::Job => counts::run_job(&worker).await,
+            Work::Semaphore => counts::use_semaphore(&worker).await,
+            Work::Latch => counts::count_down(&worker).await,
+            Work::Counter => counts::increment(&worker).await,
+            Work::Queries => {
+                let name = counts::name(work);
+                let mutex = worker.client().mutex(&name);
+                let is_locked = worker
+                    .attempt(&Call::start(vec![name]), mutex.is_locked())
+                    .await;
+                assert_ne!(is_locked, Some(true), "a lock without users is locked");
+            }
+        }
+        worker.think().await;
+    }
+}
+
+/// Records the final counts, and the locks that remain.
+async fn inspect_servers(shared: &Shared) {
+    let client = Client::connect(&shared.deployment.urls()[0]).await.unwrap();
+    for work in &shared.plan.work {
+        counts::record_final(&client, *work).await.unwrap();
+    }
+    for server in shared.deployment.servers() {
+        let mut left = locks::stored(server).await;
+        // A deleted lock leaves the lease keys of its readers to expire.
+        if !shared.plan.server_faults.contains(&ServerFault::DeleteKeys) {
+            left.extend(
+                server
+                    .query::<Vec<String>>(&["KEYS", "*rwlock_timeout*"])
+                    .await,
+            );
+        }
+        journal::record(EventKind::Leftovers { left });
+    }
+}
+
+/// Lists the first violations of each kind.
+fn summarize(violations: &[String]) -> String {
+    let mut counts = BTreeMap::new();
+    let mut lines = vec![];
+    for violation in violations {
+        let kind = violation.split([':', '(']).next().unwrap();
+        let count: &mut usize = counts.entry(kind).or_default();
+        *count += 1;
+        if *count <= MAX_REPORTED {
+            lines.push(violation.as_str());
+        }
+    }
+    format!("{}\nin total: {counts:?}", lines.join("\n"))
+}

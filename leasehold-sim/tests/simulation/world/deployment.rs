@@ -1,0 +1,339 @@
+//! The servers of each topology, and the operations that change their roles.
+
+use std::time::Duration;
+
+use leasehold_sim::sim::time::{peek, sleep};
+
+use super::server::Server;
+use super::timeline::note;
+use super::wire;
+
+/// The address at which clients reach the master of [`Topology::MovingAddress`].
+const FLOATING_PORT: u16 = 6379;
+const SERVICE: &str = "locks";
+/// How long servers may take to agree on their roles.
+const SETTLE_TIMEOUT: Duration = Duration::from_secs(180);
+/// A replica whose offset is still 0 is never promoted, so masters ping theirs often.
+const CLUSTER_SETTINGS: &str = "cluster-enabled yes
+cluster-node-timeout 3000
+cluster-replica-validity-factor 0
+cluster-allow-replica-migration no
+repl-ping-replica-period 1";
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Topology {
+    Standalone,
+    /// A master and a replica, which the URL lists.
+    HostList,
+    /// A master and a replica behind one address, as on a managed service.
+    MovingAddress,
+    /// A master, a replica and three sentinels.
+    Sentinel,
+    /// Three masters with one replica each.
+    Cluster,
+    /// Three to five independent servers.
+    RedLock,
+}
+
+#[derive(Clone, Debug)]
+pub(crate) struct Deployment {
+    pub(crate) topology: Topology,
+    /// Each master with its replica, if it has one. Their roles can change.
+    pub(crate) shards: Vec<Vec<Server>>,
+    sentinels: Vec<Server>,
+}
+
+impl Topology {
+    pub(crate) fn has_replicas(self) -> bool {
+        !matches!(self, Self::Standalone | Self::RedLock)
+    }
+}
+
+impl Deployment {
+    pub(crate) async fn start(topology: Topology, settings: &str) -> Self {
+        let (shard_count, settings) = match topology {
+            Topology::Cluster => (3, format!("{settings}\n{CLUSTER_SETTINGS}")),
+            Topology::RedLock => (fastrand::usize(3..=5), settings.to_owned()),
+            _ => (1, settings.to_owned()),
+        };
+        let mut deployment = Self {
+            topology,
+            shards: vec![],
+            sentinels: vec![],
+        };
+        for _ in 0..shard_count {
+            let mut shard = vec![Server::start(&settings).await];
+            if topology.has_replicas() {
+                shard.push(Server::start(&settings).await);
+            }
+            deployment.shards.push(shard);
+        }
+        let first = deployment.shards[0].clone();
+        if topology == Topology::Cluster {
+            deployment.form_cluster().await;
+        } else if let [master, replica] = first[..] {
+            follow(replica, master).await;
+        }
+        deployment.settle().await;
+        match topology {
+            Topology::Sentinel => deployment.start_sentinels(first[0]).await,
+            Topology::MovingAddress => wire::route(FLOATING_PORT, first[0].port),
+            _ => {}
+        }
+        deployment
+    }
+
+    async fn start_sentinels(&mut self, master: Server) {
+        let settings = format!(
+            "sentinel monitor {SERVICE} 127.0.0.1 {} 2
+             sentinel down-after-milliseconds {SERVICE} 3000
+             sentinel failover-timeout {SERVICE} 6000",
+            master.port
+        );
+        for _ in 0..3 {
+            self.sentinels.push(Server::start_sentinel(&settings));
+            // Sentinels whose timers fire together split every vote.
+            sleep(Duration::from_millis(337)).await;
+        }
+        self.settle().await;
+    }
+
+    async fn form_cluster(&self) {
+        let slots: Vec<_> = (0..16384).map(|slot: u16| slot.to_string()).collect();
+        let slots: Vec<_> = slots.iter().map(String::as_str).collect();
+        let shares = slots.chunks(slots.len().div_ceil(self.shards.len()));
+        for (shard, share) in self.shards.iter().zip(shares) {
+            let () = shard[0]
+                .query(&[&["CLUSTER", "ADDSLOTS"], share].concat())
+                .await;
+        }
+        let first = self.shards[0][0].port.to_string();
+        for server in &self.servers()[1..] {
+            let () = server
+                .query(&["CLUSTER", "MEET", "127.0.0.1", &first])
+                .await;
+        }
+        for shard in &self.shards {
+            let master = node_id(shard[0]).await;
+            let command = ["CLUSTER", "REPLICATE", &master];
+            let poll = Poll::start("the cluster nodes know each other");
+            while shard[1].try_query::<()>(&command).await.is_err() {
+                poll.wait().await;
+            }
+        }
+    }
+
+    /// Returns the servers that store data.
+    pub(crate) fn servers(&self) -> Vec<Server> {
+        self.shards.concat()
+    }
+
+    /// Returns one URL, or one for each server of a RedLock.
+    pub(crate) fn urls(&self) -> Vec<String> {
+        let list = |servers: &[Server]| {
+            let addresses: Vec<_> = servers.iter().map(|server| server.address()).collect();
+            addresses.join(",")
+        };
+        let url = match self.topology {
+            Topology::RedLock => return self.servers().into_iter().map(Server::url).collect(),
+            Topology::Standalone | Topology::HostList => {
+                format!("redis://{}", list(&self.servers()))
+            }
+            Topology::MovingAddress => format!("redis://127.0.0.1:{FLOATING_PORT}"),
+            Topology::Sentinel => format!("redis-sentinel://{}/{SERVICE}", list(&self.sentinels)),
+            Topology::Cluster => format!("redis-cluster://{}", list(&self.shards[0])),
+        };
+        vec![url]
+    }
+
+    /// Returns the master of a settled shard, and its replica.
+    pub(crate) async fn roles(&self, shard: usize) -> (Server, Option<Server>) {
+        let mut servers = self.shards[shard].clone();
+        if !is_master(servers[0]).await {
+            servers.reverse();
+        }
+        (servers[0], servers.get(1).copied())
+    }
+
+    /// Waits until each shard has one master, which its replica and all monitors know.
+    pub(crate) async fn settle(&self) {
+        let poll = Poll::start("the servers agree on their roles");
+        // A failover may be about to start, so one good result is not enough.
+        let mut good_results = 0;
+        while good_results < 5 {
+            good_results = if self.is_settled().await {
+                good_results + 1
+            } else {
+                0
+            };
+            poll.wait().await;
+        }
+    }
+
+    async fn is_settled(&self) -> bool {
+        let mut is_settled = true;
+        for shard in 0..self.shards.len() {
+            let (master, replica) = self.roles(shard).await;
+            is_settled &= is_master(master).await;
+            if let Some(replica) = replica {
+                is_settled &= replica.info("replication", "master_link_status").await == "up";
+            }
+            let expected = format!(
+                "status=ok,address={},slaves=1,sentinels=3",
+                master.address()
+            );
+            for sentinel in &self.sentinels {
+                is_settled &= sentinel
+                    .info("sentinel", "master0")
+                    .await
+                    .ends_with(&expected);
+                let state: Vec<String> = sentinel.query(&["SENTINEL", "MASTER", SERVICE]).await;
+                is_settled &= !state
+                    .iter()
+                    .any(|field| field.contains("failover_in_progress"));
+            }
+        }
+        if self.topology == Topology::Cluster {
+            for server in self.servers() {
+                let info: String = server.query(&["CLUSTER", "INFO"]).await;
+                let nodes: String = server.query(&["CLUSTER", "NODES"]).await;
+                is_settled &= info.contains("cluster_state:ok")
+                    && !nodes.contains("fail")
+                    && nodes.matches("slave").count() == self.shards.len();
+            }
+        }
+        is_settled
+    }
+
+    /// Makes `replica` the master, or waits until the sentinels or the cluster have done so.
+    pub(crate) async fn promote(&self, replica: Server) {
+        if matches!(self.topology, Topology::HostList | Topology::MovingAddress) {
+            let () = replica.query(&["REPLICAOF", "NO", "ONE"]).await;
+            wire::route(FLOATING_PORT, replica.port);
+        }
+        let poll = Poll::start("the replica is promoted");
+        while !is_master(replica).await {
+            poll.wait().await;
+        }
+    }
+
+    /// Starts a master that was killed and replaced, as a replica.
+    pub(crate) fn rejoin(&self, old: Server, master: Server) {
+        if self.topology == Topology::Cluster {
+            old.launch(&[]);
+        } else {
+            old.launch(&["--replicaof", "127.0.0.1", &master.port.to_string()]);
+        }
+    }
+
+    /// Starts a planned failover. The servers may refuse or abort it.
+    pub(crate) async fn switch_over(&self, master: Server, replica: Server) {
+        let result: Result<(), _> = match self.topology {
+            Topology::Sentinel => {
+                self.sentinels[0]
+                    .try_query(&["SENTINEL", "FAILOVER", SERVICE])
+                    .await
+            }
+            Topology::Cluster => replica.try_query(&["CLUSTER", "FAILOVER"]).await,
+            _ => master.try_query(&["FAILOVER"]).await,
+        };
+        note!("planned failover to :{}: {result:?}", replica.port);
+    }
+
+    /// Moves the slot of `key` to another master, with a `pause` after each of the first keys.
+    pub(crate) async fn migrate(&self, key: &str, pause: Duration) {
+        let mut source = None;
+        let mut others = vec![];
+        for shard in 0..self.shards.len() {
+            let (master, _) = self.roles(shard).await;
+            match master.try_query::<()>(&["EXISTS", key]).await {
+                Ok(()) => source = Some(master),
+                Err(_) => others.push(master),
+            }
+        }
+        fastrand::shuffle(&mut others);
+        let source = source.expect("no master serves the slot");
+        let target = others[0];
+        let slot: String = source.query(&["CLUSTER", "KEYSLOT", key]).await;
+        note!(
+            "slot {slot} of {key} migrates from :{} to :{}",
+            source.port,
+            target.port
+        );
+        let source_id = node_id(source).await;
+        let target_id = node_id(target).await;
+        let () = target
+            .query(&["CLUSTER", "SETSLOT", &slot, "IMPORTING", &source_id])
+            .await;
+        let () = source
+            .query(&["CLUSTER", "SETSLOT", &slot, "MIGRATING", &target_id])
+            .await;
+        let port = target.port.to_string();
+        for count in ["1"; 3].into_iter().chain(std::iter::repeat("500")) {
+            sleep(pause).await;
+            let keys: Vec<String> = source
+                .query(&["CLUSTER", "GETKEYSINSLOT", &slot, count])
+                .await;
+            if keys.is_empty() {
+                break;
+            }
+            let mut command = vec![
+                "MIGRATE",
+                "127.0.0.1",
+                &port,
+                "",
+                "0",
+                "4000",
+                "REPLACE",
+                "KEYS",
+            ];
+            command.extend(keys.iter().map(String::as_str));
+            let () = source.query(&command).await;
+        }
+        for master in [target, source, others[1]] {
+            let () = master
+                .query(&["CLUSTER", "SETSLOT", &slot, "NODE", &target_id])
+                .await;
+        }
+        note!("slot {slot} has migrated");
+    }
+}
+
+/// Makes `replica` replicate `master`.
+pub(crate) async fn follow(replica: Server, master: Server) {
+    let port = master.port.to_string();
+    let () = replica.query(&["REPLICAOF", "127.0.0.1", &port]).await;
+}
+
+async fn is_master(server: Server) -> bool {
+    server.info("replication", "role").await == "master"
+}
+
+async fn node_id(server: Server) -> String {
+    server.query(&["CLUSTER", "MYID"]).await
+}
+
+/// Paces a loop that waits for the servers, and fails if they take too long.
+struct Poll {
+    condition: &'static str,
+    deadline: Duration,
+}
+
+impl Poll {
+    fn start(condition: &'static str) -> Self {
+        let deadline = peek() + SETTLE_TIMEOUT;
+        Self {
+            condition,
+            deadline,
+        }
+    }
+
+    async fn wait(&self) {
+        assert!(
+            peek() < self.deadline,
+            "timed out waiting until {}",
+            self.condition
+        );
+        sleep(Duration::from_millis(500)).await;
+    }
+}

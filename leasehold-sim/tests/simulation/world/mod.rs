@@ -1,0 +1,16 @@
+//! The simulator: runs clients, the network and real servers in lockstep on virtual time.
+
+pub(crate) mod deployment;
+mod event_loop;
+pub(crate) mod heap;
+pub(crate) mod link;
+mod network;
+mod pipe;
+mod process;
+pub(crate) mod runner;
+pub(crate) mod server;
+pub(crate) mod timeline;
+pub(crate) mod trap;
+pub(crate) mod wire;
+
+pub(crate) use network::ConnectionInfo;
