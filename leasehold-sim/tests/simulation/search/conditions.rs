@@ -24,6 +24,8 @@ pub(super) struct Conditions {
     others: Vec<Fault>,
     /// A server may have lost a key during the time itself. An earlier loss has no lasting effect.
     may_lose_keys: bool,
+    /// A delay has just ended, so a new connection replies while an old one is still silent.
+    is_draining: bool,
 }
 
 impl Conditions {
@@ -45,7 +47,14 @@ impl Conditions {
             Fault::Failover => !plan.waits_for_replica,
             _ => false,
         });
+        let is_draining = faults.iter().any(|injected| match injected.fault {
+            Fault::Link(Effect::Delay(delay)) => {
+                since <= injected.end && injected.end <= until + delay / 2
+            }
+            _ => false,
+        });
         let mut conditions = Self {
+            is_draining,
             may_lose_keys,
             round_trip: Duration::ZERO,
             rate: None,
@@ -75,6 +84,8 @@ impl Conditions {
             AnomalyKind::Missing => self.may_lose_keys,
             AnomalyKind::Forgotten => self.may_lose_keys && self.has_any(&Fault::LOSING_WRITES),
             AnomalyKind::Failed => is_disrupted || self.is_slow(),
+            // The client replaces its only connection then, if a renewal on it is overdue.
+            AnomalyKind::Reconnected if self.is_draining => true,
             // A failover can undo a release, and an acquire can arrive late on an old connection.
             AnomalyKind::FalseBusy | AnomalyKind::Reconnected => {
                 is_disrupted || !self.is_usable(plan)
