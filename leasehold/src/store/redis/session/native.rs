@@ -122,8 +122,9 @@ impl DeleteIfEqualProbe {
         for candidate in [DeleteIfEqual::Delifeq, DeleteIfEqual::Delex] {
             let mut delete = Commands::default();
             candidate.add(&key, "", &mut delete);
+            // Among the releases, it would keep its neighbors from being merged.
             match connection
-                .send(&delete, Priority::High, Timestamp::NEVER)
+                .send(&delete, Priority::Urgent, Timestamp::NEVER)
                 .await
                 .ok()?
             {
