@@ -79,7 +79,9 @@ async fn a_hold_survives_a_renewal_timeout() {
 
 #[tokio::test]
 async fn a_reconnect_detects_a_lost_hold_immediately() {
-    let (server, client) = server_and_client().await;
+    let server = Server::start().await;
+    let builder = long_timeouts().renewal_thread(false);
+    let client = builder.connect(&server.url()).await.unwrap();
     let guard = client.mutex("x").ttl(LONG).lock().await.unwrap();
     assert_eq!(server.query::<u64>(&["DEL", "x"]).await, 1);
     let kill = ["CLIENT", "KILL", "TYPE", "normal"];
