@@ -237,6 +237,16 @@ impl Error {
     /// Marks the error of a retry as having an unknown outcome, because an earlier attempt may have
     /// been executed.
     pub(crate) fn with_unknown_outcome(self) -> Self {
+        // A permanent rejection stays unchanged, because the caller must fix that first.
+        if self.is_retryable() {
+            self.into_unknown_outcome()
+        } else {
+            self
+        }
+    }
+
+    /// Converts any error of the store into a transient one with an unknown outcome.
+    pub(crate) fn into_unknown_outcome(self) -> Self {
         match self {
             Self::Unavailable {
                 message, source, ..
@@ -245,8 +255,7 @@ impl Error {
                 source,
                 outcome_unknown: true,
             },
-            // A permanent rejection stays unchanged, because the caller must fix that first.
-            Self::Refused(_) if self.is_retryable() => Self::Unavailable {
+            Self::Refused(_) | Self::Protocol(_) => Self::Unavailable {
                 message: self.to_string(),
                 source: Some(Arc::new(self)),
                 outcome_unknown: true,

@@ -10,17 +10,15 @@ use futures_util::future::{BoxFuture, FutureExt};
 use crate::error::{Error, Result};
 use crate::model::Timestamp;
 
-/// The result of a request.
+/// The result of a request. After a failure, its error tells whether a retry can succeed.
 #[derive(Debug)]
 pub(crate) enum Outcome<T> {
     /// The store executed the request and sent this reply.
     Done(T),
     /// The store rejected the request or never got it, and will not execute it later.
-    ///
-    /// A reply that cannot be parsed counts as a rejection, because a retry would get the same one.
-    /// The request then stays [in flight](InFlight), so an acquire is still rolled back.
     NotExecuted(Error),
-    /// The store may have executed the request, or may still execute it.
+    /// The store may have executed the request, or may still execute it. That includes a script
+    /// that has failed midway, and a reply that cannot be parsed.
     Unknown(Error),
 }
 
@@ -33,14 +31,18 @@ impl<T> Outcome<T> {
         }
     }
 
-    pub(crate) fn map<U>(self, convert: impl FnOnce(T) -> U) -> Outcome<U> {
-        self.and_then(|reply| Ok(convert(reply)))
+    /// Returns `true` if the request has certainly failed, whatever it has done before that.
+    pub(crate) fn is_rejection(&self) -> bool {
+        match self {
+            Self::Done(_) => false,
+            Self::NotExecuted(_) => true,
+            Self::Unknown(error) => !error.is_retryable(),
+        }
     }
 
-    /// Converts the reply. A reply that `convert` rejects counts as a rejected request.
-    pub(crate) fn and_then<U>(self, convert: impl FnOnce(T) -> Result<U>) -> Outcome<U> {
+    pub(crate) fn map<U>(self, convert: impl FnOnce(T) -> U) -> Outcome<U> {
         match self {
-            Self::Done(reply) => convert(reply).into(),
+            Self::Done(reply) => Outcome::Done(convert(reply)),
             Self::NotExecuted(error) => Outcome::NotExecuted(error),
             Self::Unknown(error) => Outcome::Unknown(error),
         }
@@ -204,12 +206,16 @@ impl<T: Send + 'static> Response<T> {
         Self::new(std::future::ready(Outcome::Done(reply)).boxed(), true)
     }
 
-    /// Converts the reply, like [`Outcome::and_then`].
+    /// Converts the reply. The outcome is unknown if `convert` cannot interpret it.
     pub(crate) fn and_then<U: Send + 'static>(
         self,
         convert: impl FnOnce(T) -> Result<U> + Send + 'static,
     ) -> Response<U> {
-        let outcome = self.outcome.map(|outcome| outcome.and_then(convert));
+        let outcome = self.outcome.map(|outcome| match outcome {
+            Outcome::Done(reply) => convert(reply).map_or_else(Outcome::Unknown, Outcome::Done),
+            Outcome::NotExecuted(error) => Outcome::NotExecuted(error),
+            Outcome::Unknown(error) => Outcome::Unknown(error),
+        });
         Response::new(outcome.boxed(), self.idempotent)
     }
 }

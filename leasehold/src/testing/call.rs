@@ -318,14 +318,14 @@ pub(super) async fn run_in_form<O: Operation>(
 }
 
 pub(super) fn render<T>(outcome: Outcome<T>, read: impl FnOnce(&T) -> Reply) -> Result<Reply> {
-    match outcome {
-        Outcome::Done(reply) => Ok(read(&reply)),
-        Outcome::NotExecuted(Error::Protocol(message)) => Ok(Reply {
+    match outcome.into_result() {
+        Ok(reply) => Ok(read(&reply)),
+        Err(Error::Protocol(message)) => Ok(Reply {
             text: "Protocol".to_owned(),
             time: None,
             token: None,
             error: Some(message),
         }),
-        Outcome::NotExecuted(error) | Outcome::Unknown(error) => Err(error),
+        Err(error) => Err(error),
     }
 }

@@ -32,7 +32,7 @@ use crate::error::{Error, Result};
 use crate::model::lease::LossReason;
 use crate::model::{Timestamp, Token};
 use crate::op::reply::Acquired;
-use crate::store::{Outcome, Purpose, RequestOptions};
+use crate::store::{Purpose, RequestOptions};
 use crate::telemetry::in_span;
 
 /// Why an acquisition failed.
@@ -275,14 +275,14 @@ impl<'a> Acquisition<'a> {
         }
         // Another call of the owner has acquired the lock, so this call's attempt is obsolete.
         drop((own_attempt, first_acquire));
-        match reentry.increment(call, deadline).await {
-            Outcome::Done(Some(hold)) => Ok(NextStep::Return(Grant {
+        match reentry.increment(call, deadline).await.into_result() {
+            Ok(Some(hold)) => Ok(NextStep::Return(Grant {
                 hold,
                 extra: vec![],
             })),
-            Outcome::Done(None) => Ok(NextStep::Retry),
-            Outcome::NotExecuted(error) if !is_transient(&error) => Err(error.into()),
-            Outcome::NotExecuted(error) | Outcome::Unknown(error) => self.back_off(began, error),
+            Ok(None) => Ok(NextStep::Retry),
+            Err(error) if !is_transient(&error) => Err(error.into()),
+            Err(error) => self.back_off(began, error),
         }
     }
 
@@ -316,17 +316,15 @@ impl<'a> Acquisition<'a> {
             Some(reentry) => &reentry.parent_write_hold,
             None => &request.downgrades,
         };
-        let reply = match attempt.send(parent.as_ref(), options).await {
-            Outcome::Done(reply) => reply,
-            Outcome::NotExecuted(error)
-                if !request.extra_locks.is_empty() && engine.shared.clock.is_before(deadline) =>
-            {
-                return Err(AcquireError::GroupRejected(error));
-            }
-            Outcome::NotExecuted(error) if !is_transient(&error) => return Err(error.into()),
-            Outcome::NotExecuted(error) | Outcome::Unknown(error) => {
-                return self.on_failure(now, error);
-            }
+        let outcome = attempt.send(parent.as_ref(), options).await;
+        let is_group_rejected = !request.extra_locks.is_empty()
+            && outcome.is_rejection()
+            && engine.shared.clock.is_before(deadline);
+        let reply = match outcome.into_result() {
+            Ok(reply) => reply,
+            Err(error) if is_group_rejected => return Err(AcquireError::GroupRejected(error)),
+            Err(error) if is_transient(&error) => return self.on_failure(now, error),
+            Err(error) => return Err(error.into()),
         };
         if let (Some(last), Acquired::Busy(_) | Acquired::OtherBusy(_)) = (own_release, reply) {
             let released = engine.shared.reaper.delayed.finished(request.names(), last);

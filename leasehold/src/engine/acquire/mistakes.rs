@@ -9,7 +9,7 @@ use crate::engine::hold::scope::enclosing_holds;
 use crate::engine::state::Engine;
 use crate::model::Name;
 use crate::op::permit::{Inspect, Keys};
-use crate::store::{Outcome, RequestOptions};
+use crate::store::RequestOptions;
 
 fn warn(shared: &Shared, event: &'static str, name: &Name, message: &str) {
     if shared.repeats.is_first((event, name)) {
@@ -104,14 +104,14 @@ fn compare_total(
     let options = RequestOptions::new(shared.call_deadline());
     let response = shared.store.submit(Inspect { keys, hold: None }, options);
     engine.shared.reaper.spawn(async move {
-        match response.await {
-            Outcome::Done(stored) => {
+        match response.await.into_result() {
+            Ok(stored) => {
                 if let Some(message) = compare(permits, stored.all.try_into().unwrap_or(0)) {
                     shared.telemetry.mistake(event, &name, &message);
                 }
             }
-            Outcome::NotExecuted(error) if !error.is_retryable() => {}
-            Outcome::NotExecuted(_) | Outcome::Unknown(_) => {
+            Err(error) if !error.is_retryable() => {}
+            Err(_) => {
                 shared.repeats.forget((event, &name, permits));
             }
         }

@@ -75,7 +75,7 @@ impl Reentry {
             call.fails_fast(deadline),
         );
         let outcome = outcome.await;
-        if let Outcome::NotExecuted(error) = &outcome
+        if let Outcome::NotExecuted(error) | Outcome::Unknown(error) = &outcome
             && is_replaced(call.shared(), &hold.hold.spec, error).await
         {
             hold.hold.mark_lost(LossReason::NotInStore);

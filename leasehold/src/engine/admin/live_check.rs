@@ -24,7 +24,7 @@ use crate::error::{Error, Result};
 use crate::model::{Examined, Finding, LeaseTerm, Name, Severity, Topic, Ttl};
 use crate::op::renew::Renewal;
 use crate::op::reply::Released;
-use crate::store::{Outcome, RequestOptions, Store};
+use crate::store::{RequestOptions, Store};
 
 /// The names are random, so this many reach several hash slots and, in a cluster, several masters.
 const LOCKS: usize = 16;
@@ -118,8 +118,11 @@ impl LiveCheck<'_> {
         let id = self.engine.new_request_id();
         let spec = HoldSpec::new(Kind::Mutex, name, id, LeaseTerm::Fixed(ttl));
         let options = release_options(RequestOptions::new(shared.call_deadline()));
-        let rejection = match dispatch::release(&shared.store, &spec, options).await {
-            Outcome::NotExecuted(error) if !error.is_retryable() => error,
+        let rejection = match dispatch::release(&shared.store, &spec, options)
+            .await
+            .into_result()
+        {
+            Err(error) if !error.is_retryable() => error,
             _ => return Ok(true),
         };
         // Report the acquire instead if that fails too.

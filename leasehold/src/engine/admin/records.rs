@@ -10,7 +10,7 @@ use crate::engine::state::Engine;
 use crate::error::Result;
 use crate::model::{ClientId, HoldId, Timestamp};
 use crate::op::record::{ReadRecord, Record};
-use crate::store::{Outcome, PAGE_SIZE, RequestOptions};
+use crate::store::{PAGE_SIZE, RequestOptions};
 
 /// A larger cache drops the records that the next call does not need.
 const MAX_CACHED: usize = 10_000;
@@ -57,9 +57,14 @@ impl Records {
 async fn read(engine: &Engine, client: ClientId) -> Option<(ClientId, Record)> {
     let shared = &engine.shared;
     let options = RequestOptions::new(shared.call_deadline());
-    match shared.store.submit(ReadRecord::of(client), options).await {
-        Outcome::Done(record) => Some((client, record)),
-        Outcome::NotExecuted(error) if !error.is_retryable() => Some((client, Record::default())),
-        Outcome::NotExecuted(_) | Outcome::Unknown(_) => None,
+    match shared
+        .store
+        .submit(ReadRecord::of(client), options)
+        .await
+        .into_result()
+    {
+        Ok(record) => Some((client, record)),
+        Err(error) if !error.is_retryable() => Some((client, Record::default())),
+        Err(_) => None,
     }
 }

@@ -14,10 +14,10 @@ pub(crate) async fn retry<T, F: Future<Output = Outcome<T>>>(
 ) -> Result<T> {
     let mut state = Retry::default();
     loop {
-        let error = match attempt().await {
-            Outcome::Done(reply) => return Ok(reply),
-            Outcome::NotExecuted(error) if !error.is_retryable() => return Err(error),
-            Outcome::NotExecuted(error) | Outcome::Unknown(error) => error,
+        let error = match attempt().await.into_result() {
+            Ok(reply) => return Ok(reply),
+            Err(error) if !error.is_retryable() => return Err(error),
+            Err(error) => error,
         };
         state.back_off(clock, deadline, error)?.await;
     }

@@ -10,7 +10,7 @@ use crate::engine::base::request::MIN_REQUEST_TIME;
 use crate::engine::base::shared::Shared;
 use crate::model::{ClientId, HoldId, Timestamp, Ttl};
 use crate::op::record::{ClientInfo, DeleteRecord, MAX_AGES, WriteRecord};
-use crate::store::{Outcome, RequestOptions, SharedClientInfo};
+use crate::store::{RequestOptions, SharedClientInfo};
 use crate::sync::Mutex;
 use crate::telemetry::log;
 
@@ -184,9 +184,15 @@ impl RecordRefresher {
         record.ages = ages;
         let mut options = self.shared.renewal_options(self.shared.call_deadline());
         options.track = false;
-        match self.shared.store.submit(record, options).await {
-            Outcome::Done(since) => self.info.written(since),
-            Outcome::NotExecuted(error) if !error.is_retryable() => {
+        match self
+            .shared
+            .store
+            .submit(record, options)
+            .await
+            .into_result()
+        {
+            Ok(since) => self.info.written(since),
+            Err(error) if !error.is_retryable() => {
                 log!(
                     debug,
                     client_record_failed,
@@ -195,7 +201,7 @@ impl RecordRefresher {
                 );
                 self.state.lock().rejected = true;
             }
-            Outcome::NotExecuted(_) | Outcome::Unknown(_) => {}
+            Err(_) => {}
         }
     }
 

@@ -419,7 +419,9 @@ impl Watchdog {
                 let message = "the renewal reply does not have one result per lock";
                 (Error::protocol(message), false)
             }
-            Outcome::Unknown(error) if !error.is_outage_reply() => (error, false),
+            Outcome::Unknown(error) if error.is_retryable() && !error.is_outage_reply() => {
+                (error, false)
+            }
             Outcome::NotExecuted(error) | Outcome::Unknown(error) => {
                 (error, shared.clock.is_before(deadline))
             }

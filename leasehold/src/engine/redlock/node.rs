@@ -19,7 +19,7 @@ use crate::error::{Answer, Error, Result};
 use crate::model::{LeaseTerm, ServerEpoch, Timestamp, Token, Ttl, majority};
 use crate::op::fence::{Raise, TokenKey};
 use crate::op::reply::Acquired;
-use crate::store::{Clock, Outcome, RequestOptions};
+use crate::store::{Clock, RequestOptions};
 use crate::sync::Runtime;
 use crate::telemetry::VoteCounters;
 
@@ -188,13 +188,17 @@ impl Node {
         let (mut sent_at, mut retry) = (shared.clock.now(), Retry::default());
         let deadline = sent_at.after(shared.call_timeout);
         loop {
-            let error = match attempt.send(None, attempt.options(deadline)).await {
-                Outcome::Done(Acquired::Held(token)) => {
+            let error = match attempt
+                .send(None, attempt.options(deadline))
+                .await
+                .into_result()
+            {
+                Ok(Acquired::Held(token)) => {
                     return attempt.accept(sent_at, token).map(Some);
                 }
-                Outcome::Done(_) => return Ok(None),
-                Outcome::NotExecuted(error) if !is_transient(&error) => return Err(error),
-                Outcome::NotExecuted(error) | Outcome::Unknown(error) => error,
+                Ok(_) => return Ok(None),
+                Err(error) if !is_transient(&error) => return Err(error),
+                Err(error) => error,
             };
             retry.back_off(shared.clock, deadline, error)?.await;
             shared.shutdown.check()?;

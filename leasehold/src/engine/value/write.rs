@@ -62,7 +62,9 @@ pub(super) async fn send(
         let response = shared.store.submit(op, options.clone());
         on_submitted();
         let outcome = response.await;
-        may_have_written.fetch_or(matches!(outcome, Outcome::Unknown(_)), Ordering::Relaxed);
+        if matches!(outcome, Outcome::Unknown(_)) && !outcome.is_rejection() {
+            may_have_written.store(true, Ordering::Relaxed);
+        }
         outcome
     };
     let mut reply = retry(shared.clock, options.deadline, attempt).await;

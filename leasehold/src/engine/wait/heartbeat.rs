@@ -247,12 +247,14 @@ impl Heartbeats {
             }
             // The store may only be overloaded, and a request per waiter would keep it so. The
             // waiter TTL leaves time for another heartbeat.
-            Outcome::NotExecuted(error @ Error::Timeout(_)) | Outcome::Unknown(error) => {
+            Outcome::NotExecuted(error @ Error::Timeout(_)) | Outcome::Unknown(error)
+                if error.is_retryable() =>
+            {
                 self.log_failure(name.as_str(), &error);
             }
             // The waiters' own requests keep their entries or report the outage. Their
             // subscriptions may not show one, for example on a replica.
-            Outcome::NotExecuted(error) => {
+            Outcome::NotExecuted(error) | Outcome::Unknown(error) => {
                 if !error.is_retryable() {
                     self.on_answer(key);
                 }

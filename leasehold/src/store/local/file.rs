@@ -338,7 +338,7 @@ impl LockedFile {
                 self.abort(error)
             }
             WriteError::Descriptor(error) => {
-                CommitError::Unknown(file_error(&self.path, error).with_unknown_outcome())
+                CommitError::Unknown(file_error(&self.path, error).into_unknown_outcome())
             }
         }
     }

@@ -73,9 +73,10 @@ fn submit_to<O: Operation>(
     let mut call = TypedCall { op, reply: None };
     request.send_if_connected(&call);
     Box::pin(async move {
-        request.finish(&mut call).await.and_then(|()| {
+        let outcome = request.finish(&mut call).await;
+        outcome.map(|()| {
             call.reply
-                .ok_or_else(|| Error::protocol("the reply was not parsed"))
+                .expect("a request is done only with a parsed reply")
         })
     })
 }
@@ -545,11 +546,10 @@ impl Request {
         if rejection.cross_slot {
             self.topology.enforce_slots();
         }
-        if rejection.no_effect {
-            self.on_not_executed(&target);
-        } else if rejection.error.is_retryable() {
+        if !rejection.no_effect {
             return Step::Return(Outcome::Unknown(rejection.error));
         }
+        self.on_not_executed(&target);
         let (Some(redirect), Topology::Cluster(_)) = (rejection.redirect, &*self.topology) else {
             return Step::Return(Outcome::NotExecuted(rejection.error));
         };
@@ -567,8 +567,7 @@ impl Request {
         let (connection, in_flight) = (&target.session.connection, &self.options.in_flight);
         let checks = match reply.and_then(|raw| call.set_reply(raw)) {
             Ok(checks) => checks,
-            // A retry would get the same reply. The request stays in flight, so it is rolled back.
-            Err(error) => return Step::Return(Outcome::NotExecuted(error)),
+            Err(error) => return Step::Return(Outcome::Unknown(error)),
         };
         in_flight.completed(connection.id);
         if checks.reports_loss
@@ -586,11 +585,15 @@ impl Request {
         let (connection, in_flight) = (&session.connection, &options.in_flight);
         let priority = self.follow_up_priority();
         let deadline = options.reply_deadline();
-        // A script that reports a loss has changed nothing, so the caller can retry on the master.
         if checks.reports_loss
             && let Err(error) = master::verify(connection, priority, deadline).await
         {
-            return Outcome::NotExecuted(error);
+            // A script changes nothing for a lost hold, but a batch may have renewed others.
+            return if checks.needs_replication {
+                Outcome::Unknown(error)
+            } else {
+                Outcome::NotExecuted(error)
+            };
         }
         let mut killed = Ok(());
         if let Some(oldest) = in_flight.oldest() {
@@ -608,7 +611,8 @@ impl Request {
             return Outcome::Unknown(error);
         }
         if let Err(error) = self.confirm_grant(call, &target).await {
-            return Outcome::Unknown(error.with_unknown_outcome());
+            // The script has succeeded, so even a refusal of `WAIT` must not look like its own.
+            return Outcome::Unknown(error.into_unknown_outcome());
         }
         in_flight.completed(connection.id);
         Outcome::Done(())
