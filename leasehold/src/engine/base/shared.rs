@@ -24,7 +24,11 @@ use crate::telemetry::{Telemetry, WakeCause};
 
 /// How long the client's runtime may take to run a task before it counts as blocked.
 const RUNTIME_TIMEOUT: Duration = Duration::from_millis(100);
-const RUNTIME_IS_BLOCKED: &str = "the runtime that created the client is blocked or not running";
+
+/// The source of an error that [`Shared::diagnose`] has explained. Calls can be nested.
+#[derive(Debug, thiserror::Error)]
+#[error(transparent)]
+struct Diagnosed(Error);
 
 /// The store and its surroundings. Tasks hold this instead of the `Engine`, so that they do not
 /// keep the client open.
@@ -203,7 +207,9 @@ impl Shared {
     pub(crate) fn diagnose(&self, error: Error) -> BoxFuture<'_, Error> {
         Box::pin(async move {
             let is_unexplained = match &error {
-                Error::Unavailable { message, .. } => !message.starts_with(RUNTIME_IS_BLOCKED),
+                Error::Unavailable { source, .. } => !source
+                    .as_ref()
+                    .is_some_and(|source| source.is::<Diagnosed>()),
                 Error::Timeout(_) => true,
                 _ => false,
             };
@@ -217,9 +223,11 @@ impl Shared {
                 return error;
             }
             Error::Unavailable {
-                message: format!("{RUNTIME_IS_BLOCKED} ({error})"),
+                message: format!(
+                    "the runtime that created the client is blocked or not running ({error})"
+                ),
                 outcome_unknown: error.outcome_is_unknown(),
-                source: Some(Arc::new(error)),
+                source: Some(Arc::new(Diagnosed(error))),
             }
         })
     }
