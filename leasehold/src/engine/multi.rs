@@ -61,7 +61,8 @@ impl Member<'_> {
     /// Returns `None` if this lock needs a request of its own.
     fn group_key(&self) -> Option<GroupKey> {
         let request = &self.request;
-        let is_simple = request.kind == Kind::Mutex && !request.fenced && request.owner.is_none();
+        let is_simple =
+            request.kind == Kind::Mutex && !request.settings.fenced && request.owner.is_none();
         is_simple.then(|| GroupKey {
             engine: Arc::as_ptr(self.engine).addr(),
             slot: self.engine.shared.store.slot(&request.name),

@@ -220,10 +220,10 @@ impl LockOptions {
             }
         }
         let mut request = AcquireRequest::new(kind, self.key()?, term);
-        request.min_hold = self.checked_min_hold(kind)?;
+        request.settings.min_hold = self.checked_min_hold(kind)?;
         // Readers get no token.
-        request.fenced = self.fenced && kind != Kind::Read;
-        request.token_ttl = self.checked_token_ttl()?;
+        request.settings.fenced = self.fenced && kind != Kind::Read;
+        request.settings.token_ttl = self.checked_token_ttl()?;
         request.polling = self.polling.clone();
         request.owner = self.owner.clone();
         if kind == Kind::Fair {

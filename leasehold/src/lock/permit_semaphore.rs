@@ -572,7 +572,7 @@ impl PermitSemaphore {
             )));
         }
         let mut request = self.options.request(Kind::Permits(permits))?;
-        request.size = size;
+        request.settings.size = size;
         engine::check_size(&self.options.engine, &request);
         Ok(self
             .options

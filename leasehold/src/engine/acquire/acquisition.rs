@@ -95,7 +95,7 @@ pub(crate) fn acquire<'a>(
 /// A reentrant acquisition shares the token of the first one, which may have none.
 fn require_token(call: &Call<'_>, grant: Option<Grant>) -> Result<Option<Grant>> {
     let lacks_token = |grant: &Grant| grant.hold.hold().token().is_none();
-    if call.request.fenced && grant.as_ref().is_some_and(lacks_token) {
+    if call.request.settings.fenced && grant.as_ref().is_some_and(lacks_token) {
         return Err(Error::config(format!(
             "the owner already holds lock {:?} without a fencing token; set `fenced` on its first \
              acquisition too",

@@ -69,14 +69,11 @@ impl<'a> Attempt<'a> {
         let register = |name| {
             let id = engine.new_hold_id(request.kind, name);
             let mut spec = HoldSpec::new(request.kind, name, id, request.term);
-            spec.fenced = request.fenced;
-            spec.token_ttl = request.token_ttl;
-            spec.size = request.size;
+            spec.settings = request.settings;
             spec.value = request.has_value.then(Arc::default);
             spec.records_intent = enqueue.is_some() && request.intent_ttl().is_some();
-            spec.min_hold = request.min_hold;
             // With a hold file, the local store would free the lock as soon as this process exits.
-            if request.kind.has_lease() && request.min_hold.is_none() {
+            if request.kind.has_lease() && request.settings.min_hold.is_none() {
                 spec.file = engine.shared.store.register_hold(&spec.id, request.term);
             }
             spec

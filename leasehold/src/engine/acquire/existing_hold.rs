@@ -122,12 +122,11 @@ pub(super) fn request_beside(owned: &OwnedHold, kind: Kind) -> AcquireRequest {
         LeaseTerm::Fixed(_) => LeaseTerm::Fixed(hold.remaining_ttl()),
         renewed @ LeaseTerm::Renewed { .. } => renewed,
     };
-    AcquireRequest {
-        owner: owned.owner().cloned(),
-        // A reader keeps this for a later upgrade.
-        token_ttl: hold.spec.token_ttl,
-        ..AcquireRequest::new(kind, hold.name().clone(), term)
-    }
+    let mut request = AcquireRequest::new(kind, hold.name().clone(), term);
+    request.owner = owned.owner().cloned();
+    // A reader keeps this for a later upgrade.
+    request.settings.token_ttl = hold.spec.settings.token_ttl;
+    request
 }
 
 /// Acquires a read hold under the write hold `writer`, and then releases this reference to it.

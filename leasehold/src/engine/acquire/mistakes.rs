@@ -70,7 +70,7 @@ fn check_nested_permits(engine: &Engine, request: &AcquireRequest, held: &[Kind]
 
 /// Warns if the request's size differs from the stored total.
 pub(crate) fn check_size(engine: &Engine, request: &AcquireRequest) {
-    let Some(size) = request.size.map(u64::from) else {
+    let Some(size) = request.settings.size.map(u64::from) else {
         return;
     };
     compare_total(engine, request, "size_mismatch", size, |size, total| {
@@ -100,7 +100,7 @@ fn compare_total(
         return;
     }
     let (shared, name) = (Arc::clone(&engine.shared), request.name.clone());
-    let keys = Keys::sized(name.clone(), request.size);
+    let keys = Keys::sized(name.clone(), request.settings.size);
     let options = RequestOptions::new(shared.call_deadline());
     let response = shared.store.submit(Inspect { keys, hold: None }, options);
     engine.shared.reaper.spawn(async move {

@@ -26,7 +26,7 @@ pub(crate) fn warn_of_shared_key(engine: &Engine, request: &AcquireRequest) {
         Kind::Fair => "queue",
         Kind::Read | Kind::Write => "records of readers and waiting writers",
         Kind::Permits(_) => "acquired permits",
-        Kind::Mutex | Kind::Plain if request.fenced => "fencing token counter",
+        Kind::Mutex | Kind::Plain if request.settings.fenced => "fencing token counter",
         Kind::Mutex | Kind::Plain | Kind::Semaphore(_) | Kind::Latch => return,
     };
     warn_of_alias(engine, &request.name, record);

@@ -31,7 +31,7 @@ pub(crate) async fn try_upgrade(
         return Ok(None);
     }
     let mut request = request_beside(reader, Kind::Write);
-    request.fenced = fenced;
+    request.settings.fenced = fenced;
     request.upgrades = Some(hold.id().clone());
     let result = acquire(engine, &request, WaitLimit::NO_WAIT)
         .await

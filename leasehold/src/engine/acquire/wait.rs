@@ -67,7 +67,7 @@ impl<'a> Wait<'a> {
                 kind: request.kind,
                 name: self.blocked_on.clone(),
                 polling: request.polling.clone().map(Box::new),
-                size: request.size,
+                size: request.settings.size,
                 records_intent: request.intent_ttl().is_some(),
             };
             call.engine.wait_queues.join(key, now)

@@ -58,8 +58,9 @@ pub(crate) fn acquire(
         count,
         ttl,
         token_key: spec
+            .settings
             .fenced
-            .then(|| TokenKey::new(&spec.name, spec.token_ttl)),
+            .then(|| TokenKey::new(&spec.name, spec.settings.token_ttl)),
     };
     match spec.kind {
         Kind::Mutex => acquire_mutex(store, spec, exclusive(name, hold), options),
@@ -78,7 +79,7 @@ pub(crate) fn acquire(
         }
         Kind::Write => acquire_write(store, exclusive(name, hold), args, options),
         Kind::Permits(_) => {
-            let keys = permit::Keys::sized(name, spec.size);
+            let keys = permit::Keys::sized(name, spec.settings.size);
             store.submit(permit::Acquire { keys, hold, ttl }, options)
         }
         Kind::Semaphore(permits) => {

@@ -1,10 +1,10 @@
 //! What a caller wants to acquire, and how long it will wait.
 
-use std::num::NonZeroU64;
 use std::time::Duration;
 
 use super::kind::Kind;
-use crate::model::{Backoff, HoldId, LeaseTerm, Name, Owner, Timestamp, Ttl, WaiterTtl};
+use super::spec::HoldSettings;
+use crate::model::{Backoff, HoldId, LeaseTerm, Name, Owner, Timestamp, WaiterTtl};
 use crate::store::Clock;
 
 /// The default time that a request gets for its reply, even if the caller's wait ends earlier.
@@ -19,19 +19,12 @@ pub(crate) struct AcquireRequest {
     pub(crate) kind: Kind,
     pub(crate) name: Name,
     pub(crate) term: LeaseTerm,
-    /// How long the lock stays busy after the grant, even if it is released earlier.
-    pub(crate) min_hold: Option<Ttl>,
-    /// Whether the store must issue a fencing token.
-    pub(crate) fenced: bool,
-    /// The TTL of the fencing token counter, if it expires.
-    pub(crate) token_ttl: Option<Ttl>,
+    pub(crate) settings: HoldSettings,
     /// The delays of a waiter that polls instead of subscribing.
     pub(crate) polling: Option<Backoff>,
     /// For a fair lock, how long the waiter's queue entry outlives its last heartbeat. For a writer
     /// with preference, how long its intent outlives its last request.
     pub(crate) waiter_ttl: Option<WaiterTtl>,
-    /// For a permit semaphore, the total with which to create it if it is missing.
-    pub(crate) size: Option<NonZeroU64>,
     /// For a mutex, whether to read its value and record its holder.
     pub(crate) has_value: bool,
     /// Makes the lock reentrant for this owner.
@@ -50,12 +43,9 @@ impl AcquireRequest {
             kind,
             name,
             term,
-            min_hold: None,
-            fenced: false,
-            token_ttl: None,
+            settings: HoldSettings::default(),
             polling: None,
             waiter_ttl: None,
-            size: None,
             has_value: false,
             owner: None,
             extra_locks: vec![],

@@ -8,6 +8,19 @@ use super::value_state::ValueState;
 use crate::model::{HoldId, LeaseTerm, Name, Timestamp, Ttl};
 use crate::store::{HoldFile, InFlight, RequestOptions};
 
+/// The optional settings that pass unchanged from an acquisition to its holds.
+#[derive(Clone, Copy, Default, PartialEq, Eq, Debug)]
+pub(crate) struct HoldSettings {
+    /// How long the lock stays busy after the grant, even if it is released earlier.
+    pub(crate) min_hold: Option<Ttl>,
+    /// Whether the store must issue a fencing token.
+    pub(crate) fenced: bool,
+    /// The TTL of the fencing token counter, if it expires.
+    pub(crate) token_ttl: Option<Ttl>,
+    /// For a permit semaphore, the total with which to create it if it is missing.
+    pub(crate) size: Option<NonZeroU64>,
+}
+
 /// Everything that is needed to acquire, renew or release one hold.
 #[derive(Clone)]
 pub(crate) struct HoldSpec {
@@ -15,12 +28,9 @@ pub(crate) struct HoldSpec {
     pub(crate) name: Name,
     pub(crate) id: HoldId,
     pub(crate) term: LeaseTerm,
-    pub(crate) min_hold: Option<Ttl>,
+    pub(crate) settings: HoldSettings,
     /// The end of `min_hold`. It is set when the caller gets the hold, so a rollback ignores it.
     pub(super) min_hold_end: OnceLock<Timestamp>,
-    pub(crate) fenced: bool,
-    pub(crate) token_ttl: Option<Ttl>,
-    pub(crate) size: Option<NonZeroU64>,
     /// The store may have a writer's intent under this ID, which a rollback must remove.
     pub(crate) records_intent: bool,
     /// Exists for a mutex with a value.
@@ -37,11 +47,8 @@ impl HoldSpec {
             name: name.clone(),
             id,
             term,
-            min_hold: None,
+            settings: HoldSettings::default(),
             min_hold_end: OnceLock::new(),
-            fenced: false,
-            token_ttl: None,
-            size: None,
             records_intent: false,
             value: None,
             in_flight: Arc::default(),
@@ -52,12 +59,14 @@ impl HoldSpec {
     /// Returns the TTL that the first acquire sets. It covers `min_hold`, in case of a crash.
     pub(crate) fn initial_ttl(&self) -> Ttl {
         let ttl = self.term.ttl();
-        self.min_hold.map_or(ttl, |min_hold| ttl.max(min_hold))
+        self.settings
+            .min_hold
+            .map_or(ttl, |min_hold| ttl.max(min_hold))
     }
 
     /// Makes a release within `min_hold` of `now` keep the lock busy until then.
     pub(crate) fn start_min_hold(&self, now: Timestamp) {
-        if let Some(min_hold) = self.min_hold {
+        if let Some(min_hold) = self.settings.min_hold {
             let _ = self.min_hold_end.set(now.after(min_hold.as_duration()));
         }
     }

@@ -291,7 +291,7 @@ impl Node {
         token: Token,
         deadline: Timestamp,
     ) -> impl Future<Output = Result<()>> + Send + use<> {
-        let counter = TokenKey::new(&self.request.name, self.request.token_ttl);
+        let counter = TokenKey::new(&self.request.name, self.request.settings.token_ttl);
         let op = Raise { counter, token };
         let store = &self.engine.shared.store;
         let response = store.submit(op, RequestOptions::new(deadline));
