@@ -94,17 +94,16 @@ async fn a_loss_is_pushed_while_the_runtime_is_blocked() {
 }
 
 #[tokio::test]
-async fn a_loss_is_pushed_to_a_blocked_runtime_without_a_second_connection() {
+async fn a_renewal_detects_a_loss_for_a_blocked_runtime_without_a_second_connection() {
     let (server, app) = (Server::start().await, App::start());
     let proxy = Proxy::start(server.port()).await;
-    let guard = lock(&app, Client::builder(), proxy.url(), LONG).await;
+    let guard = lock(&app, Client::builder(), proxy.url(), TTL).await;
     proxy.set_upstream(0);
-    // After this, the first client has tracked its key, and waits for no reply.
-    let short = lock(&app, Client::builder().prefix("other:"), server.url(), TTL).await;
-    assert_outlasts_ttl(&short.lease()).await;
+    assert_outlasts_ttl(&guard.lease()).await;
     let _blocked = app.block().await;
     server.query::<()>(&["DEL", "x"]).await;
     step("the loss", guard.lost()).await;
+    assert_ne!(guard.lease().loss(), Some(leasehold::Loss::Expired));
 }
 
 #[tokio::test]

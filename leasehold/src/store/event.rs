@@ -1,7 +1,5 @@
 //! The events that a store reports without a request.
 
-use tokio::sync::watch;
-
 /// A notification, or a change in the state of a subscription or connection.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Event<'a> {
@@ -24,10 +22,4 @@ pub(crate) enum Event<'a> {
 /// Receives a store's events. The store calls it from its own tasks, so it must not block.
 pub(crate) trait EventHandler: Send + Sync + 'static {
     fn on_event(&self, event: Event<'_>);
-
-    /// Returns whether holds depend on invalidations, which must then arrive even while the
-    /// client's runtime is blocked.
-    fn has_tracked_holds(&self) -> watch::Receiver<bool> {
-        watch::channel(false).1
-    }
 }

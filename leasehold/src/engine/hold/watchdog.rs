@@ -127,8 +127,6 @@ impl Watchdog {
         loop {
             let alarm = self.set_alarm(&mut record_refresh);
             let (invalidations, has_changes) = (&subscriptions.invalidations, rounds.has_changes());
-            let is_tracking = self.schedule.lock().all_tracked().next().is_some();
-            invalidations.are_needed.send_replace(is_tracking);
             let invalidated = async {
                 clock.sleep_until(next_check).await;
                 if has_changes {
@@ -172,7 +170,6 @@ impl Watchdog {
                 checks.spawn(Arc::clone(&self).check(kind, batch));
             }
         }
-        subscriptions.invalidations.are_needed.send_replace(false);
     }
 
     /// Starts to refresh the client record if that is due. Returns when the task must wake up.

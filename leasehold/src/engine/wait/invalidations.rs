@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use tokio::sync::{Notify, watch};
+use tokio::sync::Notify;
 
 use crate::model::{Name, Timestamp};
 use crate::sync::Mutex;
@@ -15,8 +15,6 @@ const PAUSE_PER_HOLD: Duration = Duration::from_millis(1);
 pub(crate) struct Invalidations {
     pending: Mutex<Option<Invalidated>>,
     added: Notify,
-    /// Whether the watchdog had a tracked hold when it last ran.
-    pub(crate) are_needed: watch::Sender<bool>,
 }
 
 #[derive(Debug)]

@@ -251,10 +251,6 @@ impl EventHandler for Subscriptions {
             Event::InvalidatedAll => self.invalidations.add_all(),
         }
     }
-
-    fn has_tracked_holds(&self) -> watch::Receiver<bool> {
-        self.invalidations.are_needed.subscribe()
-    }
 }
 
 /// One waiter's subscription to one channel. Dropping the last one unsubscribes from the store.

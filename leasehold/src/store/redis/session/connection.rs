@@ -9,7 +9,6 @@ use crate::model::Timestamp;
 use crate::store::Clock;
 use crate::store::redis::connect::capabilities::Capabilities;
 use crate::store::redis::error;
-use crate::store::redis::io::driver::Standby;
 use crate::store::redis::io::handle::{Handle, PendingReply};
 use crate::store::redis::io::lanes::Priority;
 use crate::store::redis::io::queue::Reply;
@@ -66,11 +65,6 @@ impl Connection {
     /// Closes the connection. Pending requests fail, and the node's supervisor reconnects.
     pub(crate) fn close(&self) {
         self.handle.driver.stop();
-    }
-
-    /// Makes the current runtime take over the I/O if the client's runtime is blocked.
-    pub(crate) fn stand_by(&self) -> Option<Standby> {
-        self.handle.driver.stand_by()
     }
 
     /// Sends commands and waits for the reply to the last one, which may be a server error.

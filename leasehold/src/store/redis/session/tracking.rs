@@ -73,10 +73,6 @@ impl Tracking {
         Self { state, reply }
     }
 
-    pub(crate) fn is_supported(&self) -> bool {
-        *self.state.lock() != State::Unsupported
-    }
-
     /// Queues the commands that track `keys`, unless the server has rejected tracking.
     ///
     /// The renewal connection needs no report of its own writes, because each of its requests

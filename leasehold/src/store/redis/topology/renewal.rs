@@ -20,7 +20,7 @@ use crate::store::redis::session::connection::Connection;
 use crate::store::redis::session::master;
 use crate::store::redis::session::state::{ActiveSession, Session, SessionContext};
 use crate::store::redis::slots::hash_tag;
-use crate::store::{Clock, Event, EventHandler};
+use crate::store::{Clock, Event};
 use crate::sync::Mutex;
 use crate::telemetry::log;
 
@@ -64,10 +64,9 @@ impl RenewalConnection {
         self.used.notified().await;
         let mut failures = 0;
         loop {
-            let active = tokio::select! {
-                active = self.open_with_retries(&main, failures, &server, &context) => active,
-                never = read_pushes(&main, &*context.events) => match never {},
-            };
+            let active = self
+                .open_with_retries(&main, failures, &server, &context)
+                .await;
             let Some(active) = active else { return };
             *self.session.lock() = Some(Arc::clone(&active.session));
             // The connection that carries the checks must be the one that tracks the keys.
@@ -196,17 +195,4 @@ async fn send(connection: &Connection, command: &Commands) -> Result<Value> {
     connection
         .send(command, Priority::Urgent, Timestamp::NEVER)
         .await
-}
-
-/// Stands by on `main` while it tracks holds, so that a blocked runtime does not hide their loss.
-async fn read_pushes(main: &Session, events: &dyn EventHandler) -> Infallible {
-    let mut has_holds = events.has_tracked_holds();
-    while main.tracking.is_supported() {
-        let is_needed = *has_holds.borrow_and_update();
-        let _standby = is_needed.then(|| main.connection.stand_by());
-        if has_holds.changed().await.is_err() {
-            break;
-        }
-    }
-    std::future::pending().await
 }
