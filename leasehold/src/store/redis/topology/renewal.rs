@@ -39,6 +39,24 @@ pub(crate) struct RenewalConnection {
     used: Notify,
 }
 
+/// The states of [`RenewalConnection::maintain`].
+///
+/// ```text
+/// Idle ──► Opening ──► Proved
+///  ▲          │ failed   │ closed
+///  └─── BackingOff ◄─────┘
+/// ```
+enum Phase {
+    /// Waits for a request that would use the connection.
+    Idle,
+    /// Connects, and compares its server with that of the main connection.
+    Opening,
+    /// Carries requests until it is closed.
+    Proved(ActiveSession),
+    /// Waits before the next attempt, unless a renewal on the main connection becomes overdue.
+    BackingOff,
+}
+
 impl RenewalConnection {
     /// Returns the session for a request on `key`, or else starts to open one.
     pub(crate) fn session(&self, key: &str) -> Option<Arc<Session>> {
@@ -61,69 +79,54 @@ impl RenewalConnection {
         server: Arc<Endpoint>,
         context: SessionContext,
     ) {
-        self.used.notified().await;
-        let mut failures = 0;
+        let mut phase = Phase::Idle;
+        let mut retries = 0;
+        let mut has_warned = false;
         loop {
-            let active = self
-                .open_with_retries(&main, failures, &server, &context)
-                .await;
-            let Some(active) = active else { return };
-            *self.session.lock() = Some(Arc::clone(&active.session));
-            // The connection that carries the checks must be the one that tracks the keys.
-            context.events.on_event(Event::InvalidatedAll);
-            tokio::select! {
-                () = active.session.connection.closed() => failures = 1,
-                never = self.keep_alive(&main.connection) => match never {},
-            }
-            // A renewal from before the proof says nothing about `main` now.
-            main.became_overdue.notified().now_or_never();
-            context.events.on_event(Event::InvalidatedAll);
+            phase = match phase {
+                Phase::Idle => {
+                    self.used.notified().await;
+                    Phase::Opening
+                }
+                Phase::Opening if !main.connection.is_open() => return,
+                Phase::Opening => match self.open(&main, &server, &context).await {
+                    Ok(active) => Phase::Proved(active),
+                    Err(error) => {
+                        log_fallback(&server, &error, &mut has_warned);
+                        Phase::BackingOff
+                    }
+                },
+                Phase::Proved(active) => {
+                    self.serve(&active.session, &main, &context).await;
+                    retries = 0;
+                    has_warned = false;
+                    Phase::BackingOff
+                }
+                Phase::BackingOff => {
+                    tokio::select! {
+                        () = Clock::Boot.sleep(RETRY.delay(retries)) => {}
+                        // The next proof finds out whether `main` must be replaced.
+                        () = main.became_overdue.notified() => {}
+                    }
+                    retries = retries.saturating_add(1);
+                    Phase::Idle
+                }
+            };
         }
     }
 
-    /// Returns `None` once `main` is closed.
-    async fn open_with_retries(
-        &self,
-        main: &Session,
-        mut failures: u32,
-        server: &Endpoint,
-        context: &SessionContext,
-    ) -> Option<ActiveSession> {
-        let mut has_warned = false;
-        loop {
-            if failures > 0 {
-                tokio::select! {
-                    () = Clock::Boot.sleep(RETRY.delay(failures - 1)) => {}
-                    // The next proof finds out whether `main` must be replaced.
-                    () = main.became_overdue.notified() => {}
-                }
-                self.used.notified().await;
-            }
-            if !main.connection.is_open() {
-                return None;
-            }
-            match self.open(main, server, context).await {
-                Ok(active) => return Some(active),
-                Err(error) if !has_warned && !error.is_retryable() => {
-                    has_warned = true;
-                    log!(
-                        warn,
-                        renewal_fallback,
-                        "renewing on the main connection",
-                        server,
-                        error
-                    );
-                }
-                Err(error) => log!(
-                    debug,
-                    renewal_fallback,
-                    "renewing on the main connection",
-                    server,
-                    error
-                ),
-            }
-            failures = failures.saturating_add(1);
+    /// Offers `session` to requests until its connection is closed.
+    async fn serve(&self, session: &Arc<Session>, main: &Session, context: &SessionContext) {
+        *self.session.lock() = Some(Arc::clone(session));
+        // The connection that carries the checks must be the one that tracks the keys.
+        context.events.on_event(Event::InvalidatedAll);
+        tokio::select! {
+            () = session.connection.closed() => {}
+            never = self.keep_alive(&main.connection) => match never {},
         }
+        // A renewal from before the proof says nothing about `main` now.
+        main.became_overdue.notified().now_or_never();
+        context.events.on_event(Event::InvalidatedAll);
     }
 
     /// Connects, and proves that `main` reaches the same server: one address can lead to two.
@@ -195,4 +198,26 @@ async fn send(connection: &Connection, command: &Commands) -> Result<Value> {
     connection
         .send(command, Priority::Urgent, Timestamp::NEVER)
         .await
+}
+
+/// Warns of the first failure that will not pass by itself.
+fn log_fallback(server: &Endpoint, error: &Error, has_warned: &mut bool) {
+    if error.is_retryable() || *has_warned {
+        log!(
+            debug,
+            renewal_fallback,
+            "renewing on the main connection",
+            server,
+            error
+        );
+    } else {
+        *has_warned = true;
+        log!(
+            warn,
+            renewal_fallback,
+            "renewing on the main connection",
+            server,
+            error
+        );
+    }
 }
