@@ -58,8 +58,6 @@ pub(super) struct Codec {
     partial: Reply,
     /// The replies that the task has yet to deliver.
     pub(super) complete: Vec<(Option<Ticket>, Reply)>,
-    /// The number of answered requests that the task still counts as in flight.
-    pub(super) answered: usize,
     merger: Merger,
     pushes: Pushes,
 }
@@ -69,6 +67,7 @@ pub(super) struct Codec {
 struct Run {
     requests: usize,
     commands: usize,
+    bytes: usize,
 }
 
 impl Codec {
@@ -101,8 +100,17 @@ impl Codec {
                 commands = merged.count();
             }
             output.extend_from_slice(encoded);
-            self.runs.push_back(Run { requests, commands });
+            self.runs.push_back(Run {
+                requests,
+                commands,
+                bytes: encoded.len(),
+            });
         }
+    }
+
+    /// Returns the number of bytes of the oldest request that lacks a reply.
+    pub(super) fn oldest_size(&self) -> Option<usize> {
+        self.runs.front().map(|run| run.bytes)
     }
 
     pub(super) fn receive(&mut self, value: Value) -> io::Result<()> {
@@ -146,7 +154,6 @@ impl Codec {
         if let Some(ticket) = self.tickets.pop_front() {
             self.complete.push((ticket, reply));
         }
-        self.answered += 1;
     }
 }
 

@@ -13,6 +13,8 @@ use crate::op::Merge;
 use crate::store::redis::resp::{Commands, Value};
 use crate::sync::Mutex;
 
+/// Further requests wait in the client, where renewals can pass them and callers can cancel them.
+pub(super) const MAX_IN_FLIGHT: usize = 128;
 /// After a backlog of more requests than this, an idle queue frees its memory.
 const MAX_IDLE_SLOTS: usize = 1024;
 
@@ -48,6 +50,8 @@ pub(super) struct Request {
 /// What the task could write now.
 pub(super) struct Ready {
     pub(super) requests: usize,
+    /// The number of earlier requests that lack a reply.
+    pub(super) in_flight: usize,
     /// One of them is a hand-off, whose acquire is not queued yet.
     pub(super) lacks_acquire: bool,
 }
@@ -167,32 +171,33 @@ impl Queue {
 
 /// The task's side.
 impl Queue {
-    /// Describes what [`Queue::take`] would find. The next request wakes the task.
-    pub(super) fn ready(&self, room: usize, context: &Context<'_>) -> Ready {
+    /// Describes what [`Queue::take`] would find. Wakes the task when that grows.
+    pub(super) fn ready(&self, context: &Context<'_>) -> Ready {
         let mut state = self.0.lock();
         register(&mut state.task, context);
         Ready {
-            requests: state.lanes.ready(room),
+            requests: state.lanes.ready(state.room()),
+            in_flight: state.in_flight,
             lacks_acquire: state.lacks_acquire,
         }
     }
 
-    /// Moves the urgent requests to `batch`, and then others until it has `room` of them. They can
-    /// no longer be canceled.
-    pub(super) fn take(&self, room: usize, batch: &mut Vec<Request>) {
-        let mut state = self.0.lock();
+    /// Moves the urgent requests to `batch`, and as many others as may be in flight. They can no
+    /// longer be canceled.
+    pub(super) fn take(&self, batch: &mut Vec<Request>) {
+        let state = &mut *self.0.lock();
         state.lacks_acquire = false;
-        while let Some(request) = state.lanes.pop(room.saturating_sub(batch.len())) {
+        while let Some(request) = state.lanes.pop(state.room()) {
             state.in_flight += 1;
             batch.push(request);
         }
     }
 
-    /// Stores the next replies, and adds the callers to wake to `callers`.
+    /// Stores the next replies, and adds the tasks to wake to `wakers`.
     pub(super) fn deliver(
         &self,
         replies: impl Iterator<Item = (Option<Ticket>, Reply)>,
-        callers: &mut Vec<Waker>,
+        wakers: &mut Vec<Waker>,
     ) {
         let mut state = self.0.lock();
         for (ticket, reply) in replies {
@@ -200,9 +205,13 @@ impl Queue {
             state.overdue = state.overdue.saturating_sub(1);
             let Some(ticket) = ticket else { continue };
             match std::mem::replace(&mut state.slots[ticket], Slot::Replied(reply)) {
-                Slot::Waiting { caller, .. } => callers.extend(caller),
+                Slot::Waiting { caller, .. } => wakers.extend(caller),
                 Slot::Replied(_) | Slot::Abandoned => drop(state.free(ticket)),
             }
+        }
+        // The replies may have made room for a backlog.
+        if state.lanes.ready(state.room()) > 0 {
+            wakers.extend(state.task.take());
         }
     }
 
@@ -224,6 +233,10 @@ impl Queue {
 }
 
 impl State {
+    fn room(&self) -> usize {
+        MAX_IN_FLIGHT.saturating_sub(self.in_flight)
+    }
+
     fn free(&mut self, ticket: Ticket) -> Slot {
         let slot = self.slots.remove(ticket);
         if self.slots.is_empty() && self.slots.capacity() > MAX_IDLE_SLOTS {

@@ -5,7 +5,6 @@
 //! the connection has concurrent callers, the task lets them run until the batch is full or stops
 //! growing. A lone request is written at once.
 
-use std::collections::VecDeque;
 use std::convert::Infallible;
 use std::future::poll_fn;
 use std::io;
@@ -22,7 +21,6 @@ use tokio::task::yield_now;
 use super::codec::{Codec, Pushes};
 use super::queue::{Queue, Request};
 use super::silence::Monitor;
-use super::window::{Window, Write};
 use crate::model::Timestamp;
 use crate::store::Clock;
 use crate::store::redis::resp::Decoder;
@@ -44,22 +42,12 @@ impl<T: AsyncRead + AsyncWrite + Unpin + Send> Stream for T {}
 pub(super) struct Task {
     stream: Box<dyn Stream>,
     queue: Arc<Queue>,
-    window: Window,
-    /// The batches that lack a reply, oldest first.
-    batches: VecDeque<Batch>,
     taken: Vec<Request>,
     silence: Monitor,
     unwritten: BytesMut,
     decoder: Decoder,
     codec: Codec,
-    callers: Vec<Waker>,
-}
-
-struct Batch {
-    requests: usize,
-    /// The size of the largest request.
-    largest: usize,
-    write: Write,
+    wakers: Vec<Waker>,
 }
 
 impl Task {
@@ -72,14 +60,12 @@ impl Task {
         Self {
             stream,
             queue,
-            window: Window::new(),
-            batches: VecDeque::new(),
             taken: vec![],
             silence,
             unwritten: BytesMut::new(),
             decoder: Decoder::default(),
             codec: Codec::new(pushes),
-            callers: vec![],
+            wakers: vec![],
         }
     }
 
@@ -89,28 +75,26 @@ impl Task {
     }
 
     async fn serve(&mut self) -> io::Result<Infallible> {
-        let (mut before, mut last_write) = (0, 0);
+        // The number of requests that were ready before the task last yielded.
+        let mut seen = 0;
+        let mut last_write = 0;
         loop {
-            let room = self.window.room();
-            let ready = with_context(|context| self.queue.ready(room, context)).await;
-            let has_other_callers = last_write > 1 || !self.batches.is_empty();
+            let ready = with_context(|context| self.queue.ready(context)).await;
+            let has_other_callers = last_write > 1 || ready.in_flight > 0;
             let may_grow = has_other_callers || ready.lacks_acquire;
-            if may_grow && (before + 1..MAX_BATCH).contains(&ready.requests) {
-                before = ready.requests;
+            if may_grow && seen < ready.requests && ready.requests < MAX_BATCH {
+                seen = ready.requests;
                 // Resumes at the next submission, or after the other ready tasks have run.
                 yield_now().await;
                 continue;
             }
-            before = 0;
+            seen = 0;
             if ready.requests > 0 {
                 last_write = self.take_requests();
             }
-            let is_full = self.window.room() == 0;
             with_context(|context| self.transfer(context)).await?;
-            // Requests that had no room do not wake this task again.
-            if !is_full || self.window.room() == 0 {
-                pending!();
-            }
+            // The queue, the stream and the timer now have this task's waker.
+            pending!();
         }
     }
 
@@ -118,19 +102,10 @@ impl Task {
     /// A hand-off and its acquire count as one.
     fn take_requests(&mut self) -> usize {
         let now = Clock::Boot.now();
-        self.window.advance(now);
-        self.queue.take(self.window.room(), &mut self.taken);
+        self.queue.take(&mut self.taken);
         let count = self.taken.len();
-        let write = self.window.write(count, now);
-        self.window.on_sent(count);
-        let was_idle = self.batches.is_empty();
+        let was_idle = self.codec.oldest_size().is_none();
         for batch in self.taken.chunks(MAX_BATCH) {
-            let sizes = batch.iter().map(|request| request.bytes.len());
-            self.batches.push_back(Batch {
-                requests: batch.len(),
-                largest: sizes.max().unwrap_or(0),
-                write,
-            });
             self.codec.encode(batch, now, &mut self.unwritten);
         }
         if was_idle {
@@ -141,9 +116,9 @@ impl Task {
     }
 
     /// Returns when the server should have the next request that it must answer, if there is one.
-    /// Later batches do not count, so they cannot hide a dead connection.
+    /// Later requests do not count, so they cannot hide a dead connection.
     fn end_of_upload(&self, now: Timestamp) -> Option<Timestamp> {
-        let bytes = self.batches.front()?.largest;
+        let bytes = self.codec.oldest_size()?;
         let millis = if bytes > LARGE {
             bytes / MIN_UPLOAD_RATE
         } else {
@@ -181,21 +156,10 @@ impl Task {
 
     /// Handles new bytes, which need not complete a reply.
     fn on_received(&mut self) {
-        let now = Clock::Boot.now();
-        self.window.advance(now);
-        while let Some(&Batch {
-            requests, write, ..
-        }) = self.batches.front()
-            && requests <= self.codec.answered
-        {
-            self.batches.pop_front();
-            self.codec.answered -= requests;
-            self.window.on_replies(requests, write, now);
-        }
-        self.silence.restart(self.end_of_upload(now));
+        self.silence.restart(self.end_of_upload(Clock::Boot.now()));
         let replies = self.codec.complete.drain(..);
-        self.queue.deliver(replies, &mut self.callers);
-        self.callers.drain(..).for_each(Waker::wake);
+        self.queue.deliver(replies, &mut self.wakers);
+        self.wakers.drain(..).for_each(Waker::wake);
     }
 }
 
