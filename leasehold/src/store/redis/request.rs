@@ -13,12 +13,12 @@ use tokio::sync::OwnedSemaphorePermit;
 
 use super::connect::capabilities::Capabilities;
 use super::error::{self, ErrorClass, Redirect};
+use super::io::codec::Reply;
 use super::io::handle::PendingReply;
 use super::io::lanes::Priority;
-use super::io::merge::{self, MergeKey};
-use super::io::queue::Reply;
+use super::io::merge::{self, Mergeable};
 use super::pubsub_mode::PubSubMode;
-use super::resp::{Commands, ServerError, Value};
+use super::resp::{Commands, Extent, ServerError, Value};
 use super::script;
 use super::script::ScriptMode;
 use super::session::master;
@@ -85,7 +85,7 @@ fn submit_to<O: Operation>(
 trait Call: Send + Sync {
     fn script(&self) -> Script;
     fn keys(&self) -> KeyList<'_>;
-    fn encode(&self, scripts: ScriptMode, mode: PubSubMode, commands: &mut Commands);
+    fn encode(&self, scripts: ScriptMode, mode: PubSubMode, commands: &mut Commands) -> Extent;
     fn native(&self) -> Option<Native<'_>>;
     fn merge(&self, is_hand_off: bool) -> Option<Merge>;
     /// Parses and keeps the script's reply, and returns the checks that it needs.
@@ -106,8 +106,8 @@ impl<O: Operation> Call for TypedCall<O> {
         self.op.keys()
     }
 
-    fn encode(&self, scripts: ScriptMode, mode: PubSubMode, commands: &mut Commands) {
-        script::call(&self.op, scripts, mode, commands);
+    fn encode(&self, scripts: ScriptMode, mode: PubSubMode, commands: &mut Commands) -> Extent {
+        script::call(&self.op, scripts, mode, commands)
     }
 
     fn native(&self) -> Option<Native<'_>> {
@@ -344,10 +344,16 @@ impl Request {
             let reply = if is_native {
                 handle.submit(commands, priority)
             } else {
-                self.encode_script(call, &target, commands);
-                let merge = merge.map(|script| MergeKey {
-                    script,
-                    slot: self.topology.slot(call.keys()[0]),
+                let args = self.encode_script(call, &target, commands);
+                let merge = merge.map(|script| {
+                    let keys = call.keys();
+                    Mergeable {
+                        script,
+                        slot: self.topology.slot(keys[0]),
+                        lock: Extent::of(&keys[..1]),
+                        keys: Extent::of(&keys),
+                        args,
+                    }
                 });
                 handle.submit_mergeable(commands, priority, merge)
             };
@@ -381,7 +387,8 @@ impl Request {
         commands.count() > 0
     }
 
-    fn encode_script(&self, call: &dyn Call, target: &Target, commands: &mut Commands) {
+    /// Adds the script call, and returns the size of its arguments.
+    fn encode_script(&self, call: &dyn Call, target: &Target, commands: &mut Commands) -> Extent {
         let scripts = match self.form {
             Form::First | Form::Script => {
                 target.session.load_once(call.script());
@@ -396,7 +403,7 @@ impl Request {
         if target.is_asking {
             commands.cmd(&["ASKING"]);
         }
-        call.encode(scripts, self.topology.pubsub_mode(), commands);
+        call.encode(scripts, self.topology.pubsub_mode(), commands)
     }
 
     /// Returns the merged script in which the request may run, if it has suitable neighbors.

@@ -4,7 +4,7 @@ use std::sync::OnceLock;
 
 use super::error::{self, ErrorClass};
 use super::pubsub_mode::PubSubMode;
-use super::resp::{Commands, ServerError, Value, cmd};
+use super::resp::{Commands, Extent, ServerError, Value, cmd};
 use crate::error::{Error, Refusal, Result};
 use crate::op::{Args, MERGED_SCRIPTS, Operation, Raw, SCRIPTS, Script, check};
 
@@ -55,18 +55,16 @@ pub(crate) fn source(script: Script) -> Source<'static> {
     }
 }
 
-/// Adds the call for an operation, whose script publishes as `kind` requires.
+/// Adds the call for an operation, whose script publishes as `kind` requires. Returns the size of
+/// the arguments that follow its keys.
 pub(crate) fn call<O: Operation>(
     op: &O,
     mode: ScriptMode,
     kind: PubSubMode,
     commands: &mut Commands,
-) {
+) -> Extent {
     source(O::SCRIPT).call(mode, &op.keys(), commands);
-    let mut add = |arg: &[u8]| {
-        commands.arg(arg);
-    };
-    op.args(&mut Args::new(kind.publish(), &mut add));
+    commands.args_from(|write| op.args(&mut Args::new(kind.publish(), write)))
 }
 
 /// Classifies the error of a call. Many servers do not say which permission is missing, so this

@@ -8,12 +8,54 @@ use bytes::BytesMut;
 use smallvec::{SmallVec, smallvec};
 use tokio::sync::mpsc;
 
-use super::merge::{Entry, MergeKey, Merger};
-use super::queue::{Reply, Request, Ticket};
+use super::merge::{Entry, Mergeable, Merger};
+use super::queue::{self, Queued, Ticket};
 use crate::model::Timestamp;
 use crate::store::redis::reply::string;
-use crate::store::redis::resp::{Value, Words};
+use crate::store::redis::resp::Value;
 use crate::store::{Event, EventHandler};
+
+pub(super) type Queue = queue::Queue<Request, Reply>;
+
+/// Commands that no other request may separate.
+pub(super) struct Request {
+    pub(super) bytes: Box<[u8]>,
+    pub(super) commands: usize,
+    pub(super) merge: Option<Mergeable>,
+}
+
+impl Request {
+    pub(super) fn is_hand_off(&self) -> bool {
+        self.merge.as_ref().is_some_and(Mergeable::is_hand_off)
+    }
+
+    fn entry(&self) -> Option<Entry<'_>> {
+        Some(Entry {
+            call: self.merge.as_ref()?,
+            encoded: &self.bytes,
+        })
+    }
+
+    fn merges_with(&self, next: &Self) -> bool {
+        let entries = self.entry().zip(next.entry());
+        entries.is_some_and(|(entry, next)| entry.merges_with(next))
+    }
+}
+
+/// The reply to one request.
+#[derive(Default)]
+pub(crate) struct Reply {
+    /// One for each command.
+    pub(crate) values: SmallVec<[Value; 2]>,
+    /// The value comes from a merged script.
+    pub(crate) is_merged: bool,
+}
+
+impl Reply {
+    pub(crate) fn into_last(mut self) -> Value {
+        self.values.pop().unwrap_or_default()
+    }
+}
 
 /// Where the items of each push go. The channel is closed with the connection.
 #[derive(Default)]
@@ -79,29 +121,31 @@ impl Codec {
     }
 
     /// Adds the commands of `batch` to `output`.
-    pub(super) fn encode(&mut self, batch: &[Request], now: Timestamp, output: &mut BytesMut) {
+    pub(super) fn encode(
+        &mut self,
+        batch: &mut [Queued<Request>],
+        now: Timestamp,
+        output: &mut BytesMut,
+    ) {
         let may_merge = !self.merger.is_paused(now);
-        let entries = batch.iter().map(|request| Entry {
-            key: request.merge.filter(|_| may_merge),
-            encoded: &request.bytes,
-        });
-        let mut batch: SmallVec<[_; 32]> = entries.zip(batch).collect();
-        pair_hand_offs(&mut batch);
+        if may_merge {
+            pair_hand_offs(batch);
+        }
         self.tickets
-            .extend(batch.iter().map(|(_, request)| request.ticket));
-        for run in batch.chunk_by(|(entry, _), (next, _)| entry.merges_with(*next)) {
-            let (Entry { key, mut encoded }, first) = run[0];
-            let (requests, mut commands) = (run.len(), first.commands);
-            if let Some(key) = key.filter(|_| requests > 1) {
-                let calls = run.iter().map(|(entry, _)| Words::new(entry.encoded));
-                let mut calls: SmallVec<[_; 32]> = calls.collect();
-                let merged = self.merger.merge(key.script, &mut calls);
-                encoded = merged.as_bytes();
-                commands = merged.count();
-            }
+            .extend(batch.iter().map(|queued| queued.ticket));
+        for run in batch.chunk_by(|one, next| may_merge && one.request.merges_with(&next.request)) {
+            let first = &run[0].request;
+            let (encoded, commands) = match &first.merge {
+                Some(call) if run.len() > 1 => {
+                    let entries = run.iter().filter_map(|queued| queued.request.entry());
+                    let merged = self.merger.merge(call.script, entries);
+                    (merged.as_bytes(), merged.count())
+                }
+                _ => (&*first.bytes, first.commands),
+            };
             output.extend_from_slice(encoded);
             self.runs.push_back(Run {
-                requests,
+                requests: run.len(),
                 commands,
                 bytes: encoded.len(),
             });
@@ -158,10 +202,12 @@ impl Codec {
 }
 
 /// Moves each acquire that takes over a lock forward to its release.
-fn pair_hand_offs(mut batch: &mut [(Entry<'_>, &Request)]) {
-    while let Some((entry, _)) = batch.split_off_first_mut() {
-        if entry.key.is_some_and(MergeKey::is_hand_off)
-            && let Some(acquire) = batch.iter().position(|(next, _)| entry.merges_with(*next))
+fn pair_hand_offs(mut batch: &mut [Queued<Request>]) {
+    while let Some(Queued { request, .. }) = batch.split_off_first_mut() {
+        if request.is_hand_off()
+            && let Some(acquire) = batch
+                .iter()
+                .position(|next| request.merges_with(&next.request))
         {
             batch[..=acquire].rotate_right(1);
         }

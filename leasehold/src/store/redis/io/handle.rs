@@ -4,12 +4,12 @@ use std::future::poll_fn;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
-use super::codec::Pushes;
+use super::codec::{Pushes, Queue, Reply, Request};
 use super::dialect::{self, Dialect, Withheld};
 use super::driver::{Driver, Standby};
 use super::lanes::Priority;
-use super::merge::MergeKey;
-use super::queue::{IoResult, Queue, Reply, Ticket};
+use super::merge::Mergeable;
+use super::queue::{IoResult, Ticket};
 use super::silence::{Monitor, Silence, Unresponsive};
 use super::task::{Stream, Task};
 use crate::store::redis::resp::{Commands, Value};
@@ -27,7 +27,7 @@ pub(crate) struct Handle {
 impl Handle {
     /// Creates the task for `stream`, which runs once its driver has an owner.
     pub(crate) fn new(stream: Box<dyn Stream>, dialect: Dialect, pushes: Pushes) -> Self {
-        let queue = Arc::default();
+        let queue = Arc::new(Queue::new());
         let silence = Arc::default();
         let monitor = Monitor::new(Arc::clone(&silence));
         Self {
@@ -48,13 +48,20 @@ impl Handle {
         &self,
         commands: &Commands,
         priority: Priority,
-        merge: Option<MergeKey>,
+        merge: Option<Mergeable>,
     ) -> PendingReply {
-        let (ticket, withheld) = self.push(commands, priority, merge, true);
+        let (request, withheld) = self.request(commands, merge);
+        let ticket = if request.commands == 0 {
+            self.queue.push_reply(Reply::default())
+        } else {
+            // The release of a hand-off wakes the waiter that sends the acquire.
+            let expects_more = request.is_hand_off();
+            self.queue.push(request, priority, expects_more)
+        };
         let standby = is_renewal_thread().then(|| self.driver.stand_by());
         PendingReply {
             queue: Arc::clone(&self.queue),
-            ticket,
+            ticket: Some(ticket),
             withheld,
             _standby: standby.flatten(),
         }
@@ -62,7 +69,10 @@ impl Handle {
 
     /// Queues a request that cannot be canceled, and whose reply is discarded.
     pub(crate) fn submit_detached(&self, commands: &Commands, priority: Priority) {
-        self.push(commands, priority, None, false);
+        let (request, _) = self.request(commands, None);
+        if request.commands > 0 {
+            self.queue.push_detached(request, priority);
+        }
     }
 
     /// Sends commands that set up or maintain the connection, and returns the last reply.
@@ -96,19 +106,18 @@ impl Handle {
         cause.is_some_and(|cause| Unresponsive::find(&cause).is_some())
     }
 
-    fn push(
-        &self,
-        commands: &Commands,
-        priority: Priority,
-        merge: Option<MergeKey>,
-        is_awaited: bool,
-    ) -> (Option<Ticket>, Withheld) {
-        let push = |commands| self.queue.push(commands, priority, merge, is_awaited);
+    /// Leaves out the commands that the server must not receive.
+    fn request(&self, commands: &Commands, merge: Option<Mergeable>) -> (Request, Withheld) {
+        let request = |commands: &Commands| Request {
+            bytes: commands.as_bytes().into(),
+            commands: commands.count(),
+            merge,
+        };
         if self.dialect != Dialect::Minimal {
-            return (push(commands), Withheld::default());
+            return (request(commands), Withheld::default());
         }
         let (supported, withheld) = dialect::keep_minimal(commands);
-        (push(&supported), withheld)
+        (request(&supported), withheld)
     }
 }
 

@@ -6,57 +6,69 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use smallvec::SmallVec;
-
 use crate::model::Timestamp;
 use crate::op::{Merge, Raw};
 use crate::store::Clock;
-use crate::store::redis::resp::{Commands, Value, Words, parse_digits};
+use crate::store::redis::resp::{Commands, Extent, Value};
 use crate::store::redis::script;
-
-/// The position of the number of keys in an `EVALSHA`. The keys follow it.
-const KEY_COUNT: usize = 2;
 
 /// How long nothing is merged after the server has rejected a merged script. Whatever the reason,
 /// such as one denied key, the other callers then lose a round trip only once.
 const PAUSE: Duration = Duration::from_secs(10);
 
-/// Tells which requests can be merged.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) struct MergeKey {
+/// Describes an encoded script call that can be merged. The call ends with its keys and arguments.
+#[derive(Clone, Copy)]
+pub(crate) struct Mergeable {
     pub(crate) script: Merge,
     pub(crate) slot: u16,
+    /// The first key.
+    pub(crate) lock: Extent,
+    pub(crate) keys: Extent,
+    pub(crate) args: Extent,
 }
 
-impl MergeKey {
-    pub(crate) fn is_hand_off(self) -> bool {
+impl Mergeable {
+    pub(crate) fn is_hand_off(&self) -> bool {
         matches!(self.script, Merge::HandOff(_))
     }
 }
 
-/// The encoded commands of a request. With a key, they are one `EVALSHA`.
+/// Such a call with its bytes.
 #[derive(Clone, Copy)]
 pub(super) struct Entry<'a> {
-    pub(super) key: Option<MergeKey>,
+    pub(super) call: &'a Mergeable,
     pub(super) encoded: &'a [u8],
 }
 
-impl Entry<'_> {
+impl<'a> Entry<'a> {
     /// Returns `true` if `next` can follow this request in one script.
     pub(super) fn merges_with(self, next: Self) -> bool {
-        let lock = |entry: Self| Words::new(entry.encoded).nth(KEY_COUNT + 1);
-        self.key.is_some_and(|key| match key.script {
-            Merge::AcquireMutex | Merge::ReleasePlain => next.key == self.key,
+        let is_same_script = next.call.script == self.call.script;
+        match self.call.script {
+            Merge::AcquireMutex | Merge::ReleasePlain => {
+                is_same_script && next.call.slot == self.call.slot
+            }
             Merge::AcquireReaders | Merge::ReleaseReaders => {
-                next.key == self.key && lock(next) == lock(self)
+                is_same_script && next.lock() == self.lock()
             }
             Merge::HandOff(wire) => {
-                next.key
-                    .is_some_and(|key| key.script == Merge::TakeOver(wire))
-                    && lock(next) == lock(self)
+                next.call.script == Merge::TakeOver(wire) && next.lock() == self.lock()
             }
             Merge::TakeOver(_) => false,
-        })
+        }
+    }
+
+    fn lock(self) -> &'a [u8] {
+        &self.keys()[..self.call.lock.bytes]
+    }
+
+    fn keys(self) -> &'a [u8] {
+        let end = self.encoded.len() - self.call.args.bytes;
+        &self.encoded[end - self.call.keys.bytes..end]
+    }
+
+    fn args(self) -> &'a [u8] {
+        &self.encoded[self.encoded.len() - self.call.args.bytes..]
     }
 }
 
@@ -83,24 +95,24 @@ impl Merger {
         Some(now) < self.paused_until
     }
 
-    /// Returns the commands that replace `calls`, which are `EVALSHA`s.
-    pub(super) fn merge(&mut self, kind: Merge, calls: &mut [Words<'_>]) -> &Commands {
+    /// Returns the commands that replace `entries`.
+    pub(super) fn merge<'a>(
+        &mut self,
+        kind: Merge,
+        entries: impl Iterator<Item = Entry<'a>> + Clone,
+    ) -> &Commands {
         let source = script::source(kind.script());
         self.merged.clear();
         if self.loaded.insert(kind.script().index) {
             self.merged.append(&source.load());
         }
-        let mut keys = SmallVec::<[&[u8]; 32]>::new();
-        for words in &mut *calls {
-            let count = words.nth(KEY_COUNT).map_or(0, parse_digits);
-            keys.extend(words.take(count));
+        let keys: usize = entries.clone().map(|entry| entry.call.keys.count).sum();
+        self.merged.cmd(&["EVALSHA", source.hash]).number(keys);
+        for entry in entries.clone() {
+            self.merged.copy_args(entry.call.keys.count, entry.keys());
         }
-        self.merged
-            .cmd(&["EVALSHA", source.hash])
-            .number(keys.len())
-            .args(&keys);
-        for args in calls {
-            self.merged.copy_args(args.clone());
+        for entry in entries {
+            self.merged.copy_args(entry.call.args.count, entry.args());
         }
         &self.merged
     }

@@ -5,13 +5,9 @@ use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 
 use slab::Slab;
-use smallvec::SmallVec;
 
 use super::lanes::{Lanes, Position, Priority};
-use super::merge::MergeKey;
-use crate::op::Merge;
-use crate::store::redis::resp::{Commands, Value};
-use crate::sync::Mutex;
+use crate::sync::{Mutex, MutexGuard};
 
 /// Further requests wait in the client, where renewals can pass them and callers can cancel them.
 pub(super) const MAX_IN_FLIGHT: usize = 128;
@@ -21,30 +17,13 @@ const MAX_IDLE_SLOTS: usize = 1024;
 /// The error is the reason why the connection has ended.
 pub(crate) type IoResult<T> = Result<T, Arc<io::Error>>;
 
-/// The reply to one request.
-#[derive(Default)]
-pub(crate) struct Reply {
-    /// One for each command.
-    pub(crate) values: SmallVec<[Value; 2]>,
-    /// The value comes from a merged script.
-    pub(crate) is_merged: bool,
-}
-
-impl Reply {
-    pub(crate) fn into_last(mut self) -> Value {
-        self.values.pop().unwrap_or_default()
-    }
-}
-
 /// Identifies the slot of a request whose reply a caller waits for.
 pub(super) type Ticket = usize;
 
-pub(super) struct Request {
+pub(super) struct Queued<T> {
     /// Without one, the request cannot be canceled, and its reply is discarded.
     pub(super) ticket: Option<Ticket>,
-    pub(super) bytes: Box<[u8]>,
-    pub(super) commands: usize,
-    pub(super) merge: Option<MergeKey>,
+    pub(super) request: T,
 }
 
 /// What the task could write now.
@@ -52,80 +31,82 @@ pub(super) struct Ready {
     pub(super) requests: usize,
     /// The number of earlier requests that lack a reply.
     pub(super) in_flight: usize,
-    /// One of them is a hand-off, whose acquire is not queued yet.
-    pub(super) lacks_acquire: bool,
+    /// The latest of them is about to be followed by another.
+    pub(super) expects_more: bool,
 }
 
-#[derive(Default)]
-pub(super) struct Queue(Mutex<State>);
+/// A queue of requests `T` with replies `R`.
+pub(super) struct Queue<T, R>(Mutex<State<T, R>>);
 
-#[derive(Default)]
-struct State {
-    lanes: Lanes<Request>,
-    slots: Slab<Slot>,
+struct State<T, R> {
+    lanes: Lanes<Queued<T>>,
+    slots: Slab<Slot<R>>,
     task: Option<Waker>,
-    lacks_acquire: bool,
+    expects_more: bool,
     in_flight: usize,
     /// The number of replies that must arrive until the connection is no longer overdue.
     overdue: usize,
     closed: Option<Arc<io::Error>>,
 }
 
-enum Slot {
+enum Slot<R> {
     Waiting {
         position: Position,
         caller: Option<Waker>,
     },
-    Replied(Reply),
+    Replied(R),
     /// The request is in flight and its caller is gone, so the task frees the slot.
     Abandoned,
 }
 
 /// The callers' side.
-impl Queue {
-    /// Adds a request, and wakes `Task::serve`. Returns a ticket if it `is_awaited`.
-    pub(super) fn push(
-        &self,
-        commands: &Commands,
-        priority: Priority,
-        merge: Option<MergeKey>,
-        is_awaited: bool,
-    ) -> Option<Ticket> {
+impl<T, R> Queue<T, R> {
+    pub(super) fn new() -> Self {
+        Self(Mutex::new(State {
+            lanes: Lanes::default(),
+            slots: Slab::new(),
+            task: None,
+            expects_more: false,
+            in_flight: 0,
+            overdue: 0,
+            closed: None,
+        }))
+    }
+
+    /// Adds a request, and wakes the task.
+    pub(super) fn push(&self, request: T, priority: Priority, expects_more: bool) -> Ticket {
         let mut state = self.0.lock();
-        if commands.count() == 0 {
-            return is_awaited.then(|| state.slots.insert(Slot::Replied(Reply::default())));
-        }
-        let ticket = is_awaited.then(|| state.slots.vacant_key());
-        let request = Request {
-            ticket,
-            bytes: commands.as_bytes().into(),
-            commands: commands.count(),
-            merge,
-        };
-        let position = state.lanes.push(priority, request);
-        if is_awaited {
-            state.slots.insert(Slot::Waiting {
-                position,
-                caller: None,
-            });
-        }
-        match merge.map(|key| key.script) {
-            Some(Merge::HandOff(_)) => state.lacks_acquire = true,
-            Some(Merge::TakeOver(_)) => state.lacks_acquire = false,
-            _ => {}
-        }
-        let task = state.task.take();
-        drop(state);
-        task.into_iter().for_each(Waker::wake);
+        let ticket = Some(state.slots.vacant_key());
+        let position = state.lanes.push(priority, Queued { ticket, request });
+        let ticket = state.slots.insert(Slot::Waiting {
+            position,
+            caller: None,
+        });
+        state.expects_more = expects_more;
+        wake_task(state);
         ticket
     }
 
+    /// Adds a request for whose reply nobody waits.
+    pub(super) fn push_detached(&self, request: T, priority: Priority) {
+        let mut state = self.0.lock();
+        state.lanes.push(
+            priority,
+            Queued {
+                ticket: None,
+                request,
+            },
+        );
+        wake_task(state);
+    }
+
+    /// Returns a ticket for a reply that needs no request.
+    pub(super) fn push_reply(&self, reply: R) -> Ticket {
+        self.0.lock().slots.insert(Slot::Replied(reply))
+    }
+
     /// Waits for a reply, which uses up the ticket.
-    pub(super) fn poll_reply(
-        &self,
-        ticket: Ticket,
-        context: &Context<'_>,
-    ) -> Poll<IoResult<Reply>> {
+    pub(super) fn poll_reply(&self, ticket: Ticket, context: &Context<'_>) -> Poll<IoResult<R>> {
         let state = &mut *self.0.lock();
         let Slot::Waiting { caller, .. } = &mut state.slots[ticket] else {
             let Slot::Replied(reply) = state.free(ticket) else {
@@ -170,7 +151,7 @@ impl Queue {
 }
 
 /// The task's side.
-impl Queue {
+impl<T, R> Queue<T, R> {
     /// Describes what [`Queue::take`] would find. Wakes the task when that grows.
     pub(super) fn ready(&self, context: &Context<'_>) -> Ready {
         let mut state = self.0.lock();
@@ -178,15 +159,15 @@ impl Queue {
         Ready {
             requests: state.lanes.ready(state.room()),
             in_flight: state.in_flight,
-            lacks_acquire: state.lacks_acquire,
+            expects_more: state.expects_more,
         }
     }
 
     /// Moves the urgent requests to `batch`, and as many others as may be in flight. They can no
     /// longer be canceled.
-    pub(super) fn take(&self, batch: &mut Vec<Request>) {
+    pub(super) fn take(&self, batch: &mut Vec<Queued<T>>) {
         let state = &mut *self.0.lock();
-        state.lacks_acquire = false;
+        state.expects_more = false;
         while let Some(request) = state.lanes.pop(state.room()) {
             state.in_flight += 1;
             batch.push(request);
@@ -196,7 +177,7 @@ impl Queue {
     /// Stores the next replies, and adds the tasks to wake to `wakers`.
     pub(super) fn deliver(
         &self,
-        replies: impl Iterator<Item = (Option<Ticket>, Reply)>,
+        replies: impl Iterator<Item = (Option<Ticket>, R)>,
         wakers: &mut Vec<Waker>,
     ) {
         let mut state = self.0.lock();
@@ -232,17 +213,25 @@ impl Queue {
     }
 }
 
-impl State {
+impl<T, R> State<T, R> {
     fn room(&self) -> usize {
         MAX_IN_FLIGHT.saturating_sub(self.in_flight)
     }
 
-    fn free(&mut self, ticket: Ticket) -> Slot {
+    fn free(&mut self, ticket: Ticket) -> Slot<R> {
         let slot = self.slots.remove(ticket);
         if self.slots.is_empty() && self.slots.capacity() > MAX_IDLE_SLOTS {
             self.slots = Slab::new();
         }
         slot
+    }
+}
+
+fn wake_task<T, R>(mut state: MutexGuard<'_, State<T, R>>) {
+    if let Some(task) = state.task.take() {
+        // The task may start at once on another thread.
+        drop(state);
+        task.wake();
     }
 }
 

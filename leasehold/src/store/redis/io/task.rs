@@ -18,8 +18,8 @@ use futures_util::pending;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::task::yield_now;
 
-use super::codec::{Codec, Pushes};
-use super::queue::{Queue, Request};
+use super::codec::{Codec, Pushes, Queue, Request};
+use super::queue::Queued;
 use super::silence::Monitor;
 use crate::model::Timestamp;
 use crate::store::Clock;
@@ -42,7 +42,7 @@ impl<T: AsyncRead + AsyncWrite + Unpin + Send> Stream for T {}
 pub(super) struct Task {
     stream: Box<dyn Stream>,
     queue: Arc<Queue>,
-    taken: Vec<Request>,
+    taken: Vec<Queued<Request>>,
     silence: Monitor,
     unwritten: BytesMut,
     decoder: Decoder,
@@ -81,7 +81,7 @@ impl Task {
         loop {
             let ready = with_context(|context| self.queue.ready(context)).await;
             let has_other_callers = last_write > 1 || ready.in_flight > 0;
-            let may_grow = has_other_callers || ready.lacks_acquire;
+            let may_grow = has_other_callers || ready.expects_more;
             if may_grow && seen < ready.requests && ready.requests < MAX_BATCH {
                 seen = ready.requests;
                 // Resumes at the next submission, or after the other ready tasks have run.
@@ -103,16 +103,15 @@ impl Task {
     fn take_requests(&mut self) -> usize {
         let now = Clock::Boot.now();
         self.queue.take(&mut self.taken);
-        let count = self.taken.len();
         let was_idle = self.codec.oldest_size().is_none();
-        for batch in self.taken.chunks(MAX_BATCH) {
+        for batch in self.taken.chunks_mut(MAX_BATCH) {
             self.codec.encode(batch, now, &mut self.unwritten);
         }
         if was_idle {
             self.silence.restart(self.end_of_upload(now));
         }
-        let keys = self.taken.drain(..).filter_map(|request| request.merge);
-        count - keys.filter(|key| key.is_hand_off()).count()
+        let requests = self.taken.drain(..).map(|queued| queued.request);
+        requests.filter(|request| !request.is_hand_off()).count()
     }
 
     /// Returns when the server should have the next request that it must answer, if there is one.

@@ -21,6 +21,24 @@ pub(crate) struct Commands {
     args_at: usize,
 }
 
+/// The size of some adjacent arguments.
+#[derive(Clone, Copy)]
+pub(crate) struct Extent {
+    pub(crate) count: usize,
+    /// Including their framing.
+    pub(crate) bytes: usize,
+}
+
+impl Extent {
+    pub(crate) fn of(args: &[&str]) -> Self {
+        let encoded_size = |arg: &&str| "$\r\n\r\n".len() + digit_count(arg.len()) + arg.len();
+        Self {
+            count: args.len(),
+            bytes: args.iter().map(encoded_size).sum(),
+        }
+    }
+}
+
 /// Encodes one command.
 pub(crate) fn cmd(words: &[&str]) -> Commands {
     let mut command = Commands::default();
@@ -62,10 +80,23 @@ impl Commands {
         self
     }
 
-    /// Adds arguments that are already encoded.
-    pub(crate) fn copy_args(&mut self, args: Words<'_>) {
-        self.count_args(args.count);
-        self.bytes.extend_from_slice(args.encoded);
+    /// Adds the arguments that `write` passes to its callback, and returns their size.
+    pub(crate) fn args_from(&mut self, write: impl FnOnce(&mut dyn FnMut(&[u8]))) -> Extent {
+        let start = self.bytes.len();
+        let mut count = 0;
+        write(&mut |arg| {
+            count += 1;
+            self.write(arg);
+        });
+        let bytes = self.bytes.len() - start;
+        self.count_args(count);
+        Extent { count, bytes }
+    }
+
+    /// Adds `count` arguments that are already encoded.
+    pub(crate) fn copy_args(&mut self, count: usize, encoded: &[u8]) {
+        self.count_args(count);
+        self.bytes.extend_from_slice(encoded);
     }
 
     pub(crate) fn args(&mut self, args: &[impl AsRef<[u8]>]) -> &mut Self {
@@ -143,50 +174,23 @@ fn fill_digits(digits: &mut [u8], mut number: usize) {
     }
 }
 
-/// The remaining words of a command that [`Commands`] has encoded.
-#[derive(Clone)]
-pub(crate) struct Words<'a> {
-    count: usize,
-    encoded: &'a [u8],
-}
-
-impl<'a> Words<'a> {
-    pub(crate) fn new(mut encoded: &'a [u8]) -> Self {
-        let count = take_length(&mut encoded).unwrap_or(0);
-        Self { count, encoded }
-    }
-}
-
-impl<'a> Iterator for Words<'a> {
-    type Item = &'a [u8];
-
-    fn next(&mut self) -> Option<&'a [u8]> {
-        self.count = self.count.checked_sub(1)?;
-        let length = take_length(&mut self.encoded)?;
-        Some(&self.encoded.split_off(..length + 2)?[..length])
-    }
-}
-
 /// Returns the words of each command in `encoded`, which must come from [`Commands::as_bytes`].
 pub(crate) fn split(mut encoded: &[u8]) -> impl Iterator<Item = Vec<&[u8]>> {
     std::iter::from_fn(move || {
-        let mut words = Words::new(encoded);
-        let command = (words.count > 0).then(|| words.by_ref().collect());
-        encoded = words.encoded;
-        command
+        let count = take_length(&mut encoded)?;
+        (0..count).map(|_| take_word(&mut encoded)).collect()
     })
+}
+
+fn take_word<'a>(encoded: &mut &'a [u8]) -> Option<&'a [u8]> {
+    let length = take_length(encoded)?;
+    Some(&encoded.split_off(..length + 2)?[..length])
 }
 
 fn take_length(encoded: &mut &[u8]) -> Option<usize> {
     let end = encoded.iter().position(|&byte| byte == b'\r')?;
-    let length = parse_digits(&encoded[1..end]);
-    *encoded = &encoded[end + 2..];
-    Some(length)
-}
-
-/// Parses a number that [`Commands`] has encoded.
-pub(crate) fn parse_digits(digits: &[u8]) -> usize {
-    (digits.iter()).fold(0, |number, digit| number * 10 + usize::from(digit - b'0'))
+    let line = encoded.split_off(..end + 2)?;
+    str::from_utf8(&line[1..end]).ok()?.parse().ok()
 }
 
 #[cfg(test)]

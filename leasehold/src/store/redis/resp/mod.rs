@@ -4,7 +4,7 @@ mod commands;
 mod decoder;
 mod value;
 
-pub(crate) use commands::{Commands, Words, cmd, parse_digits, split};
+pub(crate) use commands::{Commands, Extent, cmd, split};
 pub(crate) use decoder::Decoder;
 #[cfg(test)]
 pub(crate) use decoder::parse;

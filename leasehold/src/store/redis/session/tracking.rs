@@ -11,10 +11,10 @@ use tokio::task::JoinSet;
 
 use super::connection::Connection;
 use crate::store::redis::error;
+use crate::store::redis::io::codec::Reply;
 use crate::store::redis::io::dialect::Dialect;
 use crate::store::redis::io::handle::PendingReply;
 use crate::store::redis::io::lanes::Priority;
-use crate::store::redis::io::queue::Reply;
 use crate::store::redis::reply::string;
 use crate::store::redis::resp::{Value, cmd};
 use crate::store::{Event, EventHandler};
