@@ -21,13 +21,22 @@ impl<T> Mutex<T> {
     }
 }
 
-/// The scheduler is the only runtime.
+/// The scheduler runs the tasks of every runtime.
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) struct Runtime;
+pub(crate) enum Runtime {
+    Current,
+    Other,
+}
+
+impl From<tokio::runtime::Handle> for Runtime {
+    fn from(_: tokio::runtime::Handle) -> Self {
+        Self::Other
+    }
+}
 
 impl Runtime {
     pub(crate) fn current() -> Self {
-        Self
+        Self::Current
     }
 
     pub(crate) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
@@ -35,7 +44,7 @@ impl Runtime {
     }
 
     pub(crate) fn is_current(&self) -> bool {
-        true
+        *self == Self::Current
     }
 
     pub(crate) fn after_last_task(&self, _call: impl FnOnce() + Send + 'static) {}

@@ -103,6 +103,12 @@ impl<F: FnOnce()> Drop for CallOnDrop<F> {
     }
 }
 
+impl From<tokio::runtime::Handle> for Runtime {
+    fn from(handle: tokio::runtime::Handle) -> Self {
+        Self(handle)
+    }
+}
+
 impl PartialEq for Runtime {
     fn eq(&self, other: &Self) -> bool {
         self.0.id() == other.0.id()

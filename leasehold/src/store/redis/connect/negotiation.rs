@@ -1,7 +1,6 @@
 //! Authenticates with the best protocol that a server accepts.
 
 use futures_util::future::BoxFuture;
-use tokio::runtime;
 use tokio::task::JoinSet;
 
 use super::identity::{Identity, Introduction};
@@ -16,6 +15,7 @@ use crate::store::redis::io::lanes::Priority;
 use crate::store::redis::io::task::Stream;
 use crate::store::redis::reply::string;
 use crate::store::redis::resp::{Commands, Value, cmd};
+use crate::sync::Runtime;
 
 /// An authenticated connection. Dropping it closes the socket.
 pub(crate) struct RawConnection {
@@ -144,8 +144,8 @@ impl Negotiation<'_> {
             library.cmd(&["CLIENT", "SETINFO", "LIB-VER", env!("CARGO_PKG_VERSION")]);
             handle.submit_detached(&library, Priority::Normal);
         }
-        let (current, mut tasks) = (runtime::Handle::current(), JoinSet::new());
-        handle.driver.set_owner(&current, |task| tasks.spawn(task));
+        let mut tasks = JoinSet::new();
+        tasks.spawn(handle.driver.new_owner(Runtime::current()));
         let reply = pending.receive().await.map_err(LoginError::Io)?;
         if let Value::ServerError(rejection) = reply.into_last() {
             if is_resp3 || !error::refuses_command(&rejection) || rejection.code() == "DENIED" {

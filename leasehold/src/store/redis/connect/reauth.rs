@@ -113,10 +113,7 @@ mod tests {
         });
         let (client, mut server) = tokio::io::duplex(1024);
         let handle = Handle::new(Box::new(client), Dialect::Resp3, Pushes::Ignored);
-        let runtime = tokio::runtime::Handle::current();
-        handle
-            .driver
-            .set_owner(&runtime, |task| runtime.spawn(task).abort_handle());
+        tokio::spawn(handle.driver.new_owner(crate::sync::Runtime::current()));
         let reauthentication = Reauthentication {
             handle,
             login: Login {

@@ -1,24 +1,29 @@
 //! Polls the I/O of one connection, even if the runtime that it belongs to is blocked or gone.
 //!
 //! A task on the callers' runtime owns the I/O, so that their requests need no thread switch. While
-//! the renewal thread waits for a reply or a push, it stands by, and takes over if the owner does
-//! not run. The owner takes the I/O back as soon as it runs again.
+//! the renewal thread waits for a reply, a standby task on that thread keeps waking the owner, and
+//! takes over if it does not run. The owner takes the I/O back as soon as it runs again.
+//!
+//! ```text
+//!      a reply is awaited              the owner has not run
+//! Off ────────────────────► Watching ─────────────────────────► Polling
+//!     ◄────────────────────          ◄─────────────────────────
+//!      none is awaited                 the owner runs
+//! ```
 
 use std::future::poll_fn;
+use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
-use tokio::runtime::{Handle, Id};
 use tokio::sync::watch;
-use tokio::task::AbortHandle;
 
-use crate::store::Clock;
-use crate::sync::Mutex;
+use crate::sync::{Mutex, Runtime, time};
 
 /// How long the owner may take to run after it was woken.
-const OWNER_TIMEOUT: Duration = Duration::from_millis(10);
+pub(super) const OWNER_TIMEOUT: Duration = Duration::from_millis(10);
 
 pub(crate) struct Driver {
     state: Mutex<State>,
@@ -26,27 +31,50 @@ pub(crate) struct Driver {
     running: watch::Receiver<()>,
 }
 
-#[derive(Default)]
 struct State {
+    /// It wakes only the task that polled it last. `None` once the connection has ended.
     io: Option<BoxFuture<'static, ()>>,
-    owner: Option<(Id, AbortHandle)>,
+    owner: OwnerState,
+    /// `None` before the first owner.
+    owner_runtime: Option<Runtime>,
     /// Counts the owners, so that an earlier one can tell that it was replaced.
     generation: u64,
-    /// The owner's waker. The standby task takes it, and the owner puts it back when it runs.
-    owner_waker: Option<Waker>,
-    /// Each [`Standby`] has a reference. `None` while there is no standby task.
-    demand: Option<Arc<()>>,
-    standby_waker: Option<Waker>,
+    standby: StandbyState,
+    /// The number of [`Standby`] guards.
+    demand: usize,
+}
+
+enum OwnerState {
+    /// It has polled the I/O since the driver last woke it.
+    Responsive(Waker),
+    /// It will poll the I/O when its runtime runs it.
+    Scheduled,
+    /// Its runtime has dropped it.
+    Gone,
+}
+
+enum StandbyState {
+    /// There is no standby task.
+    Off,
+    /// The task gives the owner time to run.
+    Watching,
+    /// The task polls the I/O. It continues without demand too, so that it reads pushes and the end
+    /// of the stream.
+    Polling(Waker),
+}
+
+/// Polls the I/O until the connection ends or gets another owner.
+pub(crate) struct Owner {
+    driver: Arc<Driver>,
+    generation: u64,
 }
 
 /// Makes the renewal thread stand by until it is dropped.
-pub(crate) struct Standby {
-    _demand: Arc<()>,
-}
+pub(super) struct Standby(Arc<Driver>);
 
 impl Driver {
     /// Creates a driver that polls `io` once it has an owner.
-    pub(crate) fn new(io: impl Future<Output = ()> + Send + 'static) -> Arc<Self> {
+    pub(super) fn new(io: impl Future<Output = ()> + Send + 'static) -> Arc<Self> {
         let (sender, running) = watch::channel(());
         let io = async move {
             io.await;
@@ -54,34 +82,26 @@ impl Driver {
         };
         let state = Mutex::new(State {
             io: Some(Box::pin(io)),
-            ..State::default()
+            owner: OwnerState::Gone,
+            owner_runtime: None,
+            generation: 0,
+            standby: StandbyState::Off,
+            demand: 0,
         });
         Arc::new(Self { state, running })
     }
 
-    /// Replaces the owner with the task that `spawn` starts on `runtime`.
-    pub(crate) fn set_owner(
-        self: &Arc<Self>,
-        runtime: &Handle,
-        spawn: impl FnOnce(BoxFuture<'static, ()>) -> AbortHandle,
-    ) {
+    /// Replaces the owner with the result, which must be spawned on `runtime`.
+    pub(crate) fn new_owner(self: &Arc<Self>, runtime: Runtime) -> Owner {
         let mut state = self.state.lock();
+        state.wake_owner();
+        state.owner = OwnerState::Scheduled;
+        state.owner_runtime = Some(runtime);
         state.generation += 1;
-        let (this, generation) = (Arc::clone(self), state.generation);
-        let task = spawn(Box::pin(poll_fn(move |context| {
-            let mut state = this.state.lock();
-            if state.generation != generation {
-                return Poll::Ready(());
-            }
-            let waker = context.waker();
-            if !(state.owner_waker.as_ref()).is_some_and(|known| known.will_wake(waker)) {
-                state.owner_waker = Some(waker.clone());
-                wake(&mut state.standby_waker);
-            }
-            state.poll(context)
-        })));
-        state.owner = Some((runtime.id(), task));
-        wake(&mut state.owner_waker);
+        Owner {
+            driver: Arc::clone(self),
+            generation: state.generation,
+        }
     }
 
     pub(crate) fn is_running(&self) -> bool {
@@ -99,48 +119,80 @@ impl Driver {
     }
 
     /// Makes the current runtime stand by, unless the owner runs on it.
-    pub(crate) fn stand_by(self: &Arc<Self>) -> Option<Standby> {
-        let (mut state, runtime) = (self.state.lock(), Handle::current());
-        state.owner.as_ref().filter(|(id, _)| *id != runtime.id())?;
-        let demand = state.demand.get_or_insert_with(|| {
-            runtime.spawn(Arc::clone(self).run_standby());
-            Arc::default()
-        });
-        let _demand = Arc::clone(demand);
-        Some(Standby { _demand })
+    pub(super) fn stand_by(self: &Arc<Self>) -> Option<Standby> {
+        let mut state = self.state.lock();
+        if state.owner_runtime.as_ref()?.is_current() {
+            return None;
+        }
+        state.demand += 1;
+        if let StandbyState::Off = state.standby {
+            state.standby = StandbyState::Watching;
+            Runtime::current().spawn(Arc::clone(self).run_standby());
+        }
+        Some(Standby(Arc::clone(self)))
     }
 
     async fn run_standby(self: Arc<Self>) {
-        while let Some(timeout) = self.wake_owner() {
-            Clock::Boot.sleep(timeout).await;
-            // Continues without demand too, so that pushes and the end of the stream are read.
-            let until_owner_runs = poll_fn(|context| {
+        loop {
+            let has_owner = {
                 let mut state = self.state.lock();
-                if state.owner_waker.is_some() {
-                    return Poll::Ready(());
+                if state.demand == 0 || state.io.is_none() {
+                    state.standby = StandbyState::Off;
+                    return;
                 }
-                state.standby_waker = Some(context.waker().clone());
-                state.poll(context)
-            });
-            until_owner_runs.await;
+                state.wake_owner();
+                !matches!(state.owner, OwnerState::Gone)
+            };
+            if has_owner {
+                time::sleep(OWNER_TIMEOUT).await;
+            }
+            poll_fn(|context| self.state.lock().poll_until_owner_runs(context)).await;
         }
     }
+}
 
-    /// Returns how long to wait for the owner, or `None` if the standby task must end.
-    fn wake_owner(&self) -> Option<Duration> {
-        let mut state = self.state.lock();
-        let has_ended = state.io.is_none();
-        (state.demand).take_if(|demand| has_ended || Arc::strong_count(demand) == 1);
-        state.demand.as_ref()?;
-        wake(&mut state.owner_waker);
-        let is_alive = |(_, task): &(Id, AbortHandle)| !task.is_finished();
-        let has_owner = state.owner.as_ref().is_some_and(is_alive);
-        Some(OWNER_TIMEOUT * u32::from(has_owner))
+impl Future for Owner {
+    type Output = ();
+
+    fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<()> {
+        let mut state = self.driver.state.lock();
+        if state.generation != self.generation {
+            return Poll::Ready(());
+        }
+        match &mut state.owner {
+            OwnerState::Responsive(waker) => waker.clone_from(context.waker()),
+            other => *other = OwnerState::Responsive(context.waker().clone()),
+        }
+        state.end_takeover();
+        state.poll_io(context)
+    }
+}
+
+impl Drop for Owner {
+    fn drop(&mut self) {
+        let mut state = self.driver.state.lock();
+        if state.generation == self.generation {
+            state.owner = OwnerState::Gone;
+        }
+    }
+}
+
+impl Drop for Standby {
+    fn drop(&mut self) {
+        self.0.state.lock().demand -= 1;
     }
 }
 
 impl State {
-    fn poll(&mut self, context: &mut Context<'_>) -> Poll<()> {
+    fn poll_until_owner_runs(&mut self, context: &mut Context<'_>) -> Poll<()> {
+        if let OwnerState::Responsive(_) = self.owner {
+            return Poll::Ready(());
+        }
+        self.standby = StandbyState::Polling(context.waker().clone());
+        self.poll_io(context)
+    }
+
+    fn poll_io(&mut self, context: &mut Context<'_>) -> Poll<()> {
         // Taken out, so that a panic drops it, which closes the connection.
         if let Some(mut io) = self.io.take()
             && io.as_mut().poll(context).is_pending()
@@ -154,14 +206,23 @@ impl State {
 
     /// Makes both tasks end, and returns the I/O future if it is unfinished.
     fn end(&mut self) -> Option<BoxFuture<'static, ()>> {
-        wake(&mut self.owner_waker);
-        wake(&mut self.standby_waker);
+        self.wake_owner();
+        self.end_takeover();
         self.io.take()
     }
-}
 
-fn wake(waker: &mut Option<Waker>) {
-    if let Some(waker) = waker.take() {
-        waker.wake();
+    fn wake_owner(&mut self) {
+        if let OwnerState::Responsive(waker) = &self.owner {
+            waker.wake_by_ref();
+            self.owner = OwnerState::Scheduled;
+        }
+    }
+
+    /// The I/O is about to forget the standby task's waker, so that task must not keep waiting.
+    fn end_takeover(&mut self) {
+        if let StandbyState::Polling(waker) = &self.standby {
+            waker.wake_by_ref();
+            self.standby = StandbyState::Watching;
+        }
     }
 }

@@ -171,6 +171,7 @@ mod tests {
     use crate::store::redis::io::task::MAX_BATCH;
     use crate::store::redis::resp::{cmd, split};
     use crate::store::{Event, EventHandler};
+    use crate::sync::Runtime;
 
     struct Link {
         handle: Handle,
@@ -186,13 +187,7 @@ mod tests {
         fn with(pushes: Pushes) -> Self {
             let (client, server) = tokio::io::duplex(1 << 16);
             let handle = Handle::new(Box::new(client), Dialect::Resp3, pushes);
-            let mut owner = None;
-            let runtime = tokio::runtime::Handle::current();
-            handle.driver.set_owner(&runtime, |task| {
-                owner = Some(task);
-                tokio::spawn(std::future::pending::<()>()).abort_handle()
-            });
-            let task = owner.unwrap();
+            let task = handle.driver.new_owner(Runtime::current()).boxed();
             Self {
                 handle,
                 task,

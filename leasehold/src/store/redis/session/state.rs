@@ -87,9 +87,7 @@ impl Session {
     pub(crate) fn start(dialled: Dialled, context: &SessionContext) -> ActiveSession {
         let (endpoint, raw) = (dialled.endpoint, dialled.connection);
         let (Runtimes { client, supervisor }, mut tasks) = (&context.runtimes, raw.tasks);
-        raw.handle
-            .driver
-            .set_owner(client, |task| client.spawn(task).abort_handle());
+        client.spawn(raw.handle.driver.new_owner(client.clone().into()));
         let connection = Arc::new(Connection::new(
             &endpoint.to_string(),
             dialled.capabilities,
