@@ -192,11 +192,11 @@ impl Store {
         }
     }
 
-    /// Makes renewals avoid the connection on which one for `name` is `overdue`. Returns `true` if
+    /// Makes renewals avoid the `connection` on which one for `name` is overdue. Returns `true` if
     /// they have another one, on which a copy could be faster.
-    pub(crate) fn divert_renewals(&self, name: &Name, overdue: &InFlight) -> bool {
-        match (self, overdue.oldest()) {
-            (Self::Redis(store), Some(connection)) => store
+    pub(crate) fn divert_renewals(&self, name: &Name, connection: u64) -> bool {
+        match self {
+            Self::Redis(store) => store
                 .get()
                 .is_ok_and(|store| store.divert_renewals(name, connection)),
             _ => false,

@@ -6,6 +6,7 @@ pub(super) mod delayed_releases;
 pub(crate) mod dispatch;
 pub(super) mod exit;
 pub(super) mod kind;
+pub(super) mod overdue;
 pub(super) mod reaper;
 pub(super) mod repeats;
 pub(super) mod replaced;

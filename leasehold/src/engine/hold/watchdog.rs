@@ -17,6 +17,7 @@ use super::granted::Hold;
 use super::schedule::{MAX_EARLY_RENEWAL, Schedule};
 use crate::engine::base::dispatch;
 use crate::engine::base::kind::Kind;
+use crate::engine::base::overdue::until_diverted;
 use crate::engine::base::shared::Shared;
 use crate::engine::wait::invalidations::{CheckRounds, Invalidated};
 use crate::engine::wait::subscriptions::Subscriptions;
@@ -315,39 +316,32 @@ impl Watchdog {
 
     /// Renews `holds` with one request, and waits for its reply for as long as their leases last.
     ///
-    /// If half of that time passes without a reply, sends a copy on the store's other connection.
-    /// That gives both connections the same time, and the first success counts.
+    /// If it becomes overdue, sends a copy on the store's other connection. The first reply counts.
     async fn send(&self, kind: Kind, holds: &[Arc<Hold>], span: &RenewSpan) -> Result<(), Failure> {
-        let clock = self.shared.clock;
-        let started = clock.now();
         let options = self.options(holds);
         let in_flight = Arc::clone(&options.in_flight);
-        let overdue_at = started.halfway_to(options.reply_deadline());
+        let lease_end = options.reply_deadline();
         let mut first = pin!(self.request(kind, holds, options, span));
-        if let Some(result) = clock.timeout_at(overdue_at, &mut first).await {
-            return result;
-        }
-        // Some may have been released or detached since.
-        let active: Vec<_> = holds
-            .iter()
-            .filter(|hold| hold.is_active())
-            .cloned()
-            .collect();
-        // A request that still waits for a connection will report why.
-        if active.is_empty() || !in_flight.is_pending() {
-            return first.await;
-        }
-        let error = Error::Timeout(overdue_at.since(started));
-        active
-            .iter()
-            .for_each(|hold| hold.record_renewal_error(&error));
-        self.report_failure(span, &active, active.len(), &error);
-        if !self
-            .shared
-            .store
-            .divert_renewals(active[0].name(), &in_flight)
-        {
-            return first.await;
+        let mut active = vec![];
+        let is_needed = |age| {
+            // Some may have been released or detached since.
+            active = holds
+                .iter()
+                .filter(|hold| hold.is_active())
+                .cloned()
+                .collect();
+            let error = Error::Timeout(age);
+            for hold in &active {
+                hold.record_renewal_error(&error);
+            }
+            self.report_failure(span, &active, active.len(), &error);
+            !active.is_empty()
+        };
+        let name = holds[0].name();
+        tokio::select! {
+            biased;
+            result = &mut first => return result,
+            () = until_diverted(&self.shared, name, &in_flight, lease_end, is_needed) => {}
         }
         let copy = pin!(self.request(kind, &active, self.options(&active), span));
         match select(first, copy).await.factor_first() {
