@@ -4,9 +4,10 @@
 
 use std::sync::Arc;
 
-use futures_util::future::BoxFuture;
-use tokio::sync::watch;
+use futures_util::future::{BoxFuture, select};
+use tokio::sync::{oneshot, watch};
 
+use crate::engine::base::overdue::until_diverted;
 use crate::engine::base::reaper::{Cleanup, Work};
 use crate::engine::base::retry::Retry;
 use crate::engine::base::shared::Shared;
@@ -14,7 +15,7 @@ use crate::engine::hold::Hold;
 use crate::engine::state::Engine;
 use crate::error::{Error, Result};
 use crate::model::job_status::{JobRun, RunOutcome};
-use crate::model::{Backoff, Timestamp, millis};
+use crate::model::{Timestamp, millis};
 use crate::op::job_record::Update;
 use crate::store::{Purpose, RequestOptions, Response};
 use crate::sync::Mutex;
@@ -78,8 +79,9 @@ impl Recorder {
     /// Records the outcome. Tries for up to the call timeout, or for longer if the mutex prevents a
     /// needless retry meanwhile.
     pub(crate) async fn record(self: &Arc<Self>, engine: &Engine) -> Result<()> {
-        // The wait must end before the lease does, or the release would report a loss.
-        let (shared, within_lease) = (&engine.shared, self.hold.remaining() / 4 * 3);
+        let shared = &engine.shared;
+        // The last quarter of the lease is for the release, which would otherwise report a loss.
+        let within_lease = self.hold.remaining() / 4 * 3;
         let wait = match self.may_be_repeated {
             _ if within_lease.is_zero() => shared.call_timeout,
             true => within_lease,
@@ -102,10 +104,10 @@ impl Recorder {
                 sender,
             )),
         };
-        let options = before_release(now.after(wait));
-        let write = self.write(shared, options.clone());
+        let mut write = self.write(shared, before_release(now.after(wait)));
         if self.may_be_repeated {
-            self.repeat_on_renewal_thread(shared, options.deadline);
+            // The mutex is no longer renewed, so the outcome must not wait for a blocked runtime.
+            write = on_renewal_thread(shared, write);
         }
         engine.shared.reaper.spawn(task.run(write));
         OutcomeWrite(ended)
@@ -122,44 +124,19 @@ impl Recorder {
         );
     }
 
-    /// Writes the outcome again unless it is settled soon. The mutex is no longer renewed, so the
-    /// outcome must not wait for a blocked runtime or a stalled main connection.
-    fn repeat_on_renewal_thread(self: &Arc<Self>, shared: &Arc<Shared>, deadline: Timestamp) {
-        let (this, client) = (Arc::downgrade(self), Arc::downgrade(shared));
-        let (clock, delay) = (shared.clock, self.hold.remaining() / 8);
-        shared.spawn_renewal(async move {
-            clock.sleep(delay).await;
-            while clock.is_before(deadline)
-                && let Some((this, client)) = this.upgrade().zip(client.upgrade())
-            {
-                // As for a renewal, a timeout makes the client replace a stalled connection.
-                let timeout = this.hold.max_ttl().period() / 2;
-                let mut options = client.renewal_options(clock.now().after(timeout));
-                options.track = false;
-                // The first write reports a failure.
-                if let Ok(()) | Err(Error::Closed(_)) = this.write(&client, options).await {
-                    return;
-                }
-                clock.sleep(Backoff::RETRY.delay(0)).await;
-            }
-        });
-    }
-
     /// Submits the outcome before returning. The future retries it until the deadline.
     fn write(self: &Arc<Self>, shared: &Arc<Shared>, options: RequestOptions) -> Write {
         let (this, shared) = (Arc::clone(self), Arc::clone(shared));
-        // A retry needs no order, so it can use the renewal connection if the main one has failed.
-        let unordered = RequestOptions {
-            purpose: Purpose::Renewal,
-            ..options.clone()
+        let mut attempt = if shared.store.queues_at_once(self.hold.name()) {
+            options.clone()
+        } else {
+            unordered(&options)
         };
-        let is_connected = shared.store.queues_at_once(self.hold.name());
-        let first = if is_connected { &options } else { &unordered };
-        let mut response = this.submit(&shared, first.clone());
+        let mut response = this.submit(&shared, attempt.clone());
         Box::pin(async move {
             let (store, mut retry) = (&shared.store, Retry::default());
             let result = loop {
-                let Err(error) = response.await.into_result() else {
+                let Err(error) = this.receive(&shared, response, &attempt).await else {
                     break Ok(());
                 };
                 let is_down = options.fail_fast && !store.queues_at_once(this.hold.name());
@@ -175,11 +152,31 @@ impl Recorder {
                     break Err(error);
                 }
                 retry.back_off(shared.clock, options.deadline, error)?.await;
-                response = this.submit(&shared, unordered.clone());
+                attempt = unordered(&options);
+                response = this.submit(&shared, attempt.clone());
             };
             *this.state.lock() = State::Settled;
             result
         })
+    }
+
+    /// Waits for the first reply to a write, or to its copy if the mutex would expire before that.
+    async fn receive(
+        &self,
+        shared: &Shared,
+        mut response: Response<()>,
+        options: &RequestOptions,
+    ) -> Result<()> {
+        let name = self.hold.name();
+        let lease_end = self.hold.deadline().min(options.deadline);
+        let is_needed = |_| self.may_be_repeated;
+        tokio::select! {
+            biased;
+            outcome = &mut response => return outcome.into_result(),
+            () = until_diverted(shared, name, &options.in_flight, lease_end, is_needed) => {}
+        }
+        let copy = self.submit(shared, unordered(options));
+        select(response, copy).await.factor_first().0.into_result()
     }
 
     /// Submits the outcome once, unless it is settled. The first call ends the run.
@@ -233,7 +230,29 @@ fn before_release(deadline: Timestamp) -> RequestOptions {
     }
 }
 
+/// Returns the options of a repeated write. It needs no order, so it can use either connection.
+fn unordered(first: &RequestOptions) -> RequestOptions {
+    RequestOptions {
+        purpose: Purpose::Renewal,
+        in_flight: Arc::default(),
+        ..first.clone()
+    }
+}
+
 type Write = BoxFuture<'static, Result<()>>;
+
+/// Runs `write` beside the renewals, until the returned future is dropped.
+fn on_renewal_thread(shared: &Shared, write: Write) -> Write {
+    let (mut sender, result) = oneshot::channel();
+    shared.spawn_renewal(async move {
+        tokio::select! {
+            written = write => drop(sender.send(written)),
+            () = sender.closed() => {}
+        }
+    });
+    let closed = Error::Closed("the runtime that created it has shut down");
+    Box::pin(async move { result.await.unwrap_or(Err(closed)) })
+}
 
 /// Observes the background write of an outcome.
 pub(super) struct OutcomeWrite(watch::Receiver<()>);

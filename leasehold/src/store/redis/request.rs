@@ -474,9 +474,6 @@ impl Request {
             Ok(reply) => self.on_script_reply(call, target, reply),
             Err(error) => {
                 self.topology.mark_stale();
-                if self.options.purpose == Purpose::Renewal {
-                    target.session.mark_overdue();
-                }
                 Step::Return(Outcome::Unknown(error))
             }
         }

@@ -6,7 +6,7 @@ use std::task::{Context, Poll, ready};
 
 use super::codec::{Pushes, Queue, Reply, Request};
 use super::dialect::{self, Dialect, Withheld};
-use super::driver::{Driver, Standby};
+use super::driver::Driver;
 use super::lanes::Priority;
 use super::merge::Mergeable;
 use super::queue::{IoResult, Ticket};
@@ -58,12 +58,10 @@ impl Handle {
             let expects_more = request.is_hand_off();
             self.queue.push(request, priority, expects_more)
         };
-        let standby = is_renewal_thread().then(|| self.driver.stand_by());
         PendingReply {
             queue: Arc::clone(&self.queue),
             ticket: Some(ticket),
             withheld,
-            _standby: standby.flatten(),
         }
     }
 
@@ -75,18 +73,26 @@ impl Handle {
         }
     }
 
+    /// Waits for a reply. The renewal thread gets it even if the connection's runtime is blocked.
+    pub(crate) async fn receive(&self, pending: &mut PendingReply) -> IoResult<Reply> {
+        let _standby = is_renewal_thread().then(|| self.driver.stand_by());
+        pending.receive().await
+    }
+
     /// Sends commands that set up or maintain the connection, and returns the last reply.
     pub(crate) async fn send(&self, commands: &Commands) -> IoResult<Value> {
         Ok(self
-            .submit(commands, Priority::Urgent)
-            .receive()
+            .send_pipeline(commands)
             .await?
-            .into_last())
+            .pop()
+            .unwrap_or_default())
     }
 
     /// Like [`Handle::send`], but returns one reply for each command.
     pub(crate) async fn send_pipeline(&self, commands: &Commands) -> IoResult<Vec<Value>> {
-        let reply = self.submit(commands, Priority::Urgent).receive().await?;
+        let reply = self
+            .receive(&mut self.submit(commands, Priority::Urgent))
+            .await?;
         Ok(reply.values.into_vec())
     }
 
@@ -127,7 +133,6 @@ pub(crate) struct PendingReply {
     /// `None` once the reply is received or canceled.
     ticket: Option<Ticket>,
     withheld: Withheld,
-    _standby: Option<Standby>,
 }
 
 impl PendingReply {

@@ -103,7 +103,8 @@ impl Connection {
         deadline: Timestamp,
     ) -> Result<Reply> {
         let started = Clock::Boot.now();
-        let Some(reply) = Clock::Boot.timeout_at(deadline, pending.receive()).await else {
+        let reply = self.handle.receive(pending);
+        let Some(reply) = Clock::Boot.timeout_at(deadline, reply).await else {
             return Err(Error::Timeout(deadline.since(started)));
         };
         reply.map_err(|cause| {
