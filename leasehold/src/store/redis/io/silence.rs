@@ -15,6 +15,7 @@ use tokio::sync::watch;
 
 use crate::model::Timestamp;
 use crate::store::Clock;
+use crate::sync::Mutex;
 
 /// The longest time between two measurements, and the shortest silence that is reported.
 const INTERVAL: Duration = Duration::from_millis(250);
@@ -37,12 +38,26 @@ pub(crate) struct Silence {
     response_timeout: OnceLock<Duration>,
     /// The latest measurement, or zero if the server has sent anything since.
     length: watch::Sender<Duration>,
+    /// When the latest silence began. Callers can read it even while the monitor cannot run.
+    began: Mutex<Option<Timestamp>>,
 }
 
 impl Silence {
     /// Makes the connection measure its silences, and end if one is too long.
     pub(crate) fn limit(&self, response_timeout: Duration) {
         let _ = self.response_timeout.set(response_timeout);
+    }
+
+    /// Waits until the connection has made no progress for `length`, whatever the reason.
+    pub(crate) async fn lasts(&self, length: Duration) {
+        let mut since = Clock::Boot.now();
+        loop {
+            Clock::Boot.sleep_until(since.after(length)).await;
+            match *self.began.lock() {
+                Some(began) if began > since => since = began,
+                _ => return,
+            }
+        }
     }
 
     /// Returns a receiver that is updated with each measurement of a silence, and at its end.
@@ -95,9 +110,10 @@ impl Monitor {
         }
     }
 
-    /// Ends the current silence. The next one starts at `since`, if requests are in flight.
-    pub(super) fn restart(&mut self, since: Option<Timestamp>) {
-        self.since = since;
+    /// Ends the current silence. The next one begins at `start`, and counts if a reply `is_owed`.
+    pub(super) fn restart(&mut self, start: Timestamp, is_owed: bool) {
+        self.since = is_owed.then_some(start);
+        *self.shared.began.lock() = Some(start);
         if std::mem::take(&mut self.is_reported) {
             self.shared.length.send_replace(Duration::ZERO);
         }

@@ -108,22 +108,21 @@ impl Task {
             self.codec.encode(batch, now, &mut self.unwritten);
         }
         if was_idle {
-            self.silence.restart(self.end_of_upload(now));
+            self.restart_silence(now);
         }
         let requests = self.taken.drain(..).map(|queued| queued.request);
         requests.filter(|request| !request.is_hand_off()).count()
     }
 
-    /// Returns when the server should have the next request that it must answer, if there is one.
-    /// Later requests do not count, so they cannot hide a dead connection.
-    fn end_of_upload(&self, now: Timestamp) -> Option<Timestamp> {
-        let bytes = self.codec.oldest_size()?;
-        let millis = if bytes > LARGE {
-            bytes / MIN_UPLOAD_RATE
-        } else {
-            0
+    /// Counts the silence from when the server should have the next request that it must answer.
+    /// The upload of later ones does not count, so they cannot hide a dead connection.
+    fn restart_silence(&mut self, now: Timestamp) {
+        let size = self.codec.oldest_size();
+        let upload = match size {
+            Some(bytes) if bytes > LARGE => Duration::from_millis((bytes / MIN_UPLOAD_RATE) as u64),
+            _ => Duration::ZERO,
         };
-        Some(now.after(Duration::from_millis(millis as u64)))
+        self.silence.restart(now.after(upload), size.is_some());
     }
 
     /// Writes and reads as much as the stream allows. Fails if the connection is closed or dead.
@@ -155,7 +154,7 @@ impl Task {
 
     /// Handles new bytes, which need not complete a reply.
     fn on_received(&mut self) {
-        self.silence.restart(self.end_of_upload(Clock::Boot.now()));
+        self.restart_silence(Clock::Boot.now());
         let replies = self.codec.complete.drain(..);
         self.queue.deliver(replies, &mut self.wakers);
         self.wakers.drain(..).for_each(Waker::wake);

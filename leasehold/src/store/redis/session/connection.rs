@@ -117,7 +117,7 @@ impl Connection {
         })
     }
 
-    /// Like [`Connection::receive`], but also fails once the server has been silent for one
+    /// Like [`Connection::receive`], but also fails once nothing has been received for one
     /// response timeout.
     pub(crate) async fn receive_promptly(
         &self,
@@ -125,15 +125,10 @@ impl Connection {
         deadline: Timestamp,
     ) -> Result<Reply> {
         let timeout = self.response_timeout;
-        let timed_out = async {
-            Clock::Boot.sleep(timeout).await;
-            let mut silence = self.handle.silence.subscribe();
-            let _ = silence.wait_for(|silence| *silence >= timeout).await;
-        };
         tokio::select! {
             biased;
             reply = self.receive(pending, deadline) => reply,
-            () = timed_out => Err(Error::Timeout(timeout)),
+            () = self.handle.silence.lasts(timeout) => Err(Error::Timeout(timeout)),
         }
     }
 }
