@@ -499,13 +499,8 @@ async fn a_release_needs_no_script_if_the_user_may_delete_conditionally() {
             server.calls("evalsha").await - before
         };
         let expected = u64::from(native.is_none() || !is_permitted);
-        // The first release starts the probe, which takes up to two round trips on another thread.
-        for _ in 0..3 {
-            eventually("the probe has finished", async || {
-                scripts_per_cycle().await == expected
-            })
-            .await;
-        }
+        // The first release follows the probe without waiting for its reply.
+        assert_eq!(scripts_per_cycle().await, 1);
         let mut subscriber = raw_subscriber(&server.url(), CHANNEL).await;
         assert_eq!(scripts_per_cycle().await, expected);
         step("the notification", subscriber.next()).await.unwrap();

@@ -382,7 +382,14 @@ impl Request {
             && let Some(native) = call.native()
         {
             let mode = self.topology.pubsub_mode();
-            native::add(&native, mode, &target.session.delete_if_equal, commands);
+            let session = &target.session;
+            native::add(
+                &native,
+                mode,
+                &session.connection,
+                &session.delete_if_equal,
+                commands,
+            );
         }
         commands.count() > 0
     }

@@ -1,24 +1,24 @@
 //! The Redis commands that replace a script in its common case, at a fraction of its cost.
 
-use std::sync::{Arc, OnceLock};
-
-use tokio::sync::Notify;
-use tokio::task::JoinSet;
+use futures_util::FutureExt;
 
 use super::connection::Connection;
-use crate::model::{ClientId, Timestamp};
+use crate::model::ClientId;
 use crate::op::reply::Released;
 use crate::op::{Native, Raw};
 use crate::store::redis::error;
+use crate::store::redis::io::handle::PendingReply;
 use crate::store::redis::io::lanes::Priority;
 use crate::store::redis::pubsub_mode::PubSubMode;
 use crate::store::redis::resp::{Commands, ServerError, Value};
+use crate::sync::Mutex;
 
 /// Adds the commands for `native`, unless the server lacks them.
 pub(crate) fn add(
     native: &Native<'_>,
     mode: PubSubMode,
-    server: &DeleteIfEqualProbe,
+    connection: &Connection,
+    probe: &DeleteIfEqualProbe,
     commands: &mut Commands,
 ) {
     match native {
@@ -35,7 +35,7 @@ pub(crate) fn add(
             commands.cmd(&[mode.publish(), channel, Native::PAYLOAD]);
         }
         Native::DeleteIfEqual { name, value } => {
-            if let Some(delete) = server.supported() {
+            if let Some(delete) = probe.supported(connection) {
                 delete.add(name.as_str(), value, commands);
                 let channel = &name.plain_channel();
                 commands.cmd(&[mode.publish(), channel, Native::PAYLOAD]);
@@ -78,6 +78,8 @@ enum DeleteIfEqual {
 }
 
 impl DeleteIfEqual {
+    const ALL: [Self; 2] = [Self::Delifeq, Self::Delex];
+
     fn add(self, key: &str, value: &str, commands: &mut Commands) {
         match self {
             Self::Delifeq => commands.cmd(&["DELIFEQ", key, value]),
@@ -89,53 +91,55 @@ impl DeleteIfEqual {
 /// Finds out whether the user of one connection can run a [`DeleteIfEqual`] command.
 ///
 /// A release must not be the probe: if it had to be sent again, the next acquire would overtake it.
-#[derive(Debug, Default)]
-pub(crate) struct DeleteIfEqualProbe {
-    supported: OnceLock<Option<DeleteIfEqual>>,
-    /// Starts the probe. Clients that never use the plain format cause no errors on the server.
-    needed: Notify,
+#[derive(Default)]
+pub(crate) struct DeleteIfEqualProbe(Mutex<Probe>);
+
+#[derive(Default)]
+enum Probe {
+    /// Clients that never use the plain format cause no errors on the server.
+    #[default]
+    Unsent,
+    Sent(PendingReply),
+    Answered(Option<DeleteIfEqual>),
 }
 
 impl DeleteIfEqualProbe {
-    pub(crate) fn start(connection: &Arc<Connection>, tasks: &mut JoinSet<()>) -> Arc<Self> {
-        let probe = Arc::new(Self::default());
-        let (this, connection) = (Arc::clone(&probe), Arc::clone(connection));
-        tasks.spawn(async move {
-            this.needed.notified().await;
-            let _ = this.supported.set(Self::run(&connection).await);
-        });
-        probe
-    }
-
-    /// Returns `None` until the probe, which the first call starts, has found a command.
-    fn supported(&self) -> Option<DeleteIfEqual> {
-        let supported = self.supported.get();
-        if supported.is_none() {
-            self.needed.notify_one();
-        }
-        *supported?
-    }
-
-    async fn run(connection: &Connection) -> Option<DeleteIfEqual> {
-        // The documented ACL allows this prefix, for client records. The key does not exist.
-        let key = format!("leasehold:client:{}", ClientId::random());
-        for candidate in [DeleteIfEqual::Delifeq, DeleteIfEqual::Delex] {
-            let mut delete = Commands::default();
-            candidate.add(&key, "", &mut delete);
-            // Among the releases, it would keep its neighbors from being merged.
-            match connection
-                .send(&delete, Priority::Urgent, Timestamp::NEVER)
-                .await
-                .ok()?
-            {
-                Value::Int(_) => return Some(candidate),
-                // A cluster node redirects only commands that it knows and permits.
-                Value::ServerError(error) if error::classify(&error, "").redirect.is_some() => {
-                    return Some(candidate);
-                }
-                _ => {}
+    /// Returns `None` until the probe, which the first call sends, has found a command.
+    fn supported(&self, connection: &Connection) -> Option<DeleteIfEqual> {
+        let mut probe = self.0.lock();
+        match &mut *probe {
+            Probe::Unsent => {
+                *probe = Probe::Sent(send_probe(connection));
+                None
             }
+            Probe::Sent(pending) => {
+                let reply = pending.receive().now_or_never()?.ok()?;
+                let accepted = reply.values.iter().position(is_accepted);
+                let supported = accepted.map(|index| DeleteIfEqual::ALL[index]);
+                *probe = Probe::Answered(supported);
+                supported
+            }
+            Probe::Answered(supported) => *supported,
         }
-        None
+    }
+}
+
+fn send_probe(connection: &Connection) -> PendingReply {
+    // The documented ACL allows this prefix, for client records. The key does not exist.
+    let key = format!("leasehold:client:{}", ClientId::random());
+    let mut commands = Commands::default();
+    for candidate in DeleteIfEqual::ALL {
+        candidate.add(&key, "", &mut commands);
+    }
+    // Among the releases, it would keep its neighbors from being merged.
+    connection.handle.submit(&commands, Priority::Urgent)
+}
+
+fn is_accepted(reply: &Value) -> bool {
+    match reply {
+        Value::Int(_) => true,
+        // A cluster node redirects only commands that it knows and permits.
+        Value::ServerError(error) => error::classify(error, "").redirect.is_some(),
+        _ => false,
     }
 }

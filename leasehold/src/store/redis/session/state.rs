@@ -28,7 +28,7 @@ pub(crate) struct Session {
     pub(crate) connection: Arc<Connection>,
     /// For the requests of callers, and for those of the renewal thread.
     replication: [Replication; 2],
-    pub(crate) delete_if_equal: Arc<DeleteIfEqualProbe>,
+    pub(crate) delete_if_equal: DeleteIfEqualProbe,
     pub(crate) tracking: Tracking,
     checks: Arc<Semaphore>,
     is_for_renewals: bool,
@@ -101,7 +101,7 @@ impl Session {
         let session = Arc::new(Self {
             replication: [client, supervisor]
                 .map(|runtime| Replication::start(&connection, &mut tasks, runtime)),
-            delete_if_equal: DeleteIfEqualProbe::start(&connection, &mut tasks),
+            delete_if_equal: DeleteIfEqualProbe::default(),
             tracking: Tracking::start(
                 dialled.capabilities.dialect,
                 dialled.pushes,
