@@ -1,11 +1,14 @@
 //! The order in which a connection writes its queued requests.
 
-use std::collections::BTreeMap;
+use std::cmp::min_by_key;
+use std::collections::VecDeque;
 
 /// The number of requests for which a cancellation is taken as a sign of overload.
 const OVERLOAD_SPAN: u32 = 64;
 /// During an overload, one in this many requests is still the oldest. Its caller may be patient.
 const OLDEST_EVERY: u32 = 16;
+/// After a backlog of more requests than this, an idle queue frees its memory.
+pub(super) const MAX_IDLE_CAPACITY: usize = 1024;
 
 /// Requests of one priority are written in order, and before those of any lower one, except as
 /// [`Priority::Unordered`] states.
@@ -28,8 +31,8 @@ pub(super) struct Position {
 }
 
 pub(super) struct Lanes<T> {
-    /// The requests of each priority, by their numbers.
-    lanes: [BTreeMap<u64, T>; 4],
+    /// One for each priority.
+    lanes: [Lane<T>; 4],
     next_number: u64,
     /// The number of requests until the overload is over.
     overload: u32,
@@ -40,7 +43,7 @@ pub(super) struct Lanes<T> {
 impl<T> Default for Lanes<T> {
     fn default() -> Self {
         Self {
-            lanes: Default::default(),
+            lanes: std::array::from_fn(|_| Lane::new()),
             next_number: 0,
             overload: 0,
             turn: 0,
@@ -52,14 +55,14 @@ impl<T> Lanes<T> {
     pub(super) fn push(&mut self, priority: Priority, request: T) -> Position {
         let number = self.next_number;
         self.next_number += 1;
-        self.lanes[priority as usize].insert(number, request);
+        self.lanes[priority as usize].push(number, request);
         Position { priority, number }
     }
 
     /// Records that a caller has given up. Returns `true` if its request was still queued.
     pub(super) fn cancel(&mut self, position: Position) -> bool {
         let lane = &mut self.lanes[position.priority as usize];
-        let was_queued = lane.remove(&position.number).is_some();
+        let was_queued = lane.remove(position.number).is_some();
         if position.priority == Priority::Unordered {
             self.overload = OVERLOAD_SPAN;
         }
@@ -68,20 +71,20 @@ impl<T> Lanes<T> {
 
     /// Returns the number of requests that may be written if there is `room` for that many.
     pub(super) fn ready(&self, room: usize) -> usize {
-        let [urgent, others @ ..] = self.lanes.each_ref().map(BTreeMap::len);
+        let [urgent, others @ ..] = self.lanes.each_ref().map(|lane| lane.len);
         urgent + room.min(others.iter().sum())
     }
 
     /// Takes the next request. Unless there is `room` for more, only an urgent one.
     pub(super) fn pop(&mut self, room: usize) -> Option<T> {
         let [urgent, high, normal, unordered] = &mut self.lanes;
-        if !urgent.is_empty() || room == 0 {
-            return Some(urgent.pop_first()?.1);
+        if urgent.len > 0 || room == 0 {
+            return urgent.pop_oldest();
         }
-        if let Some((_, request)) = high.pop_first() {
+        if let Some(request) = high.pop_oldest() {
             return Some(request);
         }
-        if normal.len() + unordered.len() <= room {
+        if normal.len + unordered.len <= room {
             // All of them fit, so a cancellation had another reason.
             self.overload = 0;
         }
@@ -89,14 +92,67 @@ impl<T> Lanes<T> {
             self.overload -= 1;
             self.turn = self.turn.wrapping_add(1);
             if !self.turn.is_multiple_of(OLDEST_EVERY) {
-                return Some(normal.pop_first().or_else(|| unordered.pop_last())?.1);
+                return normal.pop_oldest().or_else(|| unordered.pop_newest());
             }
         }
-        let fronts = normal
-            .first_entry()
-            .into_iter()
-            .chain(unordered.first_entry());
-        Some(fronts.min_by_key(|front| *front.key())?.remove())
+        min_by_key(normal, unordered, |lane| lane.oldest_number()).pop_oldest()
+    }
+}
+
+/// The requests of one priority, in the order of their numbers.
+struct Lane<T> {
+    /// A canceled request leaves a gap, so that the others need not move. Neither end is a gap, and
+    /// at most half of the entries are.
+    entries: VecDeque<(u64, Option<T>)>,
+    /// The number of requests.
+    len: usize,
+}
+
+impl<T> Lane<T> {
+    fn new() -> Self {
+        Self {
+            entries: VecDeque::new(),
+            len: 0,
+        }
+    }
+
+    fn push(&mut self, number: u64, request: T) {
+        self.entries.push_back((number, Some(request)));
+        self.len += 1;
+    }
+
+    fn oldest_number(&self) -> u64 {
+        self.entries.front().map_or(u64::MAX, |(number, _)| *number)
+    }
+
+    fn pop_oldest(&mut self) -> Option<T> {
+        self.take(0)
+    }
+
+    fn pop_newest(&mut self) -> Option<T> {
+        self.take(self.entries.len().checked_sub(1)?)
+    }
+
+    fn remove(&mut self, number: u64) -> Option<T> {
+        let index = self.entries.binary_search_by_key(&number, |entry| entry.0);
+        self.take(index.ok()?)
+    }
+
+    fn take(&mut self, index: usize) -> Option<T> {
+        let request = self.entries.get_mut(index)?.1.take()?;
+        self.len -= 1;
+        while let Some((_, None)) = self.entries.front() {
+            self.entries.pop_front();
+        }
+        while let Some((_, None)) = self.entries.back() {
+            self.entries.pop_back();
+        }
+        if self.len == 0 {
+            self.entries.shrink_to(MAX_IDLE_CAPACITY);
+        } else if self.entries.len() > 2 * self.len {
+            self.entries.retain(|(_, request)| request.is_some());
+        }
+        Some(request)
     }
 }
 
@@ -125,6 +181,20 @@ mod tests {
         assert_eq!(order(&requests, true, 10), [5, 3, 0, 1, 2, 4]);
         assert_eq!(order(&requests, true, 1), [5, 3, 1, 4, 2, 0]);
         assert_eq!(order(&requests, true, 0), [5]);
+    }
+
+    #[test]
+    fn cancellations_in_any_order_leave_the_other_requests() {
+        let mut lanes = Lanes::default();
+        let mut queued: Vec<_> = (0..100)
+            .map(|index| (index, lanes.push(Normal, index)))
+            .collect();
+        fastrand::Rng::with_seed(1).shuffle(&mut queued);
+        for (_, position) in queued.drain(10..) {
+            assert!(lanes.cancel(position) && !lanes.cancel(position));
+        }
+        queued.sort_by_key(|(index, _)| *index);
+        assert!(std::iter::from_fn(|| lanes.pop(1)).eq(queued.iter().map(|(index, _)| *index)));
     }
 
     #[test]

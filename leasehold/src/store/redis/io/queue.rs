@@ -6,13 +6,11 @@ use std::task::{Context, Poll, Waker};
 
 use slab::Slab;
 
-use super::lanes::{Lanes, Position, Priority};
+use super::lanes::{Lanes, MAX_IDLE_CAPACITY, Position, Priority};
 use crate::sync::{Mutex, MutexGuard};
 
 /// Further requests wait in the client, where renewals can pass them and callers can cancel them.
 pub(super) const MAX_IN_FLIGHT: usize = 128;
-/// After a backlog of more requests than this, an idle queue frees its memory.
-const MAX_IDLE_SLOTS: usize = 1024;
 
 /// The error is the reason why the connection has ended.
 pub(crate) type IoResult<T> = Result<T, Arc<io::Error>>;
@@ -220,7 +218,7 @@ impl<T, R> State<T, R> {
 
     fn free(&mut self, ticket: Ticket) -> Slot<R> {
         let slot = self.slots.remove(ticket);
-        if self.slots.is_empty() && self.slots.capacity() > MAX_IDLE_SLOTS {
+        if self.slots.is_empty() && self.slots.capacity() > MAX_IDLE_CAPACITY {
             self.slots = Slab::new();
         }
         slot
