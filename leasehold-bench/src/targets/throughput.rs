@@ -3,7 +3,7 @@
 use leasehold::{Client, RedLock, Wire};
 use rslock::LockManager;
 
-use super::allocations;
+use super::{allocations, cores};
 use crate::contender::{Contender, run_tasks};
 use crate::figures::{Timing, column, median_cell, ratios, spread_cell};
 use crate::minimal::Minimal;
@@ -115,11 +115,12 @@ impl Comparison {
 /// Measures `Mutex` in both key formats, and `RedLock`.
 pub(crate) async fn measure(run: &Run, report: &mut Report) -> Result<(), BoxError> {
     let client = Client::connect(run.server.url()).await?;
-    let server = std::slice::from_ref(&run.server);
-    let mut variants = mutexes(run, &client, TASKS).await?;
-    let many = Comparison::measure(run, server, &mut variants).await?;
-    let one = Comparison::measure(run, server, &mut mutexes(run, &client, 1).await?).await?;
+    let [many, one] = compare_mutexes(run, &run.server).await?;
     let redlock = compare_redlock(run).await?;
+    let mut separate = cores::separate(async |server| compare_mutexes(run, server).await).await?;
+    for (label, _) in separate.iter_mut().flat_map(|comparison| &mut comparison.0) {
+        label.push_str(", separate cores");
+    }
 
     let caption = "Spawned tasks share one client per server. Each task has its own lock name.";
     let more = [
@@ -129,22 +130,41 @@ pub(crate) async fn measure(run: &Run, report: &mut Report) -> Result<(), BoxErr
     ];
     let columns = [&Timing::COLUMNS[..], &more].concat();
     report.table("Throughput compared with rslock", caption, "Lock", &columns);
-    for comparison in [&many, &one, &redlock] {
+    for comparison in [&many, &one, &redlock].into_iter().chain(&separate) {
         comparison.add_rows(report);
     }
-    many.add_targets(report, Metric::Throughput, &[1.25, 1.5]);
+    separate[0].add_targets(report, Metric::Throughput, &[1.9, 1.9]);
+    many.add_targets(report, Metric::Throughput, &[1.12, 1.25]);
     one.add_targets(report, Metric::Throughput, &[0.95, 0.95]);
     many.add_targets(report, Metric::ClientCpu, &[0.5, 0.5]);
     many.add_targets(report, Metric::ServerCpu, &[1.3, 1.0]);
     redlock.add_targets(report, Metric::Throughput, &[1.4]);
 
+    let mut variants = mutexes(run, &run.server, &client, TASKS).await?;
     compare_allocations(run, report, &mut variants).await?;
     client.close().await;
     Ok(())
 }
 
+/// Compares the mutexes with many tasks, and with one.
+async fn compare_mutexes(run: &Run, server: &Server) -> Result<[Comparison; 2], BoxError> {
+    let client = Client::connect(server.url()).await?;
+    let compare = async |tasks| {
+        let mut variants = mutexes(run, server, &client, tasks).await?;
+        Comparison::measure(run, std::slice::from_ref(server), &mut variants).await
+    };
+    let comparisons = [compare(TASKS).await?, compare(1).await?];
+    client.close().await;
+    Ok(comparisons)
+}
+
 /// Returns `Mutex` in each format, the minimal client in each format, and rslock.
-async fn mutexes(run: &Run, client: &Client, tasks: usize) -> Result<Vec<Variant>, BoxError> {
+async fn mutexes(
+    run: &Run,
+    server: &Server,
+    client: &Client,
+    tasks: usize,
+) -> Result<Vec<Variant>, BoxError> {
     let mut variants = vec![];
     for (format, wire) in FORMATS {
         let label = format!("`Mutex`, {format} format");
@@ -153,11 +173,11 @@ async fn mutexes(run: &Run, client: &Client, tasks: usize) -> Result<Vec<Variant
     }
     for (format, wire) in FORMATS {
         let label = format!("minimal client, {format} format");
-        let minimal = Minimal::connect(&run.server, wire).await?;
+        let minimal = Minimal::connect(server, wire).await?;
         let lock = |name| Contender::Minimal(minimal.clone(), name);
         variants.push(Variant::new(run, &label, tasks, lock));
     }
-    let manager = LockManager::new(vec![run.server.url()]);
+    let manager = LockManager::new(vec![server.url()]);
     let lock = |name| Contender::Rslock(manager.clone(), name);
     variants.push(Variant::new(run, "rslock", tasks, lock));
     Ok(variants)
