@@ -128,3 +128,46 @@ fn a_fair_waiter_reports_an_unresponsive_server_as_soon_as_any_other() {
         }
     });
 }
+
+#[test]
+fn the_response_timeout_holds_while_the_runtime_of_the_client_is_blocked() {
+    simulate(async {
+        let server = Server::start("").await;
+        let app = App::connect(Client::builder(), &server.url()).await;
+        let _block = app.host.block();
+        let started = now();
+        let error = app.client.counter("count").fetch_add(1).await.unwrap_err();
+        assert!(error.to_string().contains("blocked"), "{error}");
+        assert!(now() - started < millis(2200));
+    });
+}
+
+#[test]
+fn the_outcome_of_a_job_is_stored_in_time_despite_a_silent_main_connection() {
+    simulate(async {
+        let server = Server::start("").await;
+        let observer = Client::connect(&server.url()).await.unwrap();
+        // The renewal connection is open only in the longer runs.
+        for (length, is_blocked) in [(10, false), (10, true), (1900, false), (1900, true)] {
+            let app = App::connect(Client::builder().ttl(secs(3)), &server.url()).await;
+            let name = format!("lock:{length}:{is_blocked}");
+            let job = |client: &Client| client.job(&name, secs(86_400)).attempts(2);
+            let (_, guard) = job(&app.client).try_claim().await.unwrap().unwrap();
+            sleep(millis(length)).await;
+            let _link = wire::impair(app.connection(0), Effect::Silence);
+            let _block = is_blocked.then(|| app.host.block());
+            let remaining = guard.lease().remaining();
+            drop(guard);
+            sleep(remaining).await;
+            assert!(
+                job(&observer)
+                    .status()
+                    .await
+                    .unwrap()
+                    .last_success
+                    .is_some(),
+                "{name}"
+            );
+        }
+    });
+}

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use futures_util::future::{join, join_all};
 use leasehold_sim::Client;
 use leasehold_sim::sim::time::{now, sleep, timeout};
 use tokio::task::JoinSet;
@@ -65,5 +66,24 @@ fn callers_with_timeouts_get_most_of_the_capacity_of_an_overloaded_link() {
                 [""; 0]
             );
         }
+    });
+}
+
+#[test]
+fn an_acquire_does_not_pass_a_force_unlock_during_an_overload() {
+    simulate(async {
+        let server = Server::start("").await;
+        let app = App::connect(Client::builder(), &server.url()).await;
+        let _link = app.impair(LINK);
+        let mutex = app.client.mutex("lock:a");
+        let backlog = join_all((0..500).map(|_| timeout(millis(50), mutex.is_locked())));
+        let patient = join_all((0..500).map(|_| mutex.is_locked()));
+        let calls = async {
+            sleep(millis(49)).await;
+            join(mutex.force_unlock(), mutex.try_lock()).await
+        };
+        let (_, _, (was_locked, guard)) = tokio::join!(backlog, patient, calls);
+        assert!(!was_locked.unwrap());
+        guard.unwrap().unwrap().release().await.unwrap();
     });
 }

@@ -6,7 +6,7 @@ use leasehold_sim::{Client, Error};
 
 use super::support::{App, count_lost, millis, secs};
 use crate::world::deployment::{Deployment, Topology};
-use crate::world::link::Effect;
+use crate::world::link::{Effect, Scope};
 use crate::world::runner::simulate;
 use crate::world::server::Server;
 use crate::world::wire;
@@ -163,5 +163,52 @@ fn a_client_never_reports_its_own_released_lock_as_busy() {
             matches!(result, Ok(Some(_)) | Err(Error::Timeout(_))),
             "{result:?}"
         );
+    });
+}
+
+#[test]
+fn a_lease_that_waits_for_a_replica_tolerates_a_round_trip_of_15_percent_of_its_ttl() {
+    simulate(async {
+        let servers = Deployment::start(Topology::HostList, "").await;
+        let builder = Client::builder().ttl(secs(4)).replicas(1);
+        let app = App::connect(builder, &servers.urls()[0]).await;
+        let _link = app.impair(Effect::Delay(millis(600)));
+        let mut guards = vec![];
+        // The renewals start at different times, so that one `WAIT` delays the next.
+        for index in 0..5 {
+            guards.push(
+                app.client
+                    .mutex(&format!("lock:{index}"))
+                    .lock()
+                    .await
+                    .unwrap(),
+            );
+        }
+        sleep(secs(30)).await;
+        assert_eq!(count_lost(&guards), 0);
+    });
+}
+
+#[test]
+fn a_replica_that_returns_late_in_a_lease_costs_neither_the_lock_nor_a_connection() {
+    simulate(async {
+        let servers = Deployment::start(Topology::HostList, "").await;
+        let app = App::connect(Client::builder().replicas(1), &servers.urls()[0]).await;
+        let guards = app.hold(1).await;
+        let opened = app.connections_opened();
+        let lag = wire::impair(Scope::BetweenServers, Effect::Silence);
+        while guards[0].lease().remaining() > secs(3) {
+            let started = now();
+            assert!(!app.client.mutex("lock:free").is_locked().await.unwrap());
+            assert!(
+                now() - started < secs(2),
+                "a call waited for more than one `WAIT`"
+            );
+            sleep(millis(100)).await;
+        }
+        drop(lag);
+        sleep(secs(10)).await;
+        assert_eq!(count_lost(&guards), 0);
+        assert_eq!(app.connections_opened(), opened);
     });
 }
