@@ -57,8 +57,7 @@ impl SideKey {
     /// `:timeout`, which is a natural name and whose collisions always cause an error.
     pub(crate) fn reserved(name: &Name) -> Option<Self> {
         let name = name.as_str();
-        let is_reserved = name.contains("leasehold_") || name.starts_with("redisson_");
-        if is_reserved && name.contains('{') {
+        if name.contains('{') && (name.contains("leasehold_") || name.starts_with("redisson_")) {
             Self::parse(name)
         } else {
             None
