@@ -24,7 +24,7 @@ impl Echo {
     }
 
     pub(crate) fn submit(&self, request: usize) -> Ticket {
-        self.queue.push(request, Priority::Normal, false)
+        self.queue.push(request, Priority::Normal, true)
     }
 
     /// Returns `None` if the connection has ended.

@@ -19,7 +19,8 @@ pub(super) type Queue = queue::Queue<Request, Reply>;
 
 /// Commands that no other request may separate.
 pub(super) struct Request {
-    pub(super) bytes: Box<[u8]>,
+    /// An ordinary acquire or release needs no allocation.
+    pub(super) bytes: SmallVec<[u8; 256]>,
     pub(super) commands: usize,
     pub(super) merge: Option<Mergeable>,
 }

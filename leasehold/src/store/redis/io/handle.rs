@@ -1,8 +1,12 @@
 //! Submits requests to one connection, and waits for their replies.
 
 use std::future::poll_fn;
+use std::pin::pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
+
+use smallvec::SmallVec;
+use tokio::task::yield_now;
 
 use super::codec::{Pushes, Queue, Reply, Request};
 use super::dialect::{self, Dialect, Withheld};
@@ -51,16 +55,17 @@ impl Handle {
         merge: Option<Mergeable>,
     ) -> PendingReply {
         let (request, withheld) = self.request(commands, merge);
+        let is_hand_off = request.is_hand_off();
         let ticket = if request.commands == 0 {
             self.queue.push_reply(Reply::default())
         } else {
-            // The release of a hand-off wakes the waiter that sends the acquire.
-            let expects_more = request.is_hand_off();
-            self.queue.push(request, priority, expects_more)
+            // The acquire of a hand-off wakes the task, so that the two are written together.
+            self.queue.push(request, priority, !is_hand_off)
         };
         PendingReply {
             queue: Arc::clone(&self.queue),
             ticket: Some(ticket),
+            is_hand_off,
             withheld,
         }
     }
@@ -76,7 +81,21 @@ impl Handle {
     /// Waits for a reply. The renewal thread gets it even if the connection's runtime is blocked.
     pub(crate) async fn receive(&self, pending: &mut PendingReply) -> IoResult<Reply> {
         let _standby = is_renewal_thread().then(|| self.driver.stand_by());
-        pending.receive().await
+        let mut other_tasks = pin!(yield_now());
+        poll_fn(|context| {
+            let reply = pending.poll(context);
+            if reply.is_pending()
+                && pending.is_hand_off
+                && let Some(task) = self.queue.sleeping_task()
+            {
+                // The acquire may never come, so yield on the task's behalf. Waking it right beside
+                // the waiter would move one of the two to another thread.
+                other_tasks.set(yield_now());
+                let _ = other_tasks.as_mut().poll(&mut Context::from_waker(&task));
+            }
+            reply
+        })
+        .await
     }
 
     /// Sends commands that set up or maintain the connection, and returns the last reply.
@@ -115,7 +134,7 @@ impl Handle {
     /// Leaves out the commands that the server must not receive.
     fn request(&self, commands: &Commands, merge: Option<Mergeable>) -> (Request, Withheld) {
         let request = |commands: &Commands| Request {
-            bytes: commands.as_bytes().into(),
+            bytes: SmallVec::from_slice(commands.as_bytes()),
             commands: commands.count(),
             merge,
         };
@@ -132,6 +151,7 @@ pub(crate) struct PendingReply {
     queue: Arc<Queue>,
     /// `None` once the reply is received or canceled.
     ticket: Option<Ticket>,
+    is_hand_off: bool,
     withheld: Withheld,
 }
 

@@ -8,7 +8,7 @@ const OVERLOAD_SPAN: u32 = 64;
 /// During an overload, one in this many requests is still the oldest. Its caller may be patient.
 const OLDEST_EVERY: u32 = 16;
 /// After a backlog of more requests than this, an idle queue frees its memory.
-pub(super) const MAX_IDLE_CAPACITY: usize = 1024;
+pub(super) const MAX_IDLE_CAPACITY: usize = 256;
 
 /// Requests of one priority are written in order, and before those of any lower one, except as
 /// [`Priority::Unordered`] states.

@@ -29,8 +29,6 @@ pub(super) struct Ready {
     pub(super) requests: usize,
     /// The number of earlier requests that lack a reply.
     pub(super) in_flight: usize,
-    /// The latest of them is about to be followed by another.
-    pub(super) expects_more: bool,
 }
 
 /// A queue of requests `T` with replies `R`.
@@ -40,7 +38,6 @@ struct State<T, R> {
     lanes: Lanes<Queued<T>>,
     slots: Slab<Slot<R>>,
     task: Option<Waker>,
-    expects_more: bool,
     in_flight: usize,
     /// The number of replies that must arrive until the connection is no longer overdue.
     overdue: usize,
@@ -64,15 +61,14 @@ impl<T, R> Queue<T, R> {
             lanes: Lanes::default(),
             slots: Slab::new(),
             task: None,
-            expects_more: false,
             in_flight: 0,
             overdue: 0,
             closed: None,
         }))
     }
 
-    /// Adds a request, and wakes the task.
-    pub(super) fn push(&self, request: T, priority: Priority, expects_more: bool) -> Ticket {
+    /// Adds a request. Unless this `wakes_task`, the caller must wake [`Queue::sleeping_task`].
+    pub(super) fn push(&self, request: T, priority: Priority, wakes_task: bool) -> Ticket {
         let mut state = self.0.lock();
         let ticket = Some(state.slots.vacant_key());
         let position = state.lanes.push(priority, Queued { ticket, request });
@@ -80,8 +76,9 @@ impl<T, R> Queue<T, R> {
             position,
             caller: None,
         });
-        state.expects_more = expects_more;
-        wake_task(state);
+        if wakes_task {
+            wake_task(state);
+        }
         ticket
     }
 
@@ -96,6 +93,11 @@ impl<T, R> Queue<T, R> {
             },
         );
         wake_task(state);
+    }
+
+    /// Returns the task's waker, unless a request has woken it.
+    pub(super) fn sleeping_task(&self) -> Option<Waker> {
+        self.0.lock().task.clone()
     }
 
     /// Returns a ticket for a reply that needs no request.
@@ -157,7 +159,6 @@ impl<T, R> Queue<T, R> {
         Ready {
             requests: state.lanes.ready(state.room()),
             in_flight: state.in_flight,
-            expects_more: state.expects_more,
         }
     }
 
@@ -165,7 +166,6 @@ impl<T, R> Queue<T, R> {
     /// longer be canceled.
     pub(super) fn take(&self, batch: &mut Vec<Queued<T>>) {
         let state = &mut *self.0.lock();
-        state.expects_more = false;
         while let Some(request) = state.lanes.pop(state.room()) {
             state.in_flight += 1;
             batch.push(request);

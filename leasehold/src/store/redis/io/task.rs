@@ -81,8 +81,7 @@ impl Task {
         loop {
             let ready = with_context(|context| self.queue.ready(context)).await;
             let has_other_callers = last_write > 1 || ready.in_flight > 0;
-            let may_grow = has_other_callers || ready.expects_more;
-            if may_grow && seen < ready.requests && ready.requests < MAX_BATCH {
+            if has_other_callers && seen < ready.requests && ready.requests < MAX_BATCH {
                 seen = ready.requests;
                 // Resumes at the next submission, or after the other ready tasks have run.
                 yield_now().await;
