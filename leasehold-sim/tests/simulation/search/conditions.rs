@@ -11,6 +11,8 @@ use crate::world::link::Effect;
 
 /// Half of the default time for which a fair lock keeps a waiter's place.
 const MAX_FAIR_ROUND_TRIP: Duration = Duration::from_millis(2500);
+/// How long a client may take to reconnect to a server that has returned, and to check its locks.
+const MAX_DETECTION_TIME: Duration = Duration::from_secs(3);
 
 /// The faults that may have affected a host during some time, as if they all happened at once.
 #[derive(Debug)]
@@ -26,6 +28,8 @@ pub(super) struct Conditions {
     may_lose_keys: bool,
     /// A delay has just ended, so a new connection replies while an old one is still silent.
     is_draining: bool,
+    /// The time from the end of the last fault to the end of that time.
+    calm: Duration,
 }
 
 impl Conditions {
@@ -55,6 +59,7 @@ impl Conditions {
         });
         let mut conditions = Self {
             is_draining,
+            calm: until.saturating_sub(faults.last().map_or(since, |fault| fault.end)),
             may_lose_keys,
             round_trip: Duration::ZERO,
             rate: None,
@@ -64,7 +69,12 @@ impl Conditions {
         while let Some(fault) = faults.pop_if(|fault| fault.end + plan.recovery_time() >= since) {
             since = since.min(fault.start);
             match fault.fault {
-                Fault::Link(Effect::Delay(delay)) => conditions.round_trip += delay,
+                Fault::Link(Effect::Delay(delay)) if plan.overlaps_faults() => {
+                    conditions.round_trip += delay
+                }
+                Fault::Link(Effect::Delay(delay)) => {
+                    conditions.round_trip = conditions.round_trip.max(delay);
+                }
                 Fault::Link(Effect::Rate(rate) | Effect::SharedRate(rate)) => {
                     conditions.rate = Some(conditions.rate.map_or(rate, |other| other.min(rate)));
                 }
@@ -81,6 +91,9 @@ impl Conditions {
             AnomalyKind::Expired => !self.sustain_lease(plan),
             // A client stays on its master until something breaks its main connection.
             AnomalyKind::Missing if self.others == [Fault::SecondMaster] => self.is_slow(),
+            AnomalyKind::Missing if self.reveal_losses(plan) => {
+                self.may_lose_keys && self.calm < MAX_DETECTION_TIME
+            }
             AnomalyKind::Missing => self.may_lose_keys,
             AnomalyKind::Forgotten => self.may_lose_keys && self.has_any(&Fault::LOSING_WRITES),
             AnomalyKind::Failed => is_disrupted || self.is_slow(),
@@ -106,6 +119,16 @@ impl Conditions {
     pub(super) fn allow_two_holders(&self, plan: &Plan) -> bool {
         // A RedLock does not count a server that has restarted.
         plan.topology != Topology::RedLock && self.may_lose_keys
+    }
+
+    /// Returns `true` if a holder must learn of a lost key without waiting for its next renewal.
+    fn reveal_losses(&self, plan: &Plan) -> bool {
+        let is_noticed = |fault: &Fault| match fault {
+            Fault::DataLoss => plan.topology == Topology::Standalone,
+            Fault::Deletion => plan.key_tracking,
+            _ => false,
+        };
+        !self.is_slow() && self.others.iter().all(is_noticed)
     }
 
     fn has_any(&self, faults: &[Fault]) -> bool {

@@ -8,7 +8,7 @@ use leasehold_sim::guard::{Guard, Side};
 use leasehold_sim::sim::Host;
 use leasehold_sim::sim::time::{now, sleep, timeout};
 use leasehold_sim::testing::deadline;
-use leasehold_sim::{Lease, LeaseState, Loss, Mutex, RedLock, Result};
+use leasehold_sim::{Error, Lease, LeaseState, Loss, RedLock, Result};
 use leasehold_test::history::EventKind;
 use leasehold_test::history::event::{ANY, nanos};
 
@@ -32,6 +32,8 @@ enum Method {
 struct Held {
     lease: Lease,
     max_holders: u64,
+    /// The lease is not renewed.
+    is_fixed: bool,
     /// Releases the lock, also if it is dropped.
     release: BoxFuture<'static, Result<()>>,
 }
@@ -41,6 +43,7 @@ impl Held {
         Self {
             lease,
             max_holders: 1,
+            is_fixed: false,
             release: release.boxed(),
         }
     }
@@ -91,6 +94,8 @@ pub(super) async fn cycle(worker: &Worker, lock: Lock) {
             .into_iter()
             .map(str::to_owned)
             .collect(),
+        // Its scripts derive further keys from the name.
+        Lock::ReadWrite if worker.plan().seed.is_multiple_of(5) => vec![":\0%s é".to_owned()],
         _ => vec![String::new()],
     };
     let call = Call::start(suffixes.iter().map(|suffix| name(lock) + suffix).collect());
@@ -123,7 +128,7 @@ async fn acquire(worker: &Worker, lock: Lock, call: &Call, method: Method) -> Re
     let client = worker.client();
     let name = &call.locks[0];
     let held = match lock {
-        Lock::Mutex | Lock::Private => Held::of(acquire!(method, mutex(worker, name)), 1),
+        Lock::Mutex | Lock::Private => return lock_mutex(worker, lock, name, method).await,
         Lock::Reentrant => {
             let mutex = client.mutex(name).owner(&client.owner());
             let guard = acquire!(method, &mutex);
@@ -174,17 +179,36 @@ async fn acquire(worker: &Worker, lock: Lock, call: &Call, method: Method) -> Re
     Ok(Some(held))
 }
 
-fn mutex(worker: &Worker, name: &str) -> Mutex {
-    let mutex = worker
-        .client()
-        .mutex(name)
-        .wire(worker.plan().wire)
-        .ttl(worker.plan().any_ttl());
-    if worker.plan().is_fenced {
-        mutex.fenced()
-    } else {
-        mutex
+async fn lock_mutex(
+    worker: &Worker,
+    lock: Lock,
+    name: &str,
+    method: Method,
+) -> Result<Option<Held>> {
+    let plan = worker.plan();
+    let mut mutex = worker.client().mutex(name).wire(plan.wire);
+    if plan.is_fenced {
+        mutex = mutex.fenced();
     }
+    if lock == Lock::Mutex && one_in(4) {
+        let guard = acquire!(method, mutex.fixed_lease(plan.any_ttl()));
+        return Ok(Some(Held {
+            is_fixed: true,
+            ..Held::of(guard, 1)
+        }));
+    }
+    let mutex = mutex.ttl(plan.any_ttl());
+    if lock == Lock::Private && !plan.is_fenced && one_in(4) {
+        let guard = acquire!(method, &mutex);
+        let id = guard.hold_id().clone();
+        guard.release().await?;
+        // Only a fault can have brought the hold back.
+        match mutex.adopt(id).await {
+            Err(Error::Lost(_)) => {}
+            adopted => return Ok(Some(Held::of(adopted?, 1))),
+        }
+    }
+    Ok(Some(Held::of(acquire!(method, mutex), 1)))
 }
 
 async fn read_or_write(worker: &Worker, name: &str, method: Method) -> Result<Option<Held>> {
@@ -245,6 +269,7 @@ async fn hold(worker: &Worker, lock: Lock, call: &Call, held: Held) {
     let Held {
         lease,
         max_holders,
+        is_fixed,
         release,
     } = held;
     call.record(&EventKind::Acquired {
@@ -271,7 +296,13 @@ async fn hold(worker: &Worker, lock: Lock, call: &Call, held: Held) {
             align(time).await;
         }
     };
-    watch_lease(worker.plan(), call, &lease, work).await;
+    if !is_fixed {
+        watch_lease(worker.plan(), call, &lease, work).await;
+    } else if one_in(2) {
+        timeout(time, lease.lost()).await;
+    } else {
+        lease.lost().await;
+    }
     call.record(&EventKind::Exit);
     if has_key && one_in(2) {
         check_stored(worker, call, &lease).await;
@@ -279,7 +310,11 @@ async fn hold(worker: &Worker, lock: Lock, call: &Call, held: Held) {
     call.record(&EventKind::Releasing {
         until: nanos(deadline(&lease)),
     });
-    if lease.loss().is_none() && !one_in(3) && worker.attempt(call, release).await.is_some() {
+    if lease.loss().is_some() && (is_fixed || lock == Lock::Multi) {
+        // Waiters must not depend on the holder of a lost lock dropping its guard.
+        std::mem::forget(release);
+    } else if lease.loss().is_none() && !one_in(3) && worker.attempt(call, release).await.is_some()
+    {
         call.record(&EventKind::Released { error: None });
     }
 }

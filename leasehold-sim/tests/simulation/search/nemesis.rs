@@ -27,7 +27,7 @@ pub(super) async fn run(shared: &Shared) {
         }
     };
     let overlapping = async {
-        if plan.client_faults.len() > 1 {
+        if plan.overlaps_faults() {
             on_clients().await;
         }
     };
@@ -202,7 +202,10 @@ async fn disturb_servers(shared: &Shared, fault: ServerFault, length: Duration) 
     match fault {
         ServerFault::FlushScripts => return master.query(&["SCRIPT", "FLUSH"]).await,
         ServerFault::DeleteKeys => {
-            for key in locks::stored(master).await {
+            let mut keys = locks::stored(master).await;
+            // A MultiLock can lose only some of its locks.
+            keys.retain(|_| !one_in(4));
+            for key in keys {
                 let () = master.query(&["DEL", &key]).await;
             }
             return;

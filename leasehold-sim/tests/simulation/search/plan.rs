@@ -25,7 +25,7 @@ pub(super) struct Plan {
     pub(super) ttl: Duration,
     pub(super) response_timeout: Duration,
     pub(super) renewal_thread: bool,
-    key_tracking: bool,
+    pub(super) key_tracking: bool,
     /// Grants wait for the replica.
     pub(super) waits_for_replica: bool,
     pub(super) wire: Wire,
@@ -158,11 +158,12 @@ impl Plan {
 
     pub(super) fn new(seed: u64) -> Self {
         let mut plan = Self::any(seed);
-        match fastrand::u32(..8) {
+        match fastrand::u32(..9) {
             _ if plan.topology == Topology::RedLock => {}
             0 => plan.load_renewals(),
             1 => plan.delay_waiters(),
             2 => plan.race_stale_holders(),
+            3 => plan.wake_waiters(),
             _ => {}
         }
         plan
@@ -172,6 +173,7 @@ impl Plan {
     fn load_renewals(&mut self) {
         self.ttl = Duration::from_secs(one_of(&[6, 12, 30]));
         self.crowd = one_of(&[500, 1500]);
+        self.crowd_reads = one_in(2);
         self.hosts = 1;
         self.work.truncate(1);
         self.client_faults = vec![one_of(&[
@@ -183,7 +185,8 @@ impl Plan {
 
     /// Likewise combines long queues of patient callers with long round trips.
     fn delay_waiters(&mut self) {
-        self.ttl = Duration::from_secs(one_of(&[6, 12, 30]));
+        self.ttl = Duration::from_secs(one_of(&[3, 6, 6, 12]));
+        self.response_timeout = Duration::from_secs(2);
         self.crowd = 0;
         self.hosts = 2;
         self.tasks = 5;
@@ -205,6 +208,30 @@ impl Plan {
             .into();
         self.client_faults.truncate(1);
         self.server_faults = vec![ServerFault::DeleteKeys];
+    }
+
+    /// Likewise combines contention with the absence of any fault that would excuse a late wakeup.
+    fn wake_waiters(&mut self) {
+        self.ttl = Duration::from_secs(1);
+        self.crowd = 0;
+        self.hosts = 2;
+        self.tasks = 2;
+        self.patience = None;
+        self.work.retain(|work| *work != Work::Lock(Lock::Mutex));
+        self.work.push(Work::Lock(Lock::Mutex));
+        self.client_faults.clear();
+        self.server_faults.clear();
+    }
+
+    /// Returns `true` if two faults of clients can be active at once.
+    pub(super) fn overlaps_faults(&self) -> bool {
+        self.client_faults.len() > 1
+    }
+
+    /// Returns `true` if a fault may hide a release from a waiter, which then needs the slow poll.
+    pub(super) fn may_lose_notifications(&self) -> bool {
+        !self.server_faults.is_empty()
+            || !matches!(self.client_faults[..], [] | [ClientFault::DelayHost])
     }
 
     fn any(seed: u64) -> Self {

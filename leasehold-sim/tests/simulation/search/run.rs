@@ -14,7 +14,7 @@ use tokio::task::JoinSet;
 
 use super::journal::{self, AnomalyKind, Call};
 use super::oracles::Oracles;
-use super::plan::{Plan, ServerFault, Work};
+use super::plan::{Lock, Plan, ServerFault, Work};
 use super::worker::{Shared, Worker};
 use super::{counts, crowd, locks, monitor, nemesis};
 use crate::world::deployment::{Deployment, Topology};
@@ -76,6 +76,13 @@ async fn set_up(plan: Plan) -> &'static Shared {
     if plan.topology == Topology::RedLock {
         // A new server does not count toward the quorum until then.
         sleep(plan.longest_ttl() + Duration::from_secs(2)).await;
+        if plan.is_durable {
+            // Equal clocks would order the fencing tokens by themselves.
+            let counter = format!("redisson_lock_token:{{{}}}", locks::name(Lock::Quorum));
+            let () = deployment.servers()[0]
+                .query(&["SET", &counter, "4000000000000000"])
+                .await;
+        }
     }
     let client = Client::connect(&deployment.urls()[0]).await.unwrap();
     for work in &plan.work {
@@ -116,7 +123,9 @@ async fn program(shared: &'static Shared, has_crowd: bool) {
     let plan = &shared.plan;
     let mut clients = vec![];
     for url in shared.deployment.urls() {
-        clients.push(connect(plan, &url).await);
+        let client = connect(plan, &url).await;
+        testing::set_slow_poll(&client, plan.may_lose_notifications());
+        clients.push(client);
     }
     let worker = |number| Worker {
         shared,
