@@ -4,6 +4,12 @@
 //! redirects, checks the master's role and waits for replicas. It sends a script again only after
 //! the server has said that it did not execute it.
 //!
+//! ```text
+//! send ──► receive ──► accept ──► verify (role, stale connections, replicas)
+//!   ▲         │
+//!   └─────────┘ not executed: the next `Form`, or a redirect
+//! ```
+//!
 //! Every request allocates this future, so the steps that most requests skip are boxed.
 
 use std::sync::Arc;
