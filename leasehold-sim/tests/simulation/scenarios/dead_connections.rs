@@ -7,6 +7,7 @@ use super::support::{App, count_lost, millis, secs};
 use crate::world::link::Effect;
 use crate::world::runner::simulate;
 use crate::world::server::Server;
+use crate::world::trap::{Point, Trap};
 use crate::world::wire;
 
 #[test]
@@ -169,5 +170,23 @@ fn the_outcome_of_a_job_is_stored_in_time_despite_a_silent_main_connection() {
                 "{name}"
             );
         }
+    });
+}
+
+#[test]
+fn a_lost_heartbeat_is_no_outage_for_a_fair_waiter() {
+    simulate(async {
+        let server = Server::start("").await;
+        let app = App::connect(Client::builder().outage(secs(1)), &server.url()).await;
+        let holder = Client::connect(&server.url()).await.unwrap();
+        let guard = holder.fair_mutex("lock:a").lock().await.unwrap();
+        let mutex = app.client.fair_mutex("lock:a");
+        let waiter = app.host.spawn(async move { mutex.lock().await.map(drop) });
+        sleep(millis(1100)).await;
+        wire::set(Trap::new(app.connection(0), vec![], Point::ALL[0])).await;
+        wire::cut(app.connection(0));
+        sleep(secs(5)).await;
+        guard.release().await.unwrap();
+        waiter.await.unwrap().unwrap();
     });
 }

@@ -208,14 +208,14 @@ impl<'a> Acquisition<'a> {
             return Ok(released.await);
         };
         // Heartbeats replace this waiter's polls, so their outage is its own.
-        let asleep_since = self.call.shared().clock.now();
+        entry.on_answer();
         tokio::select! {
             biased;
             continues = released => {
-                self.outage = entry.unanswered_since(asleep_since).map(Outage::new);
+                self.outage = entry.unanswered_since().map(Outage::new);
                 Ok(continues)
             }
-            () = entry.unanswered_for(outage, asleep_since) => Err(Error::Timeout(outage)),
+            () = entry.unanswered_for(outage) => Err(Error::Timeout(outage)),
         }
     }
 

@@ -18,7 +18,7 @@ use crate::engine::base::repeats::warn_once;
 use crate::engine::base::shared::Shared;
 use crate::engine::base::spec::HoldSpec;
 use crate::error::Error;
-use crate::model::{HoldId, Name, Timestamp, WaiterTtl};
+use crate::model::{Backoff, HoldId, Name, Timestamp, WaiterTtl};
 use crate::op::fair::{self, WaiterState};
 use crate::op::queue;
 use crate::store::{Outcome, Purpose, RequestOptions};
@@ -61,18 +61,26 @@ pub(crate) struct QueueEntry {
 }
 
 impl QueueEntry {
-    /// Returns since when the heartbeats have had no reply, but no time before `earliest`.
-    pub(crate) fn unanswered_since(&self, earliest: Timestamp) -> Option<Timestamp> {
-        let queues = self.heartbeats.queues.lock();
-        Some(queues.get(&self.key)?.unanswered_since?.max(earliest))
+    /// Records that the store has answered this waiter's own request.
+    pub(crate) fn on_answer(&self) {
+        self.heartbeats.on_answer(&self.key);
+    }
+
+    /// Returns since when the heartbeats have had no reply.
+    pub(crate) fn unanswered_since(&self) -> Option<Timestamp> {
+        self.heartbeats
+            .queues
+            .lock()
+            .get(&self.key)?
+            .unanswered_since
     }
 
     /// Waits until [`Self::unanswered_since`] is `outage` ago.
-    pub(crate) async fn unanswered_for(&self, outage: Duration, earliest: Timestamp) {
+    pub(crate) async fn unanswered_for(&self, outage: Duration) {
         let clock = self.heartbeats.shared.clock;
         loop {
             let now = clock.now();
-            let end = self.unanswered_since(earliest).unwrap_or(now).after(outage);
+            let end = self.unanswered_since().unwrap_or(now).after(outage);
             if end <= now {
                 return;
             }
@@ -210,7 +218,14 @@ impl Heartbeats {
             && waiters.next_heartbeat == repeat_at(now, key.1)
         {
             // No later heartbeat has been sent.
-            waiters.next_heartbeat = next;
+            waiters.next_heartbeat = match waiters.unanswered_since {
+                None => next,
+                // The waiters count this time as an outage, so find its end as a retry would.
+                Some(since) => {
+                    let now = self.shared.clock.now();
+                    next.min(now.after(now.since(since) / 2 + Backoff::RETRY.delay(0)))
+                }
+            };
         }
     }
 
