@@ -96,7 +96,10 @@ async fn send_release(engine: &Engine, hold: &Hold) -> Result<()> {
         let lease_deadline = Some(hold.deadline()).filter(|&end| shared.clock.is_before(end));
         let deadline = lease_deadline.map_or(call_deadline, |end| end.min(call_deadline));
         let outcome = submit_granted(shared, spec, hand_off.as_ref(), spec.options(deadline)).await;
-        if lease_deadline.is_some() && matches!(outcome, Outcome::Unknown(_)) {
+        if lease_deadline.is_some()
+            && matches!(outcome, Outcome::Unknown(_))
+            && !outcome.is_rejection()
+        {
             may_have_freed.store(true, Ordering::Relaxed);
         }
         outcome
