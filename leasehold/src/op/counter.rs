@@ -39,6 +39,7 @@ impl Operation for Add {
     /// The previous value, if there was one.
     type Reply = Option<String>;
     const IDEMPOTENT: bool = false;
+    const KEEPS_ORDER: bool = false;
 
     fn keys(&self) -> KeyList<'_> {
         KeyList::from_slice(&[self.name.as_str()])
@@ -70,6 +71,7 @@ impl Operation for AddFloat {
     /// The previous value, if there was one.
     type Reply = Option<String>;
     const IDEMPOTENT: bool = false;
+    const KEEPS_ORDER: bool = false;
 
     fn keys(&self) -> KeyList<'_> {
         KeyList::from_slice(&[self.name.as_str()])

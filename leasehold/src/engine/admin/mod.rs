@@ -18,7 +18,7 @@ use crate::error::{Error, Refusal, Result};
 use crate::model::{Examined, HoldId, LeaseTerm, LockKind, Name, Ttl};
 use crate::op::reply::Released;
 use crate::op::{Inspected, any, permit, rw};
-use crate::store::{Purpose, RequestOptions, Store};
+use crate::store::{RequestOptions, Store};
 
 pub(crate) use records::Records;
 pub(crate) use scan::Scanner;
@@ -83,10 +83,7 @@ pub(crate) async fn examine(engine: &Arc<Engine>) -> Result<Vec<Examined>> {
 /// Force-unlocks a lock of a known kind. Fails if the key holds another kind.
 pub(crate) async fn force_unlock(engine: &Engine, kind: Kind, name: &Name) -> Result<bool> {
     let submit = |store: &Store, options| dispatch::force_unlock(store, kind, name, options);
-    let shared = &engine.shared;
-    // If a later acquire passed this request, it would lose its lock.
-    let requests = pin!(shared.execute_until(shared.call_deadline(), Purpose::Call, submit));
-    shared.call(requests).await
+    engine.shared.execute(submit).await
 }
 
 /// Detects the kind of a lock, and force-unlocks it.

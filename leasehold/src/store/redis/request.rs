@@ -62,8 +62,12 @@ fn submit_to<O: Operation>(
     topology: &Arc<Topology>,
     replicas: u32,
     op: O,
-    options: RequestOptions,
+    mut options: RequestOptions,
 ) -> BoxFuture<'static, Outcome<O::Reply>> {
+    // The commands that track a request's keys must follow it too.
+    if options.purpose == Purpose::Independent && (O::KEEPS_ORDER || options.track) {
+        options.purpose = Purpose::Call;
+    }
     options.in_flight.add_live();
     let mut request = Request {
         slot: topology.route(|| op.keys().first().copied()),
@@ -303,9 +307,8 @@ impl Request {
         // acquired a lock that nobody renews.
         let is_new = self.form == Form::First && !target.follows_pending;
         match self.options.purpose {
-            // The commands that track the keys must follow their request.
-            Purpose::Independent if is_new && !self.options.track => Priority::Unordered,
-            Purpose::Independent | Purpose::Call if is_new => Priority::Normal,
+            Purpose::Independent if is_new => Priority::Unordered,
+            Purpose::Call if is_new => Priority::Normal,
             _ => self.follow_up_priority(),
         }
     }
