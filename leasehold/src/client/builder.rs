@@ -138,11 +138,11 @@ impl ClientBuilder {
         self
     }
 
-    /// Sets how long the client waits for the reply to a single command.
+    /// Sets how long the server may stay silent while the client waits for a reply.
     ///
-    /// Defaults to 2 seconds. Only the time in which the server sends nothing counts. After one
-    /// timeout, a call that cannot be retried fails. Other calls keep waiting, within their own
-    /// limits. After two consecutive timeouts, the client replaces the connection, and they retry.
+    /// Defaults to 2 seconds. After one timeout, a call that cannot be retried fails. Other calls
+    /// keep waiting, within their own limits. After two consecutive timeouts, the client replaces
+    /// the connection, and they retry.
     #[doc(alias = "command_timeout")]
     #[must_use]
     pub fn response_timeout(mut self, timeout: Duration) -> Self {

@@ -190,3 +190,17 @@ fn a_lost_heartbeat_is_no_outage_for_a_fair_waiter() {
         waiter.await.unwrap().unwrap();
     });
 }
+
+#[test]
+fn the_response_timeout_limits_a_health_check_and_the_minimum_request_time() {
+    simulate(async {
+        let server = Server::start("").await;
+        let app = App::connect(Client::builder().min_request_time(secs(5)), &server.url()).await;
+        let _link = app.impair(Effect::Silence);
+        let started = now();
+        let mutex = app.client.mutex("lock:a");
+        let (health, guard) = tokio::join!(app.client.check_health(), mutex.try_lock_for(secs(0)));
+        assert!(health.is_err() && guard.is_err());
+        assert!(now() - started < millis(2200));
+    });
+}

@@ -23,7 +23,10 @@ pub(crate) async fn check(discovery: &Discovery, deadline: Timestamp) -> Result<
         return Err(Error::unavailable("some cluster slots have no master"));
     }
     let sessions = topology.sessions(&options).await?;
-    try_join_all(sessions.iter().map(|session| ping(session, deadline))).await?;
+    let pings = sessions
+        .iter()
+        .map(|session| session.connection.promptly(ping(session, deadline)));
+    try_join_all(pings).await?;
     Ok(())
 }
 

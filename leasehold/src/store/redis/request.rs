@@ -240,11 +240,12 @@ impl Request {
         };
         let connection = &target.session.connection;
         let deadline = self.options.reply_deadline();
-        if self.idempotent {
+        let is_last_attempt = self.options.fail_fast && self.options.late_reply_until.is_none();
+        if self.idempotent && !is_last_attempt {
             // A retry on this connection could not be answered any sooner.
             connection.receive(reply, deadline).await
         } else {
-            Box::pin(connection.receive_promptly(reply, deadline)).await
+            Box::pin(connection.promptly(connection.receive(reply, deadline))).await
         }
     }
 

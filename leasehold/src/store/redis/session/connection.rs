@@ -1,5 +1,6 @@
 //! One command connection, on which callers wait for replies until their own deadlines.
 
+use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -103,7 +104,7 @@ impl Connection {
         deadline: Timestamp,
     ) -> Result<Reply> {
         let started = Clock::Boot.now();
-        let reply = self.handle.receive(pending);
+        let reply = pin!(self.handle.receive(pending));
         let Some(reply) = Clock::Boot.timeout_at(deadline, reply).await else {
             return Err(Error::Timeout(deadline.since(started)));
         };
@@ -117,17 +118,12 @@ impl Connection {
         })
     }
 
-    /// Like [`Connection::receive`], but also fails once nothing has been received for one
-    /// response timeout.
-    pub(crate) async fn receive_promptly(
-        &self,
-        pending: &mut PendingReply,
-        deadline: Timestamp,
-    ) -> Result<Reply> {
+    /// Awaits `request`, but fails once nothing has been received for one response timeout.
+    pub(crate) async fn promptly<T>(&self, request: impl Future<Output = Result<T>>) -> Result<T> {
         let timeout = self.response_timeout;
         tokio::select! {
             biased;
-            reply = self.receive(pending, deadline) => reply,
+            reply = request => reply,
             () = self.handle.silence.lasts(timeout) => Err(Error::Timeout(timeout)),
         }
     }
