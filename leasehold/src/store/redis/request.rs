@@ -291,9 +291,8 @@ impl Request {
             },
         };
         if let (Purpose::Check(holds), Form::First) = (self.options.purpose, self.form) {
-            let admission =
-                Clock::Boot.timeout_at(self.options.deadline, session.admit_check(holds));
-            self.admission = admission.await.flatten();
+            // The earlier checks end at the latest with the connection.
+            self.admission = session.admit_check(holds).await;
         }
         self.sent = Some(self.send(call, session, is_asking)?);
         Ok(())

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use futures_util::future::{BoxFuture, FutureExt};
 use tokio::runtime;
-use tokio::sync::watch;
+use tokio::sync::Notify;
 
 use crate::model::Timestamp;
 use crate::store::Clock;
@@ -36,8 +36,8 @@ impl Unresponsive {
 pub(crate) struct Silence {
     /// Unset during the handshake, which has the connect timeout instead.
     response_timeout: OnceLock<Duration>,
-    /// The latest measurement, or zero if the server has sent anything since.
-    length: watch::Sender<Duration>,
+    /// Notified whenever the monitor finds the server silent.
+    pub(crate) noticed: Notify,
     /// When the latest silence began. Callers can read it even while the monitor cannot run.
     began: Mutex<Option<Timestamp>>,
 }
@@ -59,11 +59,6 @@ impl Silence {
             }
         }
     }
-
-    /// Returns a receiver that is updated with each measurement of a silence, and at its end.
-    pub(crate) fn subscribe(&self) -> watch::Receiver<Duration> {
-        self.length.subscribe()
-    }
 }
 
 /// Measures the silence. It is part of the connection's task, so it runs only while that reads.
@@ -71,7 +66,6 @@ pub(super) struct Monitor {
     shared: Arc<Silence>,
     /// Since when the server owes a reply and has sent nothing. `None` if it owes none.
     since: Option<Timestamp>,
-    is_reported: bool,
     /// It outlasts the request that started it, so that a busy connection needs few timers.
     timer: Option<Timer>,
 }
@@ -105,7 +99,6 @@ impl Monitor {
         Self {
             shared,
             since: None,
-            is_reported: false,
             timer: None,
         }
     }
@@ -114,9 +107,6 @@ impl Monitor {
     pub(super) fn restart(&mut self, start: Timestamp, is_owed: bool) {
         self.since = is_owed.then_some(start);
         *self.shared.began.lock() = Some(start);
-        if std::mem::take(&mut self.is_reported) {
-            self.shared.length.send_replace(Duration::ZERO);
-        }
     }
 
     /// Fails if the connection is dead, and otherwise wakes the task for the next measurement.
@@ -142,12 +132,10 @@ impl Monitor {
             if length >= limit {
                 return Err(io::Error::new(io::ErrorKind::TimedOut, Unresponsive(limit)));
             }
-            if length >= INTERVAL.min(timeout) {
-                self.shared.length.send_replace(length);
-                self.is_reported = true;
+            if length >= INTERVAL {
+                self.shared.noticed.notify_one();
             }
-            let next_timeout = if length < timeout { timeout } else { limit };
-            let delay = next_timeout.saturating_sub(length).min(INTERVAL);
+            let delay = limit.saturating_sub(length).min(INTERVAL);
             self.timer = Some(Timer::new(now.after(delay)));
         }
         Ok(())

@@ -299,12 +299,12 @@ impl Supervisor {
         // A host list has no sentinels to announce a failover, so it polls the server's role.
         let is_host_list = self.candidates.borrow().len() > 1;
         let mut demoted = pin!(wait_for_demotion(connection));
-        let mut silence = connection.handle.silence.subscribe();
+        let silence = &connection.handle.silence;
         let reason = loop {
             tokio::select! {
                 () = connection.closed() => return "the socket was closed",
                 // A cluster may replace a silent master before the connection ends.
-                Ok(()) = silence.changed() => self.context.on_trouble.notify_one(),
+                () = silence.noticed.notified() => self.context.on_trouble.notify_one(),
                 () = &mut demoted, if is_host_list => break "the server was demoted to a replica",
                 Ok(()) = self.candidates.changed() => {
                     if !self.is_still_listed() {

@@ -2,7 +2,7 @@
 //!
 //! It only isolates them from the faults and the load of the main connection. It runs no discovery:
 //! it follows the main connection, and is used only after proving that it reaches the same server.
-//! Until then, and while it is overdue, those requests use the main connection.
+//! Until then, and while only it is overdue, those requests use the main connection.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -150,11 +150,14 @@ impl RenewalConnection {
         let created = send(own, &create).await?;
         let expected = Clock::Boot.now().since(started).max(MIN_PROOF_TIME);
         let is_stalled = async {
-            Clock::Boot.sleep(expected).await;
-            let mut silence = main.connection.handle.silence.subscribe();
-            let _ = silence
-                .wait_for(|silence| *silence >= expected && main.is_overdue())
-                .await;
+            loop {
+                // A renewal that is overdue only because this process has paused gets time too.
+                let was_overdue = main.is_overdue();
+                main.connection.handle.silence.lasts(expected).await;
+                if was_overdue && main.is_overdue() {
+                    break;
+                }
+            }
         };
         let deleted = tokio::select! {
             deleted = send(&main.connection, &delete) => deleted?,
