@@ -1,41 +1,77 @@
 //! Decides when a request on which a lease depends is worth sending on a second connection.
 
+use std::pin::pin;
+use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::select;
+
 use super::shared::Shared;
+use crate::error::Error;
 use crate::model::{Name, Timestamp};
 use crate::store::InFlight;
 
 /// The shortest time between two attempts to find another connection.
 const MIN_WAIT: Duration = Duration::from_millis(10);
 
-/// Waits until a request for `name` is overdue and a copy would use another connection. The caller
-/// must cancel this when the request has its outcome.
-///
-/// A request is overdue halfway to `lease_end`, which gives both connections the same time. Without
-/// another connection, this tries again after half of what is left. Each time, it first passes the
-/// request's age to `is_needed`.
-pub(in crate::engine) async fn until_diverted(
-    shared: &Shared,
-    name: &Name,
-    in_flight: &InFlight,
-    lease_end: Timestamp,
-    mut is_needed: impl FnMut(Duration) -> bool,
-) {
-    let clock = shared.clock;
-    let started = clock.now();
-    loop {
-        let wait = lease_end.since(clock.now()) / 2;
-        if wait < MIN_WAIT {
-            return std::future::pending().await;
+/// Why such a request failed.
+pub(in crate::engine) struct Failure {
+    pub(in crate::engine) error: Error,
+    /// It was refused, as opposed to a timeout or an I/O failure.
+    pub(in crate::engine) rejected: bool,
+}
+
+/// A request that must succeed before a lease ends.
+pub(in crate::engine) struct LeaseRequest<'a> {
+    pub(in crate::engine) shared: &'a Shared,
+    pub(in crate::engine) name: &'a Name,
+    pub(in crate::engine) in_flight: Arc<InFlight>,
+    pub(in crate::engine) lease_end: Timestamp,
+}
+
+impl LeaseRequest<'_> {
+    /// Awaits `first`, and also a `copy` of it if it is overdue. The first reply counts.
+    ///
+    /// Whenever the request is overdue, this passes its age to `is_needed`.
+    pub(in crate::engine) async fn with_copy(
+        &self,
+        first: impl Future<Output = Result<(), Failure>>,
+        is_needed: impl Fn(Duration) -> bool,
+        copy: impl Future<Output = Result<(), Failure>>,
+    ) -> Result<(), Failure> {
+        let mut first = pin!(first);
+        tokio::select! {
+            biased;
+            result = &mut first => return result,
+            () = self.until_diverted(is_needed) => {}
         }
-        clock.sleep(wait).await;
-        // A request that is not in flight still waits for a connection, and will report why.
-        if let Some(connection) = in_flight.oldest()
-            && is_needed(clock.now().since(started))
-            && shared.store.divert_renewals(name, connection)
-        {
-            return;
+        let copy = pin!(copy);
+        match select(first, copy).await.factor_first() {
+            (Err(failure), other) if !failure.rejected => other.await,
+            (result, _) => result,
+        }
+    }
+
+    /// Waits until the request is overdue, and a copy would use another connection.
+    ///
+    /// It is overdue halfway to the end of the lease, which gives both connections the same time.
+    /// Without another connection, this tries again after half of what is left.
+    async fn until_diverted(&self, is_needed: impl Fn(Duration) -> bool) {
+        let clock = self.shared.clock;
+        let started = clock.now();
+        loop {
+            let wait = self.lease_end.since(clock.now()) / 2;
+            if wait < MIN_WAIT {
+                return std::future::pending().await;
+            }
+            clock.sleep(wait).await;
+            // A request that is not in flight still waits for a connection, and will report why.
+            if let Some(connection) = self.in_flight.oldest()
+                && is_needed(clock.now().since(started))
+                && self.shared.store.divert_renewals(self.name, connection)
+            {
+                return;
+            }
         }
     }
 }

@@ -4,12 +4,11 @@
 //! checks the affected holds without waiting for their next renewal.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use futures_util::future::{FutureExt, join_all, select};
+use futures_util::future::{FutureExt, join_all};
 use tokio::sync::watch;
 
 use super::client_record::RecordRefresher;
@@ -17,7 +16,7 @@ use super::granted::Hold;
 use super::schedule::{MAX_EARLY_RENEWAL, Schedule};
 use crate::engine::base::dispatch;
 use crate::engine::base::kind::Kind;
-use crate::engine::base::overdue::until_diverted;
+use crate::engine::base::overdue::{Failure, LeaseRequest};
 use crate::engine::base::shared::Shared;
 use crate::engine::wait::invalidations::{CheckRounds, Invalidated};
 use crate::engine::wait::subscriptions::Subscriptions;
@@ -314,22 +313,19 @@ impl Watchdog {
         Some(failure.error)
     }
 
-    /// Renews `holds` with one request, and waits for its reply for as long as their leases last.
-    ///
-    /// If it becomes overdue, sends a copy on the store's other connection. The first reply counts.
+    /// Renews `holds` with one request, and waits for its reply until the first lease ends.
     async fn send(&self, kind: Kind, holds: &[Arc<Hold>], span: &RenewSpan) -> Result<(), Failure> {
         let options = self.options(holds);
-        let in_flight = Arc::clone(&options.in_flight);
-        let lease_end = options.reply_deadline();
-        let mut first = pin!(self.request(kind, holds, options, span));
-        let mut active = vec![];
+        let request = LeaseRequest {
+            shared: &self.shared,
+            name: holds[0].name(),
+            in_flight: Arc::clone(&options.in_flight),
+            lease_end: options.reply_deadline(),
+        };
+        // Some may be released or detached before the request is overdue.
+        let active = || Vec::from_iter(holds.iter().filter(|hold| hold.is_active()).cloned());
         let is_needed = |age| {
-            // Some may have been released or detached since.
-            active = holds
-                .iter()
-                .filter(|hold| hold.is_active())
-                .cloned()
-                .collect();
+            let active = active();
             let error = Error::Timeout(age);
             for hold in &active {
                 hold.record_renewal_error(&error);
@@ -337,17 +333,14 @@ impl Watchdog {
             self.report_failure(span, &active, active.len(), &error);
             !active.is_empty()
         };
-        let name = holds[0].name();
-        tokio::select! {
-            biased;
-            result = &mut first => return result,
-            () = until_diverted(&self.shared, name, &in_flight, lease_end, is_needed) => {}
-        }
-        let copy = pin!(self.request(kind, &active, self.options(&active), span));
-        match select(first, copy).await.factor_first() {
-            (Err(failure), other) if !failure.rejected => other.await,
-            (result, _) => result,
-        }
+        let first = self.request(kind, holds, options, span);
+        let copy = async {
+            match &active()[..] {
+                [] => Ok(()),
+                active => self.request(kind, active, self.options(active), span).await,
+            }
+        };
+        request.with_copy(first, is_needed, copy).await
     }
 
     fn options(&self, holds: &[Arc<Hold>]) -> RequestOptions {
@@ -425,13 +418,6 @@ impl Watchdog {
         hold.record_renewal_error(error);
         hold.mark_uncertain((ttl.period() / 8).min(MAX_RETRY_DELAY));
     }
-}
-
-/// Why a renewal request failed.
-struct Failure {
-    error: Error,
-    /// The store replied with an error, as opposed to a timeout or an I/O failure.
-    rejected: bool,
 }
 
 fn renewal(hold: &Hold, ttl: Option<Ttl>) -> Renewal {

@@ -4,10 +4,10 @@
 
 use std::sync::Arc;
 
-use futures_util::future::{BoxFuture, select};
+use futures_util::future::BoxFuture;
 use tokio::sync::{oneshot, watch};
 
-use crate::engine::base::overdue::until_diverted;
+use crate::engine::base::overdue::{Failure, LeaseRequest};
 use crate::engine::base::reaper::{Cleanup, Work};
 use crate::engine::base::retry::Retry;
 use crate::engine::base::shared::Shared;
@@ -164,19 +164,18 @@ impl Recorder {
     async fn receive(
         &self,
         shared: &Shared,
-        mut response: Response<()>,
+        response: Response<()>,
         options: &RequestOptions,
     ) -> Result<()> {
-        let name = self.hold.name();
-        let lease_end = self.hold.deadline().min(options.deadline);
-        let is_needed = |_| self.may_be_repeated;
-        tokio::select! {
-            biased;
-            outcome = &mut response => return outcome.into_result(),
-            () = until_diverted(shared, name, &options.in_flight, lease_end, is_needed) => {}
-        }
-        let copy = self.submit(shared, unordered(options));
-        select(response, copy).await.factor_first().0.into_result()
+        let request = LeaseRequest {
+            shared,
+            name: self.hold.name(),
+            in_flight: Arc::clone(&options.in_flight),
+            lease_end: self.hold.deadline().min(options.deadline),
+        };
+        let copy = async { result_of(self.submit(shared, unordered(options))).await };
+        let result = request.with_copy(result_of(response), |_| self.may_be_repeated, copy);
+        result.await.map_err(|failure| failure.error)
     }
 
     /// Submits the outcome once, unless it is settled. The first call ends the run.
@@ -211,6 +210,14 @@ impl Recorder {
         };
         Update::end_of(self.hold.name(), self.hold.id(), &run)
     }
+}
+
+async fn result_of(response: Response<()>) -> Result<(), Failure> {
+    let outcome = response.await;
+    let rejected = outcome.is_rejection();
+    outcome
+        .into_result()
+        .map_err(|error| Failure { error, rejected })
 }
 
 fn final_outcome(pending: &RunOutcome, is_lost: bool) -> RunOutcome {
