@@ -183,7 +183,7 @@ fn a_lost_heartbeat_is_no_outage_for_a_fair_waiter() {
         let mutex = app.client.fair_mutex("lock:a");
         let waiter = app.host.spawn(async move { mutex.lock().await.map(drop) });
         sleep(millis(1100)).await;
-        wire::set(Trap::new(app.connection(0), vec![], Point::ALL[0])).await;
+        wire::set(Trap::new(app.connection(0), vec![], Point::BeforeExecution)).await;
         wire::cut(app.connection(0));
         sleep(secs(5)).await;
         guard.release().await.unwrap();
@@ -202,5 +202,46 @@ fn the_response_timeout_limits_a_health_check_and_the_minimum_request_time() {
         let (health, guard) = tokio::join!(app.client.check_health(), mutex.try_lock_for(secs(0)));
         assert!(health.is_err() && guard.is_err());
         assert!(now() - started < millis(2200));
+    });
+}
+
+#[test]
+fn a_stalled_role_check_for_a_lost_lock_loses_no_other_lock_of_its_batch() {
+    simulate(async {
+        let server = Server::start("").await;
+        let builder = Client::builder().ttl(secs(3)).key_tracking(false);
+        let app = App::connect(builder, &server.url()).await;
+        let guards = app.hold(2).await;
+        sleep(millis(500)).await;
+        let () = server.query(&["DEL", guards[0].name()]).await;
+        let role = vec!["ROLE".to_owned()];
+        wire::set(Trap::new(app.connection(1), role, Point::BeforeExecution)).await;
+        sleep(secs(10)).await;
+        assert_eq!(count_lost(&guards), 1);
+    });
+}
+
+#[test]
+fn a_stalled_hold_of_a_rejected_batch_does_not_delay_the_others() {
+    simulate(async {
+        let server = Server::start("").await;
+        let builder = Client::builder()
+            .response_timeout(secs(60))
+            .key_tracking(false);
+        let app = App::connect(builder, &server.url()).await;
+        let lock = async |name, ttl| app.client.mutex(name).ttl(secs(ttl)).lock().await.unwrap();
+        // Every fourth renewal of the first lock shares its batch with the second.
+        let guards = [lock("lock:a", 15).await, lock("denied", 60).await];
+        let () = server
+            .query(&["ACL", "SETUSER", "default", "resetkeys", "~l*"])
+            .await;
+        sleep(secs(6)).await;
+        let words = vec!["denied".to_owned()];
+        let mut alone = Trap::new(app.connection(1), words, Point::BeforeExecution);
+        // The batch still reaches the server.
+        alone.skip = 1;
+        wire::set(alone).await;
+        sleep(secs(30)).await;
+        assert_eq!(guards[0].lease().loss(), None);
     });
 }

@@ -255,7 +255,6 @@ impl Watchdog {
     async fn renew(self: Arc<Self>, kind: Kind, holds: Vec<Arc<Hold>>) {
         let span = self.shared.telemetry.renew_span(holds.len());
         let errors = match self.send(kind, &holds, &span).await {
-            Ok(()) => vec![],
             Err(Failure { error, rejected }) if rejected && holds.len() > 1 => {
                 log!(
                     debug,
@@ -266,25 +265,34 @@ impl Watchdog {
                 let singles = holds.iter().map(|hold| self.renew_alone(kind, hold, &span));
                 join_all(singles).await.into_iter().flatten().collect()
             }
-            Err(Failure { error, .. }) => {
-                holds.iter().for_each(|hold| self.on_failure(hold, &error));
-                vec![error; holds.len()]
-            }
+            result => match self.finish(&holds, result) {
+                Some(error) => vec![error; holds.len()],
+                None => vec![],
+            },
         };
         if let Some(error) = errors.first() {
             self.report_failure(&span, &holds, errors.len(), error);
         }
         span.finish(errors.is_empty());
-        // The watchdog's task reads the new schedule when it joins this one.
+    }
+
+    /// Schedules `holds` again after their request, and returns its error.
+    fn finish(&self, holds: &[Arc<Hold>], result: Result<(), Failure>) -> Option<Error> {
+        let error = result.err().map(|failure| failure.error);
+        if let Some(error) = &error {
+            holds.iter().for_each(|hold| self.on_failure(hold, error));
+        }
         let now = self.shared.clock.now();
         let mut schedule = self.schedule.lock();
-        for hold in &holds {
+        for hold in holds {
             if hold.has_ended() {
                 schedule.remove(hold);
             } else {
                 schedule.update(hold, now);
             }
         }
+        self.advance_alarm(schedule, now);
+        error
     }
 
     /// Warns that `failed` of the `holds` are unconfirmed. That happens once for each outage: only
@@ -301,16 +309,15 @@ impl Watchdog {
 
     /// Renews one hold of a rejected batch. Returns the error if that fails too.
     async fn renew_alone(&self, kind: Kind, hold: &Arc<Hold>, span: &RenewSpan) -> Option<Error> {
+        let holds = std::slice::from_ref(hold);
         // It may have been released or detached while the batch was in flight.
-        if !hold.is_active() {
-            return None;
-        }
-        let failure = self
-            .send(kind, std::slice::from_ref(hold), span)
-            .await
-            .err()?;
-        self.on_failure(hold, &failure.error);
-        Some(failure.error)
+        let result = if hold.is_active() {
+            self.send(kind, holds, span).await
+        } else {
+            Ok(())
+        };
+        // Its next renewal must not wait for another hold, whose server may be slow.
+        self.finish(holds, result)
     }
 
     /// Renews `holds` with one request, and waits for its reply until the first lease ends.

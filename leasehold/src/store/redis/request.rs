@@ -605,15 +605,17 @@ impl Request {
         let (connection, in_flight) = (&session.connection, &options.in_flight);
         let priority = self.follow_up_priority();
         let deadline = options.reply_deadline();
-        if checks.reports_loss
-            && let Err(error) = master::verify(connection, priority, deadline).await
-        {
-            // A script changes nothing for a lost hold, but a batch may have renewed others.
-            return if checks.needs_replication {
-                Outcome::Unknown(error)
-            } else {
-                Outcome::NotExecuted(error)
-            };
+        if checks.reports_loss {
+            // The other holds of a batch wait for this reply too, so it can become overdue.
+            in_flight.sent(connection.id);
+            let verified = master::verify(connection, priority, deadline).await;
+            in_flight.completed(connection.id);
+            match verified {
+                Ok(()) => {}
+                // A script changes nothing for a lost hold, but a batch may have renewed others.
+                Err(error) if checks.needs_replication => return Outcome::Unknown(error),
+                Err(error) => return Outcome::NotExecuted(error),
+            }
         }
         let mut killed = Ok(());
         if let Some(oldest) = in_flight.oldest() {

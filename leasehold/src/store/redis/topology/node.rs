@@ -91,15 +91,14 @@ impl Node {
 
     /// Marks `connection` as overdue. Returns `true` if a renewal of `key` can use another one.
     pub(crate) fn divert_renewals(&self, key: &str, connection: u64) -> bool {
-        let mut has_other = false;
-        for session in self.sessions_for(key) {
-            if session.connection.id == connection {
-                session.mark_overdue();
-            } else {
-                has_other |= !session.is_overdue();
-            }
-        }
-        has_other
+        let mut sessions = self.sessions_for(key);
+        // After a redirect, the connection is another node's, and a copy would follow it there.
+        let Some(overdue) = sessions.find(|session| session.connection.id == connection) else {
+            return false;
+        };
+        overdue.mark_overdue();
+        self.renewal_session(key)
+            .is_some_and(|next| next.connection.id != connection && !next.is_overdue())
     }
 
     fn sessions_for(&self, key: &str) -> impl Iterator<Item = Arc<Session>> {
