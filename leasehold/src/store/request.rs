@@ -58,7 +58,7 @@ impl<T> From<Result<T>> for Outcome<T> {
 /// How to send one request.
 #[derive(Clone, Debug)]
 pub(crate) struct RequestOptions {
-    /// The store does not send the request after this time. Nor does it wait for the reply, unless
+    /// The store does not start to send the request after this time. Nor does it continue, unless
     /// `late_reply_until` is set.
     pub(crate) deadline: Timestamp,
     /// Once the request is sent, the store keeps waiting for its outcome until this later time.

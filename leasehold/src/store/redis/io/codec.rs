@@ -68,7 +68,7 @@ pub(crate) enum Pushes {
     /// The connection only subscribes. RESP2 servers send its pushes as arrays, and so does Kvrocks
     /// in RESP3. Dialing it reuses the dialect of the command connection, and selects no database.
     PubSub {
-        /// Receives the messages. It only counts them, so a flood of them needs no memory.
+        /// Receives the messages directly, so that they are not queued.
         messages: Arc<dyn EventHandler>,
         others: mpsc::UnboundedSender<Vec<Value>>,
     },

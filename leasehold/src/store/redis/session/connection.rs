@@ -1,4 +1,11 @@
 //! One command connection, on which callers wait for replies until their own deadlines.
+//!
+//! No caller's timeout closes it. It ends when:
+//!
+//! - its stream fails, or the server is silent for too long (`io::silence`);
+//! - the server rejects its login, or is no longer the master (`request`, `topology::node`);
+//! - it is the only one, and stays silent with an overdue renewal although a new one works
+//!   (`topology::renewal`).
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -63,7 +70,7 @@ impl Connection {
         }
     }
 
-    /// Closes the connection. Pending requests fail, and the node's supervisor reconnects.
+    /// Closes the connection. Pending requests fail.
     pub(crate) fn close(&self) {
         self.handle.driver.stop();
     }
