@@ -69,3 +69,21 @@ fn the_end_of_the_connection_wakes_every_caller() {
         task.await.unwrap();
     });
 }
+
+#[test]
+fn a_hand_off_is_written_whether_or_not_another_request_wakes_the_task() {
+    explore("a_hand_off_is_written", async || {
+        let echo = Echo::new();
+        let task = spawn(echo.clone().task(LAST));
+        let other = echo.clone();
+        let other = spawn(async move { other.round_trip(1).await });
+        let ticket = echo.queue.push(2, Priority::High, false);
+        if let Some(task) = echo.queue.sleeping_task() {
+            task.wake();
+        }
+        assert_eq!(echo.receive(ticket).await, Some(2));
+        other.await.unwrap();
+        echo.submit(LAST);
+        task.await.unwrap();
+    });
+}

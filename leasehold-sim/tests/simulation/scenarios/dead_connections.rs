@@ -177,10 +177,10 @@ fn the_outcome_of_a_job_is_stored_in_time_despite_a_silent_main_connection() {
 fn a_lost_heartbeat_is_no_outage_for_a_fair_waiter() {
     simulate(async {
         let server = Server::start("").await;
-        let app = App::connect(Client::builder().outage(secs(1)), &server.url()).await;
+        let app = App::connect(Client::builder(), &server.url()).await;
         let holder = Client::connect(&server.url()).await.unwrap();
         let guard = holder.fair_mutex("lock:a").lock().await.unwrap();
-        let mutex = app.client.fair_mutex("lock:a");
+        let mutex = app.client.fair_mutex("lock:a").outage(secs(1));
         let waiter = app.host.spawn(async move { mutex.lock().await.map(drop) });
         sleep(millis(1100)).await;
         wire::set(Trap::new(app.connection(0), vec![], Point::BeforeExecution)).await;

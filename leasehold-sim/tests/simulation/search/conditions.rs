@@ -11,6 +11,8 @@ use crate::world::link::Effect;
 
 /// Half of the default time for which a fair lock keeps a waiter's place.
 const MAX_FAIR_ROUND_TRIP: Duration = Duration::from_millis(2500);
+/// Several requests of this length fit in any time limit, even that of a RedLock for one server.
+const HARMLESS_DELAY: Duration = Duration::from_millis(10);
 /// How long a client may take to reconnect to a server that has returned, and to check its locks.
 const MAX_DETECTION_TIME: Duration = Duration::from_secs(3);
 
@@ -96,11 +98,14 @@ impl Conditions {
             }
             AnomalyKind::Missing => self.may_lose_keys,
             AnomalyKind::Forgotten => self.may_lose_keys && self.has_any(&Fault::LOSING_WRITES),
-            AnomalyKind::Failed => is_disrupted || self.is_slow(),
+            AnomalyKind::Failed => {
+                let is_tolerated = matches!(self.others[..], [] | [Fault::Minority]);
+                !is_tolerated || self.rate.is_some() || self.request_time(plan) > HARMLESS_DELAY
+            }
             // The client replaces its only connection then, if a renewal on it is overdue.
-            AnomalyKind::Reconnected if self.is_draining => true,
+            AnomalyKind::Reconnected { had_spare: false } if self.is_draining => true,
             // A failover can undo a release, and an acquire can arrive late on an old connection.
-            AnomalyKind::FalseBusy | AnomalyKind::Reconnected => {
+            AnomalyKind::FalseBusy | AnomalyKind::Reconnected { .. } => {
                 is_disrupted || !self.is_usable(plan)
             }
             AnomalyKind::Overtaken(lead) => {
@@ -157,7 +162,11 @@ impl Conditions {
 
     fn sustain_lease(&self, plan: &Plan) -> bool {
         let mut faults = self.others.clone();
-        faults.retain(|fault| !(*fault == Fault::Block && plan.renewal_thread));
+        faults.retain(|fault| match fault {
+            Fault::Block => !plan.renewal_thread,
+            Fault::Deletion => false,
+            _ => true,
+        });
         let attempts = if self.flushes_scripts { 2 } else { 1 };
         let has_bandwidth = self
             .rate
@@ -175,6 +184,7 @@ impl Conditions {
                     has_spare: true, ..
                 },
             ] => request < plan.ttl / 6,
+            [Fault::Minority] => !self.is_slow(),
             // The client must open a new connection.
             [Fault::Cut] => !self.is_slow(),
             [

@@ -76,8 +76,11 @@ async fn update(
 ) -> bool {
     let call = Call::start(vec![name(work)]);
     call.record(&EventKind::Updating { delta });
-    let Some(is_applied) = attempt_for(worker.plan().patience, &call, future).await else {
-        return false;
+    let is_applied = match attempt_for(worker.plan().patience, &call, future).await {
+        Some(is_applied) => is_applied,
+        // A canceled acquire must return its permit.
+        None if work == Work::Semaphore && delta < 0 && !worker.plan().has_faults() => false,
+        None => return false,
     };
     let delta = if is_applied { delta } else { 0 };
     call.record(&EventKind::Updated {

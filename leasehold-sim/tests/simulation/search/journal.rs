@@ -21,6 +21,8 @@ pub(super) struct Journal {
     /// In the order in which they began.
     pub(super) faults: Vec<Injected>,
     pub(super) anomalies: Vec<Anomaly>,
+    /// The keys that a [`Fault::Deletion`] has removed, and when.
+    pub(super) deleted: Vec<(String, Duration)>,
     calls: u64,
 }
 
@@ -29,7 +31,7 @@ pub(super) struct Journal {
 pub(super) enum Fault {
     /// Affects all connections of a host.
     Link(Effect),
-    /// Affects one connection. `has_spare` if the host has a second one for renewals.
+    /// Affects one connection. `has_spare` if the host has another one for renewals.
     Connection {
         effect: Effect,
         has_spare: bool,
@@ -47,6 +49,8 @@ pub(super) enum Fault {
     /// Removes the keys of locks, but neither values nor counts.
     Deletion,
     SecondMaster,
+    /// One server of a RedLock does not answer.
+    Minority,
 }
 
 impl Fault {
@@ -91,14 +95,18 @@ pub(super) enum AnomalyKind {
     Overtaken(Duration),
     /// A client keeps a connection that has stopped replying.
     KeptDead,
-    /// A client has closed a command connection.
-    Reconnected,
+    /// A client has closed a command connection. `had_spare` if it had a second one.
+    Reconnected { had_spare: bool },
     /// A client has too many connections, or has written too much to one.
     Unbounded,
 }
 
 pub(super) fn take() -> Journal {
     JOURNAL.take()
+}
+
+pub(super) fn record_deletion(key: String) {
+    JOURNAL.with_borrow_mut(|journal| journal.deleted.push((key, now())));
 }
 
 /// Reports an anomaly of the current host.

@@ -199,13 +199,22 @@ async fn lock_mutex(
     }
     let mutex = mutex.ttl(plan.any_ttl());
     if lock == Lock::Private && !plan.is_fenced && one_in(4) {
+        let started = now();
         let guard = acquire!(method, &mutex);
         let id = guard.hold_id().clone();
         guard.release().await?;
         // Only a fault can have brought the hold back.
         match mutex.adopt(id).await {
             Err(Error::Lost(_)) => {}
-            adopted => return Ok(Some(Held::of(adopted?, 1))),
+            Err(error) => return Err(error),
+            Ok(adopted) => {
+                report(
+                    AnomalyKind::FalseBusy,
+                    started,
+                    format!("{name} was adopted after its release"),
+                );
+                return Ok(Some(Held::of(adopted, 1)));
+            }
         }
     }
     Ok(Some(Held::of(acquire!(method, mutex), 1)))

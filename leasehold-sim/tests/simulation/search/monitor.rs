@@ -18,10 +18,11 @@ const MAX_WINDOW: usize = 128 * 300;
 /// Runs until it is canceled.
 pub(super) async fn watch(plan: &Plan, host: Host) {
     let max_silence = CONNECT_TIMEOUT.max(plan.response_timeout * 2) + Duration::from_secs(1);
-    // A renewal and a check of each lock, and as much for the locks that replace lost ones.
+    // A renewal and a check of each lock, each perhaps with a copy or a retry.
     let max_backlog = MAX_WINDOW + 4 * plan.renewal_bytes() as usize;
     loop {
         let previous = now();
+        let earlier = wire::open_connections(host);
         sleep(INTERVAL).await;
         let mut connections = wire::connections(host);
         connections.retain(|connection| connection.closed_at.is_none_or(|at| at > previous));
@@ -30,7 +31,12 @@ pub(super) async fn watch(plan: &Plan, host: Host) {
                 report_for(host, kind, since, format!("#{} {what}", connection.id));
             };
             if connection.closed_at.is_some() && connection.runs_scripts {
-                report(AnomalyKind::Reconnected, previous, "was closed");
+                let had_spare = earlier.iter().any(|other| other.is_spare_for(connection));
+                report(
+                    AnomalyKind::Reconnected { had_spare },
+                    previous,
+                    "was closed",
+                );
             }
             if let Some(since) = connection.unanswered_since
                 && previous > since + max_silence

@@ -6,7 +6,7 @@ use leasehold_sim::sim::Host;
 use leasehold_sim::sim::time::{now, sleep, timeout};
 
 use super::draw::{any_scale, one_in, one_of, up_to};
-use super::journal::{ActiveFault, Fault};
+use super::journal::{ActiveFault, Fault, record_deletion};
 use super::plan::{ClientFault, Plan, ServerFault};
 use super::worker::Shared;
 use super::{counts, crowd, locks};
@@ -153,12 +153,10 @@ async fn impair_connection(host: Host, effect: Effect, length: Duration) {
     let Some(connection) = any_connection(host) else {
         return;
     };
-    let has_spare = wire::open_connections(host).iter().any(|other| {
-        connection.runs_scripts
-            && other.runs_scripts
-            && other.server == connection.server
-            && other.id != connection.id
-    });
+    let has_spare = connection.subscribes
+        || wire::open_connections(host)
+            .iter()
+            .any(|other| other.is_spare_for(&connection));
     let _fault = ActiveFault::begin(Fault::Connection { effect, has_spare }, Some(host));
     impair(Scope::Connection(connection.id), effect, length).await;
 }
@@ -207,6 +205,7 @@ async fn disturb_servers(shared: &Shared, fault: ServerFault, length: Duration) 
             keys.retain(|_| !one_in(4));
             for key in keys {
                 let () = master.query(&["DEL", &key]).await;
+                record_deletion(key);
             }
             return;
         }
@@ -263,6 +262,7 @@ fn consequence(plan: &Plan, fault: ServerFault) -> Fault {
     match (fault, plan.topology) {
         (ServerFault::FlushScripts, _) => Fault::FlushScripts,
         (ServerFault::Restart, _) if plan.is_durable => Fault::Outage,
+        (ServerFault::Pause, Topology::RedLock) => Fault::Minority,
         (ServerFault::DeleteKeys, _) => Fault::Deletion,
         (ServerFault::Restart | ServerFault::SecondMaster, _) => Fault::DataLoss,
         (ServerFault::Failover, _)

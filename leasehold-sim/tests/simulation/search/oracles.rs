@@ -72,7 +72,7 @@ impl Oracles<'_> {
                 at,
                 description,
             } = anomaly;
-            let conditions = self.conditions(*host, *since, *at);
+            let conditions = Conditions::new(self.plan, &self.journal.faults, *host, *since, *at);
             if !conditions.explain(anomaly, self.plan) {
                 violations.push(format!(
                     "{kind:?}: {host} at {at:.4?}: {description}; {conditions:?}"
@@ -80,10 +80,6 @@ impl Oracles<'_> {
             }
         }
         violations
-    }
-
-    fn conditions(&self, host: Host, since: Duration, until: Duration) -> Conditions {
-        Conditions::new(self.plan, &self.journal.faults, host, since, until)
     }
 
     /// Returns the events of one lock, and those that concern all.
@@ -101,13 +97,17 @@ impl Oracles<'_> {
 
     /// Removes the holds that a server may have forgotten.
     fn without_lost_grants(&self, mut history: History) -> History {
+        let mut faults = self.journal.faults.clone();
+        faults.retain(|injected| injected.fault != Fault::Deletion);
         let mut lost = BTreeSet::new();
         for entry in history.entries() {
             let since = Duration::from_nanos(entry.requested_at);
             let until = Duration::from_nanos(entry.valid_span().1);
-            if self
-                .conditions(self.hosts[&entry.by], since, until)
-                .allow_two_holders(self.plan)
+            let is_deleted =
+                |(key, at): &(String, Duration)| *key == entry.lock && (since..=until).contains(at);
+            if self.journal.deleted.iter().any(is_deleted)
+                || Conditions::new(self.plan, &faults, self.hosts[&entry.by], since, until)
+                    .allow_two_holders(self.plan)
             {
                 lost.insert(entry.op);
             }

@@ -164,6 +164,7 @@ impl Plan {
             1 => plan.delay_waiters(),
             2 => plan.race_stale_holders(),
             3 => plan.wake_waiters(),
+            4 => plan.interrupt_holders(),
             _ => {}
         }
         plan
@@ -183,7 +184,7 @@ impl Plan {
         self.server_faults.clear();
     }
 
-    /// Likewise combines long queues of patient callers with long round trips.
+    /// Combines long queues of patient callers with long round trips.
     fn delay_waiters(&mut self) {
         self.ttl = Duration::from_secs(one_of(&[3, 6, 6, 12]));
         self.response_timeout = Duration::from_secs(2);
@@ -197,7 +198,7 @@ impl Plan {
         self.server_faults.clear();
     }
 
-    /// Likewise combines contention with holders that have not noticed the loss of their locks.
+    /// Combines contention with holders that have not noticed the loss of their locks.
     fn race_stale_holders(&mut self) {
         self.ttl = Duration::from_secs(one_of(&[1, 3]));
         self.crowd = 0;
@@ -210,9 +211,9 @@ impl Plan {
         self.server_faults = vec![ServerFault::DeleteKeys];
     }
 
-    /// Likewise combines contention with the absence of any fault that would excuse a late wakeup.
+    /// Combines contention with the absence of any fault that would excuse a late wakeup.
     fn wake_waiters(&mut self) {
-        self.ttl = Duration::from_secs(1);
+        self.ttl = Duration::from_secs(3);
         self.crowd = 0;
         self.hosts = 2;
         self.tasks = 2;
@@ -221,6 +222,24 @@ impl Plan {
         self.work.push(Work::Lock(Lock::Mutex));
         self.client_faults.clear();
         self.server_faults.clear();
+    }
+
+    /// Combines long leases with the loss of their master, so that no renewal is due soon.
+    fn interrupt_holders(&mut self) {
+        self.ttl = Duration::from_secs(30);
+        self.crowd = 1;
+        self.key_tracking = one_in(2);
+        self.waits_for_replica = self.topology.has_replicas();
+        self.client_faults.clear();
+        self.server_faults = vec![if self.topology.has_replicas() {
+            ServerFault::Failover
+        } else {
+            ServerFault::Restart
+        }];
+    }
+
+    pub(super) fn has_faults(&self) -> bool {
+        !self.client_faults.is_empty() || !self.server_faults.is_empty()
     }
 
     /// Returns `true` if two faults of clients can be active at once.

@@ -63,12 +63,23 @@ pub(crate) struct ConnectionInfo {
     pub(crate) closed_at: Option<Duration>,
     /// The client has sent a script after the handshake: this is a main or a renewal connection.
     pub(crate) runs_scripts: bool,
+    pub(crate) subscribes: bool,
     /// The time of the client's first write since it last received anything.
     pub(crate) unanswered_since: Option<Duration>,
     /// The number of bytes that the client has written.
     pub(crate) sent: usize,
     /// The most bytes that were on their way to the server at once.
     pub(crate) max_backlog: usize,
+}
+
+impl ConnectionInfo {
+    /// Returns `true` if the two are the command connections to one server.
+    pub(crate) fn is_spare_for(&self, other: &Self) -> bool {
+        self.runs_scripts
+            && other.runs_scripts
+            && self.server == other.server
+            && self.id != other.id
+    }
 }
 
 struct Connection {
@@ -218,6 +229,7 @@ impl Network {
 
                     closed_at: None,
                     runs_scripts: false,
+                    subscribes: false,
                     unanswered_since: None,
                     sent: 0,
                     max_backlog: 0,
@@ -245,6 +257,7 @@ impl Network {
         timeline::record_bytes(info.dialer, id, &bytes);
         let has = |word: &[u8]| bytes.windows(word.len()).any(|window| window == word);
         info.runs_scripts = info.runs_scripts || (has(b"EVALSHA") && !has(b"SETNAME"));
+        info.subscribes |= !info.runs_scripts && has(b"SUBSCRIBE");
         info.unanswered_since.get_or_insert_with(peek);
         info.sent += bytes.len();
         let output = &mut connection.ends[DIALER].output;
