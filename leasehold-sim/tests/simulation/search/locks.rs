@@ -346,7 +346,13 @@ pub(super) async fn watch_lease(plan: &Plan, call: &Call, lease: &Lease, work: i
         .min(now())
         .saturating_sub(plan.longest_ttl());
     let description = format!("{} is lost: {:?}", call.locks[0], lease.renewal_error());
-    if loss != Loss::Expired && now() < deadline(lease) {
+    // A RedLock reports the loss of its majority, whatever the cause.
+    let has_expired = if plan.topology == Topology::RedLock {
+        now() >= deadline(lease)
+    } else {
+        loss == Loss::Expired
+    };
+    if !has_expired {
         // A RedLock can lose its servers one after another.
         let since = if plan.topology == Topology::RedLock {
             call.started

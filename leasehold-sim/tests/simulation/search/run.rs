@@ -218,7 +218,7 @@ fn summarize(violations: &[String]) -> String {
         let count: &mut usize = counts.entry(kind).or_default();
         *count += 1;
         if *count <= MAX_REPORTED {
-            lines.push(violation.as_str());
+            lines.push(violation.replace('\0', "\\0"));
         }
     }
     format!("{}\nin total: {counts:?}", lines.join("\n"))
