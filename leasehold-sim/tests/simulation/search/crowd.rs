@@ -18,7 +18,10 @@ pub(super) fn name(index: u32) -> String {
 
 /// Must start before the faults do.
 pub(super) async fn hold(worker: Worker) {
-    let holders = (0..worker.plan().crowd).map(|index| hold_one(worker.clone(), name(index)));
+    // Readers share their locks, so that their requests can be merged.
+    let per_lock = if worker.plan().crowd_reads { 2 } else { 1 };
+    let holders =
+        (0..worker.plan().crowd).map(|index| hold_one(worker.clone(), name(index / per_lock)));
     holders.collect::<JoinSet<_>>().join_all().await;
 }
 

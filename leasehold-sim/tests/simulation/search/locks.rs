@@ -15,7 +15,7 @@ use leasehold_test::history::event::{ANY, nanos};
 use super::draw::{any_scale, one_in, some_of};
 use super::journal::{AnomalyKind, Call, report};
 use super::plan::{Lock, Plan};
-use super::worker::{Worker, align};
+use super::worker::Worker;
 use crate::world::deployment::Topology;
 use crate::world::server::Server;
 
@@ -302,7 +302,7 @@ async fn hold(worker: &Worker, lock: Lock, call: &Call, held: Held) {
     let time = any_scale(worker.plan().ttl * 2, 11);
     let work = async {
         if timeout(time, worker.over()).await.is_none() {
-            align(time).await;
+            worker.align(time).await;
         }
     };
     if !is_fixed {

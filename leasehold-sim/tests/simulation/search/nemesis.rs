@@ -35,7 +35,7 @@ pub(super) async fn run(shared: &Shared) {
         let mut pace = Pace::new(plan, end);
         if plan.server_faults == [ServerFault::DeleteKeys] {
             // It takes no time, and clients need none to recover.
-            pace.max_gap = plan.ttl;
+            pace.max_gap = plan.ttl / 2;
         }
         while !plan.server_faults.is_empty() && pace.next_fault().await {
             disturb_servers(shared, one_of(&plan.server_faults), pace.length()).await;
@@ -194,6 +194,12 @@ async fn disturb_servers(shared: &Shared, fault: ServerFault, length: Duration) 
     if fault == ServerFault::SecondMaster {
         let _fault = ActiveFault::begin(Fault::SecondMaster, None);
         deployment.promote(replica.unwrap()).await;
+        shared
+            .hosts
+            .borrow()
+            .iter()
+            .copied()
+            .for_each(cut_renewal_connection);
         sleep(length).await;
     }
     let _fault = ActiveFault::begin(consequence(plan, fault), None);
@@ -238,6 +244,15 @@ async fn disturb_servers(shared: &Shared, fault: ServerFault, length: Duration) 
         ServerFault::SecondMaster => follow(master, replica.unwrap()).await,
     }
     deployment.settle().await;
+}
+
+/// Makes `host` dial its master's address again, while its main connection stays open.
+fn cut_renewal_connection(host: Host) {
+    let mut connections = wire::open_connections(host);
+    connections.retain(|connection| connection.runs_scripts);
+    if let [_main, renewal] = &connections[..] {
+        wire::cut(Scope::Connection(renewal.id));
+    }
 }
 
 /// Restarts `master`, and sometimes all other servers of a RedLock with it.

@@ -33,6 +33,8 @@ pub(super) struct Plan {
     pub(super) work: Vec<Work>,
     /// The number of tasks per host for each kind of work.
     pub(super) tasks: u32,
+    /// Calls start at full seconds far more often, so that their requests are merged or race.
+    pub(super) is_bursty: bool,
     /// Every call is canceled after this time, as in a request handler.
     pub(super) patience: Option<Duration>,
     /// The number of further locks that the first host holds throughout.
@@ -165,6 +167,7 @@ impl Plan {
             2 => plan.race_stale_holders(),
             3 => plan.wake_waiters(),
             4 => plan.interrupt_holders(),
+            5 if plan.topology == Topology::MovingAddress => plan.split_masters(),
             _ => {}
         }
         plan
@@ -200,13 +203,17 @@ impl Plan {
 
     /// Combines contention with holders that have not noticed the loss of their locks.
     fn race_stale_holders(&mut self) {
-        self.ttl = Duration::from_secs(one_of(&[1, 3]));
+        self.ttl = Duration::from_secs(one_of(&[3, 6]));
         self.crowd = 0;
         self.hosts = 3;
         self.key_tracking = false;
-        self.work = [Lock::Mutex, Lock::ReadWrite, Lock::Value, Lock::Multi]
-            .map(Work::Lock)
-            .into();
+        self.work = [
+            Lock::Mutex,
+            Lock::Private,
+            one_of(&[Lock::ReadWrite, Lock::Value, Lock::Multi]),
+        ]
+        .map(Work::Lock)
+        .into();
         self.client_faults.truncate(1);
         self.server_faults = vec![ServerFault::DeleteKeys];
     }
@@ -216,7 +223,7 @@ impl Plan {
         self.ttl = Duration::from_secs(3);
         self.crowd = 0;
         self.hosts = 2;
-        self.tasks = 2;
+        self.tasks = one_of(&[1, 2]);
         self.patience = None;
         self.work.retain(|work| *work != Work::Lock(Lock::Mutex));
         self.work.push(Work::Lock(Lock::Mutex));
@@ -236,6 +243,15 @@ impl Plan {
         } else {
             ServerFault::Restart
         }];
+    }
+
+    /// Combines renewals with a second master, and with no fault that would excuse a change to it.
+    fn split_masters(&mut self) {
+        self.ttl = Duration::from_secs(3);
+        self.crowd = 1;
+        self.work = vec![Work::Lock(Lock::Private)];
+        self.client_faults.clear();
+        self.server_faults = vec![ServerFault::SecondMaster];
     }
 
     pub(super) fn has_faults(&self) -> bool {
@@ -281,6 +297,7 @@ impl Plan {
             is_fenced: one_in(2),
             work,
             tasks: one_of(&[1, 2, 2, 5]),
+            is_bursty: one_in(2),
             patience: one_in(3).then(|| Duration::from_millis(one_of(&[50, 1000, 1000, 3000]))),
             // Many short leases would take most of the search's time.
             crowd: crowd.min(u32::try_from(ttl.as_secs().pow(2)).unwrap() * 30),

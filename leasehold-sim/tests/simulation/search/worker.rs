@@ -63,7 +63,19 @@ impl Worker {
         }
         let pause = any_scale(self.plan().duration() * self.plan().tasks / 16, 6);
         sleep(pause).await;
-        align(pause).await;
+        self.align(pause).await;
+    }
+
+    /// Sometimes prolongs a pause to the next full second, so that requests are sent together.
+    pub(super) async fn align(&self, pause: Duration) {
+        let is_aligned = if self.plan().is_bursty {
+            !one_in(4)
+        } else {
+            pause > Duration::from_millis(200) && one_in(2)
+        };
+        if is_aligned {
+            sleep(Duration::from_millis((999 - now().subsec_millis()).into())).await;
+        }
     }
 
     /// Awaits a call for as long as this caller likes.
@@ -103,13 +115,6 @@ pub(super) async fn attempt_for<T>(
         None => call.record(&EventKind::Cancelled),
     }
     None
-}
-
-/// Sometimes prolongs a pause to the next full second, so that requests are sent together.
-pub(super) async fn align(pause: Duration) {
-    if pause > Duration::from_millis(200) && one_in(2) {
-        sleep(Duration::from_millis((999 - now().subsec_millis()).into())).await;
-    }
 }
 
 async fn yield_a_few_times() {
