@@ -9,6 +9,8 @@ use crate::lanes::Priority;
 use crate::queue::{Queue, Ticket};
 use crate::sync::Mutex;
 
+pub(crate) const MAX_IN_FLIGHT: usize = 2;
+
 #[derive(Clone)]
 pub(crate) struct Echo {
     pub(crate) queue: Arc<Queue<usize, usize>>,
@@ -42,8 +44,8 @@ impl Echo {
     pub(crate) fn task(self, last: usize) -> impl Future<Output = ()> {
         poll_fn(move |context| {
             let mut batch = vec![];
-            if self.queue.ready(context).requests > 0 {
-                self.queue.take(&mut batch);
+            if self.queue.ready(MAX_IN_FLIGHT, context) > 0 {
+                self.queue.take(MAX_IN_FLIGHT, &mut batch);
             }
             self.written
                 .lock()
@@ -54,7 +56,7 @@ impl Echo {
             }
             let mut wakers = vec![];
             let replies = batch.iter().map(|queued| (queued.ticket, queued.request));
-            self.queue.deliver(replies, &mut wakers);
+            self.queue.deliver(replies, MAX_IN_FLIGHT, &mut wakers);
             wakers.into_iter().for_each(Waker::wake);
             Poll::Pending
         })

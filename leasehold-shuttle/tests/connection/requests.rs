@@ -2,10 +2,9 @@
 
 use shuttle::future::spawn;
 
-use crate::echo::Echo;
+use crate::echo::{Echo, MAX_IN_FLIGHT};
 use crate::explore;
 use crate::lanes::Priority;
-use crate::queue::MAX_IN_FLIGHT;
 
 const LAST: usize = usize::MAX;
 

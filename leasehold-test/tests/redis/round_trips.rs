@@ -65,7 +65,7 @@ async fn free_permits_are_requested_without_waiting_for_a_reply() {
     permits.try_set_permits(1_000).await.unwrap();
     semaphore.try_set_permits(1_000).await.unwrap();
     proxy.set_flow(Direction::Replies, Flow::Stopped);
-    // Together, these are within the limit on requests in flight.
+    // Together, these are within the limit on requests in flight of an idle connection.
     let (leased, unleased, ()) = tokio::join!(
         join_all((0..35).map(|_| permits.try_acquire_for(LONG))),
         join_all((0..35).map(|_| semaphore.try_acquire_for(LONG))),

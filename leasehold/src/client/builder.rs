@@ -397,9 +397,10 @@ impl ClientBuilder {
     /// # Limits
     ///
     /// Two things can still delay a renewal. While the client has only one connection, a renewal
-    /// waits for up to 128 requests in flight. And if another crate enables the `logging` feature
-    /// of rustls, a TLS handshake on that thread calls your `log` logger. Filter out the target
-    /// `rustls` if that logger can block.
+    /// waits for the requests in flight: 100 to 200 on a slow link, and up to 1,024 just after a
+    /// busy link slows down. And if another crate enables the `logging` feature of rustls, a TLS
+    /// handshake on that thread calls your `log` logger. Filter out the target `rustls` if that
+    /// logger can block.
     ///
     /// A lease outlasts a fault of either connection, but not of both at once. The client uses the
     /// second one only after verifying, with a temporary key under `leasehold:client:`, that both

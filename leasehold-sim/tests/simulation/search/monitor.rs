@@ -13,7 +13,7 @@ const INTERVAL: Duration = Duration::from_millis(500);
 /// For commands, renewals and notifications, and one that reads a cluster's slot map.
 const MAX_CONNECTIONS_PER_SERVER: usize = 4;
 /// The bytes of as many ordinary requests as a client ever has in flight.
-const MAX_WINDOW: usize = 128 * 300;
+const MAX_WINDOW: usize = 1024 * 300;
 
 /// Runs until it is canceled.
 pub(super) async fn watch(plan: &Plan, host: Host) {

@@ -95,7 +95,7 @@ async fn permit_semaphores_are_found_on_every_page() {
 #[tokio::test]
 async fn the_inspections_of_a_page_and_the_next_scan_share_a_round_trip() {
     let server = Server::start().await;
-    // The locks of a page are within the limit on requests in flight.
+    // The locks of a page are within the limit on requests in flight of an idle connection.
     let names = fill(&server, "lock:", 70, 0).await;
     let strings = "for i = 1, 1500 do redis.call('set', i, i) end";
     let () = server.query(&["EVAL", strings, "0"]).await;

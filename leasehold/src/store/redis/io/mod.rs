@@ -13,3 +13,4 @@ pub(super) mod merge;
 pub(super) mod queue;
 pub(super) mod silence;
 pub(super) mod task;
+mod window;

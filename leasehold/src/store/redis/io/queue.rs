@@ -9,9 +9,6 @@ use slab::Slab;
 use super::lanes::{Lanes, MAX_IDLE_CAPACITY, Position, Priority};
 use crate::sync::{Mutex, MutexGuard};
 
-/// Further requests wait in the client, where renewals can pass them and callers can cancel them.
-pub(super) const MAX_IN_FLIGHT: usize = 128;
-
 /// The error is the reason why the connection has ended.
 pub(crate) type IoResult<T> = Result<T, Arc<io::Error>>;
 
@@ -22,13 +19,6 @@ pub(super) struct Queued<T> {
     /// Without one, the request cannot be canceled, and its reply is discarded.
     pub(super) ticket: Option<Ticket>,
     pub(super) request: T,
-}
-
-/// What the task could write now.
-pub(super) struct Ready {
-    pub(super) requests: usize,
-    /// The number of earlier requests that lack a reply.
-    pub(super) in_flight: usize,
 }
 
 /// A queue of requests `T` with replies `R`.
@@ -152,30 +142,28 @@ impl<T, R> Queue<T, R> {
 
 /// The task's side.
 impl<T, R> Queue<T, R> {
-    /// Describes what [`Queue::take`] would find. Wakes the task when that grows.
-    pub(super) fn ready(&self, context: &Context<'_>) -> Ready {
+    /// Returns how many requests [`Queue::take`] would find. Wakes the task when that grows.
+    pub(super) fn ready(&self, room: usize, context: &Context<'_>) -> usize {
         let mut state = self.0.lock();
         register(&mut state.task, context);
-        Ready {
-            requests: state.lanes.ready(state.room()),
-            in_flight: state.in_flight,
-        }
+        state.lanes.ready(room)
     }
 
-    /// Moves the urgent requests to `batch`, and as many others as may be in flight. They can no
-    /// longer be canceled.
-    pub(super) fn take(&self, batch: &mut Vec<Queued<T>>) {
+    /// Moves the urgent requests to `batch`, and then others until it has `room` of them. They can
+    /// no longer be canceled.
+    pub(super) fn take(&self, room: usize, batch: &mut Vec<Queued<T>>) {
         let state = &mut *self.0.lock();
-        while let Some(request) = state.lanes.pop(state.room()) {
+        while let Some(request) = state.lanes.pop(room.saturating_sub(batch.len())) {
             state.in_flight += 1;
             batch.push(request);
         }
     }
 
-    /// Stores the next replies, and adds the tasks to wake to `wakers`.
+    /// Stores the next replies, which leave this much `room`, and adds the tasks to wake to `wakers`.
     pub(super) fn deliver(
         &self,
         replies: impl Iterator<Item = (Option<Ticket>, R)>,
+        room: usize,
         wakers: &mut Vec<Waker>,
     ) {
         let mut state = self.0.lock();
@@ -189,7 +177,7 @@ impl<T, R> Queue<T, R> {
             }
         }
         // The replies may have made room for a backlog.
-        if state.lanes.ready(state.room()) > 0 {
+        if state.lanes.ready(room) > 0 {
             wakers.extend(state.task.take());
         }
     }
@@ -212,10 +200,6 @@ impl<T, R> Queue<T, R> {
 }
 
 impl<T, R> State<T, R> {
-    fn room(&self) -> usize {
-        MAX_IN_FLIGHT.saturating_sub(self.in_flight)
-    }
-
     fn free(&mut self, ticket: Ticket) -> Slot<R> {
         let slot = self.slots.remove(ticket);
         if self.slots.is_empty() && self.slots.capacity() > MAX_IDLE_CAPACITY {

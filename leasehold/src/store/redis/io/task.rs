@@ -5,6 +5,7 @@
 //! the connection has concurrent callers, the task lets them run until the batch is full or stops
 //! growing. A lone request is written at once.
 
+use std::collections::VecDeque;
 use std::convert::Infallible;
 use std::future::poll_fn;
 use std::io;
@@ -21,6 +22,7 @@ use tokio::task::yield_now;
 use super::codec::{Codec, Pushes, Queue, Request};
 use super::queue::Queued;
 use super::silence::Monitor;
+use super::window::{Window, Write};
 use crate::model::Timestamp;
 use crate::store::Clock;
 use crate::store::redis::resp::Decoder;
@@ -42,6 +44,11 @@ impl<T: AsyncRead + AsyncWrite + Unpin + Send> Stream for T {}
 pub(super) struct Task {
     stream: Box<dyn Stream>,
     queue: Arc<Queue>,
+    window: Window,
+    /// The batches that lack a reply, oldest first, with their numbers of requests.
+    batches: VecDeque<(usize, Write)>,
+    /// The number of replies to the first of them.
+    answered: usize,
     taken: Vec<Queued<Request>>,
     silence: Monitor,
     unwritten: BytesMut,
@@ -60,6 +67,9 @@ impl Task {
         Self {
             stream,
             queue,
+            window: Window::new(),
+            batches: VecDeque::new(),
+            answered: 0,
             taken: vec![],
             silence,
             unwritten: BytesMut::new(),
@@ -79,16 +89,17 @@ impl Task {
         let mut seen = 0;
         let mut last_write = 0;
         loop {
-            let ready = with_context(|context| self.queue.ready(context)).await;
-            let has_other_callers = last_write > 1 || ready.in_flight > 0;
-            if has_other_callers && seen < ready.requests && ready.requests < MAX_BATCH {
-                seen = ready.requests;
+            let room = self.window.room();
+            let ready = with_context(|context| self.queue.ready(room, context)).await;
+            let has_other_callers = last_write > 1 || !self.batches.is_empty();
+            if has_other_callers && seen < ready && ready < MAX_BATCH {
+                seen = ready;
                 // Resumes at the next submission, or after the other ready tasks have run.
                 yield_now().await;
                 continue;
             }
             seen = 0;
-            if ready.requests > 0 {
+            if ready > 0 {
                 last_write = self.take_requests();
             }
             with_context(|context| self.transfer(context)).await?;
@@ -101,9 +112,13 @@ impl Task {
     /// A hand-off and its acquire count as one.
     fn take_requests(&mut self) -> usize {
         let now = Clock::Boot.now();
-        self.queue.take(&mut self.taken);
-        let was_idle = self.codec.oldest_size().is_none();
+        self.window.advance(now);
+        self.queue.take(self.window.room(), &mut self.taken);
+        let write = self.window.write(self.taken.len(), now);
+        self.window.on_sent(self.taken.len());
+        let was_idle = self.batches.is_empty();
         for batch in self.taken.chunks_mut(MAX_BATCH) {
+            self.batches.push_back((batch.len(), write));
             self.codec.encode(batch, now, &mut self.unwritten);
         }
         if was_idle {
@@ -153,9 +168,20 @@ impl Task {
 
     /// Handles new bytes, which need not complete a reply.
     fn on_received(&mut self) {
-        self.restart_silence(Clock::Boot.now());
+        let now = Clock::Boot.now();
+        self.restart_silence(now);
+        self.window.advance(now);
+        self.answered += self.codec.complete.len();
+        while let Some(&(requests, write)) = self.batches.front()
+            && requests <= self.answered
+        {
+            self.batches.pop_front();
+            self.answered -= requests;
+            self.window.on_replies(requests, write, now);
+        }
         let replies = self.codec.complete.drain(..);
-        self.queue.deliver(replies, &mut self.wakers);
+        self.queue
+            .deliver(replies, self.window.room(), &mut self.wakers);
         self.wakers.drain(..).for_each(Waker::wake);
     }
 }
