@@ -3,11 +3,12 @@
 use std::time::Duration;
 
 use futures_util::future::{join, join_all};
-use leasehold_sim::Client;
 use leasehold_sim::sim::time::{now, sleep, timeout};
+use leasehold_sim::{Client, MutexGuard, Result};
 use tokio::task::JoinSet;
 
 use super::support::{App, millis, secs};
+use crate::world::deployment::{Deployment, Topology};
 use crate::world::link::Effect;
 use crate::world::runner::simulate;
 use crate::world::server::Server;
@@ -19,44 +20,69 @@ const BURST: u32 = 2000;
 /// The time for the backlog to build up, and the time that counts after it.
 const PHASE: Duration = secs(6);
 
+#[derive(Clone, Copy)]
+struct Case {
+    link: Effect,
+    patience: Duration,
+    replicas: u32,
+    is_fair: bool,
+}
+
+const ORDINARY: Case = Case {
+    link: LINK,
+    patience: secs(1),
+    replicas: 0,
+    is_fair: false,
+};
+
+impl Case {
+    async fn lock(self, client: Client, name: String) -> Result<MutexGuard> {
+        if self.is_fair {
+            client.fair_mutex(&name).lock().await
+        } else {
+            client.mutex(&name).lock().await
+        }
+    }
+}
+
 /// Returns the time per lock and unlock of a burst of patient callers, all of which must succeed.
-async fn cycle_time(client: &Client) -> Duration {
+async fn cycle_time(case: Case, client: &Client) -> Duration {
     let started = now();
     let mut calls = JoinSet::new();
     for index in 0..BURST {
-        let mutex = client.mutex(&format!("lock:a{index}"));
-        calls.spawn(async move { mutex.lock().await.unwrap().release().await.unwrap() });
+        let lock = case.lock(client.clone(), format!("lock:a{index}"));
+        calls.spawn(async move { lock.await.unwrap().release().await.unwrap() });
     }
     calls.join_all().await;
     (now() - started) / BURST
 }
 
 /// Starts a call with a timeout after each `interval`, and returns the successes in one phase.
-async fn successes(client: &Client, interval: Duration) -> u32 {
+async fn successes(case: Case, client: &Client, interval: Duration) -> u32 {
     let started = now();
     let mut calls = JoinSet::new();
     for index in (0..).take_while(|index| interval * *index < PHASE * 2) {
         while now() < started + interval * index {
             sleep(millis(1)).await;
         }
-        let mutex = client.mutex(&format!("lock:b{index}"));
+        let lock = case.lock(client.clone(), format!("lock:b{index}"));
         calls.spawn(async move {
-            let guard = timeout(secs(1), mutex.try_lock()).await;
-            matches!(guard, Some(Ok(Some(_)))) && (PHASE..PHASE * 2).contains(&(now() - started))
+            let guard = timeout(case.patience, lock).await;
+            matches!(guard, Some(Ok(_))) && (PHASE..PHASE * 2).contains(&(now() - started))
         });
     }
     calls.join_all().await.into_iter().map(u32::from).sum()
 }
 
-#[test]
-fn callers_with_timeouts_get_most_of_the_capacity_of_an_overloaded_link() {
-    simulate(async {
-        let server = Server::start("").await;
-        let app = App::connect(Client::builder(), &server.url()).await;
-        let _link = app.impair(LINK);
-        let cycle = cycle_time(&app.client).await;
+fn assert_keeps_most_of_the_capacity(case: Case) {
+    simulate(async move {
+        let servers = Deployment::start(Topology::HostList, "").await;
+        let server = servers.servers()[0];
+        let app = App::connect(Client::builder().replicas(case.replicas), &server.url()).await;
+        let _link = app.impair(case.link);
+        let cycle = cycle_time(case, &app.client).await;
         for load in [1.3, 3.0] {
-            let successes = successes(&app.client, cycle.div_f64(load)).await;
+            let successes = successes(case, &app.client, cycle.div_f64(load)).await;
             let share = (cycle * successes).div_duration_f64(PHASE);
             note!("{share:.2} of the capacity, which is a cycle in {cycle:?}, at a load of {load}");
             assert!(share >= 0.7, "{share} of the capacity at a load of {load}");
@@ -66,6 +92,36 @@ fn callers_with_timeouts_get_most_of_the_capacity_of_an_overloaded_link() {
                 [""; 0]
             );
         }
+    });
+}
+
+#[test]
+fn callers_with_timeouts_get_most_of_the_capacity_of_an_overloaded_link() {
+    assert_keeps_most_of_the_capacity(ORDINARY);
+}
+
+#[test]
+fn a_narrow_link_keeps_most_of_its_capacity_for_shorter_timeouts() {
+    assert_keeps_most_of_the_capacity(Case {
+        link: Effect::Rate(25_000),
+        patience: millis(500),
+        ..ORDINARY
+    });
+}
+
+#[test]
+fn callers_that_wait_for_a_replica_get_most_of_the_capacity() {
+    assert_keeps_most_of_the_capacity(Case {
+        replicas: 1,
+        ..ORDINARY
+    });
+}
+
+#[test]
+fn callers_of_fair_locks_get_most_of_the_capacity() {
+    assert_keeps_most_of_the_capacity(Case {
+        is_fair: true,
+        ..ORDINARY
     });
 }
 

@@ -298,8 +298,8 @@ impl<'a> Acquisition<'a> {
         let first = self.wait.blocked_on;
         let attempt = slot.get_or_insert_with(|| Attempt::new(engine, request, first, enqueue));
         let is_hand_off = self.wait.on_request(now);
-        // A fair lock serves its waiters in the order in which their requests arrive.
-        let is_ordered = is_hand_off || enqueue.is_some();
+        // Other clients may wait behind an entry in a fair lock's queue.
+        let is_ordered = is_hand_off || attempt.queue_entry().is_some();
         let options = RequestOptions {
             is_hand_off,
             purpose: if is_ordered {
