@@ -185,13 +185,21 @@ async fn a_dropped_guard_keeps_a_repeatable_run_locked_until_its_outcome_is_stor
 async fn a_guard_that_is_dropped_at_exit_records_its_outcome() {
     let server = Server::start().await;
     let client = Client::connect(&server.url()).await.unwrap();
-    for attempts in [1, 2] {
+    for (attempts, is_cut) in [(1, false), (2, false), (2, true)] {
         let url = server.url();
         let main = move || {
             let mut runtime = tokio::runtime::Builder::new_current_thread();
             runtime.enable_all().build().unwrap().block_on(async {
                 let job = Client::connect(&url).await.unwrap().job("x", CENTURY);
                 let _claim = job.attempts(attempts).try_claim().await.unwrap().unwrap();
+                if is_cut {
+                    // This blocks the runtime, so the client notices the cut only at its exit.
+                    let mut admin = redis::Client::open(url).unwrap();
+                    redis::cmd("CLIENT")
+                        .arg(&["KILL", "TYPE", "normal"])
+                        .exec(&mut admin)
+                        .unwrap();
+                }
             });
         };
         std::thread::spawn(main).join().unwrap();

@@ -139,7 +139,7 @@ impl Recorder {
                 let Err(error) = this.receive(&shared, response, &attempt).await else {
                     break Ok(());
                 };
-                let is_down = options.fail_fast && !store.queues_at_once(this.hold.name());
+                let is_down = options.fail_fast && store.is_down(this.hold.name());
                 if is_down || matches!(error, Error::Closed(_)) {
                     return Err(error);
                 }
