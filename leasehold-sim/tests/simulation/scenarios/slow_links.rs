@@ -9,7 +9,7 @@ use crate::world::deployment::{Deployment, Topology};
 use crate::world::link::{Effect, Scope};
 use crate::world::runner::simulate;
 use crate::world::server::Server;
-use crate::world::wire;
+use crate::world::wire::{self, Impairment};
 
 #[test]
 fn many_renewals_on_a_narrow_link_are_sent_once() {
@@ -94,7 +94,22 @@ fn a_reply_that_takes_longer_than_the_response_timeout_counts() {
 
 #[test]
 fn fair_waiters_keep_their_places_while_replies_are_slow() {
-    simulate(async {
+    assert_places_are_kept(0, |app| app.impair(Effect::Delay(millis(1900))));
+}
+
+#[test]
+fn fair_waiters_keep_their_places_if_their_only_connection_stalls() {
+    assert_places_are_kept(0, |app| wire::impair(app.connection(0), Effect::Silence));
+}
+
+#[test]
+fn fair_waiters_keep_their_places_if_one_of_two_connections_stalls() {
+    assert_places_are_kept(1, |app| wire::impair(app.connection(0), Effect::Silence));
+}
+
+/// With other `holds`, the waiters' client has a renewal connection.
+fn assert_places_are_kept(holds: usize, fault: fn(&App) -> Impairment) {
+    simulate(async move {
         let server = Server::start("").await;
         let app = App::connect(Client::builder(), &server.url()).await;
         let other = App::connect(Client::builder(), &server.url()).await;
@@ -109,7 +124,8 @@ fn fair_waiters_keep_their_places_while_replies_are_slow() {
             );
             sleep(millis(10)).await;
         }
-        let _link = app.impair(Effect::Delay(millis(1900)));
+        let _guards = app.hold(holds).await;
+        let _link = fault(&app);
         sleep(secs(60)).await;
         guard.release().await.unwrap();
         let served_at = try_join_all(waiters).await.unwrap();

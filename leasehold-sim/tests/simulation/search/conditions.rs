@@ -32,6 +32,8 @@ pub(super) struct Conditions {
     is_draining: bool,
     /// The time from the end of the last fault to the end of that time.
     calm: Duration,
+    /// When the first of the faults began.
+    first_start: Duration,
 }
 
 impl Conditions {
@@ -61,6 +63,7 @@ impl Conditions {
         });
         let mut conditions = Self {
             is_draining,
+            first_start: until,
             calm: until.saturating_sub(faults.last().map_or(since, |fault| fault.end)),
             may_lose_keys,
             round_trip: Duration::ZERO,
@@ -70,6 +73,7 @@ impl Conditions {
         };
         while let Some(fault) = faults.pop_if(|fault| fault.end + plan.recovery_time() >= since) {
             since = since.min(fault.start);
+            conditions.first_start = conditions.first_start.min(fault.start);
             match fault.fault {
                 Fault::Link(Effect::Delay(delay)) if plan.overlaps_faults() => {
                     conditions.round_trip += delay
@@ -108,6 +112,10 @@ impl Conditions {
             AnomalyKind::FalseBusy | AnomalyKind::Reconnected { .. } => {
                 is_disrupted || !self.is_usable(plan)
             }
+            // A waiter that had its place before the fault keeps it.
+            AnomalyKind::Overtaken(_) if self.only_stalls_a_connection(plan) => {
+                self.first_start <= anomaly.since + HARMLESS_DELAY
+            }
             AnomalyKind::Overtaken(lead) => {
                 let request = self.request_time(plan);
                 is_disrupted
@@ -134,6 +142,18 @@ impl Conditions {
             _ => false,
         };
         !self.is_slow() && self.others.iter().all(is_noticed)
+    }
+
+    /// Returns `true` if one connection was silent, and a lease would outlast its replacement.
+    fn only_stalls_a_connection(&self, plan: &Plan) -> bool {
+        let is_silence = matches!(
+            self.others[..],
+            [Fault::Connection {
+                effect: Effect::Silence,
+                ..
+            }]
+        );
+        is_silence && !self.is_slow() && plan.renewal_thread && plan.ttl > plan.recovery_time()
     }
 
     fn has_any(&self, faults: &[Fault]) -> bool {

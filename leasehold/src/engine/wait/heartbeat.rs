@@ -13,6 +13,7 @@ use tokio::sync::Notify;
 
 use super::slow_poll::{self, Observation};
 use super::subscriptions::Subscriptions;
+use crate::engine::base::overdue::{Failure, LeaseRequest};
 use crate::engine::base::reaper::InFlightGuard;
 use crate::engine::base::repeats::warn_once;
 use crate::engine::base::shared::Shared;
@@ -211,7 +212,7 @@ impl Heartbeats {
         let next = now.after(self.interval(key.1));
         join_all(
             ids.chunks(MAX_BATCH)
-                .map(|batch| self.send_batch(&key, batch, next)),
+                .map(|batch| self.send_batch(&key, batch)),
         )
         .await;
         if let Some(waiters) = self.queues.lock().get_mut(&key)
@@ -229,8 +230,47 @@ impl Heartbeats {
         }
     }
 
+    /// Keeps the places of `ids` as the watchdog keeps leases, despite one stalled connection.
+    async fn send_batch(&self, key: &Key, ids: &[HoldId]) {
+        let (name, waiter_ttl) = key;
+        let first = self.options(*waiter_ttl, Purpose::Heartbeat);
+        let request = LeaseRequest {
+            shared: &self.shared,
+            name,
+            in_flight: Arc::clone(&first.in_flight),
+            // The previous heartbeat was sent up to a third of the TTL ago.
+            lease_end: self.shared.clock.now().after(*waiter_ttl / 3 * 2),
+        };
+        let copy = async {
+            self.request(key, ids, self.options(*waiter_ttl, Purpose::Renewal))
+                .await
+        };
+        if let Err(failure) = request
+            .with_copy(self.request(key, ids, first), |_| true, copy)
+            .await
+        {
+            self.log_failure(name.as_str(), &failure.error);
+        }
+    }
+
+    fn options(&self, waiter_ttl: Duration, purpose: Purpose) -> RequestOptions {
+        let deadline = self.shared.clock.now().after(self.interval(waiter_ttl));
+        RequestOptions {
+            purpose,
+            fail_fast: true,
+            // A late reply still tells which waiters must join the queue again.
+            late_reply_until: Some(deadline.after(self.shared.call_timeout.max(waiter_ttl))),
+            ..RequestOptions::new(deadline)
+        }
+    }
+
     /// Sends one request, and wakes the waiters that must send an acquire request again.
-    async fn send_batch(&self, key: &Key, ids: &[HoldId], deadline: Timestamp) {
+    async fn request(
+        &self,
+        key: &Key,
+        ids: &[HoldId],
+        options: RequestOptions,
+    ) -> Result<(), Failure> {
         let (name, waiter_ttl) = key;
         let channel = |id: &HoldId| fair::channel(name, id.as_str());
         let wake = |id: &HoldId| self.subscriptions.wake_waiters(&channel(id));
@@ -238,13 +278,6 @@ impl Heartbeats {
             keys: queue::Keys::new(name),
             holds: ids.to_vec(),
             waiter_ttl: *waiter_ttl,
-        };
-        let options = RequestOptions {
-            purpose: Purpose::Heartbeat,
-            fail_fast: true,
-            // A late reply still tells which waiters must join the queue again.
-            late_reply_until: Some(deadline.after(self.shared.call_timeout.max(*waiter_ttl))),
-            ..RequestOptions::new(deadline)
         };
         match self.shared.store.submit(op, options).await {
             Outcome::Done(states) => {
@@ -259,13 +292,17 @@ impl Heartbeats {
                         WaiterState::MayAcquire | WaiterState::Queued => {}
                     }
                 }
+                Ok(())
             }
             // The store may only be overloaded, and a request per waiter would keep it so. The
             // waiter TTL leaves time for another heartbeat.
             Outcome::NotExecuted(error @ Error::Timeout(_)) | Outcome::Unknown(error)
                 if error.is_retryable() =>
             {
-                self.log_failure(name.as_str(), &error);
+                Err(Failure {
+                    error,
+                    rejected: false,
+                })
             }
             // The waiters' own requests keep their entries or report the outage. Their
             // subscriptions may not show one, for example on a replica.
@@ -273,8 +310,11 @@ impl Heartbeats {
                 if !error.is_retryable() {
                     self.on_answer(key);
                 }
-                self.log_failure(name.as_str(), &error);
                 ids.iter().for_each(wake);
+                Err(Failure {
+                    error,
+                    rejected: true,
+                })
             }
         }
     }
