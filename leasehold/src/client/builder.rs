@@ -404,7 +404,8 @@ impl ClientBuilder {
     ///
     /// A lease outlasts a fault of either connection, but not of both at once. The client uses the
     /// second one only after verifying, with a temporary key under `leasehold:client:`, that both
-    /// reach the same server.
+    /// reach the same server. With `false`, a lease outlasts a silent connection only if its TTL is
+    /// at least four response timeouts.
     #[doc(alias = "watchdog")]
     #[must_use]
     pub fn renewal_thread(mut self, enabled: bool) -> Self {

@@ -170,6 +170,7 @@ impl<S: Side> Guard<S> {
     ///
     /// - If the lock is already known to be lost, the client still removes whatever this
     ///   acquisition left in the store.
+    /// - A rejection that is not [retryable](Error::is_retryable) ends the retries with a warning.
     /// - If an ACL denies publishing the notification, the release succeeds and logs a warning.
     ///   Waiters notice it up to 2 s late.
     /// - A read lock that this client renews keeps a write lock of the same name alive. The client

@@ -177,7 +177,8 @@ impl Conditions {
         // A `WAIT` can have to wait for the previous one.
         let round_trips = if plan.waits_for_replica { 3 } else { 1 };
         let attempts = if self.flushes_scripts { 2 } else { 1 };
-        self.round_trip * round_trips * attempts
+        // A reply that reports a loss is followed by a role check.
+        self.round_trip * (round_trips * attempts + u32::from(self.has_any(&[Fault::Deletion])))
     }
 
     fn sustain_lease(&self, plan: &Plan) -> bool {
