@@ -68,6 +68,7 @@ fn no_seed_violates_a_guarantee() {
     });
     let Summary { seeds, failed } = summary.into_inner().unwrap();
     eprintln!("seeds in {} s: {seeds:?}", elapsed());
+    assert!(!seeds.is_empty(), "SEEDS and SOAK must not be 0");
     assert!(failed.is_empty(), "these seeds failed: {failed:?}");
 }
 

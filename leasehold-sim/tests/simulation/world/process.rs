@@ -32,6 +32,7 @@ impl Process {
         outgoing.set_nonblocking(true).unwrap();
         let (control, stdin) = UnixStream::pair().unwrap();
         let program = std::env::var_os("LEASEHOLD_REDIS_SERVER");
+        let program = program.unwrap_or_else(|| "redis-server".into());
         let log = || {
             if timeline::is_enabled() {
                 Stdio::inherit()
@@ -39,7 +40,7 @@ impl Process {
                 Stdio::null()
             }
         };
-        let child = Command::new(program.unwrap_or_else(|| "redis-server".into()))
+        let child = Command::new(&program)
             .args(arguments)
             .current_dir(directory)
             .env("LD_PRELOAD", concat!(env!("OUT_DIR"), "/server.so"))
@@ -49,7 +50,7 @@ impl Process {
             .stdout(log())
             .stderr(log())
             .spawn()
-            .expect("failed to start the server");
+            .unwrap_or_else(|error| panic!("cannot start {program:?}: {error}"));
         let mut process = Self {
             child,
             directory: directory.to_owned(),

@@ -21,7 +21,14 @@ use super::link::Node;
 const MAX_LINE: usize = 400;
 const MAX_WORD: usize = 60;
 
-static LEVEL: LazyLock<String> = LazyLock::new(|| std::env::var("TIMELINE").unwrap_or_default());
+static LEVEL: LazyLock<String> = LazyLock::new(|| {
+    let level = std::env::var("TIMELINE").unwrap_or_default();
+    assert!(
+        ["", "events", "bytes"].contains(&level.as_str()),
+        "TIMELINE must be `events` or `bytes`, got {level:?}"
+    );
+    level
+});
 
 thread_local! {
     static DIGEST: RefCell<DefaultHasher> = RefCell::default();
