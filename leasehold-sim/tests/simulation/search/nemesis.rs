@@ -23,7 +23,12 @@ pub(super) async fn run(shared: &Shared) {
     let on_clients = async || {
         let pace = Pace::new(plan, end);
         while !plan.client_faults.is_empty() && pace.next_fault().await {
-            disturb_client(shared, one_of(&plan.client_faults), pace.length()).await;
+            let length = if plan.is_sustained {
+                end.saturating_sub(now())
+            } else {
+                pace.length()
+            };
+            disturb_client(shared, one_of(&plan.client_faults), length).await;
         }
     };
     let overlapping = async {

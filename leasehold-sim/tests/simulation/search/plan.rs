@@ -41,6 +41,8 @@ pub(super) struct Plan {
     pub(super) crowd: u32,
     pub(super) crowd_reads: bool,
     pub(super) client_faults: Vec<ClientFault>,
+    /// A fault of a client lasts until the end, so that no other one can excuse its effects.
+    pub(super) is_sustained: bool,
     pub(super) server_faults: Vec<ServerFault>,
 }
 
@@ -179,6 +181,7 @@ impl Plan {
         self.crowd = one_of(&[500, 1500]);
         self.crowd_reads = one_in(2);
         self.hosts = 1;
+        self.is_sustained = !one_in(3);
         self.work.truncate(1);
         self.client_faults = vec![one_of(&[
             ClientFault::ThrottleHost,
@@ -194,6 +197,7 @@ impl Plan {
         self.crowd = 0;
         self.hosts = 2;
         self.tasks = 5;
+        self.is_sustained = !one_in(3);
         self.patience = None;
         self.work.retain(|work| *work != Work::Lock(Lock::Fair));
         self.work.push(Work::Lock(Lock::Fair));
@@ -303,6 +307,7 @@ impl Plan {
             crowd: crowd.min(u32::try_from(ttl.as_secs().pow(2)).unwrap() * 30),
             crowd_reads: one_in(3),
             client_faults: some_of(&CLIENT_FAULTS, one_of(&[0, 1, 1, 1, 1, 2, 3, 11])),
+            is_sustained: false,
             server_faults: some_of(&server_faults(topology), one_of(&[0, 0, 1, 1, 6])),
         }
     }
