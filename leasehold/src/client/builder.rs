@@ -397,7 +397,7 @@ impl ClientBuilder {
     /// # Limits
     ///
     /// Two things can still delay a renewal. While the client has only one connection, a renewal
-    /// waits for the requests in flight: 100 to 200 on a slow link, and up to 1,024 just after a
+    /// waits for the requests in flight: up to 200 on a slow link, and up to 1,024 just after a
     /// busy link slows down. And if another crate enables the `logging` feature of rustls, a TLS
     /// handshake on that thread calls your `log` logger. Filter out the target `rustls` if that
     /// logger can block.

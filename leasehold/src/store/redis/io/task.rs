@@ -45,8 +45,8 @@ pub(super) struct Task {
     stream: Box<dyn Stream>,
     queue: Arc<Queue>,
     window: Window,
-    /// The batches that lack a reply, oldest first, with their numbers of requests.
-    batches: VecDeque<(usize, Write)>,
+    /// The batches that lack a reply, oldest first.
+    batches: VecDeque<Batch>,
     /// The number of replies to the first of them.
     answered: usize,
     taken: Vec<Queued<Request>>,
@@ -55,6 +55,13 @@ pub(super) struct Task {
     decoder: Decoder,
     codec: Codec,
     wakers: Vec<Waker>,
+}
+
+struct Batch {
+    requests: usize,
+    /// How much of the window they use.
+    load: usize,
+    write: Write,
 }
 
 impl Task {
@@ -114,11 +121,15 @@ impl Task {
         let now = Clock::Boot.now();
         self.window.advance(now);
         self.queue.take(self.window.room(), &mut self.taken);
-        let write = self.window.write(self.taken.len(), now);
-        self.window.on_sent(self.taken.len());
+        let write = self.window.write(load_of(&self.taken), now);
+        self.window.on_sent(load_of(&self.taken));
         let was_idle = self.batches.is_empty();
         for batch in self.taken.chunks_mut(MAX_BATCH) {
-            self.batches.push_back((batch.len(), write));
+            self.batches.push_back(Batch {
+                requests: batch.len(),
+                load: load_of(batch),
+                write,
+            });
             self.codec.encode(batch, now, &mut self.unwritten);
         }
         if was_idle {
@@ -172,12 +183,16 @@ impl Task {
         self.restart_silence(now);
         self.window.advance(now);
         self.answered += self.codec.complete.len();
-        while let Some(&(requests, write)) = self.batches.front()
+        while let Some(&Batch {
+            requests,
+            load,
+            write,
+        }) = self.batches.front()
             && requests <= self.answered
         {
             self.batches.pop_front();
             self.answered -= requests;
-            self.window.on_replies(requests, write, now);
+            self.window.on_replies(load, write, now);
         }
         let replies = self.codec.complete.drain(..);
         self.queue
@@ -190,6 +205,15 @@ impl Drop for Task {
     fn drop(&mut self) {
         self.queue.close(io::ErrorKind::BrokenPipe.into());
     }
+}
+
+/// Counts a pipeline, such as the writes before one `WAIT`, as several requests. An ordinary
+/// request has one or two commands.
+fn load_of(requests: &[Queued<Request>]) -> usize {
+    requests
+        .iter()
+        .map(|queued| queued.request.commands.div_ceil(2))
+        .sum()
 }
 
 /// Calls `call` once with the current task's context.

@@ -8,12 +8,12 @@ use std::time::Duration;
 use crate::model::Timestamp;
 
 /// With so few requests in flight, a delay is caused by the distance or the runtime, not by them.
-const MIN_LIMIT: usize = 32;
+const MIN_LIMIT: usize = 16;
 /// The limit without a backlog. That many acquires are about the size of TCP's initial window.
 const INITIAL_LIMIT: usize = 80;
 const MAX_LIMIT: usize = 1024;
 /// A reply is late if it takes this much longer than the baseline.
-const MAX_DELAY: Duration = Duration::from_millis(200);
+const MAX_DELAY: Duration = Duration::from_millis(100);
 /// How long a backlog's limit stays in use after it has ended.
 const LIFETIME: Duration = Duration::from_secs(1);
 
@@ -149,9 +149,9 @@ mod tests {
     #[test]
     fn the_limit_stays_low_on_a_link_that_carries_125_requests_per_second() {
         let loads = simulate(&mut Window::new(), 8, |_| 1);
-        // Up to 57 are on time, and the limit can double once more before a reply is late.
+        // Only the first batch of 32 is on time, and raises the initial limit.
         let peak = loads.into_iter().max().unwrap();
-        assert!(peak <= 114, "{peak}");
+        assert!(peak <= 112, "{peak}");
     }
 
     #[test]
