@@ -144,13 +144,13 @@ impl Conditions {
         !self.is_slow() && self.others.iter().all(is_noticed)
     }
 
-    /// Returns `true` if one connection was silent, and a lease would outlast its replacement.
+    /// Returns `true` if the only connection was silent, and a lease outlasts its replacement.
     fn only_stalls_a_connection(&self, plan: &Plan) -> bool {
         let is_silence = matches!(
             self.others[..],
             [Fault::Connection {
                 effect: Effect::Silence,
-                ..
+                has_spare: false
             }]
         );
         is_silence && !self.is_slow() && plan.renewal_thread && plan.ttl > plan.recovery_time()
