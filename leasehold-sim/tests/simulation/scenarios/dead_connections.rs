@@ -101,7 +101,9 @@ fn a_fair_waiter_reports_an_unresponsive_server_as_soon_as_any_other() {
             .lock()
             .await
             .unwrap();
-        for outage in [secs(1), secs(3), secs(10)] {
+        // After 20 s, the ping of the subscription's connection notices the outage first.
+        for (outage, wait) in [(1, 1), (3, 1), (10, 1), (3, 20)] {
+            let outage = secs(outage);
             let waiter = App::connect(Client::builder(), &server.url()).await;
             let mutex = waiter.client.mutex("lock:a").outage(outage);
             let fair = waiter.client.fair_mutex("lock:b").outage(outage);
@@ -113,7 +115,7 @@ fn a_fair_waiter_reports_an_unresponsive_server_as_soon_as_any_other() {
                     .host
                     .spawn(async move { (fair.lock().await.unwrap_err(), now()) }),
             ];
-            sleep(secs(20)).await;
+            sleep(secs(wait)).await;
             server.set_paused(true);
             let paused_at = now();
             for call in calls {

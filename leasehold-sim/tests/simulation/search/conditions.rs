@@ -76,7 +76,7 @@ impl Conditions {
             conditions.first_start = conditions.first_start.min(fault.start);
             match fault.fault {
                 Fault::Link(Effect::Delay(delay)) if plan.overlaps_faults() => {
-                    conditions.round_trip += delay
+                    conditions.round_trip += delay;
                 }
                 Fault::Link(Effect::Delay(delay)) => {
                     conditions.round_trip = conditions.round_trip.max(delay);

@@ -14,7 +14,7 @@ use leasehold_test::history::event::{ANY, nanos};
 
 use super::draw::{any_scale, one_in, some_of};
 use super::journal::{AnomalyKind, Call, report};
-use super::plan::{Lock, Plan};
+use super::plan::{Lock, Plan, Rhythm};
 use super::worker::Worker;
 use crate::world::deployment::Topology;
 use crate::world::server::Server;
@@ -299,9 +299,13 @@ async fn hold(worker: &Worker, lock: Lock, call: &Call, held: Held) {
         check_stored(worker, call, &lease).await;
     }
     call.record(&EventKind::Enter { watches: true });
-    let time = any_scale(worker.plan().ttl * 2, 11);
+    let time = match worker.plan().rhythm {
+        Rhythm::Rounds => Duration::from_millis(fastrand::u64(..2)),
+        Rhythm::Random | Rhythm::Bursts if one_in(6) => Duration::ZERO,
+        Rhythm::Random | Rhythm::Bursts => any_scale(worker.plan().ttl * 2, 11),
+    };
     let work = async {
-        if timeout(time, worker.over()).await.is_none() {
+        if !time.is_zero() && timeout(time, worker.over()).await.is_none() {
             worker.align(time).await;
         }
     };

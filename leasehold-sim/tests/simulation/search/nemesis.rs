@@ -7,8 +7,8 @@ use leasehold_sim::sim::time::{now, sleep, timeout};
 
 use super::draw::{any_scale, one_in, one_of, up_to};
 use super::journal::{ActiveFault, Fault, record_deletion};
-use super::plan::{ClientFault, Plan, ServerFault};
-use super::worker::Shared;
+use super::plan::{ClientFault, Plan, Rhythm, ServerFault};
+use super::worker::{Shared, next_round};
 use super::{counts, crowd, locks};
 use crate::world::deployment::{Topology, follow};
 use crate::world::link::{Effect, Scope};
@@ -43,6 +43,9 @@ pub(super) async fn run(shared: &Shared) {
             pace.max_gap = plan.ttl / 2;
         }
         while !plan.server_faults.is_empty() && pace.next_fault().await {
+            if plan.rhythm == Rhythm::Rounds {
+                next_round().await;
+            }
             disturb_servers(shared, one_of(&plan.server_faults), pace.length()).await;
         }
     };

@@ -9,10 +9,12 @@ use leasehold_test::history::{self, Event, EventKind, History};
 use super::conditions::Conditions;
 use super::journal::{Anomaly, AnomalyKind, Fault, Journal};
 use super::locks;
-use super::plan::{Lock, Plan};
+use super::plan::{Lock, Plan, Rhythm};
 
 /// Of two calls that start within this time, either may reach the server first.
 const CONCURRENT: Duration = Duration::from_millis(20);
+/// The longest time from a grant to its caller without a fault, including the wait for a replica.
+const MAX_REPLY_TIME: Duration = Duration::from_millis(1);
 
 type Checker = fn(&History) -> Vec<String>;
 
@@ -103,8 +105,15 @@ impl Oracles<'_> {
         for entry in history.entries() {
             let since = Duration::from_nanos(entry.requested_at);
             let until = Duration::from_nanos(entry.valid_span().1);
-            let is_deleted =
-                |(key, at): &(String, Duration)| *key == entry.lock && (since..=until).contains(at);
+            // Without a delay, a deletion during the wait cannot affect the grant.
+            let granted_since = if self.plan.rhythm == Rhythm::Rounds {
+                Duration::from_nanos(entry.since).saturating_sub(MAX_REPLY_TIME)
+            } else {
+                since
+            };
+            let is_deleted = |(key, at): &(String, Duration)| {
+                *key == entry.lock && (granted_since..=until).contains(at)
+            };
             if self.journal.deleted.iter().any(is_deleted)
                 || Conditions::new(self.plan, &faults, self.hosts[&entry.by], since, until)
                     .allow_two_holders(self.plan)

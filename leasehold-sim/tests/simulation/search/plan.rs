@@ -14,6 +14,8 @@ use crate::world::deployment::Topology;
 pub(super) const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 /// The bytes that other requests can put ahead of a renewal, such as the text of their scripts.
 pub(super) const BURST: u32 = 24_000;
+/// Longer than the leases of a plan with rounds.
+pub(super) const ROUND: Duration = Duration::from_secs(8);
 
 #[derive(Debug)]
 pub(super) struct Plan {
@@ -33,8 +35,7 @@ pub(super) struct Plan {
     pub(super) work: Vec<Work>,
     /// The number of tasks per host for each kind of work.
     pub(super) tasks: u32,
-    /// Calls start at full seconds far more often, so that their requests are merged or race.
-    pub(super) is_bursty: bool,
+    pub(super) rhythm: Rhythm,
     /// Every call is canceled after this time, as in a request handler.
     pub(super) patience: Option<Duration>,
     /// The number of further locks that the first host holds throughout.
@@ -44,6 +45,17 @@ pub(super) struct Plan {
     /// A fault of a client lasts until the end, so that no other one can excuse its effects.
     pub(super) is_sustained: bool,
     pub(super) server_faults: Vec<ServerFault>,
+}
+
+/// When tasks make their calls.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Rhythm {
+    Random,
+    /// Mostly at full seconds, so that requests are merged.
+    Bursts,
+    /// Once per [`ROUND`], with holds that are short enough for a silent hand-off. No later call
+    /// then hides a missed wakeup.
+    Rounds,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -170,6 +182,7 @@ impl Plan {
             3 => plan.wake_waiters(),
             4 => plan.interrupt_holders(),
             5 if plan.topology == Topology::MovingAddress => plan.split_masters(),
+            5 if plan.topology != Topology::Cluster => plan.race_hand_offs(),
             _ => {}
         }
         plan
@@ -187,6 +200,12 @@ impl Plan {
             ClientFault::ThrottleHost,
             ClientFault::ThrottleConnection,
         ])];
+        if self.client_faults == [ClientFault::ThrottleConnection] && !one_in(3) {
+            // The connection must answer each batch promptly, but not all within their leases.
+            self.ttl = Duration::from_secs(6);
+            self.crowd = 1000;
+            self.crowd_reads = true;
+        }
         self.server_faults.clear();
     }
 
@@ -258,6 +277,17 @@ impl Plan {
         self.server_faults = vec![ServerFault::SecondMaster];
     }
 
+    /// Combines brief contention for one mutex with long pauses.
+    fn race_hand_offs(&mut self) {
+        self.wake_waiters();
+        self.rhythm = Rhythm::Rounds;
+        self.tasks = one_of(&[1, 3, 5]);
+        self.work = vec![Work::Lock(Lock::Mutex)];
+        if one_in(2) {
+            self.server_faults = vec![ServerFault::DeleteKeys];
+        }
+    }
+
     pub(super) fn has_faults(&self) -> bool {
         !self.client_faults.is_empty() || !self.server_faults.is_empty()
     }
@@ -301,7 +331,11 @@ impl Plan {
             is_fenced: one_in(2),
             work,
             tasks: one_of(&[1, 2, 2, 5]),
-            is_bursty: one_in(2),
+            rhythm: if one_in(2) {
+                Rhythm::Bursts
+            } else {
+                Rhythm::Random
+            },
             patience: one_in(3).then(|| Duration::from_millis(one_of(&[50, 1000, 1000, 3000]))),
             // Many short leases would take most of the search's time.
             crowd: crowd.min(u32::try_from(ttl.as_secs().pow(2)).unwrap() * 30),
@@ -336,7 +370,10 @@ impl Plan {
 
     /// Returns for how long new faults begin.
     pub(super) fn duration(&self) -> Duration {
-        Duration::from_secs(30) + self.ttl * 3
+        match self.rhythm {
+            Rhythm::Rounds => ROUND * 40,
+            Rhythm::Random | Rhythm::Bursts => Duration::from_secs(30) + self.ttl * 3,
+        }
     }
 
     /// Returns how long a client may take to be connected again after a fault has ended: it has to

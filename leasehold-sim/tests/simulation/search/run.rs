@@ -14,7 +14,7 @@ use tokio::task::JoinSet;
 
 use super::journal::{self, AnomalyKind, Call};
 use super::oracles::Oracles;
-use super::plan::{Lock, Plan, ServerFault, Work};
+use super::plan::{Lock, Plan, Rhythm, ServerFault, Work};
 use super::worker::{Shared, Worker};
 use super::{counts, crowd, locks, monitor, nemesis};
 use crate::world::deployment::{Deployment, Topology};
@@ -24,6 +24,8 @@ use crate::world::timeline::note;
 
 /// How long a lock may be free while a call waits for it. The slow poll takes longer.
 const SLACK: Duration = Duration::from_millis(1200);
+/// The same for one mutex on a healthy link. Even a waiter without a subscription polls less often.
+const ROUND_SLACK: Duration = Duration::from_millis(500);
 /// How long a waiter for a RedLock can take to notice a release that it has missed.
 const LATE_WAKEUP: Duration = Duration::from_secs(16);
 /// The number of violations of each kind that a failure prints.
@@ -41,7 +43,11 @@ pub(super) async fn run(plan: Plan) {
     journal::record(EventKind::Run {
         seed: plan.seed,
         ttl: nanos(recovery),
-        slack: nanos(SLACK),
+        slack: nanos(if plan.rhythm == Rhythm::Rounds {
+            ROUND_SLACK
+        } else {
+            SLACK
+        }),
     });
     let supervisors: JoinSet<_> = (0..plan.hosts)
         .map(|position| supervise(shared, position))

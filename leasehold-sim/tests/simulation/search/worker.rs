@@ -12,7 +12,7 @@ use tokio::sync::watch;
 
 use super::draw::{any_scale, one_in};
 use super::journal::{AnomalyKind, Call};
-use super::plan::Plan;
+use super::plan::{Plan, ROUND, Rhythm};
 use crate::world::deployment::Deployment;
 
 pub(super) struct Shared {
@@ -58,6 +58,9 @@ impl Worker {
 
     /// Waits before the next call. Often there is no pause, so that a release is still in flight.
     pub(super) async fn think(&self) {
+        if self.plan().rhythm == Rhythm::Rounds {
+            return next_round().await;
+        }
         if one_in(3) {
             return;
         }
@@ -68,7 +71,7 @@ impl Worker {
 
     /// Sometimes prolongs a pause to the next full second, so that requests are sent together.
     pub(super) async fn align(&self, pause: Duration) {
-        let is_aligned = if self.plan().is_bursty {
+        let is_aligned = if self.plan().rhythm == Rhythm::Bursts {
             !one_in(4)
         } else {
             pause > Duration::from_millis(200) && one_in(2)
@@ -115,6 +118,13 @@ pub(super) async fn attempt_for<T>(
         None => call.record(&EventKind::Cancelled),
     }
     None
+}
+
+/// Waits until one of the first milliseconds of the next round.
+pub(super) async fn next_round() {
+    let start = now().as_secs() / ROUND.as_secs() * ROUND.as_secs();
+    let jitter = Duration::from_millis(fastrand::u64(..5));
+    sleep((Duration::from_secs(start) + ROUND + jitter).saturating_sub(now())).await;
 }
 
 async fn yield_a_few_times() {
