@@ -159,7 +159,7 @@ impl<T, R> Queue<T, R> {
         }
     }
 
-    /// Stores the next replies, which leave this much `room`, and adds the tasks to wake to `wakers`.
+    /// Stores the next replies, which leave this much `room`. Adds the tasks to wake to `wakers`.
     pub(super) fn deliver(
         &self,
         replies: impl Iterator<Item = (Option<Ticket>, R)>,
