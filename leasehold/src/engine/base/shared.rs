@@ -25,11 +25,6 @@ use crate::telemetry::{Telemetry, WakeCause};
 /// How long the client's runtime may take to run a task before it counts as blocked.
 const RUNTIME_TIMEOUT: Duration = Duration::from_millis(100);
 
-/// The source of an error that [`Shared::diagnose`] has explained. Calls can be nested.
-#[derive(Debug, thiserror::Error)]
-#[error(transparent)]
-struct Diagnosed(Error);
-
 /// The store and its surroundings. Tasks hold this instead of the `Engine`, so that they do not
 /// keep the client open.
 pub(crate) struct Shared {
@@ -207,9 +202,10 @@ impl Shared {
     pub(crate) fn diagnose(&self, error: Error) -> BoxFuture<'_, Error> {
         Box::pin(async move {
             let is_unexplained = match &error {
-                Error::Unavailable { source, .. } => !source
-                    .as_ref()
-                    .is_some_and(|source| source.is::<Diagnosed>()),
+                // Calls can be nested. An error that wraps another is already its explanation.
+                Error::Unavailable { source, .. } => {
+                    !source.as_ref().is_some_and(|source| source.is::<Error>())
+                }
                 Error::Timeout(_) => true,
                 _ => false,
             };
@@ -227,7 +223,7 @@ impl Shared {
                     "the runtime that created the client is blocked or not running ({error})"
                 ),
                 outcome_unknown: error.outcome_is_unknown(),
-                source: Some(Arc::new(Diagnosed(error))),
+                source: Some(Arc::new(error)),
             }
         })
     }
