@@ -1,6 +1,7 @@
 //! Scripted simulations, each for one behavior.
 
 mod dead_connections;
+mod denied_wait;
 mod fault_points;
 mod memory;
 mod one_connection;

@@ -14,7 +14,7 @@ use crate::engine::state::Engine;
 use crate::error::{Error, Result};
 use crate::model::lease::LossReason;
 use crate::op::reply::Released;
-use crate::store::{Outcome, Purpose, RequestOptions, Response};
+use crate::store::{Purpose, RequestOptions, Response};
 use crate::telemetry::{ReleaseOutcome, ReleasedBy, in_span, log};
 
 /// Marks `hold` as released and stops renewing it. This must precede the release request, or a
@@ -96,10 +96,7 @@ async fn send_release(engine: &Engine, hold: &Hold) -> Result<()> {
         let lease_deadline = Some(hold.deadline()).filter(|&end| shared.clock.is_before(end));
         let deadline = lease_deadline.map_or(call_deadline, |end| end.min(call_deadline));
         let outcome = submit_granted(shared, spec, hand_off.as_ref(), spec.options(deadline)).await;
-        if lease_deadline.is_some()
-            && matches!(outcome, Outcome::Unknown(_))
-            && !outcome.is_rejection()
-        {
+        if lease_deadline.is_some() && outcome.is_in_doubt() {
             may_have_freed.store(true, Ordering::Relaxed);
         }
         outcome

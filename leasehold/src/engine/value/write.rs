@@ -11,7 +11,7 @@ use crate::error::{Error, Result};
 use crate::model::{HoldId, Name};
 use crate::op::reply::Released;
 use crate::op::value::{Update, Write};
-use crate::store::{Outcome, RequestOptions};
+use crate::store::RequestOptions;
 
 const NOT_HOLDER: Error =
     Error::Lost("the hold does not have the lock exclusively, so the value was not changed");
@@ -48,13 +48,14 @@ pub(super) async fn send(
     engine: &Engine,
     op: &Write,
     own_hold: Option<&HoldSpec>,
-    options: RequestOptions,
+    mut options: RequestOptions,
     on_submitted: impl Fn(),
     on_lost: impl FnOnce(),
 ) -> Result<Released> {
     let shared = &*engine.shared;
     let _in_flight = shared.reaper.in_flight();
     shared.shutdown.check()?;
+    options.is_irrevocable = true;
     let may_have_written = AtomicBool::new(false);
     let attempt = || async {
         let mut op = op.clone();
@@ -62,7 +63,7 @@ pub(super) async fn send(
         let response = shared.store.submit(op, options.clone());
         on_submitted();
         let outcome = response.await;
-        if matches!(outcome, Outcome::Unknown(_)) && !outcome.is_rejection() {
+        if outcome.is_in_doubt() {
             may_have_written.store(true, Ordering::Relaxed);
         }
         outcome

@@ -633,8 +633,11 @@ impl Request {
             return Outcome::Unknown(error);
         }
         if let Err(error) = self.confirm_grant(call, &target).await {
-            // The script has succeeded, so even a refusal of `WAIT` must not look like its own.
-            return Outcome::Unknown(error.into_unknown_outcome());
+            return Outcome::Unknown(if options.is_irrevocable {
+                error.into_unknown_outcome()
+            } else {
+                error.with_unknown_outcome()
+            });
         }
         in_flight.completed(connection.id);
         Outcome::Done(())
