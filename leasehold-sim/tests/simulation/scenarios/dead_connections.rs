@@ -63,6 +63,24 @@ fn a_pause_of_the_client_does_not_count_as_silence() {
 }
 
 #[test]
+fn a_call_that_cannot_be_retried_gets_its_reply_after_a_pause_of_the_client() {
+    simulate(async {
+        let server = Server::start("").await;
+        let app = App::connect(Client::builder(), &server.url()).await;
+        let counter = app.client.counter("count");
+        server.set_paused(true);
+        let call = app.host.spawn(async move { counter.fetch_add(1).await });
+        sleep(millis(10)).await;
+        let pause = app.host.pause();
+        sleep(secs(3)).await;
+        drop(pause);
+        sleep(millis(10)).await;
+        server.set_paused(false);
+        assert_eq!(call.await.unwrap().unwrap(), 0);
+    });
+}
+
+#[test]
 fn the_only_connection_is_replaced_in_time_for_a_short_lease() {
     simulate(async {
         let server = Server::start("").await;

@@ -52,7 +52,13 @@ impl Silence {
     pub(crate) async fn lasts(&self, length: Duration) {
         let mut since = Clock::Boot.now();
         loop {
-            Clock::Boot.sleep_until(since.after(length)).await;
+            let due = since.after(length);
+            Clock::Boot.sleep_until(due).await;
+            // After a pause of the process, the connection needs time to read what has arrived.
+            let now = Clock::Boot.now();
+            Clock::Boot
+                .sleep_until(now.after(now.since(due).min(INTERVAL)))
+                .await;
             match *self.began.lock() {
                 Some(began) if began > since => since = began,
                 _ => return,
