@@ -1,5 +1,6 @@
 //! When a client gives up on a silent connection or server, and when it must not.
 
+use futures_util::future::try_join_all;
 use leasehold_sim::sim::time::{now, sleep, timeout};
 use leasehold_sim::{Client, Error};
 
@@ -101,6 +102,44 @@ fn the_only_connection_is_replaced_in_time_for_a_short_lease() {
 }
 
 #[test]
+fn a_lease_of_four_response_timeouts_outlasts_a_silent_connection_without_the_renewal_thread() {
+    simulate(async {
+        let server = Server::start("").await;
+        let builder = Client::builder().ttl(secs(8)).renewal_thread(false);
+        let app = App::connect(builder, &server.url()).await;
+        let guards = app.hold(1).await;
+        let _silence = wire::impair(app.connection(0), Effect::Silence);
+        sleep(secs(20)).await;
+        assert_eq!(count_lost(&guards), 0);
+    });
+}
+
+#[test]
+fn a_waiter_ttl_of_four_response_timeouts_keeps_a_turn_that_comes_during_a_stall() {
+    simulate(async {
+        let server = Server::start("").await;
+        let other = App::connect(Client::builder(), &server.url()).await;
+        for delay in [0, 1, 2, 3].map(secs) {
+            let app = App::connect(Client::builder(), &server.url()).await;
+            let _guards = app.hold(1).await;
+            let guard = other.client.fair_mutex("lock:a").lock().await.unwrap();
+            let mut calls = vec![];
+            for waiter in [&app, &other] {
+                let mutex = waiter.client.fair_mutex("lock:a").keep_place(secs(8));
+                let call = async move { mutex.lock().await.map(|_| now()).unwrap() };
+                calls.push(waiter.host.spawn(call));
+                sleep(millis(10)).await;
+            }
+            let _silence = wire::impair(app.connection(0), Effect::Silence);
+            sleep(delay).await;
+            guard.release().await.unwrap();
+            let served_at = try_join_all(calls).await.unwrap();
+            assert!(served_at.is_sorted(), "{delay:?}: {served_at:?}");
+        }
+    });
+}
+
+#[test]
 fn a_fair_waiter_reports_an_unresponsive_server_as_soon_as_any_other() {
     simulate(async {
         let server = Server::start("").await;
@@ -120,16 +159,18 @@ fn a_fair_waiter_reports_an_unresponsive_server_as_soon_as_any_other() {
             .await
             .unwrap();
         // After 20 s, the ping of the subscription's connection notices the outage first.
-        for (outage, wait) in [(1, 1), (3, 1), (10, 1), (3, 20)] {
+        for (outage, wait) in [(1, 1), (3, 1), (10, 1), (1, 20), (3, 20), (10, 20)] {
             let outage = secs(outage);
-            let waiter = App::connect(Client::builder(), &server.url()).await;
-            let mutex = waiter.client.mutex("lock:a").outage(outage);
-            let fair = waiter.client.fair_mutex("lock:b").outage(outage);
+            // On one client, the requests of each waiter would reveal the outage to the other.
+            let first = App::connect(Client::builder(), &server.url()).await;
+            let second = App::connect(Client::builder(), &server.url()).await;
+            let mutex = first.client.mutex("lock:a").outage(outage);
+            let fair = second.client.fair_mutex("lock:b").outage(outage);
             let calls = [
-                waiter
+                first
                     .host
                     .spawn(async move { (mutex.lock().await.unwrap_err(), now()) }),
-                waiter
+                second
                     .host
                     .spawn(async move { (fair.lock().await.unwrap_err(), now()) }),
             ];
@@ -250,7 +291,7 @@ fn a_stalled_hold_of_a_rejected_batch_does_not_delay_the_others() {
             .key_tracking(false);
         let app = App::connect(builder, &server.url()).await;
         let lock = async |name, ttl| app.client.mutex(name).ttl(secs(ttl)).lock().await.unwrap();
-        // Every fourth renewal of the first lock shares its batch with the second.
+        // Every third renewal of the first lock shares its batch with the second.
         let guards = [lock("lock:a", 15).await, lock("denied", 60).await];
         let () = server
             .query(&["ACL", "SETUSER", "default", "resetkeys", "~l*"])

@@ -25,25 +25,32 @@ struct Case {
     link: Effect,
     patience: Duration,
     replicas: u32,
-    is_fair: bool,
+    call: Call,
     /// The share of the capacity that the callers must get.
     min_share: f64,
+}
+
+#[derive(Clone, Copy)]
+enum Call {
+    Lock,
+    TryLock,
+    FairLock,
 }
 
 const ORDINARY: Case = Case {
     link: LINK,
     patience: secs(1),
     replicas: 0,
-    is_fair: false,
+    call: Call::Lock,
     min_share: 0.7,
 };
 
 impl Case {
     async fn lock(self, client: Client, name: String) -> Result<MutexGuard> {
-        if self.is_fair {
-            client.fair_mutex(&name).lock().await
-        } else {
-            client.mutex(&name).lock().await
+        match self.call {
+            Call::Lock => client.mutex(&name).lock().await,
+            Call::TryLock => client.mutex(&name).try_lock().await.map(Option::unwrap),
+            Call::FairLock => client.fair_mutex(&name).lock().await,
         }
     }
 }
@@ -81,7 +88,11 @@ fn assert_keeps_most_of_the_capacity(case: Case) {
     simulate(async move {
         let servers = Deployment::start(Topology::HostList, "").await;
         let server = servers.servers()[0];
-        let app = App::connect(Client::builder().replicas(case.replicas), &server.url()).await;
+        // The whole burst must fit in the time limit of `try_lock`.
+        let builder = Client::builder()
+            .replicas(case.replicas)
+            .call_timeout(secs(60));
+        let app = App::connect(builder, &server.url()).await;
         let _link = app.impair(case.link);
         let cycle = cycle_time(case, &app.client).await;
         for load in [1.3, 3.0] {
@@ -107,6 +118,14 @@ fn callers_with_timeouts_get_most_of_the_capacity_of_an_overloaded_link() {
 }
 
 #[test]
+fn callers_of_try_lock_get_most_of_the_capacity() {
+    assert_keeps_most_of_the_capacity(Case {
+        call: Call::TryLock,
+        ..ORDINARY
+    });
+}
+
+#[test]
 fn a_narrow_link_keeps_most_of_its_capacity_for_shorter_timeouts() {
     assert_keeps_most_of_the_capacity(Case {
         link: Effect::Rate(25_000),
@@ -128,7 +147,7 @@ fn callers_that_wait_for_a_replica_get_most_of_the_capacity() {
 #[test]
 fn callers_of_fair_locks_get_most_of_the_capacity() {
     assert_keeps_most_of_the_capacity(Case {
-        is_fair: true,
+        call: Call::FairLock,
         ..ORDINARY
     });
 }

@@ -206,6 +206,29 @@ fn a_lease_that_waits_for_a_replica_tolerates_a_round_trip_of_15_percent_of_its_
 }
 
 #[test]
+fn a_round_trip_of_a_fifth_or_tenth_of_the_ttl_leaves_time_for_a_role_check_or_a_reload() {
+    simulate(async {
+        let servers = Deployment::start(Topology::HostList, "").await;
+        let master = servers.servers()[0];
+        for (replicas, round_trip) in [(0, millis(1200)), (1, millis(600))] {
+            let builder = Client::builder()
+                .ttl(secs(6))
+                .replicas(replicas)
+                .key_tracking(false);
+            let app = App::connect(builder, &master.url()).await;
+            let guards = app.hold(3).await;
+            let _link = app.impair(Effect::Delay(round_trip));
+            sleep(secs(10)).await;
+            let () = master.query(&["DEL", guards[0].name()]).await;
+            sleep(secs(10)).await;
+            let () = master.query(&["SCRIPT", "FLUSH"]).await;
+            sleep(secs(10)).await;
+            assert_eq!(count_lost(&guards), 1, "{replicas}");
+        }
+    });
+}
+
+#[test]
 fn a_replica_that_returns_late_in_a_lease_costs_neither_the_lock_nor_a_connection() {
     simulate(async {
         let servers = Deployment::start(Topology::HostList, "").await;
