@@ -102,7 +102,9 @@ impl Conditions {
             }
             AnomalyKind::Missing => self.may_lose_keys,
             AnomalyKind::Forgotten => self.may_lose_keys && self.has_any(&Fault::LOSING_WRITES),
-            AnomalyKind::Failed => {
+            // Each server of a RedLock has its own client.
+            AnomalyKind::Unreachable if is_disrupted => true,
+            AnomalyKind::Failed | AnomalyKind::Unreachable => {
                 let is_tolerated = matches!(self.others[..], [] | [Fault::Minority]);
                 !is_tolerated || self.rate.is_some() || self.request_time(plan) > HARMLESS_DELAY
             }

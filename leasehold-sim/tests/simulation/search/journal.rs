@@ -89,6 +89,8 @@ pub(super) enum AnomalyKind {
     Forgotten,
     /// A call has returned an error.
     Failed,
+    /// A new client could not connect.
+    Unreachable,
     /// A lock that has no other user was reported as busy.
     FalseBusy,
     /// A waiter for a fair lock was passed by one that came this much later.

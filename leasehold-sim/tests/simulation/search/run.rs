@@ -167,7 +167,7 @@ async fn connect(plan: &Plan, url: &str) -> Client {
         let started = now();
         match plan.builder().connect(url).await {
             Ok(client) => return client,
-            Err(error) => journal::report(AnomalyKind::Failed, started, error.to_string()),
+            Err(error) => journal::report(AnomalyKind::Unreachable, started, error.to_string()),
         }
         sleep(Duration::from_secs(1)).await;
     }
