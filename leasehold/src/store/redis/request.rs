@@ -646,19 +646,12 @@ impl Request {
     /// Waits for the replicas, and checks that the server has not restarted since its reply.
     async fn confirm_grant(&self, call: &dyn Call, target: &Target) -> Result<()> {
         let session = &target.session;
-        let priority = self.follow_up_priority();
         if self.replicas > 0 {
             let (keys, replication) = (call.keys(), session.replication());
-            let waited = replication.wait(
-                &keys,
-                target.is_asking,
-                self.replicas,
-                priority,
-                &self.options,
-            );
+            let waited = replication.wait(&keys, target.is_asking, self.replicas, &self.options);
             let waited = waited.await;
             // The write that precedes `WAIT` has ended the tracking of its key.
-            self.track(call, target, priority);
+            self.track(call, target, self.follow_up_priority());
             waited?;
         }
         // The caller may read a reply long after it arrived. The watchdog revalidates holds after a

@@ -47,7 +47,6 @@ struct Waiter {
     is_written: bool,
     /// The same for all callers of a client.
     replicas: u32,
-    priority: Priority,
     /// The server waits for the replicas until this time.
     deadline: Timestamp,
     /// The result of the latest `WAIT` after the write. Closed when the caller gives up.
@@ -75,7 +74,6 @@ impl Replication {
         keys: &[&str],
         is_asking: bool,
         replicas: u32,
-        priority: Priority,
         options: &RequestOptions,
     ) -> Result<()> {
         // After a late reply, the replicas get half of the time that is left. The other half is for
@@ -91,7 +89,6 @@ impl Replication {
             is_asking,
             is_written: false,
             replicas,
-            priority,
             deadline,
             acknowledged,
         });
@@ -175,8 +172,8 @@ async fn write_and_wait(
     let timeout = latest.deadline.since(Clock::Boot.now()).min(max_timeout);
     // A timeout of 0 would block forever.
     pipeline.append(&wait_command(latest.replicas, timeout.as_millis() + 1));
-    let priorities = waiters.iter().map(|waiter| waiter.priority);
-    let priority = priorities.fold(Priority::Normal, Priority::min);
+    // A renewal may need the next `WAIT`, which cannot start before this one has ended.
+    let priority = Priority::Urgent;
     let mut replies = connection
         .send_pipeline(&pipeline, priority, Timestamp::NEVER)
         .await?;
