@@ -18,10 +18,16 @@ pub(super) fn name(index: u32) -> String {
 
 /// Must start before the faults do.
 pub(super) async fn hold(worker: Worker) {
-    // Readers share their locks, so that their requests can be merged.
-    let per_lock = if worker.plan().crowd_reads { 2 } else { 1 };
-    let holders =
-        (0..worker.plan().crowd).map(|index| hold_one(worker.clone(), name(index / per_lock)));
+    let name = |index| {
+        if worker.plan().crowd_reads {
+            // Readers share their locks, so that their requests can be merged. With names of this
+            // length, a batch of their renewals counts as a large upload.
+            format!("{:-<30}", name(index / 2))
+        } else {
+            name(index)
+        }
+    };
+    let holders = (0..worker.plan().crowd).map(|index| hold_one(worker.clone(), name(index)));
     holders.collect::<JoinSet<_>>().join_all().await;
 }
 

@@ -384,7 +384,7 @@ impl Plan {
 
     /// Returns an upper bound on the bytes that one renewal of each of a host's locks sends.
     pub(super) fn renewal_bytes(&self) -> u32 {
-        let per_hold = if self.crowd_reads { 300 } else { 125 };
+        let per_hold = if self.crowd_reads { 380 } else { 125 };
         // The write before `WAIT` names the keys again.
         let per_hold = if self.waits_for_replica {
             per_hold * 3 / 2
