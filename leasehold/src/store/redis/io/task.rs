@@ -121,8 +121,9 @@ impl Task {
         let now = Clock::Boot.now();
         self.window.advance(now);
         self.queue.take(self.window.room(), &mut self.taken);
-        let write = self.window.write(load_of(&self.taken), now);
-        self.window.on_sent(load_of(&self.taken));
+        let load = load_of(&self.taken);
+        let write = self.window.write(load, now);
+        self.window.on_sent(load);
         let was_idle = self.batches.is_empty();
         for batch in self.taken.chunks_mut(MAX_BATCH) {
             self.batches.push_back(Batch {
