@@ -141,10 +141,13 @@ fn restore() {
 
 /// Reads events on a thread that runs until the process exits.
 ///
-/// Crossterm does not report a closed terminal, but retries the read. [`Screen::draw`] detects it.
+/// The reads of a closed terminal return nothing or fail with `EIO`. [`Screen::draw`] detects both.
 pub(super) fn read_input() -> io::Result<mpsc::Receiver<io::Result<Event>>> {
     let (sender, receiver) = mpsc::channel(64);
-    std::thread::Builder::new()
-        .spawn(move || while sender.blocking_send(event::read()).is_ok() {})?;
+    std::thread::Builder::new().spawn(move || {
+        std::iter::repeat_with(event::read)
+            .filter(|read| !matches!(read, Err(error) if error.raw_os_error() == Some(libc::EIO)))
+            .try_for_each(|read| sender.blocking_send(read))
+    })?;
     Ok(receiver)
 }

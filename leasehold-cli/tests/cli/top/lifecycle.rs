@@ -97,6 +97,16 @@ fn ctrl_z_is_ignored_and_the_screen_is_redrawn_after_a_stop() {
 }
 
 #[test]
+fn no_key_waits_for_a_later_one() {
+    let fixture = four_locks();
+    let mut top = Top::start(&fixture, "");
+    top.wait_for("4 locks");
+    // One notification of the terminal announces more than one read returns.
+    top.press(&format!("{}q", "\x1b[1;2C".repeat(200)));
+    assert_eq!(top.wait_for_exit(), "0");
+}
+
+#[test]
 fn it_exits_when_the_terminal_is_closed_even_if_it_ignores_sighup() {
     let fixture = Fixture::redis();
     let top = Top::start_after(&fixture, "trap '' HUP", "");

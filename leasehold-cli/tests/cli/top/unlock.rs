@@ -81,6 +81,7 @@ fn a_question_that_does_not_fit_cannot_be_confirmed() {
     top.resize(5, COLUMNS);
     top.wait_for("Enlarge the terminal to confirm");
     top.press("y");
+    top.wait_until(|screen| !shows(screen, "Enlarge the terminal"));
     top.resize(ROWS, COLUMNS);
     top.wait_for(CANCELED);
     assert!(Seed(&fixture).exists("backup"));
