@@ -158,8 +158,8 @@ fn a_fair_waiter_reports_an_unresponsive_server_as_soon_as_any_other() {
             .lock()
             .await
             .unwrap();
-        // After 20 s, the ping of the subscription's connection notices the outage first.
-        for (outage, wait) in [(1, 1), (3, 1), (10, 1), (1, 20), (3, 20), (10, 20)] {
+        let cases = [1, 3, 10].map(|outage| [(outage, false), (outage, true)]);
+        for (outage, answers_pings) in cases.concat() {
             let outage = secs(outage);
             // On one client, the requests of each waiter would reveal the outage to the other.
             let first = App::connect(Client::builder(), &server.url()).await;
@@ -174,8 +174,10 @@ fn a_fair_waiter_reports_an_unresponsive_server_as_soon_as_any_other() {
                     .host
                     .spawn(async move { (fair.lock().await.unwrap_err(), now()) }),
             ];
-            sleep(secs(wait)).await;
-            server.set_paused(true);
+            // The connection of each subscription has just had the reply to its ping.
+            sleep(millis(1100)).await;
+            let () = server.query(&["CLIENT", "PAUSE", "60000", "WRITE"]).await;
+            server.set_paused(!answers_pings);
             let paused_at = now();
             for call in calls {
                 let (error, failed_at) = call.await.unwrap();
@@ -187,6 +189,7 @@ fn a_fair_waiter_reports_an_unresponsive_server_as_soon_as_any_other() {
                 );
             }
             server.set_paused(false);
+            let () = server.query(&["CLIENT", "UNPAUSE"]).await;
         }
     });
 }

@@ -15,7 +15,7 @@ fn only_a_request_that_is_rolled_back_is_reported_as_refused() {
         let guard = app.client.value_mutex("lock:value").lock().await.unwrap();
         let () = server.query(&["ACL", "SETUSER", "default", "-wait"]).await;
 
-        let error = app.client.mutex("lock:a").lock().await.unwrap_err();
+        let error = app.client.mutex("lock:a").try_lock().await.unwrap_err();
         assert!(matches!(error, Error::Refused(_)), "{error}");
         let error = guard.commit(vec![1]).await.unwrap_err();
         assert!(error.outcome_is_unknown(), "{error}");
