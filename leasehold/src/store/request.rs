@@ -73,9 +73,6 @@ pub(crate) struct RequestOptions {
     /// The caller derives a lease deadline from a read. The TTL may come from a write that no
     /// replica has yet, so the store must wait for replicas as it does after a write.
     pub(crate) sets_deadline: bool,
-    /// The caller cannot roll the request back. Once it is executed, any failure must therefore
-    /// report an unknown outcome, even a permanent one such as a denied `WAIT`.
-    pub(crate) is_irrevocable: bool,
     /// The caller expects the operation's common case, so the store may try a shortcut first.
     pub(crate) optimistic: bool,
     /// This is a final release for which a local waiter is woken, or that waiter's acquire. The
@@ -119,7 +116,6 @@ impl RequestOptions {
             late_reply_until: None,
             in_flight: Arc::clone(in_flight),
             sets_deadline: false,
-            is_irrevocable: false,
             optimistic: false,
             is_hand_off: false,
             purpose: Purpose::Call,
