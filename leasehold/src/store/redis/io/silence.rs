@@ -50,18 +50,16 @@ impl Silence {
 
     /// Waits until the connection has made no progress for `length`, whatever the reason.
     pub(crate) async fn lasts(&self, length: Duration) {
-        let mut since = Clock::Boot.now();
-        loop {
-            let due = since.after(length);
+        let mut due = Clock::Boot.now().after(length);
+        while Clock::Boot.is_before(due) {
             Clock::Boot.sleep_until(due).await;
-            // After a pause of the process, the connection needs time to read what has arrived.
             let now = Clock::Boot.now();
-            Clock::Boot
-                .sleep_until(now.after(now.since(due).min(INTERVAL)))
-                .await;
-            match *self.began.lock() {
-                Some(began) if began > since => since = began,
-                _ => return,
+            if now.since(due) > INTERVAL {
+                // After a pause of the process, the connection needs time to read what has arrived.
+                due = now.after(INTERVAL);
+            }
+            if let Some(began) = *self.began.lock() {
+                due = due.max(began.after(length));
             }
         }
     }
