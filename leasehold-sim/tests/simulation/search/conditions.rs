@@ -178,9 +178,11 @@ impl Conditions {
     fn request_time(&self, plan: &Plan) -> Duration {
         // A `WAIT` can have to wait for the previous one.
         let round_trips = if plan.waits_for_replica { 3 } else { 1 };
-        let attempts = if self.flushes_scripts { 2 } else { 1 };
+        // The write before a `WAIT` is a second script.
+        let scripts = 1 + u32::from(plan.waits_for_replica);
+        let reloads = if self.flushes_scripts { scripts } else { 0 };
         // A reply that reports a loss is followed by a role check.
-        self.round_trip * (round_trips * attempts + u32::from(self.has_any(&[Fault::Deletion])))
+        self.round_trip * (round_trips + reloads + u32::from(self.has_any(&[Fault::Deletion])))
     }
 
     fn sustain_lease(&self, plan: &Plan) -> bool {

@@ -9,7 +9,7 @@ use leasehold_test::history::{self, Event, EventKind, History};
 use super::conditions::Conditions;
 use super::journal::{Anomaly, AnomalyKind, Fault, Journal};
 use super::locks;
-use super::plan::{Lock, Plan, Rhythm};
+use super::plan::{Lock, Plan};
 
 /// Of two calls that start within this time, either may reach the server first.
 const CONCURRENT: Duration = Duration::from_millis(20);
@@ -105,8 +105,9 @@ impl Oracles<'_> {
         for entry in history.entries() {
             let since = Duration::from_nanos(entry.requested_at);
             let until = Duration::from_nanos(entry.valid_span().1);
-            // Without a delay, a deletion during the wait cannot affect the grant.
-            let granted_since = if self.plan.rhythm == Rhythm::Rounds {
+            // Without a delay, a deletion during the wait cannot affect the grant of a mutex.
+            let is_prompt = faults.iter().all(|fault| fault.start > until);
+            let granted_since = if is_prompt && entry.lock == locks::name(Lock::Mutex) {
                 Duration::from_nanos(entry.since).saturating_sub(MAX_REPLY_TIME)
             } else {
                 since
