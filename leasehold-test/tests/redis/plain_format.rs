@@ -491,7 +491,7 @@ async fn a_release_needs_no_script_if_the_user_may_delete_conditionally() {
             let deny = ["ACL", "SETUSER", "default", &format!("-{command}")];
             server.query::<()>(&deny).await;
         }
-        let client = Client::connect(&server.url()).await.unwrap();
+        let client = long_timeouts().connect(&server.url()).await.unwrap();
         let mutex = client.mutex("m").wire(Wire::Plain);
         let scripts_per_cycle = async || {
             let before = server.calls("evalsha").await;
