@@ -227,6 +227,9 @@ async fn a_blocked_runtime_is_named_as_the_cause() {
         .unwrap_err();
     assert!(matches!(red_lock, Error::NoQuorum(_)));
     let (a, b, c) = tokio::join!(mutex.try_lock(), value.get(), latch.count_down());
+    assert!(
+        matches!(&a, Err(Error::Unavailable { source: Some(source), .. }) if source.is::<Error>())
+    );
     for error in [a.unwrap_err(), b.unwrap_err(), c.unwrap_err(), red_lock] {
         assert_eq!(
             error.to_string().matches("runtime that created").count(),
