@@ -386,7 +386,7 @@ impl ClientBuilder {
     /// All clients of a process share that thread. It also reconnects, follows failovers and
     /// refreshes credentials, so neither a blocked runtime nor a backlog of requests costs a lock.
     /// A client opens a second connection from it once a lock needs a renewal or has been held for
-    /// about a second.
+    /// about a second, or once the heartbeat of a fair lock's waiter is overdue.
     ///
     /// With `false`, all of that uses the client's runtime and its main connection. That saves a
     /// connection, and lets the locks of a process expire while its runtime is blocked. A task that

@@ -84,7 +84,8 @@ impl Mutex<Fair> {
     ///
     /// If the connection stalls, the renewal thread has a third of the waiter TTL to provide
     /// another one for the heartbeats. But the acquire of a waiter whose turn has come stays on the
-    /// stalled one, so only a waiter TTL of four response timeouts keeps every position.
+    /// stalled one, so only a waiter TTL of at least four response timeouts keeps every position.
+    /// The default is shorter than that.
     ///
     /// # Redisson clients
     ///

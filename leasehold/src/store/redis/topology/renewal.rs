@@ -1,4 +1,4 @@
-//! A master's second connection, which carries the renewals and checks.
+//! A master's second connection, which carries renewals, checks and overdue heartbeats.
 //!
 //! It only isolates them from the faults and the load of the main connection. It runs no discovery:
 //! it follows the main connection, and is used only after proving that it reaches the same server.
