@@ -102,6 +102,22 @@ fn the_only_connection_is_replaced_in_time_for_a_short_lease() {
 }
 
 #[test]
+fn a_silent_renewal_connection_leaves_a_third_of_the_ttl_for_the_grace_period() {
+    simulate(async {
+        let server = Server::start("").await;
+        for ttl in [3, 6, 10, 30].map(secs) {
+            let app = App::connect(Client::builder().ttl(ttl), &server.url()).await;
+            let guards = app.hold(1).await;
+            sleep(secs(1)).await;
+            let _silence = wire::impair(app.connection(1), Effect::Silence);
+            let lease = guards[0].lease();
+            let grace_period = timeout(ttl * 2, lease.ends_within(ttl / 3)).await;
+            assert!(grace_period.is_none(), "{ttl:?}");
+        }
+    });
+}
+
+#[test]
 fn a_lease_of_four_response_timeouts_outlasts_a_silent_connection_without_the_renewal_thread() {
     simulate(async {
         let server = Server::start("").await;

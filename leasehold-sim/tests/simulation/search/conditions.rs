@@ -95,6 +95,16 @@ impl Conditions {
         let is_disrupted = !self.others.is_empty();
         match anomaly.kind {
             AnomalyKind::Expired => !self.sustain_lease(plan),
+            AnomalyKind::NearlyExpired => {
+                let has_healthy_connection = matches!(
+                    self.others[..],
+                    [] | [Fault::Connection {
+                        has_spare: true,
+                        ..
+                    }]
+                );
+                !has_healthy_connection || self.is_slow()
+            }
             // A client stays on its master until something breaks its main connection.
             AnomalyKind::Missing if self.others == [Fault::SecondMaster] => self.is_slow(),
             AnomalyKind::Missing if self.reveal_losses(plan) => {

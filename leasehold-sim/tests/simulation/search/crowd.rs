@@ -1,11 +1,13 @@
 //! Up to thousands of locks that one host holds throughout a run, for the load of their renewals.
 
 use std::any::Any;
+use std::time::Duration;
 
 use leasehold_sim::Lease;
+use leasehold_sim::sim::time::now;
 use tokio::task::JoinSet;
 
-use super::journal::Call;
+use super::journal::{AnomalyKind, Call, report};
 use super::locks::watch_lease;
 use super::worker::Worker;
 
@@ -39,11 +41,24 @@ async fn hold_one(worker: Worker, name: String) {
         let guard = worker.client().mutex(&name).lock().await.unwrap();
         (guard.lease(), Box::new(guard))
     };
-    watch_lease(
-        worker.plan(),
-        &Call::start(vec![name]),
-        &lease,
-        worker.over(),
-    )
-    .await;
+    let call = Call::start(vec![name]);
+    tokio::select! {
+        biased;
+        _ = watch_lease(worker.plan(), &call, &lease, worker.over()) => {}
+        () = watch_margin(&lease, worker.plan().ttl) => {}
+    }
+}
+
+/// Reports the first time that `lease` enters its last third. Never returns.
+async fn watch_margin(lease: &Lease, ttl: Duration) {
+    lease.ends_within(ttl / 3).await;
+    if lease.loss().is_none() {
+        let description = format!("{:?} are left", lease.remaining());
+        report(
+            AnomalyKind::NearlyExpired,
+            now().saturating_sub(ttl),
+            description,
+        );
+    }
+    std::future::pending().await
 }

@@ -83,6 +83,8 @@ pub(super) struct Anomaly {
 pub(super) enum AnomalyKind {
     /// A renewed lease has expired.
     Expired,
+    /// A third of its TTL is left, so the CLI would terminate its command.
+    NearlyExpired,
     /// The servers lack a lock whose lease is valid, or would let it expire first.
     Missing,
     /// A committed value or a job's claim is gone.

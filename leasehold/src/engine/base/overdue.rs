@@ -54,13 +54,14 @@ impl LeaseRequest<'_> {
 
     /// Waits until the request is overdue, and a copy would use another connection.
     ///
-    /// It is overdue halfway to the end of the lease, which gives both connections the same time.
-    /// Without another connection, this tries again after half of what is left.
+    /// It is overdue after two fifths of what is left of the lease. After half, a renewal's copy
+    /// would be too late for a holder that stops its work a third of the TTL early, as the CLI
+    /// does. Without another connection, this tries again by the same rule.
     async fn until_diverted(&self, is_needed: impl Fn(Duration) -> bool) {
         let clock = self.shared.clock;
         let started = clock.now();
         loop {
-            let wait = self.lease_end.since(clock.now()) / 2;
+            let wait = self.lease_end.since(clock.now()) / 5 * 2;
             if wait < MIN_WAIT {
                 return std::future::pending().await;
             }
