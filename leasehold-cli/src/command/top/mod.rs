@@ -65,7 +65,11 @@ pub(super) async fn top(store: &StoreConfig, args: Top) -> Result<Exit, CommandE
         refresh_now: Arc::default(),
         unlocking: JoinSet::new(),
     };
-    let result = app.run(args, &mut signals).await;
+    let result = match app.run(args, &mut signals).await {
+        // A process that does not receive `SIGHUP` must not outlive its terminal either.
+        Err(_) if !io::stdout().is_terminal() => Ok(Exit::Signal(Signal::HUP.as_raw())),
+        result => result,
+    };
     if !app.unlocking.is_empty() {
         print_stderr("the force-unlock did not finish, so the lock may or may not be released");
     }
@@ -138,13 +142,7 @@ impl App<'_> {
                 self.state.notice = self.warnings.next_warning().map(Notice::Failure);
             }
             self.state.table.update(&mut self.state.snapshot);
-            match screen.draw(|frame| draw::frame(frame, &mut self.state)) {
-                // A process that does not receive `SIGHUP` must not outlive its terminal either.
-                Err(_) if !io::stdout().is_terminal() => {
-                    return Ok(Exit::Signal(Signal::HUP.as_raw()));
-                }
-                result => result?,
-            }
+            screen.draw(|frame| draw::frame(frame, &mut self.state))?;
         }
     }
 

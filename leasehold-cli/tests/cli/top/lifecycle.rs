@@ -114,3 +114,16 @@ fn it_exits_when_the_terminal_is_closed_even_if_it_ignores_sighup() {
     drop(top);
     assert_eq!(fixture.wait_for_file("code"), "129");
 }
+
+#[test]
+fn it_exits_alike_if_the_terminal_was_closed_during_a_stop() {
+    let fixture = Fixture::redis();
+    let top = Top::start_after(&fixture, "trap '' HUP", "");
+    top.wait_for("q quit");
+    let pid = top.pid();
+    kill("STOP", &pid);
+    eventually("the process to stop", || stopped(&pid));
+    drop(top);
+    kill("CONT", &pid);
+    assert_eq!(fixture.wait_for_file("code"), "129");
+}
