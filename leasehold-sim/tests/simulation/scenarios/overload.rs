@@ -130,6 +130,8 @@ fn a_narrow_link_keeps_most_of_its_capacity_for_shorter_timeouts() {
     assert_keeps_most_of_the_capacity(Case {
         link: Effect::Rate(25_000),
         patience: millis(500),
+        // The requests in flight take most of that time.
+        min_share: 0.6,
         ..ORDINARY
     });
 }
