@@ -118,7 +118,6 @@ pub(crate) enum Change {
 
 impl Operation for Put {
     const SCRIPT: Script = scripts::COUNT_PUT;
-    const IS_IRREVOCABLE: bool = true;
     /// The previous count, if there was one.
     type Reply = Option<i64>;
 

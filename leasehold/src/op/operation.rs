@@ -20,9 +20,6 @@ pub(crate) trait Operation: Clone + Send + Sync + 'static {
     /// Whether later requests must not pass it, even during an overload. An operation that cannot
     /// be repeated could also undo them, as a force-unlock does.
     const KEEPS_ORDER: bool = !Self::IDEMPOTENT;
-    /// Whether its caller cannot roll it back. Once it is executed, any failure must then report an
-    /// unknown outcome, even a permanent one such as a denied `WAIT`.
-    const IS_IRREVOCABLE: bool = !Self::IDEMPOTENT;
 
     /// Returns the script's `KEYS`, which are all in one hash slot.
     fn keys(&self) -> KeyList<'_>;

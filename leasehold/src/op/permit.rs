@@ -504,7 +504,6 @@ macro_rules! sets {
     ($name:ident, $mode:literal, $idempotent:literal) => {
         impl Operation for $name {
             const SCRIPT: Script = scripts::PERMIT_SET;
-            const IS_IRREVOCABLE: bool = true;
             type Reply = bool;
             const IDEMPOTENT: bool = $idempotent;
 

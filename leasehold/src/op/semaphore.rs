@@ -113,7 +113,6 @@ pub(crate) struct Add {
 
 impl Operation for Add {
     const SCRIPT: Script = scripts::SEMAPHORE_ADD;
-    const IS_IRREVOCABLE: bool = true;
     /// `Gone` if the semaphore does not exist and was not created.
     type Reply = Released;
 

@@ -277,7 +277,6 @@ impl Write {
 
 impl Operation for Write {
     const SCRIPT: Script = scripts::VALUE_WRITE;
-    const IS_IRREVOCABLE: bool = true;
     type Reply = Released;
 
     fn keys(&self) -> KeyList<'_> {

@@ -73,6 +73,9 @@ pub(crate) struct RequestOptions {
     /// The caller derives a lease deadline from a read. The TTL may come from a write that no
     /// replica has yet, so the store must wait for replicas as it does after a write.
     pub(crate) sets_deadline: bool,
+    /// Once the request is executed, any failure must report an unknown outcome, even a permanent
+    /// one such as a denied `WAIT`. That also makes the failure retryable.
+    pub(crate) is_irrevocable: bool,
     /// The caller expects the operation's common case, so the store may try a shortcut first.
     pub(crate) optimistic: bool,
     /// This is a final release for which a local waiter is woken, or that waiter's acquire. The
@@ -116,6 +119,7 @@ impl RequestOptions {
             late_reply_until: None,
             in_flight: Arc::clone(in_flight),
             sets_deadline: false,
+            is_irrevocable: false,
             optimistic: false,
             is_hand_off: false,
             purpose: Purpose::Call,

@@ -48,13 +48,14 @@ pub(super) async fn send(
     engine: &Engine,
     op: &Write,
     own_hold: Option<&HoldSpec>,
-    options: RequestOptions,
+    mut options: RequestOptions,
     on_submitted: impl Fn(),
     on_lost: impl FnOnce(),
 ) -> Result<Released> {
     let shared = &*engine.shared;
     let _in_flight = shared.reaper.in_flight();
     shared.shutdown.check()?;
+    options.is_irrevocable = true;
     let may_have_written = AtomicBool::new(false);
     let attempt = || async {
         let mut op = op.clone();

@@ -133,7 +133,6 @@ impl<O: Operation> Call for TypedCall<O> {
         Ok(ReplyChecks {
             reports_loss: self.op.reports_loss(reply),
             needs_replication: self.op.needs_replication(reply),
-            is_irrevocable: O::IS_IRREVOCABLE,
         })
     }
 }
@@ -144,7 +143,6 @@ struct ReplyChecks {
     reports_loss: bool,
     /// The caller will rely on the reply, so it must survive a failover.
     needs_replication: bool,
-    is_irrevocable: bool,
 }
 
 struct Request {
@@ -635,7 +633,7 @@ impl Request {
             return Outcome::Unknown(error);
         }
         if let Err(error) = self.confirm_grant(call, &target).await {
-            return Outcome::Unknown(if checks.is_irrevocable {
+            return Outcome::Unknown(if options.is_irrevocable {
                 error.into_unknown_outcome()
             } else {
                 error.with_unknown_outcome()
