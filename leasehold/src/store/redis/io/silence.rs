@@ -51,15 +51,19 @@ impl Silence {
     /// Waits until the connection has made no progress for `length`, whatever the reason.
     pub(crate) async fn lasts(&self, length: Duration) {
         let mut due = Clock::Boot.now().after(length);
+        let mut is_extended = false;
         while Clock::Boot.is_before(due) {
             Clock::Boot.sleep_until(due).await;
             let now = Clock::Boot.now();
-            if now.since(due) > INTERVAL {
+            if let Some(began) = *self.began.lock()
+                && began.after(length) > now
+            {
+                due = began.after(length);
+                is_extended = false;
+            } else if !is_extended {
                 // After a pause of the process, the connection needs time to read what has arrived.
-                due = now.after(INTERVAL);
-            }
-            if let Some(began) = *self.began.lock() {
-                due = due.max(began.after(length));
+                due = now.after(now.since(due).min(INTERVAL));
+                is_extended = true;
             }
         }
     }
