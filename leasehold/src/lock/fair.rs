@@ -82,7 +82,7 @@ impl Mutex<Fair> {
     /// also loses its position. With [`Wait::Poll`](crate::Wait::Poll), the poll interval must not
     /// exceed one third of the waiter TTL.
     ///
-    /// If the connection stalls, the renewal thread has a third of the waiter TTL to provide
+    /// If the connection stalls, the renewal thread has two fifths of the waiter TTL to provide
     /// another one for the heartbeats. But the acquire of a waiter whose turn has come stays on the
     /// stalled one, so only a waiter TTL of at least four response timeouts keeps every position.
     /// The default is shorter than that.

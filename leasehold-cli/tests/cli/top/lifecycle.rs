@@ -116,7 +116,7 @@ fn it_exits_when_the_terminal_is_closed_even_if_it_ignores_sighup() {
 }
 
 #[test]
-fn it_exits_alike_if_the_terminal_was_closed_during_a_stop() {
+fn it_exits_with_129_if_the_terminal_was_closed_during_a_stop() {
     let fixture = Fixture::redis();
     let top = Top::start_after(&fixture, "trap '' HUP", "");
     top.wait_for("q quit");

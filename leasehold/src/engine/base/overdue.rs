@@ -54,9 +54,9 @@ impl LeaseRequest<'_> {
 
     /// Waits until the request is overdue, and a copy would use another connection.
     ///
-    /// It is overdue after two fifths of what is left of the lease. After half, a renewal's copy
-    /// would be too late for a holder that stops its work a third of the TTL early, as the CLI
-    /// does. Without another connection, this tries again by the same rule.
+    /// It is overdue after two fifths of what is left of the lease. That leaves time for a copy
+    /// before the last third of the TTL, in which the CLI may terminate its command. Without
+    /// another connection, this tries again by the same rule.
     async fn until_diverted(&self, is_needed: impl Fn(Duration) -> bool) {
         let clock = self.shared.clock;
         let started = clock.now();
