@@ -60,5 +60,5 @@ async fn watch_margin(lease: &Lease, ttl: Duration) {
             description,
         );
     }
-    std::future::pending().await
+    std::future::pending::<()>().await;
 }
