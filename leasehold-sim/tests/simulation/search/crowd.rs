@@ -4,7 +4,7 @@ use std::any::Any;
 use std::time::Duration;
 
 use leasehold_sim::Lease;
-use leasehold_sim::sim::time::now;
+use leasehold_sim::sim::time::{now, sleep};
 use tokio::task::JoinSet;
 
 use super::journal::{AnomalyKind, Call, report};
@@ -22,9 +22,9 @@ pub(super) fn name(index: u32) -> String {
 pub(super) async fn hold(worker: Worker) {
     let name = |index| {
         if worker.plan().crowd_reads {
-            // Readers share their locks, so that their requests can be merged. With names of this
-            // length, a batch of their renewals counts as a large upload.
-            format!("{:-<30}", name(index / 2))
+            // Readers share their locks, so that their requests can be merged.
+            let length = if worker.plan().has_long_names { 30 } else { 0 };
+            format!("{:-<length$}", name(index / 2))
         } else {
             name(index)
         }
@@ -49,16 +49,20 @@ async fn hold_one(worker: Worker, name: String) {
     }
 }
 
-/// Reports the first time that `lease` enters its last third. Never returns.
+/// Reports each time that `lease` enters its last third. Never returns.
 async fn watch_margin(lease: &Lease, ttl: Duration) {
-    lease.ends_within(ttl / 3).await;
-    if lease.loss().is_none() {
+    loop {
+        lease.ends_within(ttl / 3).await;
+        if lease.loss().is_some() {
+            return std::future::pending().await;
+        }
         let description = format!("{:?} are left", lease.remaining());
         report(
             AnomalyKind::NearlyExpired,
             now().saturating_sub(ttl),
             description,
         );
+        // By then, the lease is renewed or lost.
+        sleep(ttl / 3).await;
     }
-    std::future::pending::<()>().await;
 }

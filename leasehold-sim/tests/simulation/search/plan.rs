@@ -41,6 +41,8 @@ pub(super) struct Plan {
     /// The number of further locks that the first host holds throughout.
     pub(super) crowd: u32,
     pub(super) crowd_reads: bool,
+    /// The names of those readers are so long that a batch of their renewals is a large upload.
+    pub(super) has_long_names: bool,
     pub(super) client_faults: Vec<ClientFault>,
     /// A fault of a client lasts until the end, so that no other one can excuse its effects.
     pub(super) is_sustained: bool,
@@ -205,6 +207,7 @@ impl Plan {
             self.ttl = Duration::from_secs(6);
             self.crowd = 1000;
             self.crowd_reads = true;
+            self.has_long_names = true;
         }
         self.server_faults.clear();
     }
@@ -340,6 +343,7 @@ impl Plan {
             // Many short leases would take most of the search's time.
             crowd: crowd.min(u32::try_from(ttl.as_secs().pow(2)).unwrap() * 30),
             crowd_reads: one_in(3),
+            has_long_names: false,
             client_faults: some_of(&CLIENT_FAULTS, one_of(&[0, 1, 1, 1, 1, 2, 3, 11])),
             is_sustained: false,
             server_faults: some_of(&server_faults(topology), one_of(&[0, 0, 1, 1, 6])),
@@ -384,7 +388,11 @@ impl Plan {
 
     /// Returns an upper bound on the bytes that one renewal of each of a host's locks sends.
     pub(super) fn renewal_bytes(&self) -> u32 {
-        let per_hold = if self.crowd_reads { 380 } else { 125 };
+        let per_hold = match (self.crowd_reads, self.has_long_names) {
+            (true, true) => 380,
+            (true, false) => 300,
+            (false, _) => 125,
+        };
         // The write before `WAIT` names the keys again.
         let per_hold = if self.waits_for_replica {
             per_hold * 3 / 2
