@@ -52,7 +52,7 @@ impl Silence {
     pub(crate) async fn lasts(&self, length: Duration) {
         let mut due = Clock::Boot.now().after(length);
         let mut is_extended = false;
-        while Clock::Boot.is_before(due) {
+        loop {
             Clock::Boot.sleep_until(due).await;
             let now = Clock::Boot.now();
             if let Some(began) = *self.began.lock()
@@ -60,7 +60,9 @@ impl Silence {
             {
                 due = began.after(length);
                 is_extended = false;
-            } else if !is_extended {
+            } else if is_extended {
+                return;
+            } else {
                 // After a pause of the process, the connection needs time to read what has arrived.
                 due = now.after(now.since(due).min(INTERVAL));
                 is_extended = true;
