@@ -26,8 +26,6 @@ struct Case {
     patience: Duration,
     replicas: u32,
     call: Call,
-    /// The share of the capacity that the callers must get.
-    min_share: f64,
 }
 
 #[derive(Clone, Copy)]
@@ -42,7 +40,6 @@ const ORDINARY: Case = Case {
     patience: secs(1),
     replicas: 0,
     call: Call::Lock,
-    min_share: 0.7,
 };
 
 impl Case {
@@ -99,10 +96,7 @@ fn assert_keeps_most_of_the_capacity(case: Case) {
             let successes = successes(case, &app.client, cycle.div_f64(load)).await;
             let share = (cycle * successes).div_duration_f64(PHASE);
             note!("{share:.2} of the capacity, which is a cycle in {cycle:?}, at a load of {load}");
-            assert!(
-                share >= case.min_share,
-                "{share} of the capacity at a load of {load}"
-            );
+            assert!(share >= 0.7, "{share} of the capacity at a load of {load}");
             sleep(secs(5)).await;
             assert_eq!(
                 server.query::<Vec<String>>(&["KEYS", "lock:*"]).await,
@@ -130,8 +124,6 @@ fn a_narrow_link_keeps_most_of_its_capacity_for_shorter_timeouts() {
     assert_keeps_most_of_the_capacity(Case {
         link: Effect::Rate(25_000),
         patience: millis(500),
-        // The requests in flight take most of that time.
-        min_share: 0.6,
         ..ORDINARY
     });
 }
@@ -140,8 +132,6 @@ fn a_narrow_link_keeps_most_of_its_capacity_for_shorter_timeouts() {
 fn callers_that_wait_for_a_replica_get_most_of_the_capacity() {
     assert_keeps_most_of_the_capacity(Case {
         replicas: 1,
-        // Each call waits three times for the requests in flight.
-        min_share: 0.5,
         ..ORDINARY
     });
 }

@@ -4,7 +4,7 @@ use std::cmp::min_by_key;
 use std::collections::VecDeque;
 
 /// The number of requests for which a cancellation is taken as a sign of overload.
-const OVERLOAD_SPAN: u32 = 64;
+const OVERLOAD_SPAN: u32 = 256;
 /// During an overload, one in this many requests is still the oldest. Its caller may be patient.
 const OLDEST_EVERY: u32 = 16;
 /// After a backlog of more requests than this, an idle queue frees its memory.
@@ -199,9 +199,9 @@ mod tests {
 
     #[test]
     fn an_overload_still_serves_the_oldest_requests_and_ends() {
-        let order = order(&[Unordered; 200], true, 1);
+        let order = order(&[Unordered; 400], true, 1);
         let (during, after) = order.split_at(OVERLOAD_SPAN as usize);
-        assert_eq!(during[0], 199);
+        assert_eq!(during[0], 399);
         assert!(during.contains(&0) && during.contains(&1));
         assert!(after.is_sorted());
     }

@@ -1,7 +1,7 @@
 //! Limits the requests in flight on a connection, so that a backlog waits in the client.
 //!
 //! A renewal can pass queued requests, but not those that are already written. While requests wait,
-//! the limit doubles with each round trip whose replies are on time, and halves with each other.
+//! the limit grows with each round trip whose replies are on time, and halves with each other.
 
 use std::time::Duration;
 
@@ -13,7 +13,7 @@ const MIN_LIMIT: usize = 16;
 const INITIAL_LIMIT: usize = 80;
 const MAX_LIMIT: usize = 1024;
 /// A reply is late if it takes this much longer than the baseline.
-const MAX_DELAY: Duration = Duration::from_millis(100);
+const MAX_DELAY: Duration = Duration::from_millis(50);
 /// How long a backlog's limit stays in use after it has ended.
 const LIFETIME: Duration = Duration::from_secs(1);
 
@@ -84,13 +84,15 @@ impl Window {
         if self.needed_at.is_none() {
             return;
         }
-        self.limit = if latency > baseline + MAX_DELAY {
-            self.limit
-                .saturating_sub(replies.div_ceil(2))
-                .max(MIN_LIMIT)
-        } else {
-            (self.limit + replies).min(MAX_LIMIT)
+        let limit = match MAX_DELAY.checked_sub(latency.saturating_sub(baseline)) {
+            // The limit doubles only without a delay, because the delay would double too.
+            Some(slack) => {
+                let millis = |time: Duration| time.subsec_millis() as usize;
+                self.limit + (replies * millis(slack)).div_ceil(millis(MAX_DELAY))
+            }
+            None => self.limit.saturating_sub(replies.div_ceil(2)),
         };
+        self.limit = limit.clamp(MIN_LIMIT, MAX_LIMIT);
     }
 }
 
@@ -114,7 +116,8 @@ mod tests {
         let (mut batches, mut busy_until) = (VecDeque::<(_, _, usize)>::new(), 0);
         let tick = |now| {
             window.advance(at(now));
-            if let Some(&(requests, write, _)) = batches.front().filter(|&&(.., due)| due <= now) {
+            while let Some(&(requests, write, _)) = batches.front().filter(|&&(.., due)| due <= now)
+            {
                 window.on_replies(requests, write, at(now));
                 batches.pop_front();
             }
@@ -152,6 +155,13 @@ mod tests {
         // Only the first batch of 32 is on time, and raises the initial limit.
         let peak = loads.into_iter().max().unwrap();
         assert!(peak <= 112, "{peak}");
+    }
+
+    #[test]
+    fn jitter_does_not_keep_the_limit_low() {
+        let round_trip = |now| 100 + now * 37 % 50;
+        let loads = simulate(&mut Window::new(), 0, round_trip);
+        assert!(loads[3_000..].iter().all(|&load| load == MAX_LIMIT));
     }
 
     #[test]
