@@ -110,7 +110,7 @@ impl Conditions {
             AnomalyKind::Missing if self.reveal_losses(plan) => {
                 self.may_lose_keys && self.calm < MAX_DETECTION_TIME
             }
-            AnomalyKind::Missing => self.may_lose_keys,
+            AnomalyKind::Missing | AnomalyKind::Outdated => self.may_lose_keys,
             AnomalyKind::Forgotten => self.may_lose_keys && self.has_any(&Fault::LOSING_WRITES),
             // Each server of a RedLock has its own client.
             AnomalyKind::Unreachable if is_disrupted => true,

@@ -89,6 +89,8 @@ pub(super) enum AnomalyKind {
     Missing,
     /// A committed value or a job's claim is gone.
     Forgotten,
+    /// A grant lacks a value that another holder has committed since the call began.
+    Outdated,
     /// A call has returned an error.
     Failed,
     /// A new client could not connect.

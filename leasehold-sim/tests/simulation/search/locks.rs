@@ -244,16 +244,22 @@ async fn read_or_write(worker: &Worker, name: &str, method: Method) -> Result<Op
 
 /// Acquires the lock of a number, which the release increments.
 async fn increment_value(worker: &Worker, call: &Call, method: Method) -> Result<Option<Held>> {
+    let committed = &worker.shared.committed;
+    let highest_before = committed.lock().unwrap().0;
     let guard = acquire!(method, worker.client().value_mutex(&call.locks[0]));
     let read = guard
         .value()
         .map_or(0, |bytes| u64::from_be_bytes(bytes[..].try_into().unwrap()));
-    let committed = &worker.shared.committed;
     let (highest, committed_since) = *committed.lock().unwrap();
     let since = committed_since.min(call.started);
     if read < highest {
+        let kind = if read < highest_before {
+            AnomalyKind::Forgotten
+        } else {
+            AnomalyKind::Outdated
+        };
         report(
-            AnomalyKind::Forgotten,
+            kind,
             since,
             format!("read {read} after the commit of {highest}"),
         );
