@@ -41,7 +41,7 @@ mod threads;
 
 pub use client::{Client, ClientBuilder};
 pub use error::{Error, Result};
-pub use lock::{JobOutcome, Lease, Mutex, MutexGuard, RedLock, guard};
+pub use lock::{FairMutex, JobOutcome, Lease, Mutex, MutexGuard, RedLock, guard};
 pub use model::hold::HoldId;
 pub use model::job_status::RunOutcome;
 pub use model::lease::LeaseState;

@@ -1,10 +1,9 @@
 //! When a client gives up on a silent connection or server, and when it must not.
 
-use futures_util::future::try_join_all;
 use leasehold_sim::sim::time::{now, sleep, timeout};
 use leasehold_sim::{Client, Error};
 
-use super::support::{App, count_lost, millis, secs};
+use super::support::{App, count_lost, millis, queue_up, secs};
 use crate::world::link::Effect;
 use crate::world::runner::simulate;
 use crate::world::server::Server;
@@ -139,18 +138,12 @@ fn a_waiter_ttl_of_four_response_timeouts_keeps_a_turn_that_comes_during_a_stall
             let app = App::connect(Client::builder(), &server.url()).await;
             let _guards = app.hold(1).await;
             let guard = other.client.fair_mutex("lock:a").lock().await.unwrap();
-            let mut calls = vec![];
-            for waiter in [&app, &other] {
-                let mutex = waiter.client.fair_mutex("lock:a").keep_place(secs(8));
-                let call = async move { mutex.lock().await.map(|_| now()).unwrap() };
-                calls.push(waiter.host.spawn(call));
-                sleep(millis(10)).await;
-            }
+            let mutex = |client: &Client| client.fair_mutex("lock:a").keep_place(secs(8));
+            let served_in_order = queue_up(&[&app, &other], mutex).await;
             let _silence = wire::impair(app.connection(0), Effect::Silence);
             sleep(delay).await;
             guard.release().await.unwrap();
-            let served_at = try_join_all(calls).await.unwrap();
-            assert!(served_at.is_sorted(), "{delay:?}: {served_at:?}");
+            served_in_order.await;
         }
     });
 }
@@ -174,8 +167,14 @@ fn a_fair_waiter_reports_an_unresponsive_server_as_soon_as_any_other() {
             .lock()
             .await
             .unwrap();
-        let cases = [1, 3, 10].map(|outage| [(outage, false), (outage, true)]);
-        for (outage, answers_pings) in cases.concat() {
+        // After 1.1 s, the connection of each subscription has just had the reply to its ping.
+        let phases = [
+            (millis(1100), false),
+            (millis(1100), true),
+            (secs(20), false),
+        ];
+        let cases = [1, 3, 10].map(|outage| phases.map(|phase| (outage, phase)));
+        for (outage, (healthy_time, answers_pings)) in cases.concat() {
             let outage = secs(outage);
             // On one client, the requests of each waiter would reveal the outage to the other.
             let first = App::connect(Client::builder(), &server.url()).await;
@@ -190,8 +189,7 @@ fn a_fair_waiter_reports_an_unresponsive_server_as_soon_as_any_other() {
                     .host
                     .spawn(async move { (fair.lock().await.unwrap_err(), now()) }),
             ];
-            // The connection of each subscription has just had the reply to its ping.
-            sleep(millis(1100)).await;
+            sleep(healthy_time).await;
             let () = server.query(&["CLIENT", "PAUSE", "60000", "WRITE"]).await;
             server.set_paused(!answers_pings);
             let paused_at = now();

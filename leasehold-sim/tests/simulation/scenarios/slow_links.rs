@@ -1,10 +1,10 @@
 //! A link that is slow but healthy loses no lock, and causes no reconnect.
 
 use futures_util::future::try_join_all;
-use leasehold_sim::sim::time::{now, sleep};
+use leasehold_sim::sim::time::{now, sleep, timeout};
 use leasehold_sim::{Client, Error};
 
-use super::support::{App, count_lost, millis, secs};
+use super::support::{App, count_lost, millis, queue_up, secs};
 use crate::world::deployment::{Deployment, Topology};
 use crate::world::link::{Effect, Scope};
 use crate::world::runner::simulate;
@@ -75,6 +75,19 @@ fn a_lease_tolerates_a_round_trip_of_almost_half_its_ttl() {
 }
 
 #[test]
+fn a_grace_period_of_a_third_of_the_ttl_leaves_45_percent_of_the_rest_for_a_round_trip() {
+    simulate(async {
+        let server = Server::start("").await;
+        let app = App::connect(Client::builder().ttl(secs(3)), &server.url()).await;
+        let _link = app.impair(Effect::Delay(millis(900)));
+        let guard = app.client.mutex("lock:a").lock().await.unwrap();
+        let lease = guard.lease();
+        let stopped = timeout(secs(30), lease.ends_within(secs(1))).await;
+        assert!(stopped.is_none());
+    });
+}
+
+#[test]
 fn a_reply_that_takes_longer_than_the_response_timeout_counts() {
     simulate(async {
         let server = Server::start("").await;
@@ -115,22 +128,13 @@ fn assert_places_are_kept(holds: usize, fault: fn(&App) -> Impairment) {
         let app = App::connect(Client::builder(), &server.url()).await;
         let other = App::connect(Client::builder(), &server.url()).await;
         let guard = other.client.fair_mutex("lock:a").lock().await.unwrap();
-        let mut waiters = vec![];
-        for waiter in [&app, &app, &app, &app, &other] {
-            let mutex = waiter.client.fair_mutex("lock:a");
-            waiters.push(
-                waiter
-                    .host
-                    .spawn(async move { mutex.lock().await.map(|_| now()).unwrap() }),
-            );
-            sleep(millis(10)).await;
-        }
+        let waiters = [&app, &app, &app, &app, &other];
+        let served_in_order = queue_up(&waiters, |client| client.fair_mutex("lock:a")).await;
         let _guards = app.hold(holds).await;
         let _link = fault(&app);
         sleep(secs(60)).await;
         guard.release().await.unwrap();
-        let served_at = try_join_all(waiters).await.unwrap();
-        assert!(served_at.is_sorted(), "{served_at:?}");
+        served_in_order.await;
     });
 }
 

@@ -6,7 +6,7 @@ use futures_util::future::try_join_all;
 use leasehold_sim::guard::{Guard, Side};
 use leasehold_sim::sim::Host;
 use leasehold_sim::sim::time::{now, sleep};
-use leasehold_sim::{Client, ClientBuilder, MutexGuard};
+use leasehold_sim::{Client, ClientBuilder, FairMutex, MutexGuard};
 
 use crate::world::link::{Effect, Scope};
 use crate::world::wire::{self, Impairment};
@@ -63,6 +63,24 @@ impl App {
         let guards = try_join_all(mutexes.iter().map(|mutex| mutex.lock())).await;
         sleep(millis(950)).await;
         guards.unwrap()
+    }
+}
+
+/// Queues a call of each app in order. The result checks that they are served in that order.
+pub(super) async fn queue_up(
+    apps: &[&App],
+    mutex: fn(&Client) -> FairMutex,
+) -> impl Future<Output = ()> + use<> {
+    let mut calls = vec![];
+    for app in apps {
+        let mutex = mutex(&app.client);
+        let call = async move { mutex.lock().await.map(|_| now()).unwrap() };
+        calls.push(app.host.spawn(call));
+        sleep(millis(10)).await;
+    }
+    async {
+        let served_at = try_join_all(calls).await.unwrap();
+        assert!(served_at.is_sorted(), "{served_at:?}");
     }
 }
 
