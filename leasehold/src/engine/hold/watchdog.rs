@@ -357,12 +357,13 @@ impl Watchdog {
         for hold in holds {
             let period_end = now.after(hold.term().ttl().period());
             next_period = next_period.min(period_end);
-            useful_until = useful_until.min(match hold.renewal_ttl() {
-                // A renewal after the deadline would extend a lock that this client has lost.
-                Some(_) => hold.deadline(),
+            // A renewal after the deadline would extend a lock that this client has lost.
+            let mut end = hold.deadline();
+            if end < period_end && hold.renewal_ttl().is_none() {
                 // The end of a lease that is only checked must not fail the others.
-                None => hold.deadline().max(period_end),
-            });
+                end = period_end;
+            }
+            useful_until = useful_until.min(end);
         }
         // If there is no connection, the reason is reported while the leases are still valid.
         let mut options = self.shared.renewal_options(next_period.min(useful_until));
