@@ -316,15 +316,18 @@ impl<'a> Acquisition<'a> {
             Some(reentry) => &reentry.parent_write_hold,
             None => &request.downgrades,
         };
-        let outcome = attempt.send(parent.as_ref(), options).await;
-        let is_group_rejected = !request.extra_locks.is_empty()
-            && outcome.is_rejection()
-            && engine.shared.clock.is_before(deadline);
-        let reply = match outcome.into_result() {
-            Ok(reply) => reply,
-            Err(error) if is_group_rejected => return Err(AcquireError::GroupRejected(error)),
-            Err(error) if is_transient(&error) => return self.on_failure(now, error),
-            Err(error) => return Err(error.into()),
+        // The block keeps the outcome out of this future's state.
+        let reply = {
+            let outcome = attempt.send(parent.as_ref(), options).await;
+            let is_group_rejected = !request.extra_locks.is_empty()
+                && outcome.is_rejection()
+                && engine.shared.clock.is_before(deadline);
+            match outcome.into_result() {
+                Ok(reply) => reply,
+                Err(error) if is_group_rejected => return Err(AcquireError::GroupRejected(error)),
+                Err(error) if is_transient(&error) => return self.on_failure(now, error),
+                Err(error) => return Err(error.into()),
+            }
         };
         if let (Some(last), Acquired::Busy(_) | Acquired::OtherBusy(_)) = (own_release, reply) {
             let released = engine.shared.reaper.delayed.finished(request.names(), last);

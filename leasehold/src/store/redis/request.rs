@@ -34,6 +34,7 @@ use super::slots::hash_tag;
 use super::topology::discovery::Discovery;
 use super::topology::router::Topology;
 use crate::error::{Error, Result};
+use crate::model::Timestamp;
 use crate::op::{KeyList, Merge, Native, Operation, Raw, Script};
 use crate::store::{Clock, Outcome, Purpose, RequestOptions};
 
@@ -183,6 +184,7 @@ struct Target {
 /// A command that is queued on a connection.
 struct Sent {
     target: Target,
+    queued_at: Timestamp,
     reply: PendingReply,
     is_native: bool,
 }
@@ -235,7 +237,13 @@ impl Request {
     }
 
     async fn receive(&mut self) -> Result<Reply> {
-        let Some(Sent { target, reply, .. }) = &mut self.sent else {
+        let Some(Sent {
+            target,
+            queued_at,
+            reply,
+            ..
+        }) = &mut self.sent
+        else {
             unreachable!("only a request that was sent has a reply");
         };
         let connection = &target.session.connection;
@@ -243,9 +251,9 @@ impl Request {
         let is_last_attempt = self.options.fail_fast && self.options.late_reply_until.is_none();
         if self.idempotent && !is_last_attempt {
             // A retry on this connection could not be answered any sooner.
-            connection.receive(reply, deadline).await
+            connection.receive(reply, *queued_at, deadline).await
         } else {
-            Box::pin(connection.promptly(connection.receive(reply, deadline))).await
+            Box::pin(connection.promptly(connection.receive(reply, *queued_at, deadline))).await
         }
     }
 
@@ -345,7 +353,8 @@ impl Request {
             script::check_runs_before_6_2(call.script())?;
         }
         let merge = self.merge(call, capabilities);
-        let target = self.mark_in_flight(session, is_asking)?;
+        let queued_at = Clock::Boot.now();
+        let target = self.mark_in_flight(session, is_asking, queued_at)?;
         let priority = self.priority(&target);
         let sent = Commands::with_spare(|commands| {
             let handle = &target.session.connection.handle;
@@ -368,6 +377,7 @@ impl Request {
             };
             Sent {
                 target,
+                queued_at,
                 reply,
                 is_native,
             }
@@ -459,12 +469,17 @@ impl Request {
     }
 
     /// Records the request before its first byte can be written, unless its deadline has passed.
-    fn mark_in_flight(&self, session: Arc<Session>, is_asking: bool) -> Result<Target> {
+    fn mark_in_flight(
+        &self,
+        session: Arc<Session>,
+        is_asking: bool,
+        now: Timestamp,
+    ) -> Result<Target> {
         let deadline = match self.form {
             Form::First => self.options.deadline,
             _ => self.options.reply_deadline(),
         };
-        if !Clock::Boot.is_before(deadline) {
+        if now >= deadline {
             let message = "timed out before the request could be sent";
             return Err(Error::unavailable(message));
         }

@@ -35,11 +35,13 @@ impl Source<'_> {
 
     /// Adds a call, up to and including its keys.
     pub(crate) fn call(self, mode: ScriptMode, keys: &[&str], commands: &mut Commands) {
+        let mut digits = itoa::Buffer::new();
+        let count = digits.format(keys.len());
         let start = match mode {
-            ScriptMode::Hash => ["EVALSHA", self.hash],
-            ScriptMode::Text => ["EVAL", self.text],
+            ScriptMode::Hash => ["EVALSHA", self.hash, count],
+            ScriptMode::Text => ["EVAL", self.text, count],
         };
-        commands.cmd(&start).number(keys.len()).args(keys);
+        commands.cmd(&start).args(keys);
     }
 }
 

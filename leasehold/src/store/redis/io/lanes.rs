@@ -126,20 +126,25 @@ impl<T> Lane<T> {
     }
 
     fn pop_oldest(&mut self) -> Option<T> {
-        self.take(0)
+        let (_, request) = self.entries.pop_front()?;
+        self.on_removed();
+        request
     }
 
     fn pop_newest(&mut self) -> Option<T> {
-        self.take(self.entries.len().checked_sub(1)?)
+        let (_, request) = self.entries.pop_back()?;
+        self.on_removed();
+        request
     }
 
     fn remove(&mut self, number: u64) -> Option<T> {
         let index = self.entries.binary_search_by_key(&number, |entry| entry.0);
-        self.take(index.ok()?)
+        let request = self.entries[index.ok()?].1.take()?;
+        self.on_removed();
+        Some(request)
     }
 
-    fn take(&mut self, index: usize) -> Option<T> {
-        let request = self.entries.get_mut(index)?.1.take()?;
+    fn on_removed(&mut self) {
         self.len -= 1;
         while let Some((_, None)) = self.entries.front() {
             self.entries.pop_front();
@@ -152,7 +157,6 @@ impl<T> Lane<T> {
         } else if self.entries.len() > 2 * self.len {
             self.entries.retain(|(_, request)| request.is_some());
         }
-        Some(request)
     }
 }
 

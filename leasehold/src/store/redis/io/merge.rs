@@ -107,13 +107,11 @@ impl Merger {
             self.merged.append(&source.load());
         }
         let keys: usize = entries.clone().map(|entry| entry.call.keys.count).sum();
+        let args: usize = entries.clone().map(|entry| entry.call.args.count).sum();
         self.merged.cmd(&["EVALSHA", source.hash]).number(keys);
-        for entry in entries.clone() {
-            self.merged.copy_args(entry.call.keys.count, entry.keys());
-        }
-        for entry in entries {
-            self.merged.copy_args(entry.call.args.count, entry.args());
-        }
+        self.merged
+            .copy_args(keys, entries.clone().map(Entry::keys));
+        self.merged.copy_args(args, entries.map(Entry::args));
         &self.merged
     }
 

@@ -94,9 +94,9 @@ impl Commands {
     }
 
     /// Adds `count` arguments that are already encoded.
-    pub(crate) fn copy_args(&mut self, count: usize, encoded: &[u8]) {
+    pub(crate) fn copy_args<'a>(&mut self, count: usize, encoded: impl Iterator<Item = &'a [u8]>) {
         self.count_args(count);
-        self.bytes.extend_from_slice(encoded);
+        encoded.for_each(|part| self.bytes.extend_from_slice(part));
     }
 
     pub(crate) fn args(&mut self, args: &[impl AsRef<[u8]>]) -> &mut Self {

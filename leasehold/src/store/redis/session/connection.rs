@@ -7,7 +7,6 @@
 //! - it is the only one, and stays silent with an overdue renewal although a new one works
 //!   (`topology::renewal`).
 
-use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -93,11 +92,12 @@ impl Connection {
         priority: Priority,
         deadline: Timestamp,
     ) -> Result<Vec<Value>> {
-        if !Clock::Boot.is_before(deadline) {
+        let now = Clock::Boot.now();
+        if now >= deadline {
             return Err(Error::Timeout(Duration::ZERO));
         }
         let mut pending = self.handle.submit(commands, priority);
-        let reply = self.receive(&mut pending, deadline).await?;
+        let reply = self.receive(&mut pending, now, deadline).await?;
         Ok(reply.values.into_vec())
     }
 
@@ -108,12 +108,15 @@ impl Connection {
     pub(crate) async fn receive(
         &self,
         pending: &mut PendingReply,
+        queued_at: Timestamp,
         deadline: Timestamp,
     ) -> Result<Reply> {
-        let started = Clock::Boot.now();
-        let reply = pin!(self.handle.receive(pending));
-        let Some(reply) = Clock::Boot.timeout_at(deadline, reply).await else {
-            return Err(Error::Timeout(deadline.since(started)));
+        let reply = tokio::select! {
+            biased;
+            reply = self.handle.receive(pending) => reply,
+            () = Clock::Boot.sleep_until(deadline) => {
+                return Err(Error::Timeout(deadline.since(queued_at)));
+            }
         };
         reply.map_err(|cause| {
             // The task may still be ending, and a retry must not find the connection open.
