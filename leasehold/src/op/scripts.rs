@@ -173,7 +173,7 @@ scripts! {
     PERMIT_INSPECT = permit_inspect: [permit_helpers, time];
     PERMIT_SET = permit_set: [permit_helpers, format, publish];
     PERMIT_DELETE = permit_delete: [permit_helpers];
-    RW_READ = rw_read: [rw_header, rw_hint, rw_join, rw_helpers];
+    RW_READ = rw_read: [rw_header, rw_hint, rw_join, rw_helpers, rw_hint_upkeep];
     RW_WRITE = rw_write: [
         errors, damaged, blame, probe_hash, hold_count, hold, time, format, fencing_token,
         acquire_mutex
@@ -182,9 +182,11 @@ scripts! {
         errors, damaged, blame, probe_hash, hold_count, publish, time, format
     ];
     RW_UPGRADE = rw_upgrade: [rw_header, rw_helpers, fencing_token];
-    RW_RELEASE = rw_release: [rw_header, rw_hint, rw_leave, rw_helpers, publish];
+    RW_RELEASE = rw_release: [rw_header, rw_hint, rw_leave, rw_helpers, rw_hint_upkeep, publish];
     RW_RENEW = rw_renew: [rw_header, rw_helpers];
-    RW_FORCE_UNLOCK = rw_force_unlock: [rw_header, rw_helpers, rw_fields, rw_hint, publish];
+    RW_FORCE_UNLOCK = rw_force_unlock: [
+        rw_header, rw_helpers, rw_fields, rw_hint, rw_hint_upkeep, publish
+    ];
     RW_INSPECT = rw_inspect: [rw_header, rw_helpers, rw_fields];
     FAIR_ACQUIRE = fair_acquire: [
         fair_helpers, hold_count, hold, fencing_token, acquire_mutex, fair_queue

@@ -13,28 +13,14 @@ local function stored_hint(key)
     return string.match(type(hint) == 'string' and hint or '', '^(%d+) (.+)')
 end
 
--- Returns both parts of the hint, unless a client has joined or left without updating it.
+-- Returns both parts of the hint. The size is false if a client has joined or left without updating
+-- the hint.
 local function read_hint(lock, prefix)
     local size, newest = stored_hint(hint_key(prefix))
-    if size and redis.pcall('hlen', lock) == tonumber(size) then
-        return tonumber(size), newest
-    end
+    return size and redis.pcall('hlen', lock) == tonumber(size) and tonumber(size), newest
 end
 
--- Without a TTL, only updates an existing hint. A size of 0 invalidates it.
-local function write_hint(prefix, size, newest, ttl)
-    local key, hint = hint_key(prefix), table.concat({size, newest}, ' ')
-    if stored_hint(key) then
-        redis.pcall('set', key, hint, ttl and 'px' or 'xx', ttl or 'keepttl')
-    elseif ttl then
-        redis.pcall('set', key, hint, 'nx', 'px', ttl)
-    end
-end
-
--- A writer's ACL need not allow GET, and a denied command would be logged.
-local function delete_hint(prefix)
-    local key = hint_key(prefix)
-    if redis.pcall('exists', key) == 1 and stored_hint(key) then
-        redis.pcall('del', key)
-    end
+-- Changes a hint that this script has read. A size of 0 invalidates it.
+local function update_hint(prefix, size, newest)
+    redis.pcall('set', hint_key(prefix), table.concat({size, newest}, ' '), 'xx', 'keepttl')
 end

@@ -14,7 +14,7 @@ if KEYS[4] then
                 expire_clients(prefix, ttl)
             end
             if is_covered and type(redis.pcall('hset', lock, ARGV[1], '1')) == 'number' then
-                write_hint(prefix, size + 1, first_key)
+                update_hint(prefix, size + 1, first_key)
                 return nil
             end
             redis.pcall('del', first_key)

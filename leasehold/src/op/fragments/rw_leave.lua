@@ -7,7 +7,7 @@ if KEYS[2] and ARGV[2] == '0' then
     local lease = size and size > 2 and newest ~= first_key and redis.pcall('pttl', newest)
     if type(lease) == 'number' and lease >= 0 and redis.call('pttl', lock) - lease <= TOLERANCE
         and redis.pcall('hget', lock, field) == '1' and redis.pcall('hdel', lock, field) == 1 then
-        write_hint(prefix, size - 1, newest)
+        update_hint(prefix, size - 1, newest)
         return redis.call('del', first_key) == 1 and 2 or -3
     end
 end

@@ -28,11 +28,13 @@ while #results < count do
     results[i] = reply or -1
     -- A delayed duplicate can succeed while a writer holds the lock or waits for it.
     if not reply and try('hget', lock, 'mode') == 'read' and try('pttl', intents) == -2 then
-        local size = read_hint(lock, prefix)
+        local size, newest = read_hint(lock, prefix)
         while #results < count and join(#results + 1, ARGV[5 * i - 2]) do
             results[#results + 1] = -1
         end
-        write_hint(prefix, size and size + #results - i or 0, KEYS[4 * #results - 2])
+        if newest then
+            update_hint(prefix, size and size + #results - i or 0, KEYS[4 * #results - 2])
+        end
     end
 end
 for i = #results + 1, count do

@@ -25,7 +25,9 @@ if try('hget', lock, 'mode') == 'read' then
             results[i], size = 2, size and size - 1
         end
     end
-    write_hint(prefix, size or 0, newest or lock)
+    if newest then
+        update_hint(prefix, size or 0, newest)
+    end
 end
 for i = 1, count do
     if not results[i] then
