@@ -2,6 +2,10 @@
 //!
 //! Its requests make the store track the holds' keys. When the store reports a change, the watchdog
 //! checks the affected holds without waiting for their next renewal.
+//!
+//! It repeats a renewal early in four cases: on another connection if the reply is
+//! [overdue](crate::engine::base::overdue), for each hold alone if the store rejects a batch, after
+//! a short delay if the request fails, and after a reconnect.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

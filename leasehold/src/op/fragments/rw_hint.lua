@@ -13,8 +13,8 @@ local function stored_hint(key)
     return string.match(type(hint) == 'string' and hint or '', '^(%d+) (.+)')
 end
 
--- Returns both parts of the hint. The size is false if a client has joined or left without updating
--- the hint.
+-- Returns both parts of the hint, or nil without one. The size is false if a client has joined or
+-- left without updating the hint.
 local function read_hint(lock, prefix)
     local size, newest = stored_hint(hint_key(prefix))
     return size and redis.pcall('hlen', lock) == tonumber(size) and tonumber(size), newest

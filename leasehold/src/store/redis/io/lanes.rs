@@ -3,7 +3,8 @@
 use std::cmp::min_by_key;
 use std::collections::VecDeque;
 
-/// The number of requests for which a cancellation is taken as a sign of overload.
+/// The number of requests for which a cancellation is taken as a sign of overload. On a narrow
+/// link, that is several windows, so the order does not change between two cancellations.
 const OVERLOAD_SPAN: u32 = 256;
 /// During an overload, one in this many requests is still the oldest. Its caller may be patient.
 const OLDEST_EVERY: u32 = 16;

@@ -3,6 +3,8 @@
 //! Callers add requests to the `queue` through a `handle`. The `task` writes them, and passes the
 //! replies back through the queue. The `driver` decides which thread polls that task: at first the
 //! runtime that connects, and the client's runtime once the connection has become a session.
+//!
+//! `session::connection` lists the reasons for which a connection ends.
 
 pub(super) mod codec;
 pub(super) mod dialect;

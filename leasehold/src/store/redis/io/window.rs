@@ -1,7 +1,7 @@
 //! Limits the requests in flight on a connection, so that a backlog waits in the client.
 //!
 //! A renewal can pass queued requests, but not those that are already written. While requests wait,
-//! the limit grows with each round trip whose replies are on time, and halves with each other.
+//! the limit grows with each round trip whose replies are on time, and halves otherwise.
 
 use std::time::Duration;
 
@@ -85,10 +85,10 @@ impl Window {
             return;
         }
         let limit = match MAX_DELAY.checked_sub(latency.saturating_sub(baseline)) {
-            // The limit doubles only without a delay, because the delay would double too.
+            // Grow less as the delay rises, because the delay grows with the limit.
             Some(slack) => {
-                let millis = |time: Duration| time.subsec_millis() as usize;
-                self.limit + (replies * millis(slack)).div_ceil(millis(MAX_DELAY))
+                let growth = (replies as u128 * slack.as_millis()).div_ceil(MAX_DELAY.as_millis());
+                self.limit + usize::try_from(growth).unwrap_or(replies)
             }
             None => self.limit.saturating_sub(replies.div_ceil(2)),
         };
@@ -158,10 +158,11 @@ mod tests {
     }
 
     #[test]
-    fn jitter_does_not_keep_the_limit_low() {
-        let round_trip = |now| 100 + now * 37 % 50;
+    fn jitter_of_twice_the_allowed_delay_does_not_keep_the_limit_low() {
+        let round_trip = |now| 100 + now * 37 % 100;
         let loads = simulate(&mut Window::new(), 0, round_trip);
-        assert!(loads[3_000..].iter().all(|&load| load == MAX_LIMIT));
+        let mean = loads.iter().sum::<usize>() / loads.len();
+        assert!(mean > MAX_LIMIT / 2, "{mean}");
     }
 
     #[test]

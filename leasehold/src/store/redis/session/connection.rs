@@ -3,7 +3,9 @@
 //! No caller's timeout closes it. It ends when:
 //!
 //! - its stream fails, or the server is silent for too long (`io::silence`);
-//! - the server rejects its login, or is no longer the master (`request`, `topology::node`);
+//! - the server rejects its login, or is no longer the master (`request`, `session::master`,
+//!   `topology::node`);
+//! - it is the renewal connection, and its proof fails or the main one is replaced;
 //! - it is the only one, and stays silent with an overdue renewal although a new one works
 //!   (`topology::renewal`).
 
@@ -111,6 +113,7 @@ impl Connection {
         queued_at: Timestamp,
         deadline: Timestamp,
     ) -> Result<Reply> {
+        // `Clock::timeout_at` would enlarge the future that every request allocates.
         let reply = tokio::select! {
             biased;
             reply = self.handle.receive(pending) => reply,
