@@ -216,7 +216,9 @@ impl Error {
     /// Returns `true` if the request, or an earlier attempt at it, may have been executed.
     ///
     /// Returns `false` for a permanent rejection, such as a wrong password. In that case, anything
-    /// that an earlier attempt may have acquired is released in the background.
+    /// that an earlier attempt may have acquired is released in the background. With `replicas`,
+    /// an ACL that starts to deny `WAIT` causes such a rejection after the request was executed, so
+    /// a change to a semaphore's permits or the reset of a job remains.
     #[must_use]
     pub fn outcome_is_unknown(&self) -> bool {
         match self {
