@@ -70,6 +70,11 @@ impl<T> Lanes<T> {
         was_queued
     }
 
+    /// Returns `true` while callers give up on requests during a backlog.
+    pub(super) fn is_overloaded(&self) -> bool {
+        self.overload > 0
+    }
+
     /// Returns the number of requests that may be written if there is `room` for that many.
     pub(super) fn ready(&self, room: usize) -> usize {
         let [urgent, others @ ..] = self.lanes.each_ref().map(|lane| lane.len);

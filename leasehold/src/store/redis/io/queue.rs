@@ -150,13 +150,14 @@ impl<T, R> Queue<T, R> {
     }
 
     /// Moves the urgent requests to `batch`, and then others until it has `room` of them. They can
-    /// no longer be canceled.
-    pub(super) fn take(&self, room: usize, batch: &mut Vec<Queued<T>>) {
+    /// no longer be canceled. Returns `true` during an overload.
+    pub(super) fn take(&self, room: usize, batch: &mut Vec<Queued<T>>) -> bool {
         let state = &mut *self.0.lock();
         while let Some(request) = state.lanes.pop(room.saturating_sub(batch.len())) {
             state.in_flight += 1;
             batch.push(request);
         }
+        state.lanes.is_overloaded()
     }
 
     /// Stores the next replies, which leave this much `room`. Adds the tasks to wake to `wakers`.

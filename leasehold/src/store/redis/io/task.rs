@@ -120,9 +120,9 @@ impl Task {
     fn take_requests(&mut self) -> usize {
         let now = Clock::Boot.now();
         self.window.advance(now);
-        self.queue.take(self.window.room(), &mut self.taken);
+        let is_overloaded = self.queue.take(self.window.room(), &mut self.taken);
         let load = load_of(&self.taken);
-        let write = self.window.write(load, now);
+        let write = self.window.write(load, is_overloaded, now);
         self.window.on_sent(load);
         let was_idle = self.batches.is_empty();
         for batch in self.taken.chunks_mut(MAX_BATCH) {

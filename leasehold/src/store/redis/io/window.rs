@@ -1,7 +1,7 @@
 //! Limits the requests in flight on a connection, so that a backlog waits in the client.
 //!
 //! A renewal can pass queued requests, but not those that are already written. While requests wait,
-//! the limit grows with each round trip whose replies are on time, and halves otherwise.
+//! the limit doubles with each round trip whose replies are on time, and halves otherwise.
 
 use std::time::Duration;
 
@@ -13,7 +13,9 @@ const MIN_LIMIT: usize = 16;
 const INITIAL_LIMIT: usize = 80;
 const MAX_LIMIT: usize = 1024;
 /// A reply is late if it takes this much longer than the baseline.
-const MAX_DELAY: Duration = Duration::from_millis(50);
+const MAX_DELAY: Duration = Duration::from_millis(100);
+/// The same while callers give up, whose timeouts the requests in flight would otherwise use up.
+const MAX_OVERLOAD_DELAY: Duration = Duration::from_millis(20);
 /// How long a backlog's limit stays in use after it has ended.
 const LIFETIME: Duration = Duration::from_secs(1);
 
@@ -32,6 +34,7 @@ pub(crate) struct Window {
 pub(crate) struct Write {
     at: Timestamp,
     leaves_few_in_flight: bool,
+    max_delay: Duration,
 }
 
 impl Window {
@@ -63,10 +66,15 @@ impl Window {
     }
 
     /// Describes a write of up to this many requests.
-    pub(crate) fn write(&self, requests: usize, now: Timestamp) -> Write {
+    pub(crate) fn write(&self, requests: usize, is_overloaded: bool, now: Timestamp) -> Write {
         Write {
             at: now,
             leaves_few_in_flight: self.in_flight + requests <= MIN_LIMIT,
+            max_delay: if is_overloaded {
+                MAX_OVERLOAD_DELAY
+            } else {
+                MAX_DELAY
+            },
         }
     }
 
@@ -84,13 +92,10 @@ impl Window {
         if self.needed_at.is_none() {
             return;
         }
-        let limit = match MAX_DELAY.checked_sub(latency.saturating_sub(baseline)) {
-            // Grow less as the delay rises, because the delay grows with the limit.
-            Some(slack) => {
-                let growth = (replies as u128 * slack.as_millis()).div_ceil(MAX_DELAY.as_millis());
-                self.limit + usize::try_from(growth).unwrap_or(replies)
-            }
-            None => self.limit.saturating_sub(replies.div_ceil(2)),
+        let limit = if latency > baseline + write.max_delay {
+            self.limit.saturating_sub(replies.div_ceil(2))
+        } else {
+            self.limit + replies
         };
         self.limit = limit.clamp(MIN_LIMIT, MAX_LIMIT);
     }
@@ -121,7 +126,7 @@ mod tests {
                 window.on_replies(requests, write, at(now));
                 batches.pop_front();
             }
-            let write = window.write(window.room(), at(now));
+            let write = window.write(window.room(), false, at(now));
             while let requests @ 1.. = window.room().min(32) {
                 busy_until = now.max(busy_until) + requests * cost;
                 let due = busy_until + round_trip(now);
@@ -158,17 +163,16 @@ mod tests {
     }
 
     #[test]
-    fn jitter_of_twice_the_allowed_delay_does_not_keep_the_limit_low() {
-        let round_trip = |now| 100 + now * 37 % 100;
+    fn jitter_within_the_allowed_delay_does_not_slow_a_burst() {
+        let round_trip = |now| if now == 0 { 100 } else { 150 + now % 50 };
         let loads = simulate(&mut Window::new(), 0, round_trip);
-        let mean = loads.iter().sum::<usize>() / loads.len();
-        assert!(mean > MAX_LIMIT / 2, "{mean}");
+        assert!(loads[1_000..].iter().all(|&load| load == MAX_LIMIT));
     }
 
     #[test]
     fn one_pause_does_not_hide_a_slow_link() {
         let mut window = Window::new();
-        let write = window.write(1, at(0));
+        let write = window.write(1, false, at(0));
         window.on_sent(1);
         window.on_replies(1, write, at(1_900));
         // A baseline of 1.9 s would allow over 500.
