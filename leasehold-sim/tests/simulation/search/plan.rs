@@ -41,7 +41,7 @@ pub(super) struct Plan {
     /// The number of further locks that the first host holds throughout.
     pub(super) crowd: u32,
     pub(super) crowd_reads: bool,
-    /// The names of those readers are so long that a batch of their renewals is a large upload.
+    /// The names of those readers are so long that a batch of their renewals exceeds 16 kB.
     pub(super) has_long_names: bool,
     pub(super) client_faults: Vec<ClientFault>,
     /// A fault of a client lasts until the end, so that no other one can excuse its effects.

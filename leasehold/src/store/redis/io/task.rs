@@ -30,8 +30,6 @@ use crate::store::redis::resp::Decoder;
 /// The size of a full batch. With larger ones, the callers and the server would wait for each other
 /// instead of working in parallel.
 pub(super) const MAX_BATCH: usize = 32;
-/// The upload of a request of more bytes than this does not count as silence.
-const LARGE: usize = 16 << 10;
 /// The rate in bytes per ms that an upload is assumed to reach. Socket buffers hide its progress.
 const MIN_UPLOAD_RATE: usize = 128;
 
@@ -144,10 +142,7 @@ impl Task {
     /// The upload of later ones does not count, so they cannot hide a dead connection.
     fn restart_silence(&mut self, now: Timestamp) {
         let size = self.codec.oldest_size();
-        let upload = match size {
-            Some(bytes) if bytes > LARGE => Duration::from_millis((bytes / MIN_UPLOAD_RATE) as u64),
-            _ => Duration::ZERO,
-        };
+        let upload = Duration::from_millis((size.unwrap_or(0) / MIN_UPLOAD_RATE) as u64);
         self.silence.restart(now.after(upload), size.is_some());
     }
 
