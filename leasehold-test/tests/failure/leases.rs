@@ -51,7 +51,10 @@ async fn a_grant_that_expired_in_flight_is_not_returned() {
 
 #[tokio::test]
 async fn a_renewal_without_a_reply_does_not_extend_the_lease() {
-    let (server, client) = server_and_client().await;
+    let server = Server::start().await;
+    // The renewal must fail while the lease is still valid.
+    let builder = long_timeouts().response_timeout(500 * MILLI);
+    let client = builder.connect(&server.url()).await.unwrap();
     let guard = client.mutex("x").ttl(3 * SECOND).lock().await.unwrap();
     server.pause();
     sleep(3 * SECOND).await;
