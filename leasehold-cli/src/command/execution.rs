@@ -265,8 +265,9 @@ impl Execution<'_> {
         if self.finished {
             supervisor.into_helpers()
         } else {
-            let survivors = supervisor.terminate_orphans().await;
             self.on_supervisor_killed();
+            let on_report = |report| self.on_report(report, &supervisor);
+            let survivors = supervisor.terminate_orphans(lease, on_report).await;
             self.on_finished(survivors);
             Helpers::default()
         }
@@ -301,6 +302,7 @@ impl Execution<'_> {
                 self.on_lock_lost(supervisor);
             }
             Report::SupervisorKilled => self.on_supervisor_killed(),
+            Report::Survived(pid) => self.report_survivor(pid),
             Report::Finished(survivors) => self.on_finished(survivors),
         }
     }
@@ -356,12 +358,25 @@ impl Execution<'_> {
         ));
     }
 
+    fn report_survivor(&self, pid: u64) {
+        let name = self.names();
+        let example = match pid {
+            0 => String::new(),
+            pid => format!(", including pid {pid}"),
+        };
+        print_stderr(&format!(
+            "warning: cannot kill some of the command's processes{example}; holding {name} until \
+             they exit"
+        ));
+    }
+
     fn on_finished(&mut self, survivors: u64) {
         self.finished = true;
         if survivors > 0 {
             self.terminated = false;
             print_stderr(&format!(
-                "cannot kill {survivors} of the command's processes; they may outlive the lease"
+                "cannot kill {survivors} of the command's processes; they are running without the \
+                 lock"
             ));
         }
     }

@@ -18,7 +18,7 @@ use super::helper::{Context, MONITOR};
 use super::launcher::Program;
 use super::processes::{Descendants, reap_helper, resume_if_stopped};
 use super::protocol::{Frame, Instruction, Report, Role, State};
-use super::termination::{POLL_INTERVAL_MS, Termination};
+use super::termination::Termination;
 use super::{clock, monitor};
 use crate::platform::{open_terminal, platform, sys};
 
@@ -161,9 +161,12 @@ impl SupervisorHandle {
         Instruction::RunSignalled { number, since }.send(&self.instructions);
     }
 
-    /// Publishes the lease's deadline, and resumes a helper process that was stopped.
+    /// Publishes the lease's deadline or loss, and resumes a helper process that was stopped.
     pub(crate) fn sync(&mut self, lease: &Lease) {
         self.state.extend_deadline(deadline(lease));
+        if lease.loss().is_some() {
+            self.state.mark_lost();
+        }
         self.helpers().for_each(resume_if_stopped);
         self.state.set_reported_until(self.synced[0]);
         self.synced = [self.synced[1], clock::now()];
@@ -175,18 +178,22 @@ impl SupervisorHandle {
     }
 
     /// Terminates the command after both processes were killed. Returns the number of processes
-    /// that could not be killed.
+    /// that could not be killed before the lease ended.
     ///
     /// Children that this process had before it executed `leasehold` are terminated too. They
     /// cannot be distinguished from the command's processes, which must not outlive the lock.
-    pub(crate) async fn terminate_orphans(self) -> u64 {
+    pub(crate) async fn terminate_orphans(
+        &self,
+        lease: &Lease,
+        mut report: impl FnMut(Report),
+    ) -> u64 {
         let mut descendants = Descendants::new(&self.state);
         descendants.add_job(&self.state);
         let mut termination = Termination::start(&mut descendants, &self.state);
         loop {
-            match termination.poll(&mut descendants) {
+            match termination.poll(&mut descendants, lease.loss().is_some(), &mut report) {
                 Some(survivors) => return survivors,
-                None => sleep(Duration::from_millis(POLL_INTERVAL_MS)).await,
+                None => sleep(Duration::from_millis(termination.sleep_millis())).await,
             }
         }
     }

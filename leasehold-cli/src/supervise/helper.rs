@@ -10,6 +10,7 @@ use std::os::unix::net::UnixStream;
 use nix::poll::{PollFd, PollFlags, poll};
 use nix::sys::signal::SigSet;
 
+use super::clock;
 use super::launcher::Program;
 use super::protocol::{Report, State};
 use crate::platform::platform;
@@ -90,6 +91,12 @@ impl Helper {
         let timeout = MAX_SLEEP_MS.min(millis.try_into().unwrap_or(u16::MAX));
         let _ = with_signals(|| poll(&mut polled, timeout));
         self.run_has_died |= polled[0].any() == Some(true);
+    }
+
+    /// Returns `true` if the lease has ended. While `run` lives, the deadline is no proof of that,
+    /// because another of its threads renews the lease.
+    pub(super) fn lease_has_ended(&self, state: &State) -> bool {
+        state.is_lost() || (self.run_has_died && clock::now() >= state.deadline())
     }
 
     /// Returns the signals that have arrived. This includes `SIGCHLD`, so check for exited

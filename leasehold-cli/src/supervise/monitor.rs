@@ -11,7 +11,7 @@ use super::launcher::Gate;
 use super::processes::{Descendants, reap_helper, resume_if_stopped};
 use super::protocol::{Instruction, Report};
 use super::supervisor;
-use super::termination::{POLL_INTERVAL_MS, Termination};
+use super::termination::Termination;
 use crate::platform::platform;
 use crate::platform::sys::{self, Action, Received};
 use crate::signals::is_forwarded;
@@ -81,11 +81,13 @@ pub(super) fn main(context: &Context<'_>) -> io::Result<()> {
         if helper.run_has_died {
             termination.kill_within(0);
         }
-        if let Some(survivors) = termination.poll(&mut descendants) {
+        let has_ended = helper.lease_has_ended(context.state);
+        let report = |report| context.report(report);
+        if let Some(survivors) = termination.poll(&mut descendants, has_ended, report) {
             context.report(Report::Finished(survivors));
             return Ok(());
         }
-        helper.wait(context, None, POLL_INTERVAL_MS);
+        helper.wait(context, None, termination.sleep_millis());
         drop(helper.take_signals());
     }
 }

@@ -79,7 +79,9 @@ pub(crate) enum Report {
     Signaled(i32),
     /// The supervisor has died, so the command is being terminated.
     SupervisorKilled,
-    /// Supervision has ended. This many processes could not be killed.
+    /// The process with this pid, or an unknown one (0), has survived `SIGKILL`.
+    Survived(u64),
+    /// Supervision has ended. This many processes could not be killed before the lease ended.
     Finished(u64),
     /// The command has run for `--max-hold`. [`Self::Expiring`] follows.
     TimedOut,
@@ -107,6 +109,7 @@ impl Report {
             Self::OwnSignal(pid) => send(socket, 10, 0, pid),
             Self::AnonymousSignal(pid) => send(socket, 11, 0, pid),
             Self::Closed => send(socket, 12, 0, 0),
+            Self::Survived(pid) => send(socket, 13, 0, pid),
         }
     }
 
@@ -125,7 +128,8 @@ impl Report {
             9 => Self::TimedOut,
             10 => Self::OwnSignal(large),
             11 => Self::AnonymousSignal(large),
-            _ => Self::Closed,
+            12 => Self::Closed,
+            _ => Self::Survived(large),
         }
     }
 }
@@ -140,7 +144,7 @@ pub(super) enum Role {
 /// What a process needs to end the job, whichever others are stopped or dead.
 #[derive(Debug)]
 pub(super) struct State {
-    memory: SharedMemory<5>,
+    memory: SharedMemory<6>,
     /// Milliseconds between `SIGTERM` and `SIGKILL`.
     pub(super) grace: u64,
     /// Whether the command gets a new process group, whose ID is the supervisor's pid.
@@ -163,6 +167,15 @@ impl State {
 
     pub(super) fn extend_deadline(&self, deadline: u64) {
         self.memory[0].fetch_max(deadline, SeqCst);
+    }
+
+    /// Returns `true` once `run` has seen the loss of the lease.
+    pub(super) fn is_lost(&self) -> bool {
+        self.memory[5].load(SeqCst) != 0
+    }
+
+    pub(super) fn mark_lost(&self) {
+        self.memory[5].store(1, SeqCst);
     }
 
     /// Returns `true` once the supervisor has seen the job to its end.

@@ -119,7 +119,10 @@ impl Supervisor<'_> {
         } else if clock::now() >= self.terminate_at() {
             self.terminate();
         }
-        let survivors = self.termination.as_mut()?.poll(&mut self.descendants)?;
+        let termination = self.termination.as_mut()?;
+        let has_ended = self.helper.lease_has_ended(self.context.state);
+        let report = |report| self.context.report(report);
+        let survivors = termination.poll(&mut self.descendants, has_ended, report)?;
         self.receive();
         if let Some(foreground) = &self.foreground {
             foreground.restore();
@@ -231,8 +234,11 @@ impl Supervisor<'_> {
     }
 
     fn sleep_millis(&self) -> u64 {
-        if self.termination.is_some() || self.must_warn {
+        if self.must_warn {
             return POLL_INTERVAL_MS;
+        }
+        if let Some(termination) = &self.termination {
+            return termination.sleep_millis();
         }
         let next = self.relay.next_due().unwrap_or(u64::MAX);
         next.min(self.terminate_at()).saturating_sub(clock::now())

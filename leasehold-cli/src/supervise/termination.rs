@@ -1,18 +1,24 @@
 //! Ends the command's processes: `SIGTERM`, and `SIGKILL` after the grace period.
+//!
+//! A process that survives both may still be working, so the termination lasts until that process
+//! has exited or the lease has ended.
 
 use libc::{SIGCONT, SIGTERM};
+use rustix::process::Pid;
 
 use super::clock;
 use super::processes::Descendants;
-use super::protocol::State;
+use super::protocol::{Report, State};
 
-/// How often to call [`Termination::poll`].
+/// How often to look for an event that is expected soon.
 pub(super) const POLL_INTERVAL_MS: u64 = 10;
+/// How often to scan while survivors run, which can take hours.
+const SURVIVOR_INTERVAL_MS: u64 = 500;
 /// The least time between two scans during the grace period.
 const SCAN_INTERVAL_MS: u64 = 100;
 /// How long before the lease expires `SIGKILL` is sent, unless half the grace period is shorter.
 const KILL_MARGIN_MS: u64 = 500;
-/// How long to keep sending `SIGKILL` before giving up on a process, such as one that root owns.
+/// How long after the first `SIGKILL` a process, such as one that root owns, counts as a survivor.
 const KILL_TIMEOUT_MS: u64 = 2_000;
 
 pub(super) struct Termination {
@@ -20,6 +26,7 @@ pub(super) struct Termination {
     /// When to look for orphans that `SIGTERM` has missed.
     scan_at: u64,
     scan_interval: u64,
+    has_survivors: bool,
 }
 
 impl Termination {
@@ -33,6 +40,16 @@ impl Termination {
             kill_at,
             scan_at: now + POLL_INTERVAL_MS,
             scan_interval,
+            has_survivors: false,
+        }
+    }
+
+    /// Returns the time until the next call of [`Self::poll`].
+    pub(super) fn sleep_millis(&self) -> u64 {
+        if self.has_survivors {
+            SURVIVOR_INTERVAL_MS
+        } else {
+            POLL_INTERVAL_MS
         }
     }
 
@@ -41,8 +58,14 @@ impl Termination {
         self.kill_at = self.kill_at.min(clock::now() + millis);
     }
 
-    /// Sends `SIGKILL` if it is due. At the end, returns how many processes could not be killed.
-    pub(super) fn poll(&mut self, descendants: &mut Descendants) -> Option<u64> {
+    /// Sends `SIGKILL` if it is due. At the end, returns how many processes could not be killed,
+    /// which is 0 unless the lease has ended.
+    pub(super) fn poll(
+        &mut self,
+        descendants: &mut Descendants,
+        lease_has_ended: bool,
+        report: impl FnOnce(Report),
+    ) -> Option<u64> {
         let overdue = clock::now().checked_sub(self.kill_at);
         descendants.refresh();
         if overdue.is_some() {
@@ -58,8 +81,18 @@ impl Termination {
         if descendants.all_reaped() {
             return Some(0);
         }
+        if overdue? < KILL_TIMEOUT_MS {
+            return None;
+        }
         // A scan can miss the processes that remain.
-        (overdue? >= KILL_TIMEOUT_MS).then(|| descendants.scan().len().max(1) as u64)
+        if lease_has_ended {
+            return Some(descendants.scan().len().max(1) as u64);
+        }
+        if !std::mem::replace(&mut self.has_survivors, true) {
+            let pid = descendants.scan().first().map(|process| process.pid);
+            report(Report::Survived(Pid::as_raw(pid).unsigned_abs().into()));
+        }
+        None
     }
 }
 

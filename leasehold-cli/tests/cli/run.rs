@@ -6,6 +6,7 @@ mod portable;
 pub(crate) mod shutdown;
 mod signals;
 mod startup;
+mod survivors;
 
 use crate::support::{
     Fixture, Process, ProcessOutput, SHORT_TTL, SHORT_WAIT, alive, eventually, reaped, timed,
