@@ -160,7 +160,7 @@ async fn the_releases_at_exit_are_sent_together() {
         hold_in_tasks(&app, long_timeouts(), proxy.url(), 200).await;
         proxy.set_flow(
             Direction::Requests,
-            Flow::Delayed(Duration::from_millis(20)),
+            Flow::Delayed(Duration::from_millis(50)),
         );
         app.exit().await;
         // The process would end here.

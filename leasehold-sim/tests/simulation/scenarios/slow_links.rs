@@ -41,7 +41,7 @@ fn renewals_avoid_a_throttled_connection_that_keeps_replying() {
     simulate(async {
         let server = Server::start("").await;
         let app = App::connect(Client::builder().ttl(secs(6)), &server.url()).await;
-        // With names of this length, each batch counts as a large upload.
+        // With names of this length, each batch exceeds 16 kB.
         let locks = (0..2000).map(|index| app.client.rw_lock(&format!("lock:{index:025}")));
         let locks: Vec<_> = locks.collect();
         let guards = try_join_all(locks.iter().map(|lock| lock.read()))

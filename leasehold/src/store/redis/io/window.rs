@@ -14,7 +14,7 @@ const INITIAL_LIMIT: usize = 80;
 const MAX_LIMIT: usize = 1024;
 /// A reply is late if it takes this much longer than the baseline.
 const MAX_DELAY: Duration = Duration::from_millis(100);
-/// The same while callers give up, whose timeouts the requests in flight would otherwise use up.
+/// Replaces [`MAX_DELAY`] during an overload, so that new calls finish before their timeouts.
 const MAX_OVERLOAD_DELAY: Duration = Duration::from_millis(20);
 /// How long a backlog's limit stays in use after it has ended.
 const LIFETIME: Duration = Duration::from_secs(1);
