@@ -68,7 +68,7 @@ pub(crate) struct Run {
     /// Terminate CMD once it has run for TIME
     ///
     /// CMD receives SIGTERM, and SIGKILL after the grace period. leasehold then releases the lock
-    /// and exits with 76, so a hung run cannot block the later ones. If a process cannot be killed,
+    /// and exits with 76, so that later runs can start. If a process cannot be killed,
     /// as under sudo, leasehold warns and keeps the lock until that process exits.
     #[arg(long, value_name = "TIME", value_parser = duration, hide_short_help = true)]
     pub(crate) max_hold: Option<Duration>,

@@ -61,6 +61,7 @@ pub(super) async fn execute(
         terminated: false,
         has_exited: false,
         timed_out: false,
+        had_survivor: false,
         exit: None,
         finished: false,
         pause: None,
@@ -178,12 +179,14 @@ struct Execution<'a> {
     /// Starts the search for the cause of a loss, given the length of a recent pause.
     on_loss: Option<oneshot::Sender<Option<Duration>>>,
     stop_requests: StopRequests,
-    /// Whether the supervisor is terminating the command, and has reported no survivors.
+    /// Whether the supervisor is terminating the command, and no process has outlived the lease.
     terminated: bool,
     /// Whether the command exited before the supervisor began to terminate it.
     has_exited: bool,
     /// Whether the command is being terminated because of `--max-hold`.
     timed_out: bool,
+    /// Whether a process has survived `SIGKILL` while the lease was valid.
+    had_survivor: bool,
     /// The first result that was reported. A command that was terminated has none.
     exit: Option<Exit>,
     /// Whether the supervisor or the monitor has seen the job to its end.
@@ -302,7 +305,7 @@ impl Execution<'_> {
                 self.on_lock_lost(supervisor);
             }
             Report::SupervisorKilled => self.on_supervisor_killed(),
-            Report::Survived(pid) => self.report_survivor(pid),
+            Report::Survived(pid) => self.on_survivor(pid),
             Report::Finished(survivors) => self.on_finished(survivors),
         }
     }
@@ -358,7 +361,8 @@ impl Execution<'_> {
         ));
     }
 
-    fn report_survivor(&self, pid: u64) {
+    fn on_survivor(&mut self, pid: u64) {
+        self.had_survivor = true;
         let name = self.names();
         let example = match pid {
             0 => String::new(),
@@ -372,6 +376,15 @@ impl Execution<'_> {
 
     fn on_finished(&mut self, survivors: u64) {
         self.finished = true;
+        // The survivor may have overlapped another holder, even if it has exited since.
+        if self.had_survivor && self.guard.lease().loss().is_some() {
+            let name = self.names();
+            print_stderr(&format!(
+                "lost the lock on {name} while waiting for the command's processes"
+            ));
+            self.lost = true;
+            self.explain_loss();
+        }
         if survivors > 0 {
             self.terminated = false;
             print_stderr(&format!(
@@ -402,6 +415,10 @@ impl Execution<'_> {
             LeaseState::Lost => format!("lost the lock on {name}; terminating the command"),
             _ => format!("the lease on {name} is about to expire; terminating the command"),
         });
+        self.explain_loss();
+    }
+
+    fn explain_loss(&mut self) {
         if let Some(on_loss) = self.on_loss.take() {
             let _ = on_loss.send(self.pause.map(|(_, length)| length));
         }

@@ -180,8 +180,9 @@ impl SupervisorHandle {
     /// Terminates the command after both processes were killed. Returns the number of processes
     /// that could not be killed before the lease ended.
     ///
-    /// Children that this process had before it executed `leasehold` are terminated too. They
-    /// cannot be distinguished from the command's processes, which must not outlive the lock.
+    /// Children that this process had before it executed `leasehold` are terminated and awaited
+    /// too. They cannot be distinguished from the command's processes, which must not outlive the
+    /// lock.
     pub(crate) async fn terminate_orphans(
         &self,
         lease: &Lease,
@@ -191,7 +192,7 @@ impl SupervisorHandle {
         descendants.add_job(&self.state);
         let mut termination = Termination::start(&mut descendants, &self.state);
         loop {
-            match termination.poll(&mut descendants, lease.loss().is_some(), &mut report) {
+            match termination.poll(&mut descendants, lease.loss().is_none(), &mut report) {
                 Some(survivors) => return survivors,
                 None => sleep(Duration::from_millis(termination.sleep_millis())).await,
             }

@@ -1,6 +1,6 @@
 //! What the monitor and the supervisor have in common: their context, and how they wait.
 
-use std::cell::Cell;
+use std::cell::RefCell;
 use std::ffi::CStr;
 use std::fs::File;
 use std::io::{self, Read};
@@ -10,7 +10,6 @@ use std::os::unix::net::UnixStream;
 use nix::poll::{PollFd, PollFlags, poll};
 use nix::sys::signal::SigSet;
 
-use super::clock;
 use super::launcher::Program;
 use super::protocol::{Report, State};
 use crate::platform::platform;
@@ -31,7 +30,7 @@ pub(super) struct Context<'a> {
     pub(super) state: &'a State,
     /// When `--max-hold` ends, in milliseconds since boot.
     pub(super) timeout_at: u64,
-    pub(super) hold_files: Cell<Vec<File>>,
+    pub(super) hold_files: RefCell<Vec<File>>,
     /// `run` never writes to this socket, so it becomes readable when `run` dies.
     pub(super) reports: UnixStream,
     pub(super) instruction_reader: UnixStream,
@@ -93,10 +92,11 @@ impl Helper {
         self.run_has_died |= polled[0].any() == Some(true);
     }
 
-    /// Returns `true` if the lease has ended. While `run` lives, the deadline is no proof of that,
-    /// because another of its threads renews the lease.
-    pub(super) fn lease_has_ended(&self, state: &State) -> bool {
-        state.is_lost() || (self.run_has_died && clock::now() >= state.deadline())
+    /// Returns `true` if the lock lasts for as long as this process waits: `run` renews it, or this
+    /// process has its hold files.
+    pub(super) fn keeps_lock(&self, context: &Context<'_>) -> bool {
+        let has_hold_files = !context.hold_files.borrow().is_empty();
+        !context.state.is_lost() && (!self.run_has_died || has_hold_files)
     }
 
     /// Returns the signals that have arrived. This includes `SIGCHLD`, so check for exited

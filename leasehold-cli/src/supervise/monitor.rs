@@ -81,9 +81,9 @@ pub(super) fn main(context: &Context<'_>) -> io::Result<()> {
         if helper.run_has_died {
             termination.kill_within(0);
         }
-        let has_ended = helper.lease_has_ended(context.state);
+        let keeps_lock = helper.keeps_lock(context);
         let report = |report| context.report(report);
-        if let Some(survivors) = termination.poll(&mut descendants, has_ended, report) {
+        if let Some(survivors) = termination.poll(&mut descendants, keeps_lock, report) {
             context.report(Report::Finished(survivors));
             return Ok(());
         }

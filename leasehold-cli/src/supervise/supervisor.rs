@@ -120,9 +120,15 @@ impl Supervisor<'_> {
             self.terminate();
         }
         let termination = self.termination.as_mut()?;
-        let has_ended = self.helper.lease_has_ended(self.context.state);
-        let report = |report| self.context.report(report);
-        let survivors = termination.poll(&mut self.descendants, has_ended, report)?;
+        let keeps_lock = self.helper.keeps_lock(self.context);
+        let report = |report| {
+            // The group that has the terminal may be gone long before the survivors.
+            if let Some(foreground) = &self.foreground {
+                foreground.restore();
+            }
+            self.context.report(report);
+        };
+        let survivors = termination.poll(&mut self.descendants, keeps_lock, report)?;
         self.receive();
         if let Some(foreground) = &self.foreground {
             foreground.restore();

@@ -1,7 +1,7 @@
 //! Ends the command's processes: `SIGTERM`, and `SIGKILL` after the grace period.
 //!
 //! A process that survives both may still be working, so the termination lasts until that process
-//! has exited or the lease has ended.
+//! has exited, unless waiting no longer keeps the lock.
 
 use libc::{SIGCONT, SIGTERM};
 use rustix::process::Pid;
@@ -18,7 +18,7 @@ const SURVIVOR_INTERVAL_MS: u64 = 500;
 const SCAN_INTERVAL_MS: u64 = 100;
 /// How long before the lease expires `SIGKILL` is sent, unless half the grace period is shorter.
 const KILL_MARGIN_MS: u64 = 500;
-/// How long after the first `SIGKILL` a process, such as one that root owns, counts as a survivor.
+/// How long after `SIGKILL` is due a process, such as one that root owns, counts as a survivor.
 const KILL_TIMEOUT_MS: u64 = 2_000;
 
 pub(super) struct Termination {
@@ -59,11 +59,11 @@ impl Termination {
     }
 
     /// Sends `SIGKILL` if it is due. At the end, returns how many processes could not be killed,
-    /// which is 0 unless the lease has ended.
+    /// which is 0 if waiting `keeps_lock`.
     pub(super) fn poll(
         &mut self,
         descendants: &mut Descendants,
-        lease_has_ended: bool,
+        keeps_lock: bool,
         report: impl FnOnce(Report),
     ) -> Option<u64> {
         let overdue = clock::now().checked_sub(self.kill_at);
@@ -85,7 +85,7 @@ impl Termination {
             return None;
         }
         // A scan can miss the processes that remain.
-        if lease_has_ended {
+        if !keeps_lock {
             return Some(descendants.scan().len().max(1) as u64);
         }
         if !std::mem::replace(&mut self.has_survivors, true) {

@@ -6,7 +6,8 @@ use std::process::Command;
 use crate::support::{Fixture, Process, SHORT_TTL, alive, children, eventually, kill};
 
 /// Starts a worker that runs while the file `work` exists. Without privileges, a test cannot change
-/// its user, so this hides it instead: it is not in `/proc`, and its pid is far from its parent's.
+/// its user, so this hides it instead: it is not in `/proc`, and its pid is not among the 64
+/// after its parent's, which `run` tries without a scan.
 const JOB: &str = "
     mount -t tmpfs none /proc
     for i in $(seq 70); do (:); done
@@ -21,10 +22,10 @@ on_each_store![
     max_hold_renews_the_lock_until_the_survivor_exits,
     the_lock_outlasts_the_survivor_of_killed_helpers,
     a_loss_ends_the_wait_for_a_survivor,
-    the_lock_of_a_killed_run_with_a_survivor_lasts_for_its_ttl,
 ];
 
 fn start(fixture: &Fixture, options: &[&str]) -> Process {
+    File::create(fixture.file("supervisor")).unwrap();
     let mut command = Command::new("unshare");
     fixture.configure(&mut command);
     command.stderr(File::create(fixture.file("stderr")).unwrap());
@@ -42,10 +43,33 @@ fn start_past_max_hold(fixture: &Fixture) -> Process {
     run
 }
 
+fn start_without_supervisor(fixture: &Fixture) -> Process {
+    let run = start(fixture, SHORT_TTL);
+    kill_supervisor(fixture);
+    run
+}
+
+fn start_without_helpers(fixture: &Fixture) -> Process {
+    let mut run = start(fixture, SHORT_TTL);
+    kill("KILL", &children(&run.pid())[0]);
+    kill_supervisor(fixture);
+    run
+}
+
+fn kill_supervisor(fixture: &Fixture) {
+    kill("KILL", &fixture.wait_for_file("supervisor"));
+    fixture.wait_for_text("stderr", WARNING);
+}
+
 /// Waits for longer than the short TTL, and than a process needs to become a survivor.
 fn assert_stays_busy(fixture: &Fixture) {
     let result = fixture.run(&["--wait", "3500ms"], "true").wait();
     assert_eq!(result.code, 75, "{result:?}");
+}
+
+fn wait_for_supervisor(fixture: &Fixture) {
+    let supervisor = fixture.wait_for_file("supervisor");
+    eventually("the supervisor's exit", || !alive(&supervisor));
 }
 
 fn end_worker(fixture: &Fixture) {
@@ -63,34 +87,59 @@ fn max_hold_renews_the_lock_until_the_survivor_exits(fixture: &Fixture) {
 }
 
 fn the_lock_outlasts_the_survivor_of_killed_helpers(fixture: &Fixture) {
-    for kills_monitor in [false, true] {
-        let mut run = start(fixture, &["--grace", "100ms"]);
-        if kills_monitor {
-            kill("KILL", &children(&run.pid())[0]);
-        }
-        kill("KILL", &fixture.wait_for_file("supervisor"));
-        fixture.wait_for_text("stderr", WARNING);
-        assert!(!fixture.is_free("job"));
+    for start in [start_without_supervisor, start_without_helpers] {
+        let run = start(fixture);
+        assert_eq!(fixture.exec(&["status", "job"]).code, 0);
         end_worker(fixture);
         assert_eq!(run.wait().code, 70);
         assert!(fixture.is_free("job"));
-        fs::remove_file(fixture.file("supervisor")).unwrap();
     }
 }
 
 fn a_loss_ends_the_wait_for_a_survivor(fixture: &Fixture) {
-    let run = start_past_max_hold(fixture);
-    assert_eq!(fixture.exec(&["unlock", "--force", "job"]).code, 0);
-    assert_eq!(run.wait().code, 76);
-    fixture.wait_for_text("stderr", "running without the lock");
-    end_worker(fixture);
+    for start in [
+        start_past_max_hold,
+        start_without_supervisor,
+        start_without_helpers,
+    ] {
+        let run = start(fixture);
+        assert_eq!(fixture.exec(&["unlock", "--force", "job"]).code, 0);
+        assert_eq!(run.wait().code, 76);
+        fixture.wait_for_text("stderr", "running without the lock");
+        fixture.wait_for_text("stderr", "force-unlocked");
+        end_worker(fixture);
+    }
 }
 
-fn the_lock_of_a_killed_run_with_a_survivor_lasts_for_its_ttl(fixture: &Fixture) {
-    let mut run = start(fixture, &["--ttl", "10s", "--grace", "100ms"]);
+#[test]
+fn a_stopped_run_reports_the_loss_after_the_survivor_has_exited() {
+    let fixture = &Fixture::redis();
+    let mut run = start_past_max_hold(fixture);
+    run.signal("STOP");
+    assert_eq!(fixture.run(&[], "true").wait().code, 0);
+    end_worker(fixture);
+    wait_for_supervisor(fixture);
+    run.signal("CONT");
+    assert_eq!(run.wait().code, 76);
+    fixture.wait_for_text("stderr", "lost the lock on \"job\"");
+}
+
+#[test]
+fn the_survivor_of_a_killed_run_keeps_a_local_lock() {
+    let fixture = &Fixture::local();
+    let mut run = start(fixture, SHORT_TTL);
     run.signal("KILL");
     assert_stays_busy(fixture);
-    let supervisor = fixture.wait_for_file("supervisor");
-    eventually("the supervisor's exit", || !alive(&supervisor));
+    end_worker(fixture);
+    eventually("the release", || fixture.is_free("job"));
+}
+
+#[test]
+fn the_survivor_of_a_killed_run_leaves_a_lock_on_a_server_to_its_ttl() {
+    let fixture = &Fixture::redis();
+    let mut run = start(fixture, &["--grace", "100ms"]);
+    run.signal("KILL");
+    wait_for_supervisor(fixture);
+    assert_eq!(fixture.exec(&["status", "job"]).code, 0);
     end_worker(fixture);
 }
