@@ -22,6 +22,11 @@ pub(crate) fn host_name() -> String {
     crate::sim::Host::current().to_string()
 }
 
+/// Likewise, a copy of the test program under another name must replay the same run.
+pub(crate) fn program_name() -> String {
+    "service".to_owned()
+}
+
 /// There is no keepalive, as behind a proxy that acknowledges the probes itself.
 pub(crate) fn configure_tcp(_: &TcpStream) -> io::Result<()> {
     Ok(())

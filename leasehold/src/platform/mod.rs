@@ -39,6 +39,12 @@ pub(crate) use windows::*;
 #[cfg(feature = "blocking")]
 pub(crate) const THREADS_OUTLIVE_MAIN: bool = cfg!(unix);
 
+pub(crate) fn program_name() -> String {
+    let path = std::env::current_exe().unwrap_or_default();
+    let name = path.file_name().unwrap_or_default();
+    name.to_string_lossy().into_owned()
+}
+
 pub(crate) fn host_name() -> String {
     gethostname::gethostname().to_string_lossy().into_owned()
 }

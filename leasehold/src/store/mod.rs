@@ -35,7 +35,7 @@ use crate::threads::RENEWAL;
 
 #[cfg(feature = "blocking")]
 pub(crate) use crate::platform::THREADS_OUTLIVE_MAIN;
-pub(crate) use crate::platform::host_name;
+pub(crate) use crate::platform::{host_name, program_name};
 pub(crate) use client_info::SharedClientInfo;
 pub(crate) use clock::Clock;
 use closable::Closable;

@@ -25,11 +25,10 @@ const MAX_NAME_LEN: usize = 64;
 
 /// Describes this process.
 pub(crate) fn client_info(id: ClientId, label: &str) -> Arc<SharedClientInfo> {
-    let program = std::env::current_exe().unwrap_or_default();
     let info = ClientInfo {
         host: host_name(),
         pid: std::process::id(),
-        program: truncate(&program.file_name().unwrap_or_default().to_string_lossy()),
+        program: truncate(&crate::store::program_name()),
         label: label.to_owned(),
     };
     let record = WriteRecord::new(id, info, record_ttl(MIN_TTL));
