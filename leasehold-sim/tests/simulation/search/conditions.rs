@@ -178,8 +178,14 @@ impl Conditions {
 
     /// Returns `true` if no connection is silent for two response timeouts.
     fn is_usable(&self, plan: &Plan) -> bool {
-        // The main and the renewal connection may share the bandwidth.
-        let burst = Duration::from_secs((2 * BURST).into());
+        // The main and the renewal connection to each master may share the bandwidth.
+        let masters = if plan.topology == Topology::Cluster {
+            3
+        } else {
+            1
+        };
+        let bytes = 2 * plan.renewal_bytes().min(masters * BURST);
+        let burst = Duration::from_secs(bytes.into());
         let transfer = self.rate.map_or(Duration::ZERO, |rate| burst / rate);
         self.round_trip + transfer < plan.response_timeout.mul_f64(1.9)
     }
