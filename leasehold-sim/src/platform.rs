@@ -22,7 +22,7 @@ pub(crate) fn host_name() -> String {
     crate::sim::Host::current().to_string()
 }
 
-/// Likewise, a copy of the test program under another name must replay the same run.
+/// Returns a fixed name, so that a renamed test program replays the same run.
 pub(crate) fn program_name() -> String {
     "service".to_owned()
 }

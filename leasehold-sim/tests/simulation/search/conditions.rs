@@ -120,6 +120,13 @@ impl Conditions {
             }
             // The client replaces its only connection then, if a renewal on it is overdue.
             AnomalyKind::Reconnected { had_spare: false } if self.is_draining => true,
+            // The batches and their copies for all masters then delay each other.
+            AnomalyKind::Reconnected { .. }
+                if plan.topology == Topology::Cluster
+                    && self.rate.is_some_and(|rate| rate < plan.renewal_rate()) =>
+            {
+                true
+            }
             // A failover can undo a release, and an acquire can arrive late on an old connection.
             AnomalyKind::FalseBusy | AnomalyKind::Reconnected { .. } => {
                 is_disrupted || !self.is_usable(plan)
@@ -178,14 +185,8 @@ impl Conditions {
 
     /// Returns `true` if no connection is silent for two response timeouts.
     fn is_usable(&self, plan: &Plan) -> bool {
-        // The main and the renewal connection to each master may share the bandwidth.
-        let masters = if plan.topology == Topology::Cluster {
-            3
-        } else {
-            1
-        };
-        let bytes = 2 * plan.renewal_bytes().min(masters * BURST);
-        let burst = Duration::from_secs(bytes.into());
+        // The main and the renewal connection may share the bandwidth.
+        let burst = Duration::from_secs((2 * BURST).into());
         let transfer = self.rate.map_or(Duration::ZERO, |rate| burst / rate);
         self.round_trip + transfer < plan.response_timeout.mul_f64(1.9)
     }
