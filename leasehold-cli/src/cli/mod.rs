@@ -366,8 +366,8 @@ pub(crate) enum Command {
     /// If the leadership is lost or about to expire, leasehold terminates CMD and its descendants,
     /// campaigns again, and restarts CMD in the next term that it wins. It exits with 76 instead if
     /// it also received a termination signal, if CMD and the wait for its descendants had already
-    /// ended, or if a process that it cannot kill outlives the leadership. A SIGHUP before the loss
-    /// does not count.
+    /// ended, or if a process that it cannot kill keeps running after the loss. A SIGHUP before the
+    /// loss does not count.
     ///
     /// If it cannot connect at startup, leasehold exits with 69. It reports a later outage on
     /// stderr and keeps retrying, also if TLS fails or the server rejects the credentials. For a

@@ -179,7 +179,7 @@ struct Execution<'a> {
     /// Starts the search for the cause of a loss, given the length of a recent pause.
     on_loss: Option<oneshot::Sender<Option<Duration>>>,
     stop_requests: StopRequests,
-    /// Whether the supervisor is terminating the command, and no process has outlived the lease.
+    /// Whether the supervisor is terminating the command, and has not given up on a process.
     terminated: bool,
     /// Whether the command exited before the supervisor began to terminate it.
     has_exited: bool,
@@ -377,7 +377,8 @@ impl Execution<'_> {
     fn on_finished(&mut self, survivors: u64) {
         self.finished = true;
         // The survivor may have overlapped another holder, even if it has exited since.
-        if self.had_survivor && self.guard.lease().loss().is_some() {
+        let has_unreported_loss = self.on_loss.is_some() && self.guard.lease().loss().is_some();
+        if has_unreported_loss && (self.had_survivor || survivors > 0) {
             let name = self.names();
             print_stderr(&format!(
                 "lost the lock on {name} while waiting for the command's processes"

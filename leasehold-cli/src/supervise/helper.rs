@@ -92,7 +92,7 @@ impl Helper {
         self.run_has_died |= polled[0].any() == Some(true);
     }
 
-    /// Returns `true` if the lock lasts for as long as this process waits: `run` renews it, or this
+    /// Returns `true` if waiting can keep the lock: `run` would otherwise release it, or this
     /// process has its hold files.
     pub(super) fn keeps_lock(&self, context: &Context<'_>) -> bool {
         let has_hold_files = !context.hold_files.borrow().is_empty();

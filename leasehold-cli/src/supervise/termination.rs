@@ -59,7 +59,7 @@ impl Termination {
     }
 
     /// Sends `SIGKILL` if it is due. At the end, returns how many processes could not be killed,
-    /// which is 0 if waiting `keeps_lock`.
+    /// which is 0 if `keeps_lock` is true.
     pub(super) fn poll(
         &mut self,
         descendants: &mut Descendants,
