@@ -675,7 +675,7 @@ async fn readers_of_a_crowded_lock_leave_other_data_at_the_hints_key_alone() {
     let (server, crowd) = (&fixture.server, fixture.crowd(60_000).await);
     for (hold, damage) in crowd.iter().zip(["SET", "RPUSH"]) {
         server.query::<()>(&["DEL", NEWEST]).await;
-        server.query::<()>(&[damage, NEWEST, "data"]).await;
+        server.query::<()>(&[damage, NEWEST, "12 data"]).await;
         assert_eq!(fixture.read(A, 900_000, None).await.0, "Held");
         assert_eq!(fixture.release(A, 0, false).await, FREED);
         assert_eq!(fixture.release(hold, 0, false).await, FREED);

@@ -10,7 +10,7 @@ end
 -- Returns both parts of the hint at `key`, or nil if the key is missing or is in use as a name.
 local function stored_hint(key)
     local hint = redis.pcall('get', key)
-    return string.match(type(hint) == 'string' and hint or '', '^(%d+) (.+)')
+    return string.match(type(hint) == 'string' and hint or '', '^(%d+) (.+:rwlock_timeout:1)$')
 end
 
 -- Returns both parts of the hint, or nil without one. The size is false if a client has joined or

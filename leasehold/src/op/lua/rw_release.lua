@@ -101,7 +101,7 @@ if is_shared then
         end
     end
     redis.call('hdel', lock, field)
-    write_hint(prefix, 0, field)
+    write_hint(prefix, 0, lease_key(prefix, field, 1))
     longest = keeps_ttl and lock_ttl or required_ttl(lock_ttl, may_hint)
     if is_reader and longest == lock_ttl then
         return own_lease == EXPIRED and -3 or 2
