@@ -171,13 +171,6 @@ async fn a_leader_that_waits_for_replicas_is_told_of_a_loss_after_refreshing_its
     let waits = master.calls("wait").await;
     let is_refreshed = async || master.calls("wait").await > waits;
     eventually("the record is refreshed", is_refreshed).await;
-    eventually("the renewal connection tracks the key again", async || {
-        let clients: String = master.query(&["CLIENT", "LIST"]).await;
-        // It is the newest one with tracking.
-        let renewal = clients.lines().rfind(|line| line.contains(" redir=0"));
-        !renewal.unwrap().contains(" cmd=wait")
-    })
-    .await;
     master.query::<()>(&["DEL", "x"]).await;
     step("the loss", leader.lost()).await;
 }

@@ -4,7 +4,7 @@ use futures_util::future::try_join_all;
 use leasehold_sim::sim::time::{now, sleep, timeout};
 use leasehold_sim::{Client, Error};
 
-use super::support::{App, count_lost, millis, queue_up, secs};
+use super::support::{App, count_lost, eventually, millis, queue_up, secs};
 use crate::world::deployment::{Deployment, Topology};
 use crate::world::link::{Effect, Scope};
 use crate::world::runner::simulate;
@@ -254,5 +254,22 @@ fn a_replica_that_returns_late_in_a_lease_costs_neither_the_lock_nor_a_connectio
         sleep(secs(10)).await;
         assert_eq!(count_lost(&guards), 0);
         assert_eq!(app.connections_opened(), opened);
+    });
+}
+
+#[test]
+fn a_deletion_is_reported_while_a_renewal_waits_for_a_slow_replica() {
+    simulate(async {
+        let servers = Deployment::start(Topology::HostList, "").await;
+        let server = servers.servers()[0];
+        let app = App::connect(Client::builder().replicas(1), &server.url()).await;
+        let guard = app.client.mutex("lock:a").lock().await.unwrap();
+        sleep(secs(3)).await;
+        let _lag = wire::impair(Scope::BetweenServers, Effect::Delay(millis(500)));
+        let is_waiting = async || server.info("clients", "blocked_clients").await == "1";
+        eventually(secs(10), "the renewal waits", is_waiting).await;
+        let () = server.query(&["DEL", "lock:a"]).await;
+        sleep(secs(1)).await;
+        assert_eq!(count_lost(&[guard]), 1);
     });
 }

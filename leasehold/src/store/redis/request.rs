@@ -382,7 +382,10 @@ impl Request {
                 is_native,
             }
         });
-        self.track(call, &sent.target, priority);
+        let session = &sent.target.session;
+        if let Some(read) = self.tracking_read(call, session) {
+            session.connection.handle.submit_detached(&read, priority);
+        }
         Ok(sent)
     }
 
@@ -462,10 +465,11 @@ impl Request {
         ))
     }
 
-    fn track(&self, call: &dyn Call, target: &Target, priority: Priority) {
-        if self.options.track {
-            target.session.track(&call.keys(), priority);
+    fn tracking_read(&self, call: &dyn Call, session: &Session) -> Option<Commands> {
+        if !self.options.track {
+            return None;
         }
+        session.tracking_read(&call.keys())
     }
 
     /// Records the request before its first byte can be written, unless its deadline has passed.
@@ -662,12 +666,11 @@ impl Request {
     async fn confirm_grant(&self, call: &dyn Call, target: &Target) -> Result<()> {
         let session = &target.session;
         if self.replicas > 0 {
-            let (keys, replication) = (call.keys(), session.replication());
-            let waited = replication.wait(&keys, target.is_asking, self.replicas, &self.options);
-            let waited = waited.await;
-            // The write that precedes `WAIT` has ended the tracking of its key.
-            self.track(call, target, self.follow_up_priority());
-            waited?;
+            let (keys, read) = (call.keys(), self.tracking_read(call, session));
+            session
+                .replication()
+                .wait(&keys, read, target.is_asking, self.replicas, &self.options)
+                .await?;
         }
         // The caller may read a reply long after it arrived. The watchdog revalidates holds after a
         // reconnect, but it may have done so before it knew of this grant.

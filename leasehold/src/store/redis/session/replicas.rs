@@ -69,9 +69,12 @@ impl Replication {
     }
 
     /// Waits until `replicas` replicas have everything that the master did before this call.
+    ///
+    /// The write ends the tracking of its key, so `tracking_read` follows it, ahead of `WAIT`.
     pub(crate) async fn wait(
         &self,
         keys: &[&str],
+        tracking_read: Option<Commands>,
         is_asking: bool,
         replicas: u32,
         options: &RequestOptions,
@@ -82,6 +85,7 @@ impl Replication {
         let deadline = options.deadline.max(halfway);
         let mut write = Commands::default();
         source().call(self.connection.capabilities.scripts, keys, &mut write);
+        write.append(&tracking_read.unwrap_or_default());
         let (acknowledged, mut progress) = watch::channel(Ok(None));
         // If the connection has ended, this drops the sender, which ends the loop below.
         let _ = self.waiters.send(Waiter {

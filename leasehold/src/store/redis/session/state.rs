@@ -17,6 +17,7 @@ use crate::op::{SCRIPTS, Script};
 use crate::store::EventHandler;
 use crate::store::redis::connect::settings::Runtimes;
 use crate::store::redis::io::lanes::Priority;
+use crate::store::redis::resp::Commands;
 use crate::store::redis::script;
 use crate::store::redis::script::ScriptMode;
 use crate::threads::is_renewal_thread;
@@ -127,9 +128,9 @@ impl Session {
         &self.replication[usize::from(is_renewal_thread())]
     }
 
-    pub(crate) fn track(&self, keys: &[&str], priority: Priority) {
+    pub(crate) fn tracking_read(&self, keys: &[&str]) -> Option<Commands> {
         self.tracking
-            .track(&self.connection, keys, priority, self.is_for_renewals);
+            .read(&self.connection, keys, self.is_for_renewals)
     }
 
     /// Waits until a check of this many holds may be sent.

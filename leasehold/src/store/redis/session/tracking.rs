@@ -16,7 +16,7 @@ use crate::store::redis::io::dialect::Dialect;
 use crate::store::redis::io::handle::PendingReply;
 use crate::store::redis::io::lanes::Priority;
 use crate::store::redis::reply::string;
-use crate::store::redis::resp::{Value, cmd};
+use crate::store::redis::resp::{Commands, Value, cmd};
 use crate::store::{Event, EventHandler};
 use crate::sync::Mutex;
 use crate::telemetry::log;
@@ -73,20 +73,19 @@ impl Tracking {
         Self { state, reply }
     }
 
-    /// Queues the commands that track `keys`, unless the server has rejected tracking.
+    /// Returns the commands that track `keys`, unless the server has rejected tracking.
     ///
     /// The renewal connection needs no report of its own writes, because each of its requests
     /// tracks its keys again. On the main connection, any request can end the tracking of a key.
-    pub(crate) fn track(
+    pub(crate) fn read(
         &self,
         connection: &Connection,
         keys: &[&str],
-        priority: Priority,
         is_renewal: bool,
-    ) {
+    ) -> Option<Commands> {
         let mut state = self.state.lock();
         if *state == State::Unsupported {
-            return;
+            return None;
         }
         if std::mem::replace(&mut *state, State::On) == State::Off {
             let mut enable = cmd(&["CLIENT", "TRACKING", "ON", "OPTIN"]);
@@ -99,7 +98,7 @@ impl Tracking {
         }
         let mut read = cmd(&["CLIENT", "CACHING", "YES"]);
         read.cmd(&["EXISTS"]).args(keys);
-        connection.handle.submit_detached(&read, priority);
+        Some(read)
     }
 }
 
