@@ -23,6 +23,7 @@ pub(super) struct Conditions {
     round_trip: Duration,
     /// Their bandwidth in bytes per second.
     rate: Option<u32>,
+    shares_bandwidth: bool,
     flushes_scripts: bool,
     /// The faults that are none of those.
     others: Vec<Fault>,
@@ -68,6 +69,7 @@ impl Conditions {
             may_lose_keys,
             round_trip: Duration::ZERO,
             rate: None,
+            shares_bandwidth: false,
             flushes_scripts: false,
             others: vec![],
         };
@@ -81,7 +83,8 @@ impl Conditions {
                 Fault::Link(Effect::Delay(delay)) => {
                     conditions.round_trip = conditions.round_trip.max(delay);
                 }
-                Fault::Link(Effect::Rate(rate) | Effect::SharedRate(rate)) => {
+                Fault::Link(effect @ (Effect::Rate(rate) | Effect::SharedRate(rate))) => {
+                    conditions.shares_bandwidth |= matches!(effect, Effect::SharedRate(_));
                     conditions.rate = Some(conditions.rate.map_or(rate, |other| other.min(rate)));
                 }
                 Fault::FlushScripts => conditions.flushes_scripts = true,
@@ -123,6 +126,7 @@ impl Conditions {
             // The batches and their copies for all masters then delay each other.
             AnomalyKind::Reconnected { .. }
                 if plan.topology == Topology::Cluster
+                    && self.shares_bandwidth
                     && self.rate.is_some_and(|rate| rate < plan.renewal_rate()) =>
             {
                 true
