@@ -142,7 +142,8 @@ impl ClientBuilder {
     ///
     /// Defaults to 2 seconds. After one timeout, a call that cannot be retried fails. Other calls
     /// keep waiting, within their own limits. After two consecutive timeouts, the client replaces
-    /// the connection, and they retry.
+    /// the connection, and they retry. The silence counts from when the request could have been
+    /// sent at 128 kB/s, which for a lock takes a few milliseconds.
     #[doc(alias = "command_timeout")]
     #[must_use]
     pub fn response_timeout(mut self, timeout: Duration) -> Self {
