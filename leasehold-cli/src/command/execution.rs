@@ -56,12 +56,12 @@ pub(super) async fn execute(
         guard: &guard,
         signals,
         lost: false,
+        has_reported_loss: false,
         on_loss: Some(on_loss),
         stop_requests: StopRequests::default(),
         terminated: false,
         has_exited: false,
         timed_out: false,
-        had_survivor: false,
         exit: None,
         finished: false,
         pause: None,
@@ -176,6 +176,8 @@ struct Execution<'a> {
     signals: &'a mut Signals,
     /// Whether the command is being terminated because the lock is lost or about to expire.
     lost: bool,
+    /// Whether the lease has in fact ended, and the user has been told.
+    has_reported_loss: bool,
     /// Starts the search for the cause of a loss, given the length of a recent pause.
     on_loss: Option<oneshot::Sender<Option<Duration>>>,
     stop_requests: StopRequests,
@@ -185,8 +187,6 @@ struct Execution<'a> {
     has_exited: bool,
     /// Whether the command is being terminated because of `--max-hold`.
     timed_out: bool,
-    /// Whether a process has survived `SIGKILL` while the lease was valid.
-    had_survivor: bool,
     /// The first result that was reported. A command that was terminated has none.
     exit: Option<Exit>,
     /// Whether the supervisor or the monitor has seen the job to its end.
@@ -247,7 +247,7 @@ impl Execution<'_> {
         loop {
             tokio::select! {
                 biased;
-                () = lease.lost(), if !self.lost => {
+                () = lease.lost(), if !self.has_reported_loss => {
                     supervisor.terminate();
                     self.on_lock_lost(&supervisor);
                 }
@@ -271,6 +271,9 @@ impl Execution<'_> {
             self.on_supervisor_killed();
             let on_report = |report| self.on_report(report, &supervisor);
             let survivors = supervisor.terminate_orphans(lease, on_report).await;
+            if lease.loss().is_some() {
+                self.on_lock_lost(&supervisor);
+            }
             self.on_finished(survivors);
             Helpers::default()
         }
@@ -305,7 +308,8 @@ impl Execution<'_> {
                 self.on_lock_lost(supervisor);
             }
             Report::SupervisorKilled => self.on_supervisor_killed(),
-            Report::Survived(pid) => self.on_survivor(pid),
+            Report::Survived(_) if self.has_reported_loss => {}
+            Report::Survived(pid) => self.report_survivor(pid),
             Report::Finished(survivors) => self.on_finished(survivors),
         }
     }
@@ -361,8 +365,7 @@ impl Execution<'_> {
         ));
     }
 
-    fn on_survivor(&mut self, pid: u64) {
-        self.had_survivor = true;
+    fn report_survivor(&self, pid: u64) {
         let name = self.names();
         let example = match pid {
             0 => String::new(),
@@ -376,16 +379,6 @@ impl Execution<'_> {
 
     fn on_finished(&mut self, survivors: u64) {
         self.finished = true;
-        // The survivor may have overlapped another holder, even if it has exited since.
-        let has_unreported_loss = self.on_loss.is_some() && self.guard.lease().loss().is_some();
-        if has_unreported_loss && (self.had_survivor || survivors > 0) {
-            let name = self.names();
-            print_stderr(&format!(
-                "lost the lock on {name} while waiting for the command's processes"
-            ));
-            self.lost = true;
-            self.explain_loss();
-        }
         if survivors > 0 {
             self.terminated = false;
             print_stderr(&format!(
@@ -405,21 +398,21 @@ impl Execution<'_> {
         }
     }
 
-    /// Records that the lock is lost or about to expire, and reports that and its cause once.
+    /// Records that the lock is lost or about to expire, and reports what is new.
     fn on_lock_lost(&mut self, supervisor: &SupervisorHandle) {
-        if std::mem::replace(&mut self.lost, true) {
-            return;
-        }
-        self.detect_pause(supervisor);
-        let (name, lease) = (self.names(), self.guard.lease());
-        print_stderr(&match lease.state() {
-            LeaseState::Lost => format!("lost the lock on {name}; terminating the command"),
-            _ => format!("the lease on {name} is about to expire; terminating the command"),
+        let is_lost = self.guard.lease().state() == LeaseState::Lost;
+        let is_new_loss = is_lost && !std::mem::replace(&mut self.has_reported_loss, true);
+        let was_terminating = std::mem::replace(&mut self.lost, true);
+        let name = self.names();
+        print_stderr(&match (is_new_loss, was_terminating) {
+            (true, false) => format!("lost the lock on {name}; terminating the command"),
+            (true, true) => format!("lost the lock on {name} while terminating the command"),
+            (false, false) => {
+                format!("the lease on {name} is about to expire; terminating the command")
+            }
+            (false, true) => return,
         });
-        self.explain_loss();
-    }
-
-    fn explain_loss(&mut self) {
+        self.detect_pause(supervisor);
         if let Some(on_loss) = self.on_loss.take() {
             let _ = on_loss.send(self.pause.map(|(_, length)| length));
         }

@@ -143,3 +143,13 @@ fn the_survivor_of_a_killed_run_leaves_a_lock_on_a_server_to_its_ttl() {
     assert_eq!(fixture.exec(&["status", "job"]).code, 0);
     end_worker(fixture);
 }
+
+#[test]
+fn a_loss_is_reported_after_the_warning_that_the_lease_is_about_to_expire() {
+    let fixture = &Fixture::redis();
+    let run = start(fixture, &["--lease", "4s"]);
+    assert_eq!(run.wait().code, 76);
+    fixture.wait_for_text("stderr", "is about to expire");
+    fixture.wait_for_text("stderr", "lost the lock on \"job\"");
+    end_worker(fixture);
+}
