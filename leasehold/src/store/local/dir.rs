@@ -1,16 +1,16 @@
 //! Selects, creates and validates the lock directory.
 
 use std::ffi::OsStr;
-use std::fs::{self, DirBuilder, File};
+use std::fs::File;
 use std::io;
 use std::os::unix::ffi::OsStrExt;
-use std::os::unix::fs::{DirBuilderExt, MetadataExt};
 use std::path::{Path, PathBuf};
 
 use super::reserve;
-use super::sys::{io_error, is_at};
+use super::sys::io_error;
 use crate::error::{Error, Result};
 use crate::platform;
+use crate::platform::files::{check_dir, create_dir, is_at};
 use crate::sync::Mutex;
 
 /// The environment variable that overrides the default directory.
@@ -20,10 +20,6 @@ const PREFERRED_PARENT: &str = "/run/lock";
 const FALLBACK_PARENT: &str = "/tmp";
 /// The maximum length of the directory's path. The socket addresses in it need 28 more bytes.
 const MAX_PATH_LEN: usize = platform::SOCKET_PATH_LEN - 28;
-
-/// The mode of new files. systemd-tmpfiles does not remove files that have the sticky bit, which
-/// protects them while no client is running.
-pub(super) const FILE_MODE: u32 = 0o1600;
 
 /// The store's directory, with a shared OS lock that makes systemd-tmpfiles skip it.
 #[derive(Debug)]
@@ -82,7 +78,7 @@ impl Handle {
 fn open(explicit: Option<&Path>) -> Result<PathBuf> {
     let dir = choose(explicit, std::env::var_os(DIR_ENV_VAR).as_deref())?;
     for subdir in [holds_dir(&dir), sockets_dir(&dir)] {
-        create(&subdir)
+        create_dir(&subdir)
             .map_err(|error| invalid_dir(&subdir, &format!("cannot be created: {error}")))?;
     }
     Ok(dir)
@@ -103,7 +99,7 @@ fn choose(explicit: Option<&Path>, from_env: Option<&OsStr>) -> Result<PathBuf> 
     if let Some(path) = configured.filter(|path| !path.as_os_str().is_empty()) {
         let dir = std::path::absolute(path)
             .map_err(|error| invalid_dir(path, &format!("cannot be resolved: {error}")))?;
-        return prepare(&dir, create);
+        return prepare(&dir, create_dir);
     }
     let name = format!("leasehold-{}", rustix::process::geteuid().as_raw());
     choose_default(
@@ -119,14 +115,14 @@ fn choose(explicit: Option<&Path>, from_env: Option<&OsStr>) -> Result<PathBuf> 
 /// others hold in `preferred`.
 fn choose_default(preferred: &Path, fallback: &Path) -> Result<PathBuf> {
     use io::ErrorKind::{NotADirectory, NotFound, PermissionDenied, ReadOnlyFilesystem};
-    match create(preferred) {
+    match create_dir(preferred) {
         Err(error)
             if matches!(
                 error.kind(),
                 NotFound | NotADirectory | PermissionDenied | ReadOnlyFilesystem
             ) =>
         {
-            prepare(fallback, create)
+            prepare(fallback, create_dir)
         }
         created => prepare(preferred, |_| created),
     }
@@ -142,56 +138,8 @@ fn prepare(dir: &Path, create: impl FnOnce(&Path) -> io::Result<()>) -> Result<P
         return Err(invalid_dir(dir, &reason));
     }
     create(dir).map_err(|error| invalid_dir(dir, &format!("cannot be created: {error}")))?;
-    check(dir)?;
+    check_dir(dir, 0o077).map_err(|reason| invalid_dir(dir, &reason))?;
     Ok(dir.to_owned())
-}
-
-/// Creates a directory with mode 700, unless the path already exists.
-pub(super) fn create(dir: &Path) -> io::Result<()> {
-    match DirBuilder::new().mode(0o700).create(dir) {
-        Err(error) if error.kind() == io::ErrorKind::AlreadyExists => Ok(()),
-        // A read-only file system can report `EROFS` even if the directory exists.
-        Err(_) if fs::symlink_metadata(dir).is_ok() => Ok(()),
-        created => created,
-    }
-}
-
-/// Checks that `dir` is private and on a local disk. Any user who can write to it can acquire,
-/// release or forge every lock.
-fn check(dir: &Path) -> Result<()> {
-    let metadata = fs::symlink_metadata(dir)
-        .map_err(|error| invalid_dir(dir, &format!("cannot be accessed: {error}")))?;
-    if metadata.is_symlink() {
-        return Err(invalid_dir(
-            dir,
-            "must not be a symbolic link; use the path of its target",
-        ));
-    }
-    if !metadata.is_dir() {
-        return Err(invalid_dir(dir, "exists but is not a directory"));
-    }
-    let user = rustix::process::geteuid().as_raw();
-    // Advising chown or chmod would break the host if the directory is shared, like /tmp.
-    let fix = "use a private directory, or a new path, which is created with mode 700";
-    if metadata.uid() != user {
-        let owner = metadata.uid();
-        let reason = format!("is owned by UID {owner}, but this process runs as UID {user}; {fix}");
-        return Err(invalid_dir(dir, &reason));
-    }
-    let mode = metadata.mode() & 0o7777;
-    if mode & 0o077 != 0 {
-        let reason = format!("is accessible to other users (mode {mode:o}); {fix}");
-        return Err(invalid_dir(dir, &reason));
-    }
-    let network = platform::network_file_system(dir)
-        .map_err(|error| invalid_dir(dir, &format!("cannot be accessed: {error}")))?;
-    match network {
-        Some(name) => {
-            let reason = format!("is on {name}, where file locks are unreliable; use a local disk");
-            Err(invalid_dir(dir, &reason))
-        }
-        None => Ok(()),
-    }
 }
 
 fn invalid_dir(dir: &Path, reason: &str) -> Error {
@@ -201,7 +149,8 @@ fn invalid_dir(dir: &Path, reason: &str) -> Error {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use std::os::unix::fs::{PermissionsExt, symlink};
+    use std::fs;
+    use std::os::unix::fs::{MetadataExt, PermissionsExt, symlink};
 
     fn message(result: Result<PathBuf>) -> String {
         match result {

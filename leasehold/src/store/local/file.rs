@@ -9,14 +9,14 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use super::dir::FILE_MODE;
 use super::format::{Header, Plan};
 use super::reserve::TransientFile;
 use super::space::{Contents, Space};
-use super::sys::{check_file_size_limit, io_error, is_at, is_full};
+use super::sys::io_error;
 use crate::error::{Error, Result};
 use crate::model::Timestamp;
 use crate::op::Keyspace;
+use crate::platform::files::{FILE_MODE, check_file_size_limit, is_at, is_full};
 use crate::store::Clock;
 
 /// The number of retries before sleeping. A file is usually locked for only microseconds.

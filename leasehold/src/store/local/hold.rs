@@ -13,16 +13,16 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::{Duration, UNIX_EPOCH};
 
-use super::dir::{self, FILE_MODE};
 use super::file::is_lock_file;
 use super::reserve::{self, Standby, TransientFile};
 use super::space;
-use super::sys::{check_file_size_limit, io_error, is_at, is_exhausted, is_full};
+use super::sys::{io_error, is_exhausted};
 use crate::error::{Error, Result};
 use crate::model::{HoldId, LeaseTerm, Name, Now, Ttl};
 use crate::op::keyspace::Value;
 use crate::op::queue::Keys;
 use crate::op::{Keyspace, Operation, fair, mutex, permit, plain, rw};
+use crate::platform::files::{FILE_MODE, check_file_size_limit, create_dir, is_at, is_full};
 use crate::sync::Mutex;
 use crate::telemetry::{config_warning, log};
 
@@ -406,7 +406,7 @@ impl HoldFile {
             temp_path.push(format!(".{attempt}{TEMP_SUFFIX}"));
             let file = match reserve::open_unreserved(|| options.open(&temp_path)) {
                 Err(error) if error.kind() == io::ErrorKind::NotFound => {
-                    dir::create(self.path.parent().ok_or(error)?)?;
+                    create_dir(self.path.parent().ok_or(error)?)?;
                     continue;
                 }
                 opened => opened?,

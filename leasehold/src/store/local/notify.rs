@@ -12,8 +12,9 @@ use std::sync::Arc;
 use socket2::{SockAddr, SockRef};
 use tokio::net::UnixDatagram;
 
-use super::{dir, reserve};
+use super::reserve;
 use crate::op::keyspace::Notification;
+use crate::platform::files::create_dir;
 use crate::sync::Mutex;
 
 /// The size of the receive buffer. Waiters on a channel with a longer name rely on polling.
@@ -70,7 +71,7 @@ impl WakeReceiver {
     /// Binds under a temporary name first, so that a sweep cannot mistake the socket for a dead
     /// one.
     fn bind(&self, socket: &UnixDatagram) -> io::Result<()> {
-        self.path.parent().map_or(Ok(()), dir::create)?;
+        self.path.parent().map_or(Ok(()), create_dir)?;
         let temp_path = self.path.with_extension("new");
         SockRef::from(socket).bind(&SockAddr::unix(&temp_path)?)?;
         fs::rename(&temp_path, &self.path)

@@ -12,7 +12,8 @@ use std::os::unix::net::UnixDatagram;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard, Weak};
 
-use super::sys::{fd_limit, is_at, is_exhausted};
+use super::sys::{fd_limit, is_exhausted};
+use crate::platform::files::is_at;
 use crate::sync::Mutex;
 
 /// An operation needs two descriptors. The rest are for concurrent operations, and for spares that

@@ -1,23 +1,12 @@
-//! File helpers, and the conversion of I/O errors.
+//! The descriptor limit, and the conversion of I/O errors.
 
-use std::fs::{self, File};
 use std::io;
-use std::os::unix::fs::MetadataExt;
-use std::path::Path;
 use std::sync::Arc;
 
 use rustix::io::Errno;
 
 use crate::error::Error;
-
-/// Returns `true` if `path` still refers to the inode of `file`.
-pub(super) fn is_at(file: &File, path: &Path) -> bool {
-    let identity = |metadata: fs::Metadata| (metadata.dev(), metadata.ino());
-    match (file.metadata(), fs::symlink_metadata(path)) {
-        (Ok(open), Ok(linked)) => identity(open) == identity(linked),
-        _ => false,
-    }
-}
+use crate::platform::files::is_full;
 
 /// Wraps an I/O error that occurred before anything was modified.
 pub(super) fn io_error(context: &str, error: io::Error) -> Error {
@@ -39,21 +28,6 @@ pub(super) fn io_error(context: &str, error: io::Error) -> Error {
 pub(super) fn is_exhausted(error: &io::Error) -> bool {
     let errno = Errno::from_io_error(error);
     errno == Some(Errno::MFILE) || errno == Some(Errno::NFILE)
-}
-
-/// Returns `true` if the file system, a quota or the limit on file sizes leaves no room to write.
-pub(super) fn is_full(error: &io::Error) -> bool {
-    use io::ErrorKind::{FileTooLarge, QuotaExceeded, StorageFull};
-    matches!(error.kind(), StorageFull | QuotaExceeded | FileTooLarge)
-}
-
-/// Fails if `file_len` exceeds the limit on file sizes. The kernel terminates a process that writes
-/// beyond the limit with `SIGXFSZ`.
-pub(super) fn check_file_size_limit(file_len: u64) -> io::Result<()> {
-    match rustix::process::getrlimit(rustix::process::Resource::Fsize).current {
-        Some(limit) if file_len > limit => Err(Errno::FBIG.into()),
-        _ => Ok(()),
-    }
 }
 
 /// Returns the descriptor limit of the process, if it has one.
