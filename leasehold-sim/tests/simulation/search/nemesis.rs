@@ -214,6 +214,10 @@ async fn disturb_servers(shared: &Shared, fault: ServerFault, length: Duration) 
     match fault {
         ServerFault::FlushScripts => return master.query(&["SCRIPT", "FLUSH"]).await,
         ServerFault::DeleteKeys => {
+            // Some renewals then wait for the replica while their keys are deleted.
+            let lag = Duration::from_millis(if plan.waits_for_replica { 300 } else { 0 });
+            let _lag = wire::impair(Scope::BetweenServers, Effect::Delay(lag));
+            sleep(lag).await;
             let mut keys = locks::stored(master).await;
             // A MultiLock can lose only some of its locks.
             keys.retain(|_| !one_in(4));
