@@ -18,6 +18,7 @@ mod lease;
 mod multi;
 mod mutex;
 mod permit_semaphore;
+mod recovery;
 mod red_lock;
 mod rw_lock;
 mod scan;

@@ -1,5 +1,6 @@
 //! Client construction: validates the settings, opens the store and starts the engine.
 
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -11,12 +12,14 @@ use crate::store::closable::Closable;
 use crate::store::credentials::Login;
 use crate::store::local::LocalStore;
 use crate::store::memory::{Memory, MemoryStore};
+use crate::store::recovery::{RecoveryDir, RecoveryFile};
 use crate::store::redis::{RedisStore, Settings, TlsConfig};
 use crate::store::url::{StoreUrl, Target};
 use crate::store::{EventHandler, SharedClientInfo, Store, renewal_runtime};
 use crate::telemetry;
 
 const MAX_LABEL_BYTES: usize = 100;
+const DEFAULT_RECOVERY_DELAY: Duration = Duration::from_millis(500);
 
 impl Client {
     /// Connects to the store at `url` with the default settings.
@@ -102,6 +105,8 @@ pub struct ClientBuilder {
     lazy: bool,
     renewal_thread: bool,
     key_tracking: bool,
+    pub(super) recovery_dir: Option<PathBuf>,
+    pub(super) recovery_delay: Option<Duration>,
 }
 
 impl Default for ClientBuilder {
@@ -123,6 +128,8 @@ impl Default for ClientBuilder {
             lazy: false,
             renewal_thread: true,
             key_tracking: true,
+            recovery_dir: None,
+            recovery_delay: None,
         }
     }
 }
@@ -444,6 +451,7 @@ impl ClientBuilder {
     /// - the URL's credentials contradict the builder's;
     /// - the prefix has an empty or unbalanced hash tag;
     /// - [`replicas`](Self::replicas) is set and the store does not support `WAIT`;
+    /// - the [recovery directory](Self::recovery_dir) is unusable;
     /// - a certificate cannot be read or parsed;
     /// - the TLS settings contradict each other or the URL, or the URL does not enable TLS.
     pub async fn connect(self, url: &str) -> Result<Client> {
@@ -486,6 +494,7 @@ impl ClientBuilder {
                 "ignoring the sentinel credentials: the URL has no sentinels",
             );
         }
+        let recovery = self.open_recovery_dir(&url, config.id)?;
         let store = match &url.target {
             Target::Memory(name) => {
                 self.check_memory_settings()?;
@@ -514,8 +523,40 @@ impl ClientBuilder {
             }
         };
         let url = Some(url);
-        let engine = Engine::start(store, subscriptions, EngineConfig { url, ..config });
+        let config = EngineConfig {
+            url,
+            recovery,
+            ..config
+        };
+        let engine = Engine::start(store, subscriptions, config);
+        // A restarted process may try its predecessor's lock only once, and then exit.
+        if let Some(recovery) = &engine.recovery
+            && !self.lazy
+        {
+            recovery.pass_within(self.connect_timeout).await;
+        }
         Ok(Client { engine })
+    }
+
+    pub(super) fn open_recovery_dir(
+        &self,
+        url: &StoreUrl,
+        client: ClientId,
+    ) -> Result<Option<(RecoveryDir, Option<RecoveryFile>)>> {
+        match (&self.recovery_dir, self.recovery_delay) {
+            (None, None) => {}
+            (None, Some(_)) => {
+                telemetry::config_warning("ignoring `recovery_delay`: `recovery_dir` is not set");
+            }
+            (Some(_), _) if url.is_local() || url.is_memory() => telemetry::config_warning(
+                "ignoring `recovery_dir`: this store frees the locks of a dead process at once",
+            ),
+            (Some(dir), delay) => {
+                let delay = delay.unwrap_or(DEFAULT_RECOVERY_DELAY);
+                return RecoveryDir::open(dir, url, client, delay).map(Some);
+            }
+        }
+        Ok(None)
     }
 
     /// Rejects the settings that promise something a `memory:` URL cannot provide, and warns about
@@ -572,6 +613,7 @@ impl ClientBuilder {
             renewal_thread: self.renewal_thread,
             key_tracking: self.key_tracking,
             url: None,
+            recovery: None,
         }
     }
 
@@ -626,6 +668,11 @@ impl ClientBuilder {
                     "`{setting}` must be greater than zero and at most 1 hour, got {timeout:?}"
                 )));
             }
+        }
+        if let Some(delay) = self.recovery_delay.filter(|&delay| delay > hour) {
+            return Err(Error::config(format!(
+                "`recovery_delay` must be at most 1 hour, got {delay:?}"
+            )));
         }
         Ttl::renewed(self.ttl)?;
         if self.label.len() > MAX_LABEL_BYTES {

@@ -37,6 +37,8 @@ impl ClientBuilder {
             client_info: Arc::new(SharedClientInfo::none()),
             ..self.engine_config()
         };
+        // This only validates the directory. A diagnosis releases no lock of another process.
+        self.open_recovery_dir(&url, config.id)?;
         let mut settings = self.redis_settings(&url, &config.client_info)?;
         settings.lazy = false;
         let mut reports = RedisStore::examine_url(&url, &settings, &self.prefix).await?;

@@ -6,6 +6,7 @@ mod builder;
 mod admin;
 mod credentials;
 mod examine;
+mod recovery;
 #[cfg(feature = "tls-no-provider")]
 mod tls;
 

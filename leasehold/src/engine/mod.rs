@@ -7,7 +7,8 @@
 //! Each module uses only those to its right:
 //!
 //! ```text
-//! admin → election, job, multi, redlock, value → acquire → release → state → hold → wait → base
+//! admin → election, job, multi, redlock, value → acquire → release → state
+//!       → hold, recovery → wait → base
 //! ```
 
 mod acquire;
@@ -19,6 +20,7 @@ mod hold;
 pub(crate) mod introspect;
 pub(crate) mod job;
 pub(crate) mod multi;
+mod recovery;
 pub(crate) mod redlock;
 mod release;
 mod state;

@@ -16,12 +16,14 @@ use super::hold::disconnect::disconnect_after_close;
 use super::hold::reentrancy::OwnerTable;
 use super::hold::succession::EndedTerms;
 use super::hold::watchdog::Watchdog;
+use super::recovery::Recovery;
 use super::wait::heartbeat::Heartbeats;
 use super::wait::queue::WaitQueues;
 use super::wait::subscriptions::{Poller, Subscription, Subscriptions};
 use crate::error::{Error, Result};
 use crate::model::{ClientId, HoldId, Name, Owner};
 use crate::op::Operation;
+use crate::store::recovery::{RecoveryDir, RecoveryFile};
 use crate::store::url::StoreUrl;
 use crate::store::{Purpose, SharedClientInfo, Store};
 
@@ -29,7 +31,6 @@ use crate::store::{Purpose, SharedClientInfo, Store};
 const DETACHED_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The settings and identity of a client.
-#[derive(Debug)]
 pub(crate) struct EngineConfig {
     pub(crate) id: ClientId,
     pub(crate) client_info: Arc<SharedClientInfo>,
@@ -42,6 +43,7 @@ pub(crate) struct EngineConfig {
     pub(crate) renewal_thread: bool,
     pub(crate) key_tracking: bool,
     pub(crate) url: Option<StoreUrl>,
+    pub(crate) recovery: Option<(RecoveryDir, Option<RecoveryFile>)>,
 }
 
 /// One client's engine. Handles and guards share it, and dropping the last one stops its tasks.
@@ -55,6 +57,7 @@ pub(crate) struct Engine {
     pub(super) ended_terms: Arc<EndedTerms>,
     pub(super) record: Arc<RecordRefresher>,
     pub(super) store_identity: StoreIdentity,
+    pub(crate) recovery: Option<Recovery>,
     id: ClientId,
     prefix: Result<String>,
     default_ttl: Duration,
@@ -110,6 +113,7 @@ impl Engine {
         Arc::new(Self {
             watchdog,
             heartbeats: Heartbeats::start(&shared, &subscriptions),
+            recovery: config.recovery.map(|files| Recovery::start(&shared, files)),
             shared,
             wait_queues: WaitQueues::default(),
             subscriptions,

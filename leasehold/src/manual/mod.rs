@@ -50,6 +50,10 @@ pub mod cookbook {
 }
 
 #[doc = include_str!("rustdoc_links.txt")]
+#[doc = include_str!("crash_recovery.md")]
+pub mod crash_recovery {}
+
+#[doc = include_str!("rustdoc_links.txt")]
 #[doc = include_str!("fencing.md")]
 pub mod fencing {}
 

@@ -15,6 +15,8 @@ mod glob;
 #[cfg_attr(windows, path = "no_local.rs")]
 pub(crate) mod local;
 pub(crate) mod memory;
+#[cfg_attr(windows, path = "no_recovery.rs")]
+pub(crate) mod recovery;
 pub(crate) mod redis;
 mod request;
 mod scan;

@@ -214,6 +214,19 @@ impl Telemetry {
         });
     }
 
+    /// Reports that this client has released a lock of a dead process.
+    pub(crate) fn recovered(&self, name: &Name, id: &HoldId) {
+        self.metrics.recovered();
+        event!(
+            warn,
+            recovered,
+            lock = name.as_str(),
+            hold = id.as_str(),
+            store = self.store,
+            "released the lock of a dead process"
+        );
+    }
+
     pub(crate) fn release_span(&self, name: &Name, id: &HoldId) -> Span {
         debug_span!(
             target: TARGET,

@@ -13,6 +13,7 @@ const WAITERS: &str = "leasehold_waiters";
 const HOLDS: &str = "leasehold_holds";
 const MARGIN: &str = "leasehold_renewal_margin_seconds";
 const LOSSES: &str = "leasehold_losses_total";
+const RECOVERED: &str = "leasehold_recovered_total";
 const WAKES: &str = "leasehold_wakes_total";
 const VOTES: &str = "leasehold_votes_total";
 const RECONNECTS: &str = "leasehold_reconnects_total";
@@ -30,6 +31,7 @@ pub(super) struct Metrics {
     hold_time: Histogram,
     margin: Histogram,
     losses: [Counter; LossLabel::ALL.len()],
+    recovered: Counter,
     wakes: [Counter; WakeCause::ALL.len()],
 }
 
@@ -45,6 +47,7 @@ impl Metrics {
             margin: histogram!(MARGIN, "store" => store),
             losses: LossLabel::ALL
                 .map(|reason| counter!(LOSSES, "store" => store, "reason" => reason.as_str())),
+            recovered: counter!(RECOVERED, "store" => store),
             wakes: WakeCause::ALL
                 .map(|cause| counter!(WAKES, "store" => store, "cause" => cause.as_str())),
         }
@@ -72,6 +75,10 @@ impl Metrics {
 
     pub(super) fn lost(&self, reason: LossLabel) {
         self.losses[reason as usize].increment(1);
+    }
+
+    pub(super) fn recovered(&self) {
+        self.recovered.increment(1);
     }
 
     pub(super) fn woken(&self, cause: WakeCause) {
@@ -166,6 +173,7 @@ fn describe() {
         "Time remaining on a lease when its renewal was confirmed"
     );
     metrics::describe_counter!(LOSSES, Unit::Count, "Locks lost, by reason");
+    metrics::describe_counter!(RECOVERED, Unit::Count, "Locks of dead processes released");
     metrics::describe_counter!(WAKES, Unit::Count, "Waiter wakeups, by cause");
     metrics::describe_counter!(
         VOTES,

@@ -25,6 +25,8 @@ impl Metrics {
 
     pub(super) fn lost(&self, _: LossLabel) {}
 
+    pub(super) fn recovered(&self) {}
+
     pub(super) fn woken(&self, _: WakeCause) {}
 }
 

@@ -160,11 +160,23 @@ async fn trigger_all_telemetry(capture: &Capture) {
     drop(held);
     waiting.await.unwrap().unwrap().release().await.unwrap();
 
+    recover_a_lock().await;
+
     // Close a client that holds a lock.
     let closed = one.mutex("closed").ttl(TTL).lock().await.unwrap();
     one.close_and_release().await;
     closed.lost().await;
     two.close().await;
+}
+
+/// Unlocking the recovery file stands in for the death of the process.
+async fn recover_a_lock() {
+    let (server, dir) = (Server::start().await, tempfile::tempdir().unwrap());
+    let builder = Client::builder().recovery_dir(dir.path());
+    let client = builder.connect(&server.url()).await.unwrap();
+    let _guard = client.mutex("recovered").lock().await.unwrap();
+    client.recovery_file().unwrap().unwrap().unlock().unwrap();
+    assert_eq!(client.recover().await.unwrap(), 1);
 }
 
 #[tokio::test]
@@ -200,7 +212,7 @@ async fn spans_events_and_metrics_match_the_manual() {
                 "{gauge} does not return to zero"
             );
         }
-        for counter in ["losses", "wakes", "votes", "reconnects"] {
+        for counter in ["losses", "recovered", "wakes", "votes", "reconnects"] {
             let name = format!("leasehold_{counter}_total");
             assert!(capture.metrics.value(&name) > 0.0, "{name}");
         }

@@ -76,6 +76,9 @@ impl<'a> Attempt<'a> {
             if request.kind.has_lease() && request.settings.min_hold.is_none() {
                 spec.file = engine.shared.store.register_hold(&spec.id, request.term);
             }
+            if let Some(recovery) = &engine.recovery {
+                spec.entry = recovery.list(&spec);
+            }
             spec
         };
         Self {

@@ -6,6 +6,7 @@ use std::sync::{Arc, OnceLock};
 use super::kind::Kind;
 use super::value_state::ValueState;
 use crate::model::{HoldId, LeaseTerm, Name, Timestamp, Ttl};
+use crate::store::recovery::Entry;
 use crate::store::{HoldFile, InFlight, RequestOptions};
 
 /// The optional settings that pass unchanged from an acquisition to its holds.
@@ -38,6 +39,8 @@ pub(crate) struct HoldSpec {
     pub(crate) in_flight: Arc<InFlight>,
     /// On the local store, the file that ties the hold to this process.
     pub(crate) file: Option<Arc<HoldFile>>,
+    /// On Redis, the entry in the client's recovery file that does the same.
+    pub(crate) entry: Option<Arc<Entry>>,
 }
 
 impl HoldSpec {
@@ -53,6 +56,7 @@ impl HoldSpec {
             value: None,
             in_flight: Arc::default(),
             file: None,
+            entry: None,
         }
     }
 
@@ -76,10 +80,14 @@ impl HoldSpec {
         RequestOptions::tracked(&self.in_flight, deadline)
     }
 
-    /// Removes the hold file. If the store still has the hold, it then lasts until its TTL expires.
+    /// Removes the hold file or the entry. If the store still has the hold, it then lasts until its
+    /// TTL expires, even if this process dies.
     pub(crate) fn unregister(&self) {
         if let Some(file) = &self.file {
             file.remove();
+        }
+        if let Some(entry) = &self.entry {
+            entry.erase();
         }
     }
 }

@@ -108,6 +108,14 @@ impl Withdraw {
             name,
         }
     }
+
+    /// Leaves the lock as it is, even if the writer holds it.
+    pub(crate) fn only_intent(name: Name, hold: &HoldId) -> Self {
+        Self {
+            field: HoldId::found(""),
+            ..Self::new(name, hold)
+        }
+    }
 }
 
 impl Operation for Withdraw {

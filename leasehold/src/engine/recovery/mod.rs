@@ -1,0 +1,7 @@
+//! Crash recovery: lists this client's holds, and releases those of processes that have died.
+
+mod listing;
+mod passes;
+mod release;
+
+pub(crate) use passes::Recovery;

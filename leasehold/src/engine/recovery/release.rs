@@ -1,0 +1,34 @@
+//! Releases one hold of a dead process.
+
+use crate::engine::base::dispatch;
+use crate::engine::base::replaced::is_replaced;
+use crate::engine::base::shared::Shared;
+use crate::engine::base::spec::HoldSpec;
+use crate::error::Result;
+use crate::op::reply::Released;
+use crate::op::rw::intent::Withdraw;
+use crate::store::Store;
+
+/// Removes the hold, or its place as a waiter. Returns `true` if it held the lock.
+///
+/// The requests name the hold ID, so they cannot affect a later holder, and several clients may
+/// send them.
+pub(super) async fn release(shared: &Shared, listed: &HoldSpec) -> Result<bool> {
+    // The rollback of a waiting writer would also remove a read hold that it has handed over.
+    let mut spec = listed.clone();
+    let has_intent = std::mem::take(&mut spec.records_intent);
+    let requests = async {
+        let release = |store: &Store, options| dispatch::release(store, &spec, options);
+        let was_held = shared.execute(release).await? != Released::Gone;
+        if has_intent && !was_held {
+            let withdraw = Withdraw::only_intent(spec.name.clone(), &spec.id);
+            let withdraw = |store: &Store, options| store.submit(withdraw.clone(), options);
+            shared.execute(withdraw).await?;
+        }
+        Ok(was_held)
+    };
+    match requests.await {
+        Err(error) if is_replaced(shared, &spec, &error).await => Ok(false),
+        result => result,
+    }
+}
