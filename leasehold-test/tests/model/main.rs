@@ -1,5 +1,5 @@
-//! Model tests: stores against their specification, programs under odd names, the RedLock
-//! protocol, and the properties of parsers.
+//! Model tests: stores against their specification, programs under odd names, the RedLock and
+//! recovery protocols, and the properties of parsers.
 #![allow(
     clippy::unwrap_used,
     clippy::expect_used,
@@ -12,6 +12,7 @@ mod inputs;
 mod parsers;
 mod programs;
 mod quorum_model;
+mod recovery_model;
 mod shrink;
 mod stores;
 mod urls;
