@@ -111,6 +111,16 @@ impl HolderProcess {
         written.expect("failed to write to the holder");
     }
 
+    /// Makes `src/bin/crashing` execute a command, and waits for it.
+    ///
+    /// # Panics
+    ///
+    /// If the command fails.
+    pub async fn take(&mut self, command: &str, name: &str) {
+        self.send(&format!("{command} {name}")).await;
+        assert_eq!(self.held().await, name);
+    }
+
     /// Requests a release without waiting for it.
     ///
     /// # Panics

@@ -12,4 +12,5 @@ mod clocks;
 mod failover;
 mod faults;
 mod jobs;
+mod recovery;
 mod redlock;

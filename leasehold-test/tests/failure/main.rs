@@ -27,6 +27,7 @@ mod migration;
 mod multi_lock;
 mod one_view;
 mod proxy;
+mod recovery;
 mod rediscovery;
 mod refused_batches;
 mod replicas;

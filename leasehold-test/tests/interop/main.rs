@@ -13,6 +13,7 @@ mod old_redisson;
 mod plain;
 mod quorum;
 mod read_write;
+mod recovery;
 mod semaphores;
 mod sentinel_cluster;
 mod soak;

@@ -7,7 +7,7 @@ use leasehold_test::{Driver, LONG, Library, Object, Peer, Server};
 
 use crate::fixture::PEER_BINARY;
 
-const OLD_DRIVER: &str = concat!(
+pub(crate) const OLD_DRIVER: &str = concat!(
     env!("CARGO_MANIFEST_DIR"),
     "/../target/interop/old-leasehold/driver"
 );
