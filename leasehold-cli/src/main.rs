@@ -26,6 +26,9 @@ use crate::cli::{Cli, Command};
 use crate::exit::Exit;
 
 fn main() -> ExitCode {
+    if std::env::args_os().eq([supervise::RELEASER]) {
+        return command::release_orphaned_locks().finish();
+    }
     signals::emulate_defaults_if_init();
     Cli::try_parse()
         .map_or_else(report_parse_error, run)

@@ -6,6 +6,7 @@ use std::time::Duration;
 use clap::Args;
 
 use super::locks::Label;
+use super::recovery::RecoveryArgs;
 use super::values::duration;
 
 pub(crate) const ELECT_USAGE: &str = "leasehold elect [OPTIONS] <NAME> -- <CMD>...";
@@ -37,6 +38,9 @@ pub(crate) struct Elect {
     /// Must be less than half of --ttl. Defaults to a third of it, up to 5s.
     #[arg(long, value_name = "TIME", value_parser = duration)]
     pub(crate) grace: Option<Duration>,
+
+    #[command(flatten)]
+    pub(crate) recovery: RecoveryArgs,
 
     #[command(flatten)]
     pub(crate) label: Label,

@@ -137,6 +137,13 @@ pub(super) const COUNTER: &str = "Examples:
   # Subtract from a floating-point counter
   leasehold counter counter:credit add -0.5 --float";
 
+pub(super) const RECOVER: &str = "Examples:
+  # Recover the locks of a service for as long as this command runs
+  leasehold recover --recovery-dir /run/orders
+
+  # Recover them once, after the service has stopped
+  leasehold recover --recovery-dir /run/orders --once";
+
 pub(super) const COMPLETIONS: &str = "Examples:
   # Load completions into the current bash
   source <(leasehold completions bash)

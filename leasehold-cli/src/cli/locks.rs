@@ -6,6 +6,7 @@ use std::time::Duration;
 use clap::{Args, ValueEnum};
 
 use super::job::JobArgs;
+use super::recovery::RecoveryArgs;
 use super::values::duration;
 
 pub(crate) const RUN_USAGE: &str = "leasehold run [OPTIONS] <NAME>... -- <CMD>...";
@@ -47,8 +48,9 @@ pub(crate) struct Run {
     /// Use a fixed lease instead of renewing
     ///
     /// CMD is terminated before the lease expires. `run` does not notice an extension made by
-    /// `renew`.
+    /// `renew`. If leasehold is killed, a lock on a server lasts until the lease expires.
     #[arg(long, value_name = "TIME", value_parser = duration, hide_short_help = true)]
+    #[arg(conflicts_with = "recovery_delay")]
     pub(crate) lease: Option<Duration>,
 
     /// TTL of the lock [default: 30s]
@@ -61,8 +63,9 @@ pub(crate) struct Run {
     ///
     /// `run` waits for TIME even if CMD exits sooner, so that a cron job runs only once on hosts
     /// whose clocks differ. That needs -n: otherwise the other hosts wait, and then run the job
-    /// too. A termination signal releases the lock early.
+    /// too. A termination signal releases the lock early. Implies --no-recovery.
     #[arg(long, value_name = "TIME", value_parser = duration, hide_short_help = true)]
+    #[arg(conflicts_with = "recovery_delay")]
     pub(crate) min_hold: Option<Duration>,
 
     /// Terminate CMD once it has run for TIME
@@ -78,6 +81,9 @@ pub(crate) struct Run {
     /// Must be less than half of --ttl or --lease. Defaults to a third of it, up to 5s.
     #[arg(long, value_name = "TIME", value_parser = duration, hide_short_help = true)]
     pub(crate) grace: Option<Duration>,
+
+    #[command(flatten)]
+    pub(crate) recovery: RecoveryArgs,
 
     #[command(flatten)]
     pub(crate) label: Label,

@@ -11,6 +11,7 @@ mod job;
 mod locks;
 mod names;
 mod parse;
+mod recovery;
 mod redact;
 mod sources;
 mod top;
@@ -27,6 +28,7 @@ pub(crate) use counts::{Counter, CounterAction, Latch, LatchAction, Semaphore, S
 pub(crate) use election::{ELECT_USAGE, Elect, Leader};
 pub(crate) use job::{Job, JobAction, JobArgs, Period};
 pub(crate) use locks::{Acquire, FlockArgs, Format, Kind, LockArgs, RUN_USAGE, Run, WaitArgs};
+pub(crate) use recovery::{Recover, RecoveryArgs};
 pub(crate) use redact::{may_contain_password, redacted};
 pub(crate) use sources::Sources;
 pub(crate) use top::Top;
@@ -43,7 +45,7 @@ Commands:
   run                        Run a command while holding a lock
   acquire, renew, release    Hold a lock across several commands
   status, ls, top            Show one lock, all locks, or a live view
-  wait, unlock               Wait until a lock is free, or force-unlock it
+  wait, unlock, recover      Wait for a lock; free it by force or after a crash
   job, value                 Manage the runs of `--once-per`, or a lock's value
   elect, leader              Run a command on one elected host; show the leader
   semaphore, latch, counter  Manage a semaphore, countdown latch or counter
@@ -80,8 +82,8 @@ pub(crate) struct Global {
     /// Cluster: redis-cluster://host,host. For TLS, replace redis with rediss.
     ///
     /// Repeat --url for independent servers: `run` then acquires the lock on a majority of them
-    /// (RedLock), and `status`, `wait`, `unlock` and `doctor` use all of them. Put every --url on
-    /// the same side of the subcommand.
+    /// (RedLock), and `status`, `wait`, `unlock`, `recover` and `doctor` use all of them. Put every
+    /// --url on the same side of the subcommand.
     ///
     /// The default is the local store, local:[/directory], which is not shared with other hosts or
     /// users. It keeps its files in LEASEHOLD_DIR or a per-user directory. It is never used as a
@@ -243,6 +245,23 @@ pub(crate) struct Global {
     )]
     pub(crate) replicas: Option<u32>,
 
+    /// Directory in which processes list their locks for crash recovery
+    ///
+    /// `run` and `elect` list their locks there, so that these are released even if all of their
+    /// processes are killed. While it is connected, every subcommand but `doctor` releases the
+    /// locks of dead processes that used the same directory, hosts and database.
+    ///
+    /// DIR is created if its parent exists. It must belong to this user, must not be writable by
+    /// others, and must be on a local file system.
+    #[arg(
+        long,
+        global = true,
+        value_name = "DIR",
+        env = "LEASEHOLD_RECOVERY_DIR",
+        hide_short_help = true
+    )]
+    pub(crate) recovery_dir: Option<PathBuf>,
+
     /// Print the library's events on stderr, down to LEVEL
     ///
     /// `warn` shows failed renewals and lost connections, `debug` also each acquisition and
@@ -357,6 +376,22 @@ pub(crate) enum Command {
     #[command(after_long_help = examples::UNLOCK)]
     Unlock(Unlock),
 
+    /// Release the locks of processes that have died on this host
+    ///
+    /// Checks --recovery-dir five times per second, and releases the locks that dead processes have
+    /// listed there, each after the delay that its holder chose. A holder that is stopped or
+    /// disconnected keeps its locks. The URL must name the same hosts and database as the holder's.
+    /// For a RedLock, repeat --url for each server.
+    ///
+    /// Logs each recovered lock on stderr, because --log defaults to warn. After a termination
+    /// signal, it makes a last pass, prints the number of recovered locks, and exits with 0. A
+    /// second signal ends that pass.
+    ///
+    /// It exits with 69 if it cannot connect at startup, or cannot release a lock in its last pass.
+    /// It outlasts any other outage.
+    #[command(after_long_help = examples::RECOVER)]
+    Recover(Recover),
+
     /// Run a command while this process is the elected leader
     ///
     /// Waits until it is elected, and then supervises CMD as `run` does. CMD receives the same
@@ -384,7 +419,7 @@ pub(crate) enum Command {
     /// Show the leader of an election
     ///
     /// Prints the leader's value and term. Exits with 1 if there is none, and with 69 if it cannot
-    /// connect at startup. A leader that has crashed is shown until its lease expires.
+    /// connect at startup. A leader that has crashed is shown until its lock is free.
     #[command(after_long_help = examples::LEADER)]
     Leader(Leader),
 

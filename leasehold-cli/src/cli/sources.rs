@@ -9,6 +9,7 @@ use std::path::PathBuf;
 use clap::parser::ValueSource;
 use clap::{ArgMatches, Command};
 use leasehold::Error;
+use serde::{Deserialize, Serialize};
 
 use super::redact::redacted;
 use crate::output::split_quoted;
@@ -21,6 +22,7 @@ const SETTINGS: &[(&str, &str)] = &[
     ("`map_addresses`", "map-address"),
     ("`offset`", "offset"),
     ("`prefix`", "prefix"),
+    ("`recovery_dir`", "recovery-dir"),
     ("`replicas`", "replicas"),
     ("`tls_insecure`", "insecure"),
     ("`tls_server_name`", "tls-server-name"),
@@ -48,6 +50,7 @@ const ADVICE: &[(&str, &str)] = &[
 /// The first match applies. If none of its options is set, the value came from the URL.
 const SUBJECTS: &[(&str, &[&str])] = &[
     ("lock directory", &["dir"]),
+    ("recovery directory", &["recovery-dir"]),
     ("the CA certificate", &["cacert"]),
     ("the client certificate and private key", &["cert", "key"]),
     ("the client certificate", &["cert"]),
@@ -64,7 +67,7 @@ const SUBJECTS: &[(&str, &[&str])] = &[
 ];
 
 /// The source of each global option that is set, by its long name.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, Deserialize, Serialize)]
 pub(crate) struct Sources {
     by_option: BTreeMap<String, String>,
     /// An enclosing `run` seems to have supplied the URL, so it cannot have a password.

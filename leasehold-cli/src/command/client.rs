@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use leasehold::{Client, ClientBuilder, Error, Memory, Status, StoreUrl, Wire};
+use leasehold::{Client, ClientBuilder, Error, Memory, Status, Wire};
 
 use super::notice;
 use super::rotation::follow_url_file;
@@ -22,11 +22,13 @@ pub(super) fn builder(store: &StoreConfig, label: &str) -> Result<ClientBuilder,
     if let Some(replicas) = store.replicas {
         builder = builder.replicas(replicas);
     }
+    if let (Some(dir), Some(delay)) = (&store.recovery_dir, store.recovery_delay) {
+        builder = builder.recovery_dir(dir).recovery_delay(delay);
+    }
     // The local store has no connection to supervise, and only `--log` can block the runtime's
     // tasks. Starting the thread would be a large part of a short run.
-    let is_local = store.parsed.iter().all(StoreUrl::is_local);
     let logs = tracing::event_enabled!(target: "leasehold", tracing::Level::ERROR);
-    Ok(builder.renewal_thread(!is_local || logs))
+    Ok(builder.renewal_thread(!store.is_local() || logs))
 }
 
 /// Connects to the configured store. Without a URL, opens the local store and prints a notice.
@@ -48,8 +50,8 @@ pub(super) async fn connect(store: &StoreConfig, label: &str) -> Result<Client, 
 /// Returns the error of a subcommand that supports only one URL.
 pub(super) fn too_many_urls(store: &StoreConfig) -> Error {
     Error::Config(format!(
-        "{} supplies {} URLs, but only the subcommands run, status, wait, unlock and doctor \
-         support more than one",
+        "{} supplies {} URLs, but only the subcommands run, status, wait, unlock, recover and \
+         doctor support more than one",
         store.sources.of("url"),
         store.urls.len()
     ))

@@ -11,11 +11,12 @@ use std::time::Duration;
 
 use leasehold::{ActiveRun, Client, Error, Lease, LeaseState, RunOutcome};
 use tokio::sync::oneshot;
-use tokio::time::{Instant, MissedTickBehavior, interval_at, sleep, timeout};
+use tokio::time::{Instant, MissedTickBehavior, Sleep, interval_at, sleep, timeout};
 
 use self::stop::StopRequests;
 use super::locks::AnyGuard;
 use super::once_per;
+use super::release_order::PreparedOrder;
 use super::session::Cleanup;
 use crate::config::{Mode, Run, StoreConfig};
 use crate::error::CommandError;
@@ -54,6 +55,7 @@ pub(super) async fn execute(
         task,
         store,
         guard: &guard,
+        order: PreparedOrder::new(task, store, clients, &guard)?,
         signals,
         lost: false,
         has_reported_loss: false,
@@ -80,16 +82,7 @@ pub(super) async fn execute(
     if !outcome.lost && !outcome.stop_requested && !task.min_hold.is_zero() {
         // `--min-hold` may keep this process alive for hours, so do not let orphans become zombies.
         drop(std::mem::take(&mut helpers));
-        let reap = async {
-            reap_orphans().await;
-            pending::<()>().await;
-        };
-        tokio::select! {
-            () = min_hold => {}
-            () = reap => {}
-            () = lease.lost() => {}
-            _ = signals.interrupted() => cleanup.signalled = true,
-        }
+        cleanup.signalled = wait_for_min_hold(min_hold, &lease, signals).await;
     }
     // Release a lost lock too, so that waiters need not wait for it to expire, but allow little
     // time for that.
@@ -119,6 +112,20 @@ pub(super) async fn execute(
     }
     let may_restart = outcome.lost && !cleanup.signalled && outcome.terminated;
     Ok(Finished { exit, may_restart })
+}
+
+/// Returns `true` if a signal has ended the wait.
+async fn wait_for_min_hold(min_hold: Sleep, lease: &Lease, signals: &mut Signals) -> bool {
+    let reap = async {
+        reap_orphans().await;
+        pending::<()>().await;
+    };
+    tokio::select! {
+        () = min_hold => false,
+        () = reap => false,
+        () = lease.lost() => false,
+        _ = signals.interrupted() => true,
+    }
 }
 
 /// Runs `release`, and reaps `helpers`. Reaping blocks, so a quick release goes first.
@@ -173,6 +180,7 @@ struct Execution<'a> {
     task: &'a Run,
     store: &'a StoreConfig,
     guard: &'a AnyGuard,
+    order: Option<PreparedOrder<'a>>,
     signals: &'a mut Signals,
     /// Whether the command is being terminated because the lock is lost or about to expire.
     lost: bool,
@@ -216,6 +224,7 @@ impl Execution<'_> {
             max_hold: self.task.max_hold,
             hold_files: self.guard.hold_files()?,
             inherit_hold_files: self.task.inherit,
+            recovery: self.order.as_ref().map(|order| order as _),
             environment: self.environment(),
         });
         let helpers = match started {
@@ -254,6 +263,9 @@ impl Execution<'_> {
                 _ = lease_poll.tick() => {
                     self.detect_pause(&supervisor);
                     supervisor.sync(lease);
+                    if let Some(order) = &self.order {
+                        order.refresh(self.guard);
+                    }
                 }
                 signal = self.signals.receive() => if is_forwarded(signal.number) {
                     self.stop_requests.record(signal, self.lost);

@@ -14,7 +14,7 @@ use crate::config::{Kind, LeaseMode, LockRef, LockSpec, WaitLimit};
 /// How long to retry while the store is unavailable. Matches the library's default outage timeout.
 pub(super) const OUTAGE_TIMEOUT: Duration = Duration::from_secs(30);
 /// The delay between retries while the store is unavailable.
-const RETRY_DELAY: Duration = Duration::from_millis(100);
+pub(super) const RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// A configured lock handle.
 #[derive(Debug)]
@@ -296,24 +296,40 @@ pub(super) async fn adopt(
     } else {
         client.status(name).await?.map(|status| status.kind)
     };
+    // Adopt any mutex as fair: a fair waiter may join the queue before the release, and only a fair
+    // release notifies it.
+    let kind = kind.filter(|&kind| kind != LockKind::Mutex);
+    adopt_as(client, name, kind.unwrap_or(LockKind::Fair), hold, lease).await
+}
+
+/// Adopts a hold of a known kind, which needs no access to the keys of other kinds.
+pub(super) async fn adopt_as(
+    client: &Client,
+    name: &str,
+    kind: LockKind,
+    hold: HoldId,
+    lease: Duration,
+) -> Result<AnyGuard, Error> {
     match kind {
-        Some(LockKind::Plain) => {
+        LockKind::Plain => {
             let mutex = client.mutex(name).wire(Wire::Plain).fixed_lease(lease);
             mutex.adopt(hold).await.map(AnyGuard::Mutex)
         }
-        Some(LockKind::ReadWrite) => {
+        LockKind::ReadWrite => {
             let lock = client.rw_lock(name).fixed_lease(lease);
             match lock.adopt_write(hold.clone()).await {
                 Err(Error::Lost(_)) => lock.adopt_read(hold).await.map(AnyGuard::Read),
                 result => result.map(AnyGuard::Write),
             }
         }
-        Some(LockKind::Permits | LockKind::Number) => {
+        LockKind::Permits | LockKind::Number => {
             let semaphore = client.permit_semaphore(name).fixed_lease(lease);
             semaphore.adopt(hold).await.map(AnyGuard::Permit)
         }
-        // Adopt any mutex as fair: a fair waiter may join the queue before the release, and only a
-        // fair release notifies it.
+        LockKind::Mutex => {
+            let mutex = client.mutex(name).fixed_lease(lease);
+            mutex.adopt(hold).await.map(AnyGuard::Mutex)
+        }
         _ => {
             let mutex = client.fair_mutex(name).fixed_lease(lease);
             mutex.adopt(hold).await.map(AnyGuard::Mutex)

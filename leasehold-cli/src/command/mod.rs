@@ -16,9 +16,12 @@ mod locks;
 mod ls;
 mod notice;
 mod once_per;
+mod orphaned_locks;
 mod progress;
+mod recover;
 mod red_lock;
 mod release;
+mod release_order;
 mod renew;
 mod rotation;
 mod run;
@@ -40,6 +43,7 @@ use crate::exit::Exit;
 use crate::signals::Signals;
 
 use client::{dry_run_client, lock_status};
+pub(crate) use orphaned_locks::release_orphaned_locks;
 use session::connect_within;
 
 /// Starts a runtime and runs the subcommand on it.
@@ -66,6 +70,7 @@ async fn dispatch(config: Config) -> Result<Exit, CommandError> {
         Task::Leader(args) => return leader::leader(&config.store, args).await,
         Task::Doctor { json } => return doctor::doctor(&config.store, json).await,
         Task::Top(args) => return top::top(&config.store, args).await,
+        Task::Recover(args) => return recover::recover(&config.store, args.once).await,
         Task::Request(request) => request,
     };
     match &request {

@@ -10,7 +10,7 @@ use crate::error::CommandError;
 use crate::exit::Exit;
 
 /// `adopt` requires a lease, but does not change the hold's expiry.
-const PLACEHOLDER_LEASE: Duration = Duration::from_secs(30);
+pub(super) const PLACEHOLDER_LEASE: Duration = Duration::from_secs(30);
 
 pub(super) async fn release(
     client: &Client,

@@ -29,7 +29,7 @@ pub(super) fn follow_url_file(
     // The client does not see the ignored parameters, because they are removed with the passwords.
     url.warnings().iter().for_each(|warning| warn(warning));
     let line = Arc::new(Line {
-        path,
+        path: path.into(),
         source: store.sources.of("url"),
         initial: store.parsed.clone(),
         index,

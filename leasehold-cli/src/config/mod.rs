@@ -8,6 +8,7 @@ use tracing::level_filters::LevelFilter;
 mod counts;
 mod job;
 mod lock;
+mod recovery;
 mod run;
 mod store;
 mod tls;
@@ -45,6 +46,7 @@ pub(crate) enum Task {
         json: bool,
     },
     Top(cli::Top),
+    Recover(cli::Recover),
     Request(Request),
 }
 
@@ -106,8 +108,14 @@ impl TryFrom<Cli> for Config {
     type Error = UsageError;
 
     fn try_from(cli: Cli) -> Result<Self, UsageError> {
-        let log = cli.global.log.and_then(LevelFilter::into_level);
-        let store = StoreConfig::new(cli.global, |name| std::env::var_os(name))?;
+        let is_recover = matches!(cli.command, cli::Command::Recover(_));
+        let log = cli
+            .global
+            .log
+            .or_else(|| is_recover.then_some(LevelFilter::WARN));
+        let log = log.and_then(LevelFilter::into_level);
+        let mut store = StoreConfig::new(cli.global, |name| std::env::var_os(name))?;
+        store.recovery_delay = recovery::delay(&cli.command, store.is_local())?;
         let quiet = cli.command.is_quiet();
         let task = match cli.command {
             cli::Command::Run(run) => Task::Run(run.try_into()?),
@@ -116,6 +124,7 @@ impl TryFrom<Cli> for Config {
             cli::Command::Acquire(acquire) => Task::Acquire(acquire.try_into()?),
             cli::Command::Doctor(cli::Doctor { json }) => Task::Doctor { json },
             cli::Command::Top(top) => Task::Top(top),
+            cli::Command::Recover(recover) => Task::Recover(recover),
             other => Task::Request(other.try_into()?),
         };
         if let Task::Run(run) = &task {
@@ -185,6 +194,7 @@ impl TryFrom<cli::Command> for Request {
             | cli::Command::Acquire(_)
             | cli::Command::Doctor(_)
             | cli::Command::Top(_)
+            | cli::Command::Recover(_)
             | cli::Command::Completions(_)
             | cli::Command::Man(_) => {
                 return Err("internal error: the subcommand is not a store query".into());

@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use leasehold::{Error, StoreUrl};
+use serde::{Deserialize, Serialize};
 
 use super::tls::TlsOptions;
 use super::url_file;
@@ -19,18 +20,22 @@ const URL_FILE_VARIABLE: &str = "LEASEHOLD_URL_FILE";
 const MAX_ADDRESS_MAPPINGS: usize = 4096;
 
 /// The store's URLs and connection options.
-#[derive(Debug)]
+///
+/// The serialized form has what another process needs to release a lock, including the secrets.
+#[derive(Debug, Deserialize, Serialize)]
 pub(crate) struct StoreConfig {
     /// Empty for the default local store. Several URLs are the independent servers of a RedLock.
     pub(crate) urls: Vec<String>,
     /// The same URLs, parsed.
+    #[serde(skip)]
     pub(crate) parsed: Vec<StoreUrl>,
     /// The absolute form of `LEASEHOLD_DIR`.
+    #[serde(skip)]
     directory: Option<PathBuf>,
     /// Whether `REDIS_URL` is set, which users may expect the command to read.
     has_redis_url: bool,
     /// The file that supplied the URLs, if it can be read again.
-    pub(crate) url_file: Option<PathBuf>,
+    pub(crate) url_file: Option<OsString>,
     pub(crate) prefix: String,
     pub(crate) tls: TlsOptions,
     /// Pairs of an announced address and the reachable one.
@@ -38,9 +43,14 @@ pub(crate) struct StoreConfig {
     /// Whether to use sharded pub/sub in a cluster.
     pub(crate) sharded: Option<bool>,
     /// How many replicas must acknowledge a lock.
+    #[serde(skip)]
     pub(crate) replicas: Option<u32>,
     /// The maximum TTL that any client of a RedLock uses.
     pub(crate) longest_lease: Option<Duration>,
+    #[serde(skip)]
+    pub(crate) recovery_dir: Option<PathBuf>,
+    /// `None` if the locks of this process must last for their TTL after its death.
+    pub(crate) recovery_delay: Option<Duration>,
     pub(crate) sources: Sources,
 }
 
@@ -102,16 +112,28 @@ impl StoreConfig {
                 parsed,
                 directory: directory.map(absolute),
                 has_redis_url: variable("REDIS_URL").is_some(),
-                url_file: file,
+                url_file: file.map(OsString::from),
                 prefix,
                 tls,
                 address_map: global.map_address,
                 sharded: global.sharded_pubsub,
                 replicas: global.replicas,
                 longest_lease: global.longest_lease,
+                recovery_dir: global.recovery_dir.map(absolute),
+                recovery_delay: None,
                 sources,
             }),
         }
+    }
+
+    /// Completes a deserialized configuration.
+    pub(crate) fn parse_urls(&mut self) -> Result<(), UsageError> {
+        self.parsed = parse(&self.urls)?;
+        Ok(())
+    }
+
+    pub(crate) fn is_local(&self) -> bool {
+        self.parsed.iter().all(StoreUrl::is_local)
     }
 
     /// Names the first store in a message. Omits the user name, which may be a misplaced password.
@@ -149,10 +171,7 @@ impl StoreConfig {
     pub(crate) fn environment(&self) -> Vec<(&'static str, Option<OsString>)> {
         let mut environment = vec![
             ("LEASEHOLD_PREFIX", Some(OsString::from(&self.prefix))),
-            (
-                URL_FILE_VARIABLE,
-                self.url_file.as_ref().map(OsString::from),
-            ),
+            (URL_FILE_VARIABLE, self.url_file.clone()),
         ];
         if !self.urls.is_empty() {
             let urls = exported(&self.parsed, self.tls.insecure);
@@ -183,6 +202,9 @@ impl StoreConfig {
         if let Some(replicas) = self.replicas {
             let value = replicas.to_string();
             environment.push(("LEASEHOLD_REPLICAS", Some(value.into())));
+        }
+        if let Some(dir) = &self.recovery_dir {
+            environment.push(("LEASEHOLD_RECOVERY_DIR", Some(dir.into())));
         }
         environment
     }
@@ -328,6 +350,7 @@ mod tests {
             sharded_pubsub: None,
             replicas: None,
             longest_lease: None,
+            recovery_dir: None,
             log: None,
             sources: Sources::default(),
         };

@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 
 use leasehold::{ClientBuilder, Error};
+use serde::{Deserialize, Serialize};
 
 use crate::cli::{Global, Sources, redacted};
 use crate::input;
@@ -13,7 +14,7 @@ use crate::input;
 /// The library's size limit for a PEM file.
 const MAX_FILE_MIB: u64 = 4;
 
-#[derive(Debug)]
+#[derive(Debug, Deserialize, Serialize)]
 pub(crate) struct TlsOptions {
     cacert: Option<PemFile>,
     /// The client certificate and its private key.
@@ -87,9 +88,11 @@ impl TlsOptions {
 }
 
 /// The file that an option names. `Debug` omits its contents.
+#[derive(Clone, Deserialize, Serialize)]
+#[serde(from = "SerializedFile", into = "SerializedFile")]
 struct PemFile {
     path: PathBuf,
-    option: &'static str,
+    option: String,
     /// Whether the option's value looks like a certificate, a key or a URL.
     is_contents: bool,
     /// A pipe can be read only once, but each URL and each retry needs a builder.
@@ -97,12 +100,12 @@ struct PemFile {
 }
 
 impl PemFile {
-    fn new(path: &Path, option: &'static str) -> Self {
+    fn new(path: &Path, option: &str) -> Self {
         let name = path.to_string_lossy();
         Self {
             is_contents: redacted(&name) != name,
             path: std::path::absolute(path).unwrap_or_else(|_| path.to_owned()),
-            option,
+            option: option.to_owned(),
             contents: OnceLock::new(),
         }
     }
@@ -112,7 +115,7 @@ impl PemFile {
             return Ok(contents);
         }
         let contents = input::read(&self.path, MAX_FILE_MIB).map_err(|error| {
-            let source = sources.of(self.option);
+            let source = sources.of(&self.option);
             Error::Config(if self.is_contents {
                 format!("{source} must be the name of a file, not its contents or a URL")
             } else {
@@ -120,6 +123,24 @@ impl PemFile {
             })
         })?;
         Ok(self.contents.get_or_init(|| contents))
+    }
+}
+
+/// The path, option and contents. Serde rejects a `PathBuf` that is not UTF-8.
+type SerializedFile = (OsString, String, Option<Vec<u8>>);
+
+impl From<PemFile> for SerializedFile {
+    fn from(file: PemFile) -> Self {
+        (file.path.into(), file.option, file.contents.into_inner())
+    }
+}
+
+impl From<SerializedFile> for PemFile {
+    fn from((path, option, contents): SerializedFile) -> Self {
+        Self {
+            contents: contents.map(OnceLock::from).unwrap_or_default(),
+            ..Self::new(path.as_ref(), &option)
+        }
     }
 }
 

@@ -11,13 +11,14 @@ use leasehold::Lease;
 use nix::sys::signal::{SigSet, SigmaskHow};
 use rustix::io::{FdFlags, fcntl_setfd};
 use rustix::process::Pid;
-use tokio::io::AsyncReadExt;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::sleep;
 
 use super::helper::{Context, MONITOR};
 use super::launcher::Program;
 use super::processes::{Descendants, reap_helper, resume_if_stopped};
 use super::protocol::{Frame, Instruction, Report, Role, State};
+use super::recovery::Recovery;
 use super::termination::Termination;
 use super::{clock, monitor};
 use crate::platform::{open_terminal, platform, sys};
@@ -34,6 +35,8 @@ pub(crate) struct Job<'a> {
     pub(crate) hold_files: Vec<File>,
     /// Whether the command gets copies of the hold files. The supervisor always has them.
     pub(crate) inherit_hold_files: bool,
+    /// `None` if the locks must outlast a killed `run`.
+    pub(crate) recovery: Option<&'a dyn Recovery>,
     /// The variables to set for the command. `None` unsets one.
     pub(crate) environment: Vec<(&'static str, Option<OsString>)>,
 }
@@ -93,6 +96,9 @@ impl SupervisorHandle {
             fcntl_setfd(hold_file, flags)?;
             keep.push(hold_file.as_raw_fd());
         }
+        for file in job.recovery.map(Recovery::files).unwrap_or_default() {
+            fcntl_setfd(file, FdFlags::empty())?;
+        }
         let signal_mask = SigSet::thread_get_mask()?;
         let context = Context {
             program: Program::new(job.command, job.environment, signal_mask)?,
@@ -100,6 +106,7 @@ impl SupervisorHandle {
             state: &state,
             timeout_at: clock::now().saturating_add(job.max_hold.map_or(u64::MAX, clock::millis)),
             hold_files: job.hold_files.into(),
+            recovery: job.recovery,
             reports: report_writer,
             instruction_reader,
             instruction_writer: &instructions,
@@ -110,6 +117,7 @@ impl SupervisorHandle {
             sys::fork_keeping(MONITOR, &keep, |closed| {
                 let result = closed.and_then(|()| monitor::main(&context));
                 result.unwrap_or_else(|error| context.report_failure(&error));
+                context.recover();
             })
         })?;
         Ok(Self {
@@ -132,6 +140,11 @@ impl SupervisorHandle {
         if self.reports.read(&mut frame).await.ok() == Some(frame.len()) {
             let report = Report::decode(frame);
             self.open -= u8::from(matches!(report, Report::Closed));
+            if matches!(report, Report::Finished(_)) {
+                self.state.claim_release();
+                // This lets the helpers exit. It never waits.
+                let _ = self.reports.shutdown().await;
+            }
             return Some(report);
         }
         // They are exiting, but may not have closed the hold files yet.

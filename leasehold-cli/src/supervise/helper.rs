@@ -12,6 +12,7 @@ use nix::sys::signal::SigSet;
 
 use super::launcher::Program;
 use super::protocol::{Report, State};
+use super::recovery::{Recovery, release_if_orphaned};
 use crate::platform::platform;
 use crate::platform::sys::{self, Received};
 
@@ -31,7 +32,9 @@ pub(super) struct Context<'a> {
     /// When `--max-hold` ends, in milliseconds since boot.
     pub(super) timeout_at: u64,
     pub(super) hold_files: RefCell<Vec<File>>,
-    /// `run` never writes to this socket, so it becomes readable when `run` dies.
+    pub(super) recovery: Option<&'a dyn Recovery>,
+    /// `run` never writes to this socket. It becomes readable when `run` dies, or has received
+    /// [`Report::Finished`].
     pub(super) reports: UnixStream,
     pub(super) instruction_reader: UnixStream,
     pub(super) instruction_writer: &'a UnixStream,
@@ -55,6 +58,24 @@ impl Context<'_> {
     pub(super) fn close_hold_files(&self) {
         drop(self.hold_files.take());
         self.report(Report::Closed);
+    }
+
+    /// Reports the end of the supervision, and how many processes could not be killed.
+    pub(super) fn report_end(&self, survivors: u64) {
+        if let Some(recovery) = self.recovery.filter(|_| survivors > 0) {
+            // A survivor may have closed these files, which would then look abandoned.
+            for file in recovery.files() {
+                let _ = file.set_len(0);
+            }
+        }
+        self.report(Report::Finished(survivors));
+    }
+
+    /// Call this last, after the end has been reported.
+    pub(super) fn recover(&self) {
+        if let Some(recovery) = self.recovery {
+            release_if_orphaned(recovery, self.state, &self.reports);
+        }
     }
 
     /// Reports that a process could not be created, so that nothing runs.

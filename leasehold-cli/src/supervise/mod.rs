@@ -2,7 +2,8 @@
 //!
 //! `run` forks the [`monitor`], which forks the [`supervisor`], which forks the command. Each of
 //! the three adopts orphans, so any one of them can find and end the whole job. Only the monitor
-//! leaves the caller's process group, and only `run` contacts the store.
+//! leaves the caller's process group, and only `run` contacts the store, unless it needs
+//! [`recovery`].
 
 mod clock;
 mod deliveries;
@@ -14,6 +15,7 @@ mod launcher;
 mod monitor;
 mod processes;
 mod protocol;
+mod recovery;
 mod relay;
 mod supervisor;
 mod suspension;
@@ -23,3 +25,4 @@ pub(crate) use handle::{Helpers, Job, SupervisorHandle};
 pub(crate) use launcher::describe_failure;
 pub(crate) use processes::reap_orphans;
 pub(crate) use protocol::Report;
+pub(crate) use recovery::{RELEASER, Recovery};

@@ -34,6 +34,7 @@ pub(super) fn main(context: &Context<'_>) -> io::Result<()> {
             sys::kill(monitor.as_raw_pid(), libc::SIGCHLD);
         }
         context.close_hold_files();
+        context.recover();
     })?;
     if !context.state.own_group {
         // A parent in another group of the same session would keep the caller's group from being
@@ -84,7 +85,7 @@ pub(super) fn main(context: &Context<'_>) -> io::Result<()> {
         let keeps_lock = helper.keeps_lock(context);
         let report = |report| context.report(report);
         if let Some(survivors) = termination.poll(&mut descendants, keeps_lock, report) {
-            context.report(Report::Finished(survivors));
+            context.report_end(survivors);
             return Ok(());
         }
         helper.wait(context, None, termination.sleep_millis());

@@ -144,7 +144,7 @@ pub(super) enum Role {
 /// What a process needs to end the job, whichever others are stopped or dead.
 #[derive(Debug)]
 pub(super) struct State {
-    memory: SharedMemory<6>,
+    memory: SharedMemory<7>,
     /// Milliseconds between `SIGTERM` and `SIGKILL`.
     pub(super) grace: u64,
     /// Whether the command gets a new process group, whose ID is the supervisor's pid.
@@ -185,6 +185,15 @@ impl State {
 
     pub(super) fn finish(&self) {
         self.memory[3].store(1, SeqCst);
+    }
+
+    /// Returns `true` once `run` or a helper has made the release of the locks its own task.
+    pub(super) fn is_release_claimed(&self) -> bool {
+        self.memory[6].load(SeqCst) != 0
+    }
+
+    pub(super) fn claim_release(&self) {
+        self.memory[6].store(1, SeqCst);
     }
 
     /// Returns a time until which `run` has sent an instruction for each of its signals.

@@ -59,7 +59,7 @@ pub(super) fn main(context: &Context<'_>, gate: &mut Gate) -> io::Result<()> {
     };
     loop {
         if let Some(survivors) = supervisor.step() {
-            context.report(Report::Finished(survivors));
+            context.report_end(survivors);
             return Ok(());
         }
         let (socket, millis) = (&context.instruction_reader, supervisor.sleep_millis());

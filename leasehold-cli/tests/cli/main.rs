@@ -30,6 +30,7 @@ mod on_call;
 mod outages;
 mod plain_and_fencing;
 mod pty;
+mod recover;
 mod red_lock;
 mod rotation;
 mod run;

@@ -3,6 +3,7 @@
 mod kill;
 mod parity;
 mod portable;
+pub(crate) mod recovery;
 pub(crate) mod shutdown;
 mod signals;
 mod startup;

@@ -13,6 +13,7 @@ use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use leasehold_test::{HANG, Port};
+use rustix::process::{Pid, Signal, kill_process};
 use signal_hook::consts::{
     SIGCONT, SIGHUP, SIGINT, SIGQUIT, SIGTERM, SIGTSTP, SIGTTIN, SIGTTOU, SIGUSR1, SIGUSR2,
 };
@@ -88,25 +89,19 @@ impl Fixture {
 
     /// Creates a fixture with its own Redis server.
     pub(crate) fn redis() -> Self {
-        Self {
-            server: Some(Server::start(&[])),
-            ..Self::local()
-        }
+        Self::redis_with(&[])
     }
 
     pub(crate) fn redis_with(options: &[&str]) -> Self {
-        Self {
-            server: Some(Server::start(options)),
-            ..Self::local()
-        }
+        let mut fixture = Self::local();
+        fixture.server = Some(Server::start(options));
+        fixture
     }
 
     /// Makes `leasehold` control processes as it does on macOS.
-    pub(crate) fn portable(self) -> Self {
-        Self {
-            portable: true,
-            ..self
-        }
+    pub(crate) fn portable(mut self) -> Self {
+        self.portable = true;
+        self
     }
 
     pub(crate) fn server(&self) -> &Server {
@@ -190,6 +185,24 @@ impl Fixture {
 
     pub(crate) fn is_free(&self, name: &str) -> bool {
         self.exec(&["status", name]).code == 1
+    }
+}
+
+/// Ends the processes that the test has left in its directory. Those of a killed `run` would keep
+/// connecting to a port that another test may get.
+impl Drop for Fixture {
+    fn drop(&mut self) {
+        for entry in fs::read_dir("/proc").into_iter().flatten().flatten() {
+            if fs::read_link(entry.path().join("cwd")).is_ok_and(|cwd| cwd == self.dir.path())
+                && let Ok(Some(pid)) = entry
+                    .file_name()
+                    .to_string_lossy()
+                    .parse()
+                    .map(Pid::from_raw)
+            {
+                let _ = kill_process(pid, Signal::KILL);
+            }
+        }
     }
 }
 

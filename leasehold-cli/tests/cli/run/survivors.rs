@@ -67,9 +67,9 @@ fn assert_stays_busy(fixture: &Fixture) {
     assert_eq!(result.code, 75, "{result:?}");
 }
 
-fn wait_for_supervisor(fixture: &Fixture) {
-    let supervisor = fixture.wait_for_file("supervisor");
-    eventually("the supervisor's exit", || !alive(&supervisor));
+fn wait_for_worker(fixture: &Fixture) {
+    let worker = fixture.wait_for_file("worker");
+    eventually("the worker's exit", || !alive(&worker));
 }
 
 fn end_worker(fixture: &Fixture) {
@@ -118,7 +118,7 @@ fn a_stopped_run_reports_the_loss_after_the_survivor_has_exited() {
     run.signal("STOP");
     assert_eq!(fixture.run(&[], "true").wait().code, 0);
     end_worker(fixture);
-    wait_for_supervisor(fixture);
+    wait_for_worker(fixture);
     run.signal("CONT");
     assert_eq!(run.wait().code, 76);
     fixture.wait_for_text("stderr", "lost the lock on \"job\"");
@@ -137,11 +137,20 @@ fn the_survivor_of_a_killed_run_keeps_a_local_lock() {
 #[test]
 fn the_survivor_of_a_killed_run_leaves_a_lock_on_a_server_to_its_ttl() {
     let fixture = &Fixture::redis();
-    let mut run = start(fixture, &["--grace", "100ms"]);
+    let mut run = start(fixture, &["--grace", "100ms", "--recovery-dir", "dir"]);
+    let monitor = children(&run.pid()).remove(0);
     run.signal("KILL");
-    wait_for_supervisor(fixture);
-    assert_eq!(fixture.exec(&["status", "job"]).code, 0);
+    eventually("the monitor's exit", || !alive(&monitor));
+    // The worker has the recovery file open, so only its exit can show that the file is erased.
     end_worker(fixture);
+    wait_for_worker(fixture);
+    assert_eq!(
+        fixture
+            .exec(&["recover", "--once", "--recovery-dir=dir"])
+            .code,
+        0
+    );
+    assert_eq!(fixture.exec(&["status", "job"]).code, 0);
 }
 
 #[test]

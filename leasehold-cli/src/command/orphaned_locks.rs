@@ -1,0 +1,108 @@
+//! Releases the locks of a `run` or `elect` that was killed.
+
+use std::io;
+
+use leasehold::{Client, Error, LockKind};
+use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep};
+
+use super::client::builder;
+use super::locks::{OUTAGE_TIMEOUT, RETRY_DELAY, adopt_as};
+use super::release::PLACEHOLDER_LEASE;
+use super::release_order::{Lock, Order};
+use super::rotation::follow_url_file;
+use super::runtime;
+use crate::config::StoreConfig;
+use crate::error::report;
+use crate::exit::Exit;
+use crate::output::print_stderr;
+
+/// Carries out the order on stdin.
+pub(crate) fn release_orphaned_locks() -> Exit {
+    // A parse error could quote a secret.
+    let Some(order) = read_order() else {
+        print_stderr("cannot read which locks to release");
+        return Exit::Internal;
+    };
+    let Some(delay) = order
+        .store
+        .recovery_delay
+        .filter(|&delay| delay < order.remaining)
+    else {
+        return Exit::Success;
+    };
+    runtime::block_on(true, async {
+        let deadline = Instant::now() + order.remaining.min(delay + OUTAGE_TIMEOUT);
+        sleep(delay).await;
+        match release_all(&order, deadline).await {
+            Ok(()) => Exit::Success,
+            Err(error) => report(error.into(), &order.store.sources),
+        }
+    })
+}
+
+fn read_order() -> Option<Order<StoreConfig>> {
+    let mut order: Order<StoreConfig> = serde_json::from_reader(io::stdin().lock()).ok()?;
+    order.store.parse_urls().ok()?;
+    Some(order)
+}
+
+/// Releases each lock on each server concurrently, so that an unreachable one delays no other.
+async fn release_all(order: &Order<StoreConfig>, deadline: Instant) -> Result<(), Error> {
+    let (store, mut releases, mut clients) = (&order.store, JoinSet::new(), vec![]);
+    for index in 0..store.urls.len() {
+        let (builder, url) = follow_url_file(builder(store, "recovery")?, store, index);
+        let client = builder.lazy().connect(url).await?;
+        for lock in order.locks.iter().cloned() {
+            let client = client.clone();
+            releases.spawn(async move {
+                let result = release_until(&client, &lock, deadline).await;
+                (index, lock.name, result)
+            });
+        }
+        clients.push(client);
+    }
+    while let Some(Ok((index, name, result))) = releases.join_next().await {
+        let lock = format!("{name:?} on {}", store.address_of(index));
+        match result {
+            Ok(true) => print_stderr(&format!("released {lock}, because its holder was killed")),
+            Ok(false) => {}
+            Err(error) => print_stderr(&format!(
+                "cannot release {lock} for its killed holder, so it lasts for its TTL: {}",
+                store.sources.describe(&error)
+            )),
+        }
+    }
+    JoinSet::from_iter(clients.into_iter().map(Client::close))
+        .join_all()
+        .await;
+    Ok(())
+}
+
+async fn release_until(client: &Client, lock: &Lock, deadline: Instant) -> Result<bool, Error> {
+    loop {
+        match release(client, lock).await {
+            Err(error) if error.is_retryable() && Instant::now() < deadline => {
+                sleep(RETRY_DELAY).await;
+            }
+            result => return result,
+        }
+    }
+}
+
+/// Returns `false` if the server has none of the lock's holds.
+async fn release(client: &Client, lock: &Lock) -> Result<bool, Error> {
+    for hold in &lock.holds {
+        let adopt = |kind| adopt_as(client, &lock.name, kind, hold.clone(), PLACEHOLDER_LEASE);
+        let guard = match adopt(lock.kind).await {
+            // With -x, `run` takes the write lock instead of a mutex if the name has one.
+            Err(Error::Protocol(_)) => adopt(LockKind::ReadWrite).await,
+            guard => guard,
+        };
+        match async { guard?.release().await }.await {
+            Err(Error::Lost(_)) => {}
+            released => return released.map(|()| true),
+        }
+    }
+    Ok(false)
+}

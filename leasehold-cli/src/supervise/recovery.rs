@@ -1,0 +1,74 @@
+//! Has the locks of a killed `run` released, once none of its job's processes remains.
+//!
+//! The monitor and the supervisor are forks that cannot use a runtime. So one of them starts this
+//! program again, as [`RELEASER`], and writes the settings and the locks to its stdin.
+
+use std::fmt::Debug;
+use std::fs::File;
+use std::io::{self, Read, Write};
+use std::os::unix::net::UnixStream;
+use std::os::unix::process::CommandExt;
+use std::process::{Command, Stdio};
+use std::time::Duration;
+
+use rustix::stdio::{dup2_stdin, dup2_stdout};
+
+use super::clock;
+use super::processes::{Descendants, reap_helper};
+use super::protocol::{Role, State};
+use crate::platform::platform;
+
+/// The command line of the process that releases the locks.
+pub(crate) const RELEASER: &str = "hold-recovery";
+
+/// The locks of `run`. A fork calls these methods, so they must use no lock of another thread.
+pub(crate) trait Recovery: Debug {
+    /// Returns the recovery files. Every process of the job keeps them open, so that no other
+    /// process releases the locks while it runs.
+    fn files(&self) -> &[File];
+
+    /// Writes the releaser's input. The locks expire after `remaining`.
+    fn write_order(&self, pipe: &mut dyn Write, remaining: Duration) -> io::Result<()>;
+}
+
+/// Releases the locks if `run` dies before it has learned that the job has ended.
+pub(super) fn release_if_orphaned(recovery: &dyn Recovery, state: &State, mut run: &UnixStream) {
+    // Only a subreaper can prove that no descendant is left.
+    if !platform().adopts_orphans() {
+        return;
+    }
+    // If `run` was killed together with the job, it may still be exiting.
+    let _ = run.read(&mut [0]);
+    if state.is_release_claimed() {
+        return;
+    }
+    // The rest of a pipeline need not wait for the release.
+    let null = File::options().read(true).write(true).open("/dev/null");
+    let _ = null.map(|null| dup2_stdin(&null).and_then(|()| dup2_stdout(&null)));
+    // The monitor acts only if the supervisor has not.
+    state
+        .pid(Role::Supervisor)
+        .into_iter()
+        .for_each(reap_helper);
+    let mut descendants = Descendants::new(state);
+    descendants.reap(false);
+    if !state.is_release_claimed()
+        && descendants.all_reaped()
+        && run_releaser(recovery, state).is_ok()
+    {
+        state.claim_release();
+    }
+}
+
+/// The releaser inherits the blocked signals, because a service manager sends `SIGTERM` to all that
+/// remains of a service whose main process has died.
+fn run_releaser(recovery: &dyn Recovery, state: &State) -> io::Result<()> {
+    let remaining = Duration::from_millis(state.deadline().saturating_sub(clock::now()));
+    // This path stays valid if the program is upgraded or deleted.
+    let mut command = Command::new("/proc/self/exe");
+    let mut releaser = command.arg0(RELEASER).stdin(Stdio::piped()).spawn()?;
+    if let Some(mut pipe) = releaser.stdin.take() {
+        recovery.write_order(&mut pipe, remaining)?;
+    }
+    releaser.wait().map(drop)
+}

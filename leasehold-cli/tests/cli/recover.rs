@@ -1,0 +1,137 @@
+//! `leasehold recover` and `--recovery-dir`, also as the manual's recipes use them.
+
+use std::fs::{self, Permissions};
+use std::os::unix::fs::PermissionsExt;
+use std::process::Command;
+
+use crate::run::recovery::{Holder, JOB};
+use crate::support::{Fixture, Process, alive, children, eventually, kill};
+
+const RUN: &str = "run --recovery-dir dir job";
+
+fn recover_once(fixture: &Fixture) -> String {
+    let output = fixture.exec(&["recover", "--once", "--recovery-dir", "dir"]);
+    assert_eq!(output.code, 0, "{output:?}");
+    output.stdout
+}
+
+/// Runs `leasehold ARGUMENTS` as PID 1, with a volume of mode 777 at a path of its own.
+fn container(fixture: &Fixture, mount_point: &str, arguments: &str) -> Process {
+    let script = format!(
+        "mkdir -p -m 777 volume {mount_point} && mount --bind volume {mount_point} && \
+         LEASEHOLD_RECOVERY_DIR={mount_point}/locks exec $LEASEHOLD {arguments}"
+    );
+    let mut command = Command::new("unshare");
+    fixture.configure(&mut command);
+    command.args(["--map-root-user", "--pid", "--kill-child", "--mount-proc"]);
+    Process::spawn(command.args(["sh", "-c", &script]))
+}
+
+fn crash_container(fixture: &Fixture) {
+    let mut app = container(fixture, "app", &format!("run job -c '{JOB}'"));
+    fixture.wait_for_file("command");
+    fs::remove_file(fixture.file("command")).unwrap();
+    kill("KILL", &children(&app.pid())[0]);
+    app.wait();
+}
+
+#[test]
+fn one_pass_after_a_unit_was_killed_frees_its_lock() {
+    let fixture = &Fixture::redis();
+    crash_container(fixture);
+    assert!(!fixture.is_free("job"));
+    let output = fixture.exec(&["recover", "--once", "--recovery-dir=volume/locks"]);
+    assert_eq!(output.stdout, "recovered 1 lock\n");
+    assert!(output.stderr.contains("lock=\"job\""), "{output:?}");
+    assert!(fixture.is_free("job"));
+    assert_eq!(
+        fs::read_dir(fixture.file("volume/locks")).unwrap().count(),
+        0
+    );
+}
+
+#[test]
+fn a_restarted_container_gets_its_lock_without_waiting() {
+    let fixture = &Fixture::redis();
+    crash_container(fixture);
+    assert_eq!(
+        container(fixture, "app", "run -n job -- true").wait().code,
+        0
+    );
+}
+
+#[test]
+fn a_sidecar_recovers_until_it_is_terminated_and_then_makes_a_last_pass() {
+    let fixture = &Fixture::redis();
+    let mut sidecar = container(fixture, "sidecar", "recover");
+    crash_container(fixture);
+    assert_eq!(fixture.run(&[], "true").wait().code, 0);
+    let init = children(&sidecar.pid()).remove(0);
+    crash_container(fixture);
+    kill("TERM", &init);
+    let output = sidecar.wait();
+    assert_eq!((output.code, &*output.stdout), (0, "recovered 2 locks\n"));
+}
+
+#[test]
+fn a_descendant_that_outlives_all_of_run_delays_the_recovery() {
+    let fixture = &Fixture::redis();
+    let job = "sleep 600 & echo $! > worker; echo $$ > command; wait";
+    let holder = Holder::start(fixture, RUN, job);
+    holder.kill(&[1, 2, 0]);
+    assert_eq!(recover_once(fixture), "recovered 0 locks\n");
+    let worker = fixture.wait_for_file("worker");
+    assert!(alive(&worker));
+    kill("KILL", &worker);
+    eventually("the recovery", || {
+        recover_once(fixture) == "recovered 1 lock\n"
+    });
+}
+
+#[test]
+fn a_nested_command_inherits_the_directory_and_a_normal_run_leaves_no_file() {
+    let fixture = &Fixture::redis();
+    let output = fixture
+        .run(&["--recovery-dir=dir"], "cd /; $LEASEHOLD recover --once")
+        .wait();
+    assert_eq!((output.code, &*output.stdout), (0, "recovered 0 locks\n"));
+    assert_eq!(fs::read_dir(fixture.file("dir")).unwrap().count(), 0);
+}
+
+#[test]
+fn unusable_settings_are_rejected_or_cause_a_warning() {
+    let fixture = &Fixture::redis();
+    fs::create_dir(fixture.file("shared")).unwrap();
+    fs::set_permissions(fixture.file("shared"), Permissions::from_mode(0o777)).unwrap();
+    for (line, code, message) in [
+        ("recover", 64, "--recovery-dir"),
+        ("recover --recovery-dir dir --url local:", 64, "server URL"),
+        ("recover --recovery-dir shared", 64, "mode 777"),
+        ("doctor --recovery-dir shared", 64, "mode 777"),
+        (
+            "run --recovery-dir no/parent x -- true",
+            64,
+            "--recovery-dir",
+        ),
+        ("run --recovery-delay 2h x -- true", 64, "at most 1h"),
+        (
+            "run --recovery-delay 1s --lease 1m x -- true",
+            64,
+            "--lease",
+        ),
+        (
+            "run --no-recovery --url local: x -- true",
+            0,
+            "ignoring --no-recovery",
+        ),
+        (
+            "ls --recovery-dir dir --url local:",
+            0,
+            "ignoring --recovery-dir",
+        ),
+    ] {
+        let output = fixture.exec(&Vec::from_iter(line.split(' ')));
+        assert_eq!(output.code, code, "{line}: {output:?}");
+        assert!(output.stderr.contains(message), "{line}: {output:?}");
+    }
+}
