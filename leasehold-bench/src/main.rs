@@ -100,6 +100,15 @@ enum What {
         #[arg(long, default_value = "target/interop")]
         drivers: PathBuf,
     },
+    /// Measure how long each library keeps the lock of a killed holder, and the cost of recovery.
+    Crash {
+        /// Replace the "Crash recovery" section of this Markdown file with the results.
+        #[arg(long)]
+        page: Option<PathBuf>,
+        /// Directory of the drivers built by `./check interop`.
+        #[arg(long, default_value = "target/interop")]
+        drivers: PathBuf,
+    },
     /// Check only the targets for contended mutexes, readers and renewal CPU time.
     #[cfg(feature = "rivals")]
     Contended {
@@ -187,6 +196,7 @@ async fn measure(
         What::Command { page, .. } => (page, "Command line"),
         What::All { page } => (page, "Single server"),
         What::Beside { page, .. } => (page, "Other libraries"),
+        What::Crash { page, .. } => (page, "Crash recovery"),
         #[cfg(feature = "masters")]
         What::Masters { page } => (page, "Sentinel and Cluster"),
         #[cfg(feature = "masters")]
@@ -202,7 +212,10 @@ async fn measure(
     run_scenarios(&what, &run, &mut report).await?;
     report.print();
     // These sections are for users, whereas the targets are for contributors.
-    if matches!(what, What::All { .. } | What::Beside { .. }) {
+    if matches!(
+        what,
+        What::All { .. } | What::Beside { .. } | What::Crash { .. }
+    ) {
         report.remove_targets();
     }
     page.as_ref()
@@ -246,6 +259,7 @@ async fn run_scenarios(what: &What, run: &Run, report: &mut Report) -> Result<()
         What::Queue => queue::measure(run, report).await,
         What::Readers => readers::measure(run, report).await,
         What::Beside { drivers, .. } => beside::measure(run, report, drivers).await,
+        What::Crash { drivers, .. } => beside::crash::measure(run, report, drivers).await,
         #[cfg(feature = "masters")]
         What::Masters { .. } => masters::measure(run, report).await,
         #[cfg(feature = "masters")]

@@ -118,6 +118,10 @@ pub(crate) const LIBRARIES: [Library; 9] = [
 ];
 
 impl Library {
+    pub(crate) fn is_built(&self) -> bool {
+        self.word != "rslock" || cfg!(feature = "rivals")
+    }
+
     /// Returns the name and version.
     pub(crate) fn title(&self) -> String {
         let Some((text, before)) = self.pinned else {

@@ -1,6 +1,7 @@
 //! Compares lock libraries on one server. Each library runs in its own driver processes.
 
 mod contention;
+pub(crate) mod crash;
 mod driver;
 mod library;
 mod ours;
@@ -74,7 +75,7 @@ pub(crate) async fn measure_targets(
 async fn start_peers(bench: &Bench<'_>) -> Result<Vec<Peer>, BoxError> {
     let mut peers = vec![];
     for library in &LIBRARIES {
-        if library.word != "rslock" || cfg!(feature = "rivals") {
+        if library.is_built() {
             peers.push(Peer::start(bench, library).await?);
         }
     }

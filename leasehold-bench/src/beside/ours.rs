@@ -33,6 +33,7 @@ struct Request {
     #[serde(default)]
     kind: Kind,
     key_tracking: Option<bool>,
+    recovery_dir: Option<String>,
     /// The TTL of renewed leases in milliseconds.
     ttl: Option<u64>,
     #[serde(default)]
@@ -220,7 +221,11 @@ impl Connection {
     async fn new(request: &Request) -> Result<Self, BoxError> {
         match request.library.as_str() {
             "leasehold" => {
-                let builder = Client::builder().key_tracking(request.key_tracking.unwrap_or(true));
+                let mut builder =
+                    Client::builder().key_tracking(request.key_tracking.unwrap_or(true));
+                if let Some(dir) = &request.recovery_dir {
+                    builder = builder.recovery_dir(dir);
+                }
                 let client = builder.connect(&request.url).await?;
                 Ok(Self::Leasehold(
                     client,
@@ -238,7 +243,7 @@ impl Connection {
 }
 
 /// Returns nanoseconds on the monotonic clock that all drivers share.
-fn now() -> u64 {
+pub(super) fn now() -> u64 {
     let time = clock_gettime(ClockId::Monotonic);
     u64::try_from(time.tv_sec).unwrap_or(0) * 1_000_000_000
         + u64::try_from(time.tv_nsec).unwrap_or(0)
