@@ -13,7 +13,7 @@ use super::plan::{Lock, Plan};
 
 /// Of two calls that start within this time, either may reach the server first.
 const CONCURRENT: Duration = Duration::from_millis(20);
-/// The longest time from a grant to its caller without a fault, including the wait for a replica.
+/// The longest time from a grant to its caller without a fault.
 const MAX_REPLY_TIME: Duration = Duration::from_millis(1);
 
 type Checker = fn(&History) -> Vec<String>;
@@ -106,7 +106,9 @@ impl Oracles<'_> {
             let since = Duration::from_nanos(entry.requested_at);
             let until = Duration::from_nanos(entry.valid_span().1);
             // Without a delay, a deletion during the wait cannot affect the grant of a mutex.
-            let is_prompt = faults.iter().all(|fault| fault.start > until);
+            // A replica lags at each deletion.
+            let is_prompt =
+                !self.plan.waits_for_replica && faults.iter().all(|fault| fault.start > until);
             let granted_since = if is_prompt && entry.lock == locks::name(Lock::Mutex) {
                 Duration::from_nanos(entry.since).saturating_sub(MAX_REPLY_TIME)
             } else {
