@@ -86,16 +86,20 @@ async fn poll_until_free(
         WaitLimit::Timeout(timeout) => last_reply.checked_add(timeout),
         WaitLimit::Unbounded | WaitLimit::NoWait => None,
     };
+    let has_expired = || deadline.is_some_and(|deadline| Instant::now() >= deadline);
     let mut interval = MIN_POLL_INTERVAL;
     loop {
+        // An earlier poll can end late because the server has stopped after its first reply.
+        let is_final = has_expired();
         let result = is_free(deadline).await;
-        let is_final = deadline.is_some_and(|deadline| Instant::now() >= deadline);
         match result {
             Ok(true) => return Ok(true),
             Ok(false) if is_final => return Ok(false),
             Ok(false) => last_reply = Instant::now(),
             Err(error)
-                if !error.is_retryable() || is_final || last_reply.elapsed() >= OUTAGE_TIMEOUT =>
+                if !error.is_retryable()
+                    || has_expired()
+                    || last_reply.elapsed() >= OUTAGE_TIMEOUT =>
             {
                 return Err(error);
             }

@@ -309,3 +309,17 @@ async fn a_zero_wait_retries_a_request_but_a_used_up_wait_does_not() {
         assert_eq!(result.code, code, "{wait}: {result:?}");
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn wait_does_not_report_a_busy_lock_from_a_reply_before_its_limit() {
+    let fixture = Fixture::redis();
+    assert_eq!(start(&fixture, "acquire k --lease 1h").wait().code, 0);
+    let proxy = proxy(&fixture).await;
+    // The first poll has found the lock, and reads its holder's record until after the limit.
+    let delay = Action::Delay(Duration::from_millis(2500));
+    let record = proxy.inject(Trigger::script("record_read"), Point::AfterExecution, delay);
+    let waiter = start(&fixture, &format!("--url {} wait k -w 2", proxy.url()));
+    record.fired().await;
+    fixture.server().command("DEL k");
+    assert_eq!(waiter.wait().code, 0);
+}
