@@ -6,7 +6,7 @@ use futures_util::future::join_all;
 use leasehold::{Error, RunOutcome, Wire};
 use leasehold_test::proxy::{Direction, Flow};
 use leasehold_test::{
-    Cluster, DURABLE, HolderProcess, LONG, Proxy, Server, eventually, step, waiters_parked,
+    Cluster, DURABLE, HolderProcess, LONG, Proxy, Server, WAIT, eventually, step, waiters_parked,
 };
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
@@ -272,4 +272,26 @@ async fn a_blocking_client_recovers_and_lists_its_locks() {
         assert_eq!(client.recover().unwrap(), 2);
     });
     thread.join().unwrap();
+}
+
+#[tokio::test]
+async fn a_release_that_fails_as_its_client_ends_is_left_to_others() {
+    for closes in [false, true] {
+        let mut host = Host::start().await;
+        host.server = Server::start_with(&DURABLE).await;
+        let builder = host.builder().ttl(LONG).call_timeout(WAIT);
+        let holder = async {
+            let client = builder.connect(&host.server.url()).await.unwrap();
+            let _guard = client.mutex("x").lock().await.unwrap();
+            host.server.kill();
+            if closes {
+                client.close_and_release().await;
+            }
+        };
+        let run = || tokio::runtime::Runtime::new().unwrap().block_on(holder);
+        std::thread::scope(|scope| scope.spawn(run).join().unwrap());
+        host.server.restart().await;
+        assert!(host.has("x").await);
+        eventually("the recovery", async || host.recover().await == 1).await;
+    }
 }

@@ -80,6 +80,13 @@ impl HoldSpec {
         RequestOptions::tracked(&self.in_flight, deadline)
     }
 
+    /// Lets other clients send a release that this one, which is ending, could not confirm.
+    pub(crate) fn leave_to_recovery(&self) {
+        if let Some(entry) = &self.entry {
+            entry.leave();
+        }
+    }
+
     /// Removes the hold file or the entry. If the store still has the hold, it then lasts until its
     /// TTL expires, even if this process dies.
     pub(crate) fn unregister(&self) {

@@ -118,6 +118,8 @@ impl BackgroundRelease {
         telemetry.released(&span, &spec.name, &spec.id, ReleasedBy::Reaper, outcome);
         if let Some(cleanup) = self.cleanup.take().filter(|_| is_confirmed) {
             cleanup.confirm();
+        } else if shared.shutdown.check().is_err() {
+            spec.leave_to_recovery();
         }
     }
 
@@ -228,6 +230,7 @@ impl Drop for BackgroundRelease {
                 Err(Error::Closed(_)) => {}
                 Err(error) => warn_unreleased_lock(&spec.name, &error),
             }
+            spec.leave_to_recovery();
         }
         // If the store still has the hold, the TTL ends it, on the local store too.
         spec.unregister();
@@ -252,6 +255,9 @@ async fn release_at_exit(
         }
     };
     let result = retry(shared.clock, options.deadline, attempt).await;
+    if !matches!(result, Ok(Ok(_))) {
+        spec.leave_to_recovery();
+    }
     spec.unregister();
     result?.map(drop)
 }

@@ -20,7 +20,8 @@ use crate::telemetry::config_warning;
 /// The extension of a file that is not locked yet.
 pub(super) const UNFINISHED: &str = "new";
 
-/// A locked file. Its entries keep it open, and it is removed after the last of them.
+/// A locked file. Its entries keep it open, and it is removed after the last of them unless one
+/// has been left to other clients.
 pub(crate) struct RecoveryFile {
     file: File,
     path: PathBuf,
@@ -34,6 +35,7 @@ struct Slots {
     /// The offsets of the erased slots, by their length.
     free: BTreeMap<usize, Vec<u64>>,
     end: u64,
+    has_leftovers: bool,
 }
 
 #[derive(Clone, Copy)]
@@ -140,11 +142,20 @@ impl RecoveryFile {
 
 impl Drop for RecoveryFile {
     fn drop(&mut self) {
-        let _ = fs::remove_file(&self.path);
+        if !self.slots.lock().has_leftovers {
+            let _ = fs::remove_file(&self.path);
+        }
     }
 }
 
 impl Entry {
+    /// Keeps the hold listed permanently, so that others release it once the file is closed.
+    pub(crate) fn leave(&self) {
+        if self.slot.lock().take().is_some() {
+            self.file.slots.lock().has_leftovers = true;
+        }
+    }
+
     /// Ensures that the death of this process no longer releases the hold.
     pub(crate) fn erase(&self) {
         // The guard keeps a concurrent call from returning before the write.
