@@ -3,11 +3,14 @@
 //! A holder acquires the lock, and may release it or hand it over to a process that stays alive.
 //! At any step, it can die or lose its connection, and its file can be copied. Two processes
 //! recover concurrently, and a waiter acquires the lock whenever it is free.
+//!
+//! An acquire is one step. The model omits one that arrives after the recovery, and a failover that
+//! undoes a release. Either leaves the lock to its TTL.
 
 use stateright::{Checker, Model, Property};
 
 const SAFE: &str = "no live holder's lock is freed";
-const COMPLETE: &str = "a finished recovery leaves no lock that the dead holder meant to keep";
+const COMPLETE: &str = "a finished recovery has released the lock, unless it was being handed over";
 
 /// A deviation from the protocol.
 #[derive(Clone, Copy, Debug, PartialEq)]

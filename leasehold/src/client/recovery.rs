@@ -78,7 +78,8 @@ impl Client {
     ///
     /// No lock of this client is recovered while any process has this descriptor or a copy of it
     /// open, so let each child process that works under a lock inherit it. Truncating the file to
-    /// zero bytes leaves all present and future locks of the client to their TTL.
+    /// zero bytes leaves all present and future locks of the client to their TTL. **Never unlock
+    /// it:** other clients would take this one for dead, and release its locks.
     ///
     /// # Errors
     ///

@@ -7,8 +7,16 @@ use serde::{Deserialize, Serialize};
 
 /// The contents of a file whose holder has died.
 pub(crate) struct AbandonedFile {
+    /// How long the holder has been dead at least.
+    pub(crate) age: Duration,
     pub(crate) delay: Duration,
     pub(crate) holds: Vec<ListedHold<'static>>,
+}
+
+impl AbandonedFile {
+    pub(crate) fn remaining_delay(&self) -> Duration {
+        self.delay.saturating_sub(self.age)
+    }
 }
 
 /// What another client needs to release a hold. The field names are part of the file's format.

@@ -44,7 +44,12 @@ pub(crate) fn check_dir(dir: &Path, forbidden: u32) -> Result<(), String> {
     }
     let mode = metadata.mode() & 0o7777;
     if mode & forbidden != 0 {
-        let reason = format!("is accessible to other users (mode {mode:o}); {fix}");
+        let access = if mode & 0o022 == 0 {
+            "accessible to"
+        } else {
+            "writable by"
+        };
+        let reason = format!("is {access} other users (mode {mode:o}); {fix}");
         return Err(reason);
     }
     let network =

@@ -45,10 +45,6 @@ async fn copies_and_foreign_files_free_nothing_and_stop_nothing() {
     symlink(&original, sibling("symlink")).unwrap();
     mkfifoat(CWD, sibling("fifo"), Mode::RWXU).unwrap();
     fs::create_dir(sibling("directory")).unwrap();
-    File::create(sibling("huge"))
-        .unwrap()
-        .set_len(1 << 40)
-        .unwrap();
     assert_eq!(host.recover().await, 1);
     assert!(host.has("mutex").await);
 }
@@ -185,5 +181,14 @@ async fn a_file_that_cannot_be_erased_is_invalidated() {
     );
     holder.take("closed", "closed").await;
     holder.kill().await;
+    assert_eq!(host.recover().await, 0);
+}
+
+#[tokio::test]
+async fn an_oversized_file_frees_nothing() {
+    let host = Host::start().await;
+    host.holder(&["mutex"]).await.kill().await;
+    let file = File::options().write(true).open(&host.files()[0]);
+    file.unwrap().set_len(65 << 20).unwrap();
     assert_eq!(host.recover().await, 0);
 }

@@ -5,6 +5,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use leasehold::{Error, RunOutcome, Wire};
 use leasehold_test::proxy::{Direction, Flow};
+use leasehold_test::time::ROUNDING;
 use leasehold_test::{
     Cluster, DURABLE, HolderProcess, LONG, Proxy, Server, WAIT, eventually, step, waiters_parked,
 };
@@ -294,4 +295,47 @@ async fn a_release_that_fails_as_its_client_ends_is_left_to_others() {
         assert!(host.has("x").await);
         eventually("the recovery", async || host.recover().await == 1).await;
     }
+}
+
+#[tokio::test]
+async fn clients_that_run_briefly_outlast_the_delay_between_them() {
+    let host = Host::start().await;
+    let (url, options) = (host.server.url(), ["--delay", "2000"]);
+    let mut holder = HolderProcess::spawn(CRASHING, &url, host.dir(), &options);
+    holder.take("mutex", "x").await;
+    let killed_at = Instant::now();
+    holder.kill().await;
+    eventually("the release", async || {
+        let client = host.builder().lazy().connect(&url).await.unwrap();
+        let _ = tokio::time::timeout(Duration::from_millis(300), client.recover()).await;
+        !host.has("x").await
+    })
+    .await;
+    assert!(killed_at.elapsed() >= Duration::from_secs(2) - ROUNDING);
+}
+
+#[tokio::test]
+async fn a_delay_that_exceeds_the_ttl_is_not_awaited() {
+    let host = Host::start().await;
+    let options = ["--delay", "3600000"];
+    let mut holder = HolderProcess::spawn(CRASHING, &host.server.url(), host.dir(), &options);
+    holder.take("mutex", "x").await;
+    holder.kill().await;
+    assert_eq!(step("the pass", host.recover()).await, 0);
+}
+
+#[tokio::test]
+async fn a_call_does_not_wait_behind_the_releases_of_a_large_file() {
+    let host = Host::start().await;
+    let proxy = Proxy::start(host.server.port()).await;
+    let mut holder = HolderProcess::spawn(CRASHING, &proxy.url(), host.dir(), &[]);
+    for index in 0..2000 {
+        holder.take("mutex", &index.to_string()).await;
+    }
+    let client = host.builder().connect(&proxy.url()).await.unwrap();
+    proxy.set_flow(Direction::Requests, Flow::Throttled(40_000));
+    holder.kill().await;
+    eventually("the first release", async || !host.has("0").await).await;
+    let _guard = client.mutex("own").lock().await.unwrap();
+    assert!(host.has("1999").await);
 }

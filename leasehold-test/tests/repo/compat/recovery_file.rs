@@ -16,8 +16,8 @@ fn line(header: &str, json: &str) -> String {
     format!("{checksum:08x}{rest}")
 }
 
-/// Each lock is named after its kind.
-fn contents(path: &Path, version: u32, holds: &[(&str, &HoldId)]) -> String {
+/// Each lock is named after its kind. `edit` replaces a text in the header.
+fn contents(path: &Path, edit: [&str; 2], holds: &[(&str, &HoldId)]) -> String {
     let boot_id = fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap();
     let file = fs::metadata(path).unwrap();
     let created = file
@@ -30,10 +30,8 @@ fn contents(path: &Path, version: u32, holds: &[(&str, &HoldId)]) -> String {
         file.ino(),
         created.map_or_else(|_| "null".to_owned(), |time| time.as_nanos().to_string()),
     );
-    let header = line(
-        "",
-        &format!(r#"{{"version":{version},"delay_ms":7,"place":{place}}}"#),
-    );
+    let header = format!(r#"{{"version":1,"delay_ms":7,"place":{place}}}"#);
+    let header = line("", &header.replace(edit[0], edit[1]));
     let slots = holds.iter().map(|(kind, hold)| {
         let identity = format!(r#""kind":"{kind}","name":"app:{kind}","hold":"{hold}""#);
         let intent = *kind == "write";
@@ -91,12 +89,22 @@ async fn format_1_is_written_and_read() {
     let store = crc32fast::hash(address.as_bytes());
     let path = |client: &str| dir.path().join(format!("{store:08x}-{client}.holds"));
     let own = path(&mutex.hold_id().as_str()[..36]);
-    assert_eq!(fs::read_to_string(&own).unwrap(), contents(&own, 1, &holds));
+    assert_eq!(
+        fs::read_to_string(&own).unwrap(),
+        contents(&own, ["", ""], &holds)
+    );
 
-    for (version, recovered) in [(2, 0), (1, 6)] {
+    for (edit, recovered) in [
+        (["version\":1", "version\":2"], 0),
+        (["boot_id\":\"", "boot_id\":\"1"], 0),
+        (["device\":", "device\":1"], 0),
+        (["inode\":", "inode\":1"], 0),
+        (["created_ns\":", "created_ns\":1"], 0),
+        (["", ""], 6),
+    ] {
         let (unfinished, dead) = (dir.path().join("unfinished"), path("dead"));
         File::create(&unfinished).unwrap();
-        fs::write(&unfinished, contents(&unfinished, version, &holds)).unwrap();
+        fs::write(&unfinished, contents(&unfinished, edit, &holds)).unwrap();
         fs::rename(unfinished, dead).unwrap();
         assert_eq!(client.recover().await.unwrap(), recovered);
     }

@@ -29,7 +29,7 @@ pub(super) fn describe(spec: &HoldSpec) -> Option<ListedHold<'_>> {
     })
 }
 
-/// Returns `None` for an entry that this release cannot have written.
+/// Returns `None` for an entry with an unknown kind, or an invalid name or ID.
 ///
 /// A mutex with a value becomes an ordinary one, whose release lets it count as abandoned.
 pub(super) fn parse(listed: &ListedHold<'_>) -> Option<HoldSpec> {

@@ -1,6 +1,6 @@
 //! Searches the directory for abandoned files, and runs one task for each.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, VecDeque};
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::pin::pin;
@@ -21,8 +21,12 @@ use crate::store::recovery::{Entry, RecoveryDir, RecoveryFile};
 use crate::sync::Mutex;
 use crate::telemetry::log;
 
-/// The time between two passes, and before a failed release is sent again.
+/// The time between two passes.
 const INTERVAL: Duration = Duration::from_millis(200);
+/// How many releases of one file are in flight, so that the client's own calls are not held up.
+const BATCH_SIZE: usize = 128;
+/// The pause after a batch in which a release has failed.
+const RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// A client's part in crash recovery.
 pub(crate) struct Recovery {
@@ -42,7 +46,7 @@ struct Passes {
 /// The recovery of one file.
 struct Progress {
     delay: Duration,
-    /// Sends the error of each attempt that fails. It is dropped when the recovery has ended.
+    /// Sends the error of each batch that fails. It is dropped when the recovery has ended.
     failures: watch::Sender<Result<()>>,
 }
 
@@ -92,8 +96,8 @@ impl Recovery {
         })
     }
 
-    /// Makes a pass, and waits for one attempt on each abandoned file. Returns how many locks the
-    /// client has ever recovered.
+    /// Makes a pass, and waits until each file is recovered or has a failure. Returns how many
+    /// locks the client has ever recovered.
     pub(crate) async fn pass(&self) -> Result<u64> {
         self.passes.finish(Duration::MAX).await?;
         Ok(self.passes.recovered.load(Ordering::Relaxed))
@@ -130,11 +134,10 @@ impl Passes {
             if !in_progress.contains_key(&path)
                 && let Some(file) = self.dir.read_if_abandoned(&path)
             {
-                let (delay, failures) = (file.delay, watch::Sender::new(Ok(())));
+                let (delay, failures) = (file.remaining_delay(), watch::Sender::new(Ok(())));
                 in_progress.insert(path.clone(), Progress { delay, failures });
                 self.spawn(|this| async move {
                     this.recover(&path, file).await;
-                    // Another client may have removed it already.
                     let _ = fs::remove_file(&path);
                     this.in_progress.lock().remove(&path);
                 });
@@ -160,37 +163,40 @@ impl Passes {
     /// Waits for the delay, and then releases the holds until all are gone or have expired.
     async fn recover(&self, path: &Path, file: AbandonedFile) {
         let clock = self.shared.clock;
-        let mut holds = Vec::from_iter(file.holds.iter().filter_map(listing::parse));
-        let Some(ttl) = holds.iter().map(|hold| hold.term.ttl()).max() else {
+        let mut holds = VecDeque::from_iter(file.holds.iter().filter_map(listing::parse));
+        let ttl = holds.iter().map(|hold| hold.term.ttl().as_duration()).max();
+        let Some(ttl) = ttl.filter(|&ttl| ttl > file.delay) else {
             return;
         };
-        let expiry = clock.now().after(ttl.as_duration());
-        clock.sleep(file.delay).await;
-        while let Err(error) = self.release_all(&mut holds).await {
-            self.warn(&error);
-            if let Some(progress) = self.in_progress.lock().get(path) {
-                let _ = progress.failures.send(Err(error));
+        let expiry = clock.now().after(ttl.saturating_sub(file.age));
+        clock.sleep(file.remaining_delay()).await;
+        // The first client to finish removes the file.
+        while !holds.is_empty() && clock.is_before(expiry) && path.exists() {
+            if let Err(error) = self.release_batch(&mut holds).await {
+                self.warn(&error);
+                if let Some(progress) = self.in_progress.lock().get(path) {
+                    let _ = progress.failures.send(Err(error));
+                }
+                clock.sleep(RETRY_DELAY).await;
             }
-            if !clock.is_before(expiry) {
-                return;
-            }
-            clock.sleep(INTERVAL).await;
         }
     }
 
-    /// Leaves in `holds` those whose release has failed, and returns one of their errors.
-    async fn release_all(&self, holds: &mut Vec<HoldSpec>) -> Result<()> {
-        let releases = holds.drain(..).map(|hold| async {
-            let result = release(&self.shared, &hold).await;
-            if matches!(result, Ok(true)) {
-                self.recovered.fetch_add(1, Ordering::Relaxed);
-                self.shared.telemetry.recovered(&hold.name, &hold.id);
-            }
-            result.err().map(|error| (hold, error))
-        });
+    /// Releases the first holds, moves those that fail to the back, and returns one of the errors.
+    async fn release_batch(&self, holds: &mut VecDeque<HoldSpec>) -> Result<()> {
+        let releases = holds
+            .drain(..holds.len().min(BATCH_SIZE))
+            .map(|hold| async {
+                let result = release(&self.shared, &hold).await;
+                if matches!(result, Ok(true)) {
+                    self.recovered.fetch_add(1, Ordering::Relaxed);
+                    self.shared.telemetry.recovered(&hold.name, &hold.id);
+                }
+                result.err().map(|error| (hold, error))
+            });
         let mut result = Ok(());
         for (hold, error) in join_all(releases).await.into_iter().flatten() {
-            holds.push(hold);
+            holds.push_back(hold);
             result = Err(error);
         }
         result

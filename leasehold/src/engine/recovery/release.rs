@@ -21,6 +21,7 @@ pub(super) async fn release(shared: &Shared, listed: &HoldSpec) -> Result<bool> 
         let release = |store: &Store, options| dispatch::release(store, &spec, options);
         let was_held = shared.execute(release).await? != Released::Gone;
         if has_intent && !was_held {
+            // A failover can restore a write hold that another client has just released.
             let withdraw = Withdraw::only_intent(spec.name.clone(), &spec.id);
             let withdraw = |store: &Store, options| store.submit(withdraw.clone(), options);
             shared.execute(withdraw).await?;

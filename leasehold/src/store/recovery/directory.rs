@@ -2,18 +2,18 @@
 
 use std::fs::{self, File, Metadata};
 use std::io::{self, BufRead, BufReader, Read};
-use std::os::unix::fs::MetadataExt;
+use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, UNIX_EPOCH};
 
 use rustix::fs::{Mode, OFlags};
 
-use super::format::{Codec, Header, MAX_FILE_LEN, Place, VERSION};
+use super::format::{Codec, Found, Header, MAX_FILE_LEN, Place, VERSION};
 use super::own_file::{RecoveryFile, UNFINISHED, warn_unlisted};
 use crate::error::{Error, Result};
 use crate::model::{AbandonedFile, ClientId};
 use crate::platform;
-use crate::platform::files::{check_dir, create_dir, is_at, is_full};
+use crate::platform::files::{check_dir, check_file_size_limit, create_dir, is_at, is_full};
 use crate::store::clock::unix_time;
 use crate::store::url::{StoreUrl, Target};
 
@@ -21,7 +21,7 @@ const EXTENSION: &str = "holds";
 const WRITABLE_BY_OTHERS: u32 = 0o022;
 /// Limits what each pass reads of an invalid file.
 const MAX_HEADER_LEN: u64 = 1024;
-/// How long an invalid file is kept. A later release may understand it.
+/// How long an invalid file is kept. A newer version of Leasehold may understand it.
 const INVALID_FILE_LIFETIME: Duration = Duration::from_secs(24 * 3600);
 
 /// The files of one store's clients.
@@ -43,7 +43,8 @@ impl RecoveryDir {
         let invalid = |reason| Error::config(format!("recovery directory {path:?} {reason}"));
         let unusable = |error| invalid(format!("cannot be used: {error}"));
         let dir = Self {
-            path: std::path::absolute(path).map_err(unusable)?,
+            // A trailing slash would hide a symbolic link.
+            path: std::path::absolute(path.components().as_path()).map_err(unusable)?,
             prefix: format!("{}-", store_hash(url)),
             boot_id: platform::boot_id().map_err(unusable)?,
         };
@@ -118,7 +119,16 @@ impl RecoveryDir {
         let (codec, mut slots) = (Codec::after(&line), vec![]);
         reader.read_to_end(&mut slots)?;
         let lines = slots.split_inclusive(|&byte| byte == b'\n');
+        let found = lines
+            .clone()
+            .next_back()
+            .and_then(|last| codec.decode::<Found>(last));
+        if found.is_none() {
+            // Without the line, each client counts from its own first read.
+            let _ = mark_found(file, &codec, metadata.len());
+        }
         Ok(Some(AbandonedFile {
+            age: found.map_or(Duration::ZERO, |found| found.age()),
             delay: Duration::from_millis(header.delay_ms),
             holds: lines.filter_map(|line| codec.decode(line)).collect(),
         }))
@@ -132,6 +142,13 @@ fn lock(path: &Path) -> io::Result<File> {
     let file = File::from(rustix::fs::open(path, flags, Mode::empty())?);
     file.try_lock_shared()?;
     Ok(file)
+}
+
+fn mark_found(file: &File, codec: &Codec, end: u64) -> io::Result<()> {
+    // The holder's last line may be incomplete. The dash keeps this from completing it.
+    let line = [b"-\n".to_vec(), codec.encode(&Found::now())?].concat();
+    check_file_size_limit(end + line.len() as u64)?;
+    file.write_all_at(&line, end)
 }
 
 fn is_old(file: &Metadata) -> bool {

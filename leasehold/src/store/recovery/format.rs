@@ -6,14 +6,20 @@
 use std::fs::Metadata;
 use std::io;
 use std::os::unix::fs::MetadataExt;
-use std::time::UNIX_EPOCH;
+use std::time::{Duration, UNIX_EPOCH};
 
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
+use crate::model::millis;
+use crate::platform;
+use crate::store::clock;
+
 pub(super) const VERSION: u32 = 1;
-/// No client writes or reads a longer file.
+/// No client reads a longer file.
 pub(super) const MAX_FILE_LEN: u64 = 64 << 20;
+/// Leaves room for the [`Found`] line.
+pub(super) const MAX_SLOTS_END: u64 = MAX_FILE_LEN - 1024;
 /// Replaces the checksum of a slot that is no longer in use.
 pub(super) const ERASED: &[u8; 8] = b"--------";
 /// Lines have this length times a power of two, so that few sizes of free slots accumulate.
@@ -24,6 +30,30 @@ pub(super) struct Header {
     pub(super) version: u32,
     pub(super) delay_ms: u64,
     pub(super) place: Place,
+}
+
+/// When a client first found the file abandoned. Clients that run only briefly can then still
+/// outlast the delay and the TTL between them.
+#[derive(Deserialize, Serialize)]
+pub(super) struct Found {
+    unix_ms: u64,
+    boot_ms: u64,
+}
+
+impl Found {
+    pub(super) fn now() -> Self {
+        Self {
+            unix_ms: millis(clock::unix_time()),
+            boot_ms: millis(platform::monotonic_time()),
+        }
+    }
+
+    /// The wall clock can jump, and a time namespace shifts the other, so the smaller time counts.
+    pub(super) fn age(&self) -> Duration {
+        let now = Self::now();
+        let by_wall_clock = now.unix_ms.saturating_sub(self.unix_ms);
+        Duration::from_millis(by_wall_clock.min(now.boot_ms.saturating_sub(self.boot_ms)))
+    }
 }
 
 /// Distinguishes a file from its copies, which are unlocked while the holder lives.

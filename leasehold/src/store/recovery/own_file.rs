@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use super::format::{Codec, ERASED, Header, MAX_FILE_LEN, Place, VERSION};
+use super::format::{Codec, ERASED, Header, MAX_SLOTS_END, Place, VERSION};
 use crate::model::{ListedHold, millis};
 use crate::platform::files::{FILE_MODE, check_file_size_limit, is_at};
 use crate::sync::Mutex;
@@ -108,7 +108,7 @@ impl RecoveryFile {
             return written.map(|()| slot).inspect_err(|_| self.erase(slot));
         }
         let (offset, end) = (slots.end, slots.end + length as u64);
-        if end > MAX_FILE_LEN {
+        if end > MAX_SLOTS_END {
             return Err(io::ErrorKind::FileTooLarge.into());
         }
         check_file_size_limit(end)?;
