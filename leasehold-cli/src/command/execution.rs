@@ -14,9 +14,9 @@ use tokio::sync::oneshot;
 use tokio::time::{Instant, MissedTickBehavior, Sleep, interval_at, sleep, timeout};
 
 use self::stop::StopRequests;
+use super::held_locks::HeldLocks;
 use super::locks::AnyGuard;
 use super::once_per;
-use super::release_order::PreparedOrder;
 use super::session::Cleanup;
 use crate::config::{Mode, Run, StoreConfig};
 use crate::error::CommandError;
@@ -55,7 +55,7 @@ pub(super) async fn execute(
         task,
         store,
         guard: &guard,
-        order: PreparedOrder::new(task, store, clients, &guard)?,
+        held_locks: HeldLocks::new(task, store, clients, &guard)?,
         signals,
         lost: false,
         has_reported_loss: false,
@@ -180,7 +180,7 @@ struct Execution<'a> {
     task: &'a Run,
     store: &'a StoreConfig,
     guard: &'a AnyGuard,
-    order: Option<PreparedOrder<'a>>,
+    held_locks: Option<HeldLocks<'a>>,
     signals: &'a mut Signals,
     /// Whether the command is being terminated because the lock is lost or about to expire.
     lost: bool,
@@ -224,7 +224,7 @@ impl Execution<'_> {
             max_hold: self.task.max_hold,
             hold_files: self.guard.hold_files()?,
             inherit_hold_files: self.task.inherit,
-            recovery: self.order.as_ref().map(|order| order as _),
+            recovery: self.held_locks.as_ref().map(|locks| locks as _),
             environment: self.environment(),
         });
         let helpers = match started {
@@ -263,8 +263,8 @@ impl Execution<'_> {
                 _ = lease_poll.tick() => {
                     self.detect_pause(&supervisor);
                     supervisor.sync(lease);
-                    if let Some(order) = &self.order {
-                        order.refresh(self.guard);
+                    if let Some(held_locks) = &self.held_locks {
+                        held_locks.refresh(self.guard);
                     }
                 }
                 signal = self.signals.receive() => if is_forwarded(signal.number) {

@@ -7,9 +7,9 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
 use super::client::builder;
+use super::held_locks::{Lock, ReleaserInput};
 use super::locks::{OUTAGE_TIMEOUT, RETRY_DELAY, adopt_as};
 use super::release::PLACEHOLDER_LEASE;
-use super::release_order::{Lock, Order};
 use super::rotation::follow_url_file;
 use super::runtime;
 use crate::config::StoreConfig;
@@ -17,43 +17,43 @@ use crate::error::report;
 use crate::exit::Exit;
 use crate::output::print_stderr;
 
-/// Carries out the order on stdin.
+/// Releases the locks that stdin lists.
 pub(crate) fn release_orphaned_locks() -> Exit {
     // A parse error could quote a secret.
-    let Some(order) = read_order() else {
+    let Some(input) = read_input() else {
         print_stderr("cannot read which locks to release");
         return Exit::Internal;
     };
-    let Some(delay) = order
+    let Some(delay) = input
         .store
         .recovery_delay
-        .filter(|&delay| delay < order.remaining)
+        .filter(|&delay| delay < input.remaining)
     else {
         return Exit::Success;
     };
     runtime::block_on(true, async {
-        let deadline = Instant::now() + order.remaining.min(delay + OUTAGE_TIMEOUT);
+        let deadline = Instant::now() + input.remaining.min(delay + OUTAGE_TIMEOUT);
         sleep(delay).await;
-        match release_all(&order, deadline).await {
+        match release_all(&input, deadline).await {
             Ok(()) => Exit::Success,
-            Err(error) => report(error.into(), &order.store.sources),
+            Err(error) => report(error.into(), &input.store.sources),
         }
     })
 }
 
-fn read_order() -> Option<Order<StoreConfig>> {
-    let mut order: Order<StoreConfig> = serde_json::from_reader(io::stdin().lock()).ok()?;
-    order.store.parse_urls().ok()?;
-    Some(order)
+fn read_input() -> Option<ReleaserInput<StoreConfig>> {
+    let mut input: ReleaserInput<StoreConfig> = serde_json::from_reader(io::stdin().lock()).ok()?;
+    input.store.parse_urls().ok()?;
+    Some(input)
 }
 
 /// Releases each lock on each server concurrently, so that an unreachable one delays no other.
-async fn release_all(order: &Order<StoreConfig>, deadline: Instant) -> Result<(), Error> {
-    let (store, mut releases, mut clients) = (&order.store, JoinSet::new(), vec![]);
+async fn release_all(input: &ReleaserInput<StoreConfig>, deadline: Instant) -> Result<(), Error> {
+    let (store, mut releases, mut clients) = (&input.store, JoinSet::new(), vec![]);
     for index in 0..store.urls.len() {
         let (builder, url) = follow_url_file(builder(store, "recovery")?, store, index);
         let client = builder.lazy().connect(url).await?;
-        for lock in order.locks.iter().cloned() {
+        for lock in input.locks.iter().cloned() {
             let client = client.clone();
             releases.spawn(async move {
                 let result = release_until(&client, &lock, deadline).await;

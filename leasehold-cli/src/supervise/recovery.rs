@@ -28,7 +28,7 @@ pub(crate) trait Recovery: Debug {
     fn files(&self) -> &[File];
 
     /// Writes the releaser's input. The locks expire after `remaining`.
-    fn write_order(&self, pipe: &mut dyn Write, remaining: Duration) -> io::Result<()>;
+    fn write_input(&self, pipe: &mut dyn Write, remaining: Duration) -> io::Result<()>;
 }
 
 /// Releases the locks if `run` dies before it has learned that the job has ended.
@@ -68,7 +68,7 @@ fn run_releaser(recovery: &dyn Recovery, state: &State) -> io::Result<()> {
     let mut command = Command::new("/proc/self/exe");
     let mut releaser = command.arg0(RELEASER).stdin(Stdio::piped()).spawn()?;
     if let Some(mut pipe) = releaser.stdin.take() {
-        recovery.write_order(&mut pipe, remaining)?;
+        recovery.write_input(&mut pipe, remaining)?;
     }
     releaser.wait().map(drop)
 }

@@ -18,7 +18,7 @@ use crate::supervise::Recovery;
 const RED_LOCK_IDS_LEN: usize = 9 * 64;
 
 #[derive(Deserialize, Serialize)]
-pub(super) struct Order<Store> {
+pub(super) struct ReleaserInput<Store> {
     pub(super) store: Store,
     pub(super) locks: Vec<Lock>,
     /// The time until the locks expire.
@@ -33,9 +33,9 @@ pub(super) struct Lock {
     pub(super) holds: Vec<HoldId>,
 }
 
-/// The parts of an [`Order`], which the helper processes inherit. A normal run never encodes them.
+/// The parts of a [`ReleaserInput`], which the helpers inherit. A normal run never encodes them.
 #[derive(Debug)]
-pub(super) struct PreparedOrder<'a> {
+pub(super) struct HeldLocks<'a> {
     task: &'a Run,
     store: &'a StoreConfig,
     holds: Vec<HoldId>,
@@ -44,7 +44,7 @@ pub(super) struct PreparedOrder<'a> {
     files: Vec<File>,
 }
 
-impl<'a> PreparedOrder<'a> {
+impl<'a> HeldLocks<'a> {
     /// Returns `None` if the helper processes must not release the locks.
     pub(super) fn new(
         task: &'a Run,
@@ -92,12 +92,12 @@ impl<'a> PreparedOrder<'a> {
     }
 }
 
-impl Recovery for PreparedOrder<'_> {
+impl Recovery for HeldLocks<'_> {
     fn files(&self) -> &[File] {
         &self.files
     }
 
-    fn write_order(&self, pipe: &mut dyn Write, remaining: Duration) -> io::Result<()> {
+    fn write_input(&self, pipe: &mut dyn Write, remaining: Duration) -> io::Result<()> {
         let kind = match self.task.locks.kind {
             Kind::Mutex(Wire::Plain) => LockKind::Plain,
             Kind::Mutex(_) => LockKind::Mutex,
@@ -111,11 +111,11 @@ impl Recovery for PreparedOrder<'_> {
             kind,
             holds: self.holds_of(index),
         });
-        let order = Order {
+        let input = ReleaserInput {
             store: self.store,
             locks: locks.collect(),
             remaining,
         };
-        pipe.write_all(&serde_json::to_vec(&order)?)
+        pipe.write_all(&serde_json::to_vec(&input)?)
     }
 }
