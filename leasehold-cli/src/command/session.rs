@@ -22,8 +22,6 @@ use crate::signals::Signals;
 /// The delay between connection attempts. A refused connection fails immediately, so retries would
 /// otherwise spin.
 const CONNECT_RETRY_DELAY: Duration = Duration::from_millis(250);
-/// How long the recovery of a dead holder's RedLock may delay the first request.
-const RECOVERY_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long cleanup may continue after the lease has expired.
 const CLEANUP_MARGIN: Duration = Duration::from_secs(1);
 /// How long the search for the holders may delay a busy message.
@@ -55,12 +53,7 @@ pub(super) async fn connect_all(
 /// Waits until a majority has connected or cannot, so that connecting does not count toward the
 /// RedLock's per-node timeout. The RedLock reports any errors.
 async fn wait_for_majority(clients: &[Client]) {
-    let check = |client: Client| async move {
-        client.check_health().await?;
-        // Other clients do this while they connect. It fails at once without a directory.
-        let _ = timeout(RECOVERY_TIMEOUT, client.recover()).await;
-        Ok::<_, Error>(())
-    };
+    let check = |client: Client| async move { client.check_health().await };
     let mut checks: JoinSet<_> = clients.iter().cloned().map(check).collect();
     let mut missing = clients.len() / 2 + 1;
     while (1..=checks.len()).contains(&missing) {

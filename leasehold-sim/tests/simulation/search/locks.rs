@@ -133,6 +133,10 @@ async fn acquire(worker: &Worker, lock: Lock, call: &Call, method: Method) -> Re
             let mutex = client.mutex(name).owner(&client.owner());
             let guard = acquire!(method, &mutex);
             let inner = mutex.lock().await?;
+            // If the first hold was lost, that call has waited for a new one.
+            if inner.hold_id() != guard.hold_id() {
+                return Ok(Some(Held::of(inner, 1)));
+            }
             if one_in(2) {
                 inner.release().await?;
             }
