@@ -26,7 +26,8 @@ use crate::cli::{Cli, Command};
 use crate::exit::Exit;
 
 fn main() -> ExitCode {
-    if std::env::args_os().eq([supervise::RELEASER]) {
+    if std::env::args_os().eq([&*supervise::RELEASER.to_string_lossy()]) {
+        platform::platform().set_process_name(supervise::RELEASER);
         return command::release_orphaned_locks().finish();
     }
     signals::emulate_defaults_if_init();

@@ -48,7 +48,7 @@ pub(crate) struct Run {
     /// Use a fixed lease instead of renewing
     ///
     /// CMD is terminated before the lease expires. `run` does not notice an extension made by
-    /// `renew`. If leasehold is killed, a lock on a server lasts until the lease expires.
+    /// `renew`. Implies --no-recovery.
     #[arg(long, value_name = "TIME", value_parser = duration, hide_short_help = true)]
     #[arg(conflicts_with = "recovery_delay")]
     pub(crate) lease: Option<Duration>,

@@ -28,7 +28,7 @@ pub(crate) use counts::{Counter, CounterAction, Latch, LatchAction, Semaphore, S
 pub(crate) use election::{ELECT_USAGE, Elect, Leader};
 pub(crate) use job::{Job, JobAction, JobArgs, Period};
 pub(crate) use locks::{Acquire, FlockArgs, Format, Kind, LockArgs, RUN_USAGE, Run, WaitArgs};
-pub(crate) use recovery::{Recover, RecoveryArgs};
+pub(crate) use recovery::Recover;
 pub(crate) use redact::{may_contain_password, redacted};
 pub(crate) use sources::Sources;
 pub(crate) use top::Top;
@@ -247,9 +247,14 @@ pub(crate) struct Global {
 
     /// Directory in which processes list their locks for crash recovery
     ///
-    /// `run` and `elect` list their locks there, so that these are released even if all of their
-    /// processes are killed. While it is connected, every subcommand but `doctor` releases the
-    /// locks of dead processes that used the same directory, hosts and database.
+    /// `run` and `elect` list their locks there, so that another process can release them even if
+    /// the helper processes are killed too. A descendant of CMD then delays the release only if it
+    /// keeps its inherited descriptors, which sudo and Python's subprocess close. So use this where
+    /// the whole job is killed together, as in a container or a systemd unit.
+    ///
+    /// `run`, `elect` and `recover` release the locks of dead processes that used the same
+    /// directory, hosts and database, and wait up to 3s for that at startup. Other subcommands, a
+    /// nested run, and a run with --no-recovery do not use the directory.
     ///
     /// DIR is created if its parent exists. It must belong to this user, must not be writable by
     /// others, and must be on a local file system.
@@ -381,14 +386,14 @@ pub(crate) enum Command {
     /// Checks --recovery-dir five times per second, and releases the locks that dead processes have
     /// listed there, each after the delay that its holder chose. A holder that is stopped or
     /// disconnected keeps its locks. The URL must name the same hosts and database as the holder's.
-    /// For a RedLock, repeat --url for each server.
+    /// For a RedLock, repeat --url for each server. The lock counts once per server.
     ///
     /// Logs each recovered lock on stderr, because --log defaults to warn. After a termination
     /// signal, it makes a last pass, prints the number of recovered locks, and exits with 0. A
     /// second signal ends that pass.
     ///
-    /// It exits with 69 if it cannot connect at startup, or cannot release a lock in its last pass.
-    /// It outlasts any other outage.
+    /// It exits with 69 if its only server is unreachable at startup, or if an outage prevents a
+    /// release in its last pass. It outlasts any other outage.
     #[command(after_long_help = examples::RECOVER)]
     Recover(Recover),
 

@@ -25,8 +25,7 @@ pub(crate) struct RecoveryArgs {
 
     /// Leave the lock to its TTL if leasehold is killed
     ///
-    /// Use this if the work can outlive CMD, as with ssh or `docker run`. leasehold then does not
-    /// use --recovery-dir either.
+    /// Use this if the work can outlive CMD, as with ssh or `docker run`.
     #[arg(long, conflicts_with = "recovery_delay", hide_short_help = true)]
     pub(crate) no_recovery: bool,
 }

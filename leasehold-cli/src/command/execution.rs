@@ -24,7 +24,9 @@ use crate::exit::Exit;
 use crate::output::{print_stderr, quoted};
 use crate::signals::{Signals, is_forwarded};
 use crate::stderr::NonBlocking;
-use crate::supervise::{Helpers, Job, Report, SupervisorHandle, describe_failure, reap_orphans};
+use crate::supervise::{
+    Helpers, Job, Recovery, Report, SupervisorHandle, describe_failure, reap_orphans,
+};
 
 /// How often `run` checks for a new lease deadline to send to the supervisor.
 const LEASE_POLL_INTERVAL: Duration = Duration::from_millis(100);
@@ -286,12 +288,16 @@ impl Execution<'_> {
             if lease.loss().is_some() {
                 self.on_lock_lost(&supervisor);
             }
-            self.on_finished(survivors);
+            self.on_report(Report::Finished(survivors), &supervisor);
             Helpers::default()
         }
     }
 
     fn on_report(&mut self, report: Report, supervisor: &SupervisorHandle) {
+        // Without its helpers, this process finds the survivors itself.
+        if let Some(held_locks) = &self.held_locks {
+            held_locks.on_report(report);
+        }
         match report {
             Report::SetupFailed(errno) => {
                 report_setup_failure(&io::Error::from_raw_os_error(errno));

@@ -9,7 +9,7 @@ use leasehold::{Client, HoldId, LockKind, Wire};
 use serde::{Deserialize, Serialize};
 
 use super::locks::AnyGuard;
-use crate::config::{Kind, LeaseMode, Run, StoreConfig};
+use crate::config::{Kind, Run, StoreConfig};
 use crate::error::CommandError;
 use crate::platform::sys::SharedMemory;
 use crate::supervise::Recovery;
@@ -52,8 +52,7 @@ impl<'a> HeldLocks<'a> {
         clients: &[Client],
         guard: &AnyGuard,
     ) -> Result<Option<Self>, CommandError> {
-        let is_renewed = matches!(task.lease, LeaseMode::Renewed(_));
-        if !is_renewed || store.recovery_delay.is_none() || store.is_local() {
+        if store.recovery_delay.is_none() || store.is_local() {
             return Ok(None);
         }
         let files = clients

@@ -115,7 +115,7 @@ impl TryFrom<Cli> for Config {
             .or_else(|| is_recover.then_some(LevelFilter::WARN));
         let log = log.and_then(LevelFilter::into_level);
         let mut store = StoreConfig::new(cli.global, |name| std::env::var_os(name))?;
-        store.recovery_delay = recovery::delay(&cli.command, store.is_local())?;
+        recovery::configure(&cli.command, &mut store)?;
         let quiet = cli.command.is_quiet();
         let task = match cli.command {
             cli::Command::Run(run) => Task::Run(run.try_into()?),

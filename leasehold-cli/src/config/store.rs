@@ -49,7 +49,7 @@ pub(crate) struct StoreConfig {
     pub(crate) longest_lease: Option<Duration>,
     #[serde(skip)]
     pub(crate) recovery_dir: Option<PathBuf>,
-    /// `None` if the locks of this process must last for their TTL after its death.
+    /// `None` if this process takes no part in crash recovery.
     pub(crate) recovery_delay: Option<Duration>,
     pub(crate) sources: Sources,
 }
@@ -119,7 +119,7 @@ impl StoreConfig {
                 sharded: global.sharded_pubsub,
                 replicas: global.replicas,
                 longest_lease: global.longest_lease,
-                recovery_dir: global.recovery_dir.map(absolute),
+                recovery_dir: global.recovery_dir,
                 recovery_delay: None,
                 sources,
             }),
@@ -171,6 +171,7 @@ impl StoreConfig {
     pub(crate) fn environment(&self) -> Vec<(&'static str, Option<OsString>)> {
         let mut environment = vec![
             ("LEASEHOLD_PREFIX", Some(OsString::from(&self.prefix))),
+            ("LEASEHOLD_RECOVERY_DIR", None),
             (URL_FILE_VARIABLE, self.url_file.clone()),
         ];
         if !self.urls.is_empty() {
@@ -202,9 +203,6 @@ impl StoreConfig {
         if let Some(replicas) = self.replicas {
             let value = replicas.to_string();
             environment.push(("LEASEHOLD_REPLICAS", Some(value.into())));
-        }
-        if let Some(dir) = &self.recovery_dir {
-            environment.push(("LEASEHOLD_RECOVERY_DIR", Some(dir.into())));
         }
         environment
     }

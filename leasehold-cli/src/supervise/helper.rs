@@ -42,6 +42,9 @@ pub(super) struct Context<'a> {
 
 impl Context<'_> {
     pub(super) fn report(&self, report: Report) {
+        if let Some(recovery) = self.recovery {
+            recovery.on_report(report);
+        }
         report.send(&self.reports);
     }
 
@@ -58,17 +61,6 @@ impl Context<'_> {
     pub(super) fn close_hold_files(&self) {
         drop(self.hold_files.take());
         self.report(Report::Closed);
-    }
-
-    /// Reports the end of the supervision, and how many processes could not be killed.
-    pub(super) fn report_end(&self, survivors: u64) {
-        if let Some(recovery) = self.recovery.filter(|_| survivors > 0) {
-            // A survivor may have closed these files, which would then look abandoned.
-            for file in recovery.files() {
-                let _ = file.set_len(0);
-            }
-        }
-        self.report(Report::Finished(survivors));
     }
 
     /// Call this last, after the end has been reported.

@@ -85,7 +85,7 @@ pub(super) fn main(context: &Context<'_>) -> io::Result<()> {
         let keeps_lock = helper.keeps_lock(context);
         let report = |report| context.report(report);
         if let Some(survivors) = termination.poll(&mut descendants, keeps_lock, report) {
-            context.report_end(survivors);
+            context.report(Report::Finished(survivors));
             return Ok(());
         }
         helper.wait(context, None, termination.sleep_millis());

@@ -3,6 +3,7 @@
 //! The monitor and the supervisor are forks that cannot use a runtime. So one of them starts this
 //! program again, as [`RELEASER`], and writes the settings and the locks to its stdin.
 
+use std::ffi::CStr;
 use std::fmt::Debug;
 use std::fs::File;
 use std::io::{self, Read, Write};
@@ -11,21 +12,30 @@ use std::os::unix::process::CommandExt;
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
-use rustix::stdio::{dup2_stdin, dup2_stdout};
+use rustix::stdio::{dup2_stdin, dup2_stdout, stderr};
 
 use super::clock;
 use super::processes::{Descendants, reap_helper};
-use super::protocol::{Role, State};
+use super::protocol::{Report, Role, State};
 use crate::platform::platform;
 
-/// The command line of the process that releases the locks.
-pub(crate) const RELEASER: &str = "hold-recovery";
+/// The name and command line of the process that releases the locks.
+pub(crate) const RELEASER: &CStr = c"hold-recovery";
 
 /// The locks of `run`. A fork calls these methods, so they must use no lock of another thread.
 pub(crate) trait Recovery: Debug {
     /// Returns the recovery files. Every process of the job keeps them open, so that no other
     /// process releases the locks while it runs.
     fn files(&self) -> &[File];
+
+    /// Erases the files if `report` tells of a survivor, which may have closed its descriptors.
+    fn on_report(&self, report: Report) {
+        if matches!(report, Report::Survived(_) | Report::Finished(1..)) {
+            for file in self.files() {
+                let _ = file.set_len(0);
+            }
+        }
+    }
 
     /// Writes the releaser's input. The locks expire after `remaining`.
     fn write_input(&self, pipe: &mut dyn Write, remaining: Duration) -> io::Result<()>;
@@ -42,7 +52,7 @@ pub(super) fn release_if_orphaned(recovery: &dyn Recovery, state: &State, mut ru
     if state.is_release_claimed() {
         return;
     }
-    // The rest of a pipeline need not wait for the release.
+    // A reader of stdout need not wait for the release. Stderr stays open for its result.
     let null = File::options().read(true).write(true).open("/dev/null");
     let _ = null.map(|null| dup2_stdin(&null).and_then(|()| dup2_stdout(&null)));
     // The monitor acts only if the supervisor has not.
@@ -50,13 +60,22 @@ pub(super) fn release_if_orphaned(recovery: &dyn Recovery, state: &State, mut ru
         .pid(Role::Supervisor)
         .into_iter()
         .for_each(reap_helper);
+    if state.is_release_claimed() {
+        return;
+    }
     let mut descendants = Descendants::new(state);
     descendants.reap(false);
-    if !state.is_release_claimed()
-        && descendants.all_reaped()
-        && run_releaser(recovery, state).is_ok()
-    {
-        state.claim_release();
+    let released = if descendants.all_reaped() {
+        run_releaser(recovery, state)
+    } else {
+        Err(io::Error::other(
+            "a process of the command is still running",
+        ))
+    };
+    state.claim_release();
+    if let Err(error) = released {
+        let text = format!("leasehold: the killed holder's lock lasts for its TTL: {error}\n");
+        let _ = rustix::io::write(stderr(), text.as_bytes());
     }
 }
 
@@ -66,9 +85,13 @@ fn run_releaser(recovery: &dyn Recovery, state: &State) -> io::Result<()> {
     let remaining = Duration::from_millis(state.deadline().saturating_sub(clock::now()));
     // This path stays valid if the program is upgraded or deleted.
     let mut command = Command::new("/proc/self/exe");
-    let mut releaser = command.arg0(RELEASER).stdin(Stdio::piped()).spawn()?;
+    let name = RELEASER.to_string_lossy();
+    let mut releaser = command.arg0(&*name).stdin(Stdio::piped()).spawn()?;
     if let Some(mut pipe) = releaser.stdin.take() {
         recovery.write_input(&mut pipe, remaining)?;
     }
-    releaser.wait().map(drop)
+    match releaser.wait()? {
+        status if status.success() => Ok(()),
+        status => Err(io::Error::other(format!("{name} has failed ({status})"))),
+    }
 }

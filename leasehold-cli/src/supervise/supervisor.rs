@@ -59,7 +59,7 @@ pub(super) fn main(context: &Context<'_>, gate: &mut Gate) -> io::Result<()> {
     };
     loop {
         if let Some(survivors) = supervisor.step() {
-            context.report_end(survivors);
+            context.report(Report::Finished(survivors));
             return Ok(());
         }
         let (socket, millis) = (&context.instruction_reader, supervisor.sleep_millis());

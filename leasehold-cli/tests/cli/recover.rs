@@ -28,7 +28,7 @@ fn container(fixture: &Fixture, mount_point: &str, arguments: &str) -> Process {
 }
 
 fn crash_container(fixture: &Fixture) {
-    let mut app = container(fixture, "app", &format!("run job -c '{JOB}'"));
+    let mut app = container(fixture, "app", &format!("elect job -- sh -c '{JOB}'"));
     fixture.wait_for_file("command");
     fs::remove_file(fixture.file("command")).unwrap();
     kill("KILL", &children(&app.pid())[0]);
@@ -89,13 +89,16 @@ fn a_descendant_that_outlives_all_of_run_delays_the_recovery() {
 }
 
 #[test]
-fn a_nested_command_inherits_the_directory_and_a_normal_run_leaves_no_file() {
+fn a_nested_run_lists_no_lock_and_a_normal_run_leaves_no_file() {
     let fixture = &Fixture::redis();
-    let output = fixture
-        .run(&["--recovery-dir=dir"], "cd /; $LEASEHOLD recover --once")
-        .wait();
-    assert_eq!((output.code, &*output.stdout), (0, "recovered 0 locks\n"));
-    assert_eq!(fs::read_dir(fixture.file("dir")).unwrap().count(), 0);
+    for (option, warns) in [("", false), ("--recovery-dir dir", true)] {
+        let nested = format!("$LEASEHOLD run {option} inner -c 'cat dir/*'");
+        let mut run = fixture.leasehold(&["run", "outer", "-c", &nested]);
+        let output = Process::spawn(run.env("LEASEHOLD_RECOVERY_DIR", "dir")).wait();
+        assert!(output.stdout.contains("outer") && !output.stdout.contains("inner"));
+        assert_eq!(output.stderr.contains("ignoring"), warns, "{output:?}");
+        assert_eq!(fs::read_dir(fixture.file("dir")).unwrap().count(), 0);
+    }
 }
 
 #[test]
@@ -107,7 +110,7 @@ fn unusable_settings_are_rejected_or_cause_a_warning() {
         ("recover", 64, "--recovery-dir"),
         ("recover --recovery-dir dir --url local:", 64, "server URL"),
         ("recover --recovery-dir shared", 64, "mode 777"),
-        ("doctor --recovery-dir shared", 64, "mode 777"),
+        ("ls --recovery-dir shared", 0, ""),
         (
             "run --recovery-dir no/parent x -- true",
             64,
@@ -125,7 +128,7 @@ fn unusable_settings_are_rejected_or_cause_a_warning() {
             "ignoring --no-recovery",
         ),
         (
-            "ls --recovery-dir dir --url local:",
+            "run --recovery-dir dir --url local: x -- true",
             0,
             "ignoring --recovery-dir",
         ),

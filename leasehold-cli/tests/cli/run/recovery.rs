@@ -86,8 +86,18 @@ fn every_kind_of_lock_is_released() {
 #[test]
 fn a_write_lock_that_replaces_a_mutex_is_released() {
     let fixture = &Fixture::redis();
-    fixture.exec(&["acquire", "job", "--kind=read", "--lease=2s"]);
-    Holder::start(fixture, "run -x job", JOB).crash();
+    let _reader = fixture.run(&["-s"], "mkfifo fifo; echo > reading; cat fifo");
+    fixture.wait_for_file("reading");
+    std::thread::scope(|scope| {
+        scope.spawn(|| Holder::start(fixture, "run -x job", JOB).crash());
+        eventually("the writer", || {
+            fixture
+                .server()
+                .command("PUBSUB CHANNELS")
+                .contains("rwlock")
+        });
+        fs::write(fixture.file("fifo"), "").unwrap();
+    });
     assert!(fixture.is_free("job"));
 }
 
@@ -111,6 +121,20 @@ fn either_helper_releases_after_the_last_descendant_and_the_delay() {
         });
         assert_eq!(output.code, 0, "{victims:?}: {output:?}");
         assert!(elapsed >= Duration::from_millis(500), "{victims:?}");
+    }
+}
+
+#[test]
+fn the_delay_applies_to_the_helpers_and_to_other_processes() {
+    for victims in [&[0][..], &[1, 2, 0]] {
+        let fixture = &Fixture::redis();
+        let holder = Holder::start(fixture, "run --recovery-delay 2s --recovery-dir d job", JOB);
+        let (output, elapsed) = timed(|| {
+            holder.kill(victims);
+            fixture.run(&["--recovery-dir", "d"], "true").wait()
+        });
+        assert_eq!(output.code, 0, "{output:?}");
+        assert!(elapsed >= Duration::from_secs(2), "{victims:?}");
     }
 }
 
@@ -147,7 +171,7 @@ fn nothing_is_released_without_proof_that_the_job_has_ended() {
     kill("STOP", &holder.pids[0]);
     fs::write(fixture.file("fifo"), "").unwrap();
     eventually("the exit", || reaped(&holder.pids[3]));
-    holder.crash();
+    assert!(holder.crash().stderr.contains("is still running"));
     assert!(!fixture.is_free("job"));
 }
 
@@ -168,7 +192,7 @@ fn the_release_outlasts_an_outage_and_sigterm_and_needs_no_other_keys() {
         |pid: &str, file| fs::read_to_string(format!("/proc/{pid}/{file}")).unwrap_or_default();
     let releaser = || children(&holder.pids[2]).pop().unwrap_or_default();
     eventually("the releaser", || {
-        read(&releaser(), "cmdline") == "hold-recovery\0"
+        read(&releaser(), "comm") == "hold-recovery\n"
     });
     assert!(!read(&releaser(), "environ").contains("app:secret"));
     kill("TERM", &releaser());

@@ -162,3 +162,16 @@ fn a_loss_is_reported_after_the_warning_that_the_lease_is_about_to_expire() {
     fixture.wait_for_text("stderr", "lost the lock on \"job\"");
     end_worker(fixture);
 }
+
+#[test]
+fn a_run_without_helpers_erases_its_recovery_file_when_it_finds_a_survivor() {
+    let fixture = &Fixture::redis();
+    let mut run = start(fixture, &["--grace", "100ms", "--recovery-dir", "dir"]);
+    kill("KILL", &children(&run.pid())[0]);
+    kill_supervisor(fixture);
+    drop(run);
+    end_worker(fixture);
+    wait_for_worker(fixture);
+    let recovered = fixture.exec(&["recover", "--once", "--recovery-dir=dir"]);
+    assert_eq!(recovered.stdout, "recovered 0 locks\n");
+}
