@@ -2,7 +2,7 @@
 //!
 //! This module is not part of the public API.
 
-use super::{local, redis, url};
+use super::{local, recovery, redis, url};
 
 /// Parses arbitrary bytes, and panics if the result violates an invariant.
 pub type Target = fn(&[u8]);
@@ -13,6 +13,7 @@ pub const TARGETS: &[(&str, Target)] = &[
     ("cluster", redis::fuzz::cluster),
     ("lock_file", local::fuzz::lock_file),
     ("lock_record", local::fuzz::lock_record),
+    ("recovery_line", recovery::fuzz::recovery_line),
     ("replies", redis::fuzz::replies),
     ("resp", redis::fuzz::resp),
     ("url", url::fuzz::url),

@@ -6,6 +6,8 @@
 
 mod directory;
 mod format;
+#[cfg(feature = "test-util")]
+pub(super) mod fuzz;
 mod own_file;
 
 pub(crate) use directory::RecoveryDir;
