@@ -323,3 +323,28 @@ fn a_stalled_hold_of_a_rejected_batch_does_not_delay_the_others() {
         assert_eq!(guards[0].lease().loss(), None);
     });
 }
+
+#[test]
+fn the_response_timeout_limits_the_minimum_request_time() {
+    simulate(async {
+        let server = Server::start("").await;
+        for acquires in [true, false] {
+            let builder = Client::builder().min_request_time(secs(60));
+            let app = App::connect(builder, &server.url()).await;
+            let (_link, started) = (app.impair(Effect::Silence), now());
+            if acquires {
+                app.client
+                    .mutex("lock:a")
+                    .try_lock_for(secs(0))
+                    .await
+                    .unwrap_err();
+            } else {
+                app.client
+                    .wait_until_free("lock:a", secs(0))
+                    .await
+                    .unwrap_err();
+            }
+            assert!(now() - started < millis(2100), "{:?}", now() - started);
+        }
+    });
+}

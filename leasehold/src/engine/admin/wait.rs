@@ -19,7 +19,10 @@ pub(crate) async fn wait_until_free(engine: &Engine, name: &Name, wait: Duration
     let inspect = |store: &Store, mut options: RequestOptions| {
         if store.is_connected() {
             let minimum = shared.min_request_time.min(shared.call_timeout);
-            options.deadline = options.deadline.max(clock.now().after(minimum));
+            let extended = clock.now().after(minimum);
+            // The extra time is for a slow reply, not for a silent server.
+            options.fail_fast = extended > options.deadline;
+            options.deadline = options.deadline.max(extended);
         }
         store.submit(Inspect::new(name), options)
     };
