@@ -135,6 +135,12 @@ async fn acquire(worker: &Worker, lock: Lock, call: &Call, method: Method) -> Re
             let inner = mutex.lock().await?;
             // If the first hold was lost, that call has waited for a new one.
             if inner.hold_id() != guard.hold_id() {
+                assert!(guard.lease().loss().is_some(), "a valid hold was replaced");
+                report(
+                    AnomalyKind::Failed,
+                    call.started,
+                    format!("{name} was lost before its reentry"),
+                );
                 return Ok(Some(Held::of(inner, 1)));
             }
             if one_in(2) {

@@ -215,7 +215,7 @@ async fn disturb_servers(shared: &Shared, fault: ServerFault, length: Duration) 
         ServerFault::FlushScripts => return master.query(&["SCRIPT", "FLUSH"]).await,
         ServerFault::DeleteKeys => {
             // Some renewals then wait for the replica while their keys are deleted.
-            let lag = Duration::from_millis(if plan.waits_for_replica { 300 } else { 0 });
+            let lag = plan.lag_at_deletion();
             let _lag = wire::impair(Scope::BetweenServers, Effect::Delay(lag));
             sleep(lag).await;
             let mut keys = locks::stored(master).await;

@@ -106,11 +106,11 @@ impl Oracles<'_> {
             let since = Duration::from_nanos(entry.requested_at);
             let until = Duration::from_nanos(entry.valid_span().1);
             // Without a delay, a deletion during the wait cannot affect the grant of a mutex.
-            // A replica lags at each deletion.
-            let is_prompt =
-                !self.plan.waits_for_replica && faults.iter().all(|fault| fault.start > until);
+            let is_prompt = faults.iter().all(|fault| fault.start > until);
             let granted_since = if is_prompt && entry.lock == locks::name(Lock::Mutex) {
-                Duration::from_nanos(entry.since).saturating_sub(MAX_REPLY_TIME)
+                // Its reply can be behind one `WAIT`, and then wait for a second and its own.
+                let reply_time = MAX_REPLY_TIME + 3 * self.plan.lag_at_deletion();
+                Duration::from_nanos(entry.since).saturating_sub(reply_time)
             } else {
                 since
             };

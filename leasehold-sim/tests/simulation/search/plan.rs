@@ -169,6 +169,11 @@ fn server_faults(topology: Topology) -> Vec<ServerFault> {
 }
 
 impl Plan {
+    /// Returns the round trip to the replica while keys are deleted.
+    pub(super) fn lag_at_deletion(&self) -> Duration {
+        Duration::from_millis(if self.waits_for_replica { 300 } else { 0 })
+    }
+
     /// Consecutive seeds take turns, so that a short search covers every topology.
     pub(super) fn topology(seed: u64) -> Topology {
         TOPOLOGIES[usize::try_from(seed).unwrap() % TOPOLOGIES.len()]
