@@ -228,7 +228,12 @@ async fn each_file_waits_for_the_delay_of_its_own_holder() {
 #[tokio::test]
 async fn a_release_that_is_refused_is_reported_and_retried() {
     let host = Host::start().await;
-    host.holder(&["mutex", "plain"]).await.kill().await;
+    let mut holder = host.holder(&["mutex"]).await;
+    for index in 0..600 {
+        holder.take("mutex", &index.to_string()).await;
+    }
+    holder.take("plain", "plain").await;
+    holder.kill().await;
     let restrict = ["ACL", "SETUSER", "default", "resetkeys", "~plain"];
     let () = host.server.query(&restrict).await;
     let client = host.client().await;
@@ -338,4 +343,26 @@ async fn a_call_does_not_wait_behind_the_releases_of_a_large_file() {
     eventually("the first release", async || !host.has("0").await).await;
     let _guard = client.mutex("own").lock().await.unwrap();
     assert!(host.has("1999").await);
+}
+
+#[tokio::test]
+async fn a_dead_master_does_not_prevent_the_releases_on_another() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut cluster =
+        Cluster::without_replicas(3, &["--cluster-require-full-coverage", "no"]).await;
+    let (url, dir) = (cluster.url(), dir.path().to_str().unwrap());
+    let mut holder = HolderProcess::spawn(CRASHING, &url, dir, &[]);
+    for index in 0..1000 {
+        holder.take("mutex", &format!("{{a}}{index}")).await;
+    }
+    holder.take("mutex", "b").await;
+    let client = leasehold::Client::builder()
+        .recovery_dir(dir)
+        .connect(&url)
+        .await
+        .unwrap();
+    let dead = cluster.master_of("a", None).await;
+    cluster.servers[dead].kill();
+    holder.kill().await;
+    drop(step("the release", client.mutex("b").lock()).await.unwrap());
 }

@@ -1,6 +1,6 @@
 //! Searches the directory for abandoned files, and runs one task for each.
 
-use std::collections::{HashMap, VecDeque};
+use std::collections::HashMap;
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::pin::pin;
@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use futures_util::future::join_all;
+use futures_util::stream::{FuturesUnordered, StreamExt};
 use tokio::sync::watch;
 
 use super::listing;
@@ -24,8 +24,8 @@ use crate::telemetry::log;
 /// The time between two passes.
 const INTERVAL: Duration = Duration::from_millis(200);
 /// How many releases of one file are in flight, so that the client's own calls are not held up.
-const BATCH_SIZE: usize = 128;
-/// The pause after a batch in which a release has failed.
+const MAX_IN_FLIGHT: usize = 128;
+/// The pause before the failed releases are sent again.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// A client's part in crash recovery.
@@ -46,7 +46,7 @@ struct Passes {
 /// The recovery of one file.
 struct Progress {
     delay: Duration,
-    /// Sends the error of each batch that fails. It is dropped when the recovery has ended.
+    /// Sends the error of each attempt that fails. It is dropped when the recovery has ended.
     failures: watch::Sender<Result<()>>,
 }
 
@@ -163,16 +163,15 @@ impl Passes {
     /// Waits for the delay, and then releases the holds until all are gone or have expired.
     async fn recover(&self, path: &Path, file: AbandonedFile) {
         let clock = self.shared.clock;
-        let mut holds = VecDeque::from_iter(file.holds.iter().filter_map(listing::parse));
+        let mut holds = Vec::from_iter(file.holds.iter().filter_map(listing::parse));
         let ttl = holds.iter().map(|hold| hold.term.ttl().as_duration()).max();
         let Some(ttl) = ttl.filter(|&ttl| ttl > file.delay) else {
             return;
         };
         let expiry = clock.now().after(ttl.saturating_sub(file.age));
         clock.sleep(file.remaining_delay()).await;
-        // The first client to finish removes the file.
-        while !holds.is_empty() && clock.is_before(expiry) && path.exists() {
-            if let Err(error) = self.release_batch(&mut holds).await {
+        while !holds.is_empty() && clock.is_before(expiry) {
+            if let Err(error) = self.release_all(path, &mut holds).await {
                 self.warn(&error);
                 if let Some(progress) = self.in_progress.lock().get(path) {
                     let _ = progress.failures.send(Err(error));
@@ -182,24 +181,38 @@ impl Passes {
         }
     }
 
-    /// Releases the first holds, moves those that fail to the back, and returns one of the errors.
-    async fn release_batch(&self, holds: &mut VecDeque<HoldSpec>) -> Result<()> {
-        let releases = holds
-            .drain(..holds.len().min(BATCH_SIZE))
-            .map(|hold| async {
-                let result = release(&self.shared, &hold).await;
-                if matches!(result, Ok(true)) {
+    /// Makes one attempt for each hold. Keeps those that fail, and returns one of their errors.
+    async fn release_all(&self, path: &Path, holds: &mut Vec<HoldSpec>) -> Result<()> {
+        // The first client to finish removes the file.
+        let mut unsent = std::mem::take(holds)
+            .into_iter()
+            .take_while(|_| path.exists());
+        let mut in_flight = FuturesUnordered::new();
+        let mut result = Ok(());
+        loop {
+            while in_flight.len() < MAX_IN_FLIGHT
+                && let Some(hold) = unsent.next()
+            {
+                // Waiting for a dead master again would hold up the releases on the others.
+                if result.is_err() && self.shared.store.is_down(&hold.name) {
+                    holds.push(hold);
+                } else {
+                    in_flight.push(async { (release(&self.shared, &hold).await, hold) });
+                }
+            }
+            match in_flight.next().await {
+                Some((Ok(true), hold)) => {
                     self.recovered.fetch_add(1, Ordering::Relaxed);
                     self.shared.telemetry.recovered(&hold.name, &hold.id);
                 }
-                result.err().map(|error| (hold, error))
-            });
-        let mut result = Ok(());
-        for (hold, error) in join_all(releases).await.into_iter().flatten() {
-            holds.push_back(hold);
-            result = Err(error);
+                Some((Ok(false), _)) => {}
+                Some((Err(error), hold)) => {
+                    holds.push(hold);
+                    result = Err(error);
+                }
+                None => return result,
+            }
         }
-        result
     }
 
     fn warn(&self, error: &Error) {
