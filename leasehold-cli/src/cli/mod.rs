@@ -254,7 +254,7 @@ pub(crate) struct Global {
     ///
     /// `run`, `elect` and `recover` release the locks of dead processes that used the same
     /// directory, hosts and database, and wait up to 3s for that at startup. Other subcommands, a
-    /// nested run, and a run with --no-recovery do not use the directory.
+    /// nested run (LEASEHOLD_HOLD is set), and a run with --no-recovery do not use the directory.
     ///
     /// DIR is created if its parent exists. It must belong to this user, must not be writable by
     /// others, and must be on a local file system.
