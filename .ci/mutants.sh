@@ -103,6 +103,7 @@ omit_unnamed_tests() {
     local program
     for program in leasehold-test/src/bin/*; do
         [ ! -d "$program" ] || program+=/main.rs
-        [[ $program == */bin/holder* ]] || echo '/*! Omitted. */ fn main() {}' >"$program"
+        [[ $program =~ /bin/(holder|crashing) ]] ||
+            echo '/*! Omitted. */ fn main() {}' >"$program"
     done
 }
