@@ -277,8 +277,12 @@ fn the_response_timeout_limits_a_health_check_and_the_minimum_request_time() {
         let _link = app.impair(Effect::Silence);
         let started = now();
         let mutex = app.client.mutex("lock:a");
-        let (health, guard) = tokio::join!(app.client.check_health(), mutex.try_lock_for(secs(0)));
-        assert!(health.is_err() && guard.is_err());
+        let (health, guard, free) = tokio::join!(
+            app.client.check_health(),
+            mutex.try_lock_for(secs(0)),
+            app.client.wait_until_free("lock:a", secs(0))
+        );
+        assert!(health.is_err() && guard.is_err() && free.is_err());
         assert!(now() - started < millis(2200));
     });
 }
@@ -321,30 +325,5 @@ fn a_stalled_hold_of_a_rejected_batch_does_not_delay_the_others() {
         wire::set(alone).await;
         sleep(secs(30)).await;
         assert_eq!(guards[0].lease().loss(), None);
-    });
-}
-
-#[test]
-fn the_response_timeout_limits_the_minimum_request_time() {
-    simulate(async {
-        let server = Server::start("").await;
-        for acquires in [true, false] {
-            let builder = Client::builder().min_request_time(secs(60));
-            let app = App::connect(builder, &server.url()).await;
-            let (_link, started) = (app.impair(Effect::Silence), now());
-            if acquires {
-                app.client
-                    .mutex("lock:a")
-                    .try_lock_for(secs(0))
-                    .await
-                    .unwrap_err();
-            } else {
-                app.client
-                    .wait_until_free("lock:a", secs(0))
-                    .await
-                    .unwrap_err();
-            }
-            assert!(now() - started < millis(2100), "{:?}", now() - started);
-        }
     });
 }
