@@ -264,7 +264,8 @@ fn a_deletion_is_reported_while_a_renewal_waits_for_a_slow_replica() {
         let server = servers.servers()[0];
         let app = App::connect(Client::builder().replicas(1), &server.url()).await;
         let guard = app.client.mutex("lock:a").lock().await.unwrap();
-        sleep(secs(3)).await;
+        // Until the first renewal, the main connection tracks the key too.
+        sleep(secs(13)).await;
         let _lag = wire::impair(Scope::BetweenServers, Effect::Delay(millis(500)));
         let is_waiting = async || server.info("clients", "blocked_clients").await == "1";
         eventually(secs(10), "the renewal waits", is_waiting).await;
