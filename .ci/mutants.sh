@@ -87,7 +87,7 @@ omit_unnamed_tests() {
         [ -d "$folder" ] || continue
         # The modules and functions in the paths of the named tests, and the modules that those use.
         keep=$(tests_of_mutants "$mutant_patches"/*.patch | sed -n "s/^$suite //p" | tr -s ':\n' '|')
-        keep+=$(grep -roP 'crate::(conformance::)?\K\w+' "$folder" |
+        keep+=$({ grep -roP 'crate::(conformance::)?\K\w+' "$folder" || true; } |
             sed -nE "s,^$folder/(${keep}main)\b.*:,,p" | sort -u | paste -sd '|')
         keep="\b($keep)\b"
         sed -i -E -e '1i #![allow(unused)]' -e "/^mod \w+;/ { /$keep/!d }" "$folder/main.rs"
