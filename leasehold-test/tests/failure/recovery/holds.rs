@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use leasehold::{Error, RunOutcome, Wire};
-use leasehold_test::proxy::{Direction, Flow};
+use leasehold_test::proxy::{Action, Direction, Flow, Point, Trigger};
 use leasehold_test::time::ROUNDING;
 use leasehold_test::{
     Cluster, DURABLE, HolderProcess, LONG, Proxy, Server, WAIT, eventually, step, waiters_parked,
@@ -346,7 +346,7 @@ async fn a_call_does_not_wait_behind_the_releases_of_a_large_file() {
 }
 
 #[tokio::test]
-async fn a_dead_master_does_not_prevent_the_releases_on_another() {
+async fn a_dead_or_refusing_master_does_not_prevent_the_releases_on_another() {
     let dir = tempfile::tempdir().unwrap();
     let mut cluster =
         Cluster::without_replicas(3, &["--cluster-require-full-coverage", "no"]).await;
@@ -354,6 +354,7 @@ async fn a_dead_master_does_not_prevent_the_releases_on_another() {
     let mut holder = HolderProcess::spawn(CRASHING, &url, dir, &[]);
     for index in 0..1000 {
         holder.take("mutex", &format!("{{a}}{index}")).await;
+        holder.take("mutex", &format!("{{c}}{index}")).await;
     }
     holder.take("mutex", "b").await;
     let client = leasehold::Client::builder()
@@ -361,8 +362,32 @@ async fn a_dead_master_does_not_prevent_the_releases_on_another() {
         .connect(&url)
         .await
         .unwrap();
+    let refusing = &cluster.servers[cluster.master_of("c", None).await];
+    let () = refusing
+        .query(&["CONFIG", "SET", "min-replicas-to-write", "1"])
+        .await;
     let dead = cluster.master_of("a", None).await;
     cluster.servers[dead].kill();
     holder.kill().await;
     drop(step("the release", client.mutex("b").lock()).await.unwrap());
+    assert!(
+        step("the pass", client.recover())
+            .await
+            .unwrap_err()
+            .is_retryable()
+    );
+}
+
+#[tokio::test]
+async fn a_pass_outlasts_a_connection_reset() {
+    let host = Host::start().await;
+    let proxy = Proxy::start(host.server.port()).await;
+    let mut holder = HolderProcess::spawn(CRASHING, &proxy.url(), host.dir(), &[]);
+    holder.take("mutex", "x").await;
+    holder.kill().await;
+    let release = Trigger::script("mutex_release");
+    let reset = proxy.inject(release, Point::BeforeExecution, Action::Disconnect);
+    let client = host.builder().lazy().connect(&proxy.url()).await.unwrap();
+    assert_eq!(client.recover().await.unwrap(), 1);
+    reset.fired().await;
 }

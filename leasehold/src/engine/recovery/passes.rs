@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use futures_util::stream::{FuturesUnordered, StreamExt};
+use futures_util::stream::{self, StreamExt};
 use tokio::sync::watch;
 
 use super::listing;
@@ -16,7 +16,7 @@ use super::release::release;
 use crate::engine::base::shared::Shared;
 use crate::engine::base::spec::HoldSpec;
 use crate::error::{Error, Result};
-use crate::model::AbandonedFile;
+use crate::model::{AbandonedFile, Backoff};
 use crate::store::recovery::{Entry, RecoveryDir, RecoveryFile};
 use crate::sync::Mutex;
 use crate::telemetry::log;
@@ -26,7 +26,7 @@ const INTERVAL: Duration = Duration::from_millis(200);
 /// How many releases of one file are in flight, so that the client's own calls are not held up.
 const MAX_IN_FLIGHT: usize = 128;
 /// The pause before the failed releases are sent again.
-const RETRY_DELAY: Duration = Duration::from_secs(1);
+const BACKOFF: Backoff = Backoff::exponential(Duration::from_millis(50), Duration::from_secs(1), 2);
 
 /// A client's part in crash recovery.
 pub(crate) struct Recovery {
@@ -46,7 +46,7 @@ struct Passes {
 /// The recovery of one file.
 struct Progress {
     delay: Duration,
-    /// Sends the error of each attempt that fails. It is dropped when the recovery has ended.
+    /// Sends each error that callers must see. It is dropped when the recovery has ended.
     failures: watch::Sender<Result<()>>,
 }
 
@@ -170,49 +170,50 @@ impl Passes {
         };
         let expiry = clock.now().after(ttl.saturating_sub(file.age));
         clock.sleep(file.remaining_delay()).await;
-        while !holds.is_empty() && clock.is_before(expiry) {
-            if let Err(error) = self.release_all(path, &mut holds).await {
+        // The first client to finish removes the file.
+        let is_needed = || clock.is_before(expiry) && path.exists();
+        let call_deadline = self.shared.call_deadline();
+        for attempt in 0.. {
+            let Err(error) = self.release_all(&mut holds, is_needed).await else {
+                return;
+            };
+            // Like any call, a pass outlasts a short outage.
+            if !error.is_retryable() || !clock.is_before(call_deadline) {
                 self.warn(&error);
                 if let Some(progress) = self.in_progress.lock().get(path) {
                     let _ = progress.failures.send(Err(error));
                 }
-                clock.sleep(RETRY_DELAY).await;
             }
+            clock.sleep(BACKOFF.delay(attempt)).await;
         }
     }
 
     /// Makes one attempt for each hold. Keeps those that fail, and returns one of their errors.
-    async fn release_all(&self, path: &Path, holds: &mut Vec<HoldSpec>) -> Result<()> {
-        // The first client to finish removes the file.
-        let mut unsent = std::mem::take(holds)
+    async fn release_all(
+        &self,
+        holds: &mut Vec<HoldSpec>,
+        is_needed: impl Fn() -> bool,
+    ) -> Result<()> {
+        let unsent = std::mem::take(holds)
             .into_iter()
-            .take_while(|_| path.exists());
-        let mut in_flight = FuturesUnordered::new();
+            .take_while(|_| is_needed());
+        let releases = unsent.map(|hold| async { (release(&self.shared, &hold).await, hold) });
+        let mut releases = stream::iter(releases).buffer_unordered(MAX_IN_FLIGHT);
         let mut result = Ok(());
-        loop {
-            while in_flight.len() < MAX_IN_FLIGHT
-                && let Some(hold) = unsent.next()
-            {
-                // Waiting for a dead master again would hold up the releases on the others.
-                if result.is_err() && self.shared.store.is_down(&hold.name) {
-                    holds.push(hold);
-                } else {
-                    in_flight.push(async { (release(&self.shared, &hold).await, hold) });
-                }
-            }
-            match in_flight.next().await {
-                Some((Ok(true), hold)) => {
+        while let Some((released, hold)) = releases.next().await {
+            match released {
+                Ok(true) => {
                     self.recovered.fetch_add(1, Ordering::Relaxed);
                     self.shared.telemetry.recovered(&hold.name, &hold.id);
                 }
-                Some((Ok(false), _)) => {}
-                Some((Err(error), hold)) => {
+                Ok(false) => {}
+                Err(error) => {
                     holds.push(hold);
                     result = Err(error);
                 }
-                None => return result,
             }
         }
+        result
     }
 
     fn warn(&self, error: &Error) {

@@ -7,7 +7,7 @@ use crate::engine::base::spec::HoldSpec;
 use crate::error::Result;
 use crate::op::reply::Released;
 use crate::op::rw::intent::Withdraw;
-use crate::store::Store;
+use crate::store::{Purpose, RequestOptions};
 
 /// Removes the hold, or its place as a waiter. Returns `true` if it held the lock.
 ///
@@ -17,14 +17,23 @@ pub(super) async fn release(shared: &Shared, listed: &HoldSpec) -> Result<bool> 
     // The rollback of a waiting writer would also remove a read hold that it has handed over.
     let mut spec = listed.clone();
     let has_intent = std::mem::take(&mut spec.records_intent);
+    // The caller retries. Waiting for one master here would hold up the releases on the others.
+    let options = || RequestOptions {
+        fail_fast: true,
+        purpose: Purpose::Independent,
+        ..RequestOptions::new(shared.call_deadline())
+    };
     let requests = async {
-        let release = |store: &Store, options| dispatch::release(store, &spec, options);
-        let was_held = shared.execute(release).await? != Released::Gone;
+        let released = dispatch::release(&shared.store, &spec, options()).await;
+        let was_held = released.into_result()? != Released::Gone;
         if has_intent && !was_held {
             // A failover can restore a write hold that another client has just released.
             let withdraw = Withdraw::only_intent(spec.name.clone(), &spec.id);
-            let withdraw = |store: &Store, options| store.submit(withdraw.clone(), options);
-            shared.execute(withdraw).await?;
+            shared
+                .store
+                .submit(withdraw, options())
+                .await
+                .into_result()?;
         }
         Ok(was_held)
     };
