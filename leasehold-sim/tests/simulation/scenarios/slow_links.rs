@@ -274,3 +274,22 @@ fn a_deletion_is_reported_while_a_renewal_waits_for_a_slow_replica() {
         assert_eq!(count_lost(&[guard]), 1);
     });
 }
+
+#[test]
+fn the_requests_in_flight_share_one_load_of_a_flushed_script() {
+    simulate(async {
+        let server = Server::start("").await;
+        let app = App::connect(Client::builder(), &server.url()).await;
+        let _link = app.impair(Effect::Delay(millis(50)));
+        let counter = app.client.counter("count");
+        counter.fetch_add(1).await.unwrap();
+        let () = server.query(&["SCRIPT", "FLUSH"]).await;
+        let () = server.query(&["CONFIG", "RESETSTAT"]).await;
+        try_join_all((0..50).map(|_| counter.fetch_add(1)))
+            .await
+            .unwrap();
+        let loads = server.info("commandstats", "cmdstat_script|load").await;
+        assert!(loads.starts_with("calls=1,"), "{loads}");
+        assert_eq!(server.query::<u32>(&["GET", "count"]).await, 51);
+    });
+}

@@ -168,6 +168,8 @@ enum Form {
     Script,
     /// The same after `SCRIPT LOAD`, because the server did not know its hash.
     Reload,
+    /// The same after the `SCRIPT LOAD` of another request.
+    Reloaded,
     /// Its text. A proxy has loaded it on another shard, or the server has flushed it again.
     Text,
 }
@@ -427,6 +429,7 @@ impl Request {
                 commands.append(&script::source(call.script()).load());
                 ScriptMode::Hash
             }
+            Form::Reloaded => ScriptMode::Hash,
             Form::Text => ScriptMode::Text,
         };
         if target.is_asking {
@@ -498,7 +501,10 @@ impl Request {
 
     fn on_reply(&mut self, call: &mut dyn Call, reply: Result<Reply>) -> Step {
         let Some(Sent {
-            target, is_native, ..
+            target,
+            is_native,
+            queued_at,
+            ..
         }) = self.stop_waiting()
         else {
             unreachable!("only a request that was sent has a reply");
@@ -506,7 +512,7 @@ impl Request {
         match reply {
             Ok(reply) if reply.is_merged => self.on_merged_reply(call, target, reply.into_last()),
             Ok(reply) if is_native => self.on_native_reply(call, target, &reply.values),
-            Ok(reply) => self.on_script_reply(call, target, reply),
+            Ok(reply) => self.on_script_reply(call, target, queued_at, reply),
             Err(error) => {
                 self.topology.mark_stale();
                 Step::Return(Outcome::Unknown(error))
@@ -554,7 +560,13 @@ impl Request {
         Step::Send(Form::Script, Route::Master)
     }
 
-    fn on_script_reply(&mut self, call: &mut dyn Call, target: Target, mut reply: Reply) -> Step {
+    fn on_script_reply(
+        &mut self,
+        call: &mut dyn Call,
+        target: Target,
+        queued_at: Timestamp,
+        mut reply: Reply,
+    ) -> Step {
         let last = reply.values.pop().unwrap_or_default();
         let Value::ServerError(error) = &last else {
             return self.accept(call, target, script::raw(last));
@@ -567,10 +579,12 @@ impl Request {
             (Form::Reload, Some(Value::ServerError(load))) => script::load_failed(load),
             (form, _) => {
                 self.on_not_executed(&target);
-                let next = if form == Form::Reload {
-                    Form::Text
-                } else {
-                    Form::Reload
+                let next = match form {
+                    Form::Reload => Form::Text,
+                    // The other request was canceled or overtaken, or its load has failed.
+                    Form::Reloaded => Form::Reload,
+                    _ if target.session.claim_reload(call.script(), queued_at) => Form::Reload,
+                    _ => Form::Reloaded,
                 };
                 return Step::Send(next, Route::Same(target));
             }

@@ -14,12 +14,13 @@ use super::replicas::Replication;
 use super::tracking::Tracking;
 use crate::model::{ServerEpoch, Timestamp};
 use crate::op::{SCRIPTS, Script};
-use crate::store::EventHandler;
 use crate::store::redis::connect::settings::Runtimes;
 use crate::store::redis::io::lanes::Priority;
 use crate::store::redis::resp::Commands;
 use crate::store::redis::script;
 use crate::store::redis::script::ScriptMode;
+use crate::store::{Clock, EventHandler};
+use crate::sync::Mutex;
 use crate::threads::is_renewal_thread;
 
 /// How many holds the checks in flight may cover. No more than that is ever ahead of a renewal.
@@ -37,6 +38,8 @@ pub(crate) struct Session {
     pub(crate) became_overdue: Notify,
     /// Whether each script has been sent on this connection.
     loaded_scripts: [Once; SCRIPTS.len()],
+    /// When each script was last sent again.
+    reloaded_at: Mutex<[Option<Timestamp>; SCRIPTS.len()]>,
     pub(crate) peers: Arc<Peers>,
     /// Set if only a new connection can have another epoch.
     epoch: OnceLock<ServerEpoch>,
@@ -113,6 +116,7 @@ impl Session {
             is_for_renewals: context.is_for_renewals,
             became_overdue: Notify::new(),
             loaded_scripts: [const { Once::new() }; SCRIPTS.len()],
+            reloaded_at: Mutex::new([None; SCRIPTS.len()]),
             connection,
             peers: Arc::clone(&context.peers),
             epoch: OnceLock::new(),
@@ -167,6 +171,17 @@ impl Session {
                 .handle
                 .submit_detached(&load, Priority::Urgent);
         });
+    }
+
+    /// Returns `true` if the caller, whose call at `queued_at` has not found the script, must load
+    /// it. After a flush, one load serves all the calls that were in flight.
+    pub(crate) fn claim_reload(&self, script: Script, queued_at: Timestamp) -> bool {
+        let reloaded_at = &mut self.reloaded_at.lock()[script.index];
+        let is_needed = *reloaded_at <= Some(queued_at);
+        if is_needed {
+            *reloaded_at = Some(Clock::Boot.now());
+        }
+        is_needed
     }
 
     pub(crate) fn cached_epoch(&self) -> Option<ServerEpoch> {
