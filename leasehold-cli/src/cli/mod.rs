@@ -387,6 +387,7 @@ pub(crate) enum Command {
     /// listed there, each after the delay that its holder chose. A holder that is stopped or
     /// disconnected keeps its locks. The URL must name the same hosts and database as the holder's.
     /// For a RedLock, repeat --url for each server. The lock counts once per server.
+    /// A lock whose TTL does not exceed its delay is left to expire.
     ///
     /// Logs each recovered lock on stderr, because --log defaults to warn. After a termination
     /// signal, it makes a last pass, prints the number of recovered locks, and exits with 0. A

@@ -55,6 +55,10 @@ impl RecoveryFile {
 pub(crate) enum Entry {}
 
 impl Entry {
+    pub(crate) fn update(&self, _: &ListedHold<'_>) {
+        match *self {}
+    }
+
     pub(crate) fn leave(&self) {
         match *self {}
     }

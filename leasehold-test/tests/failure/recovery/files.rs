@@ -5,7 +5,9 @@ use std::os::unix::fs::{PermissionsExt, symlink};
 use std::time::{Duration, UNIX_EPOCH};
 
 use leasehold::{Error, Wire};
-use leasehold_test::{HolderProcess, Random, Tmpfs, isolated_with_mounts, long_timeouts};
+use leasehold_test::{
+    HolderProcess, LONG, Random, TTL, Tmpfs, isolated_with_mounts, long_timeouts,
+};
 use rustix::fs::{CWD, Mode, mkfifoat};
 
 use super::{CRASHING, Host};
@@ -191,4 +193,22 @@ async fn an_oversized_file_frees_nothing() {
     let file = File::options().write(true).open(&host.files()[0]);
     file.unwrap().set_len(65 << 20).unwrap();
     assert_eq!(host.recover().await, 0);
+}
+
+#[tokio::test]
+async fn a_reentry_raises_the_listed_ttl() {
+    let host = Host::start().await;
+    let builder = host.builder().recovery_delay(TTL);
+    let client = builder.connect(&host.server.url()).await.unwrap();
+    let mut guards = vec![];
+    for name in ["held", "forgotten"] {
+        let mutex = client.mutex(name).owner(&client.owner());
+        for ttl in [TTL, LONG] {
+            guards.push(mutex.clone().ttl(ttl).lock().await.unwrap());
+        }
+    }
+    drop(guards.pop().unwrap().forget());
+    client.recovery_file().unwrap().unwrap().unlock().unwrap();
+    assert_eq!(client.recover().await.unwrap(), 1);
+    assert!(host.has("forgotten").await);
 }

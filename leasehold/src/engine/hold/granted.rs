@@ -272,10 +272,6 @@ impl Hold {
 
     /// Records that the store granted a reentrant acquisition with `term`.
     pub(super) fn confirm_reentry(&self, sent_at: Timestamp, term: LeaseTerm) {
-        // A fixed lease must outlast this process.
-        if let (LeaseTerm::Fixed(_), Some(entry)) = (term, &self.spec.entry) {
-            entry.erase();
-        }
         self.update(|state, now| {
             state.lease.reenter(term, sent_at, now);
             state.clear_failure_if_confirmed();

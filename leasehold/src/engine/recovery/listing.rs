@@ -29,6 +29,21 @@ pub(super) fn describe(spec: &HoldSpec) -> Option<ListedHold<'_>> {
     })
 }
 
+/// Adjusts the entry after its owner has acquired the hold again with `term`.
+pub(in crate::engine) fn on_reentry(spec: &HoldSpec, term: LeaseTerm, max_ttl: Ttl) {
+    let (Some(entry), Some(listed)) = (&spec.entry, describe(spec)) else {
+        return;
+    };
+    match term {
+        LeaseTerm::Fixed(_) => entry.erase(),
+        LeaseTerm::Renewed { ttl, .. } if ttl > spec.term.ttl() => entry.update(&ListedHold {
+            ttl_ms: max_ttl.as_millis(),
+            ..listed
+        }),
+        LeaseTerm::Renewed { .. } => {}
+    }
+}
+
 /// Returns `None` for an entry with an unknown kind, or an invalid name or ID.
 ///
 /// A mutex with a value becomes an ordinary one, whose release lets it count as abandoned.

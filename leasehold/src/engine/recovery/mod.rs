@@ -4,4 +4,5 @@ mod listing;
 mod passes;
 mod release;
 
+pub(super) use listing::on_reentry;
 pub(crate) use passes::Recovery;

@@ -149,6 +149,17 @@ impl Drop for RecoveryFile {
 }
 
 impl Entry {
+    /// Replaces the description of a hold that is still listed.
+    pub(crate) fn update(&self, hold: &ListedHold<'_>) {
+        let mut slot = self.slot.lock();
+        if slot.is_some()
+            && let Some(other) = self.file.list(hold)
+        {
+            // Dropping `other` then erases the old slot.
+            std::mem::swap(&mut *slot, &mut other.slot.lock());
+        }
+    }
+
     /// Keeps the hold listed permanently, so that others release it once the file is closed.
     pub(crate) fn leave(&self) {
         if self.slot.lock().take().is_some() {
