@@ -293,3 +293,29 @@ fn the_requests_in_flight_share_one_load_of_a_flushed_script() {
         assert_eq!(server.query::<u32>(&["GET", "count"]).await, 51);
     });
 }
+
+#[test]
+fn constant_flushes_cost_a_renewal_only_one_more_round_trip() {
+    simulate(async {
+        let server = Server::start("").await;
+        let app = App::connect(Client::builder().ttl(secs(3)), &server.url()).await;
+        let mut guards = vec![];
+        for index in 0..20 {
+            guards.push(
+                app.client
+                    .mutex(&format!("lock:{index}"))
+                    .lock()
+                    .await
+                    .unwrap(),
+            );
+            sleep(millis(50)).await;
+        }
+        sleep(secs(2)).await;
+        let _link = app.impair(Effect::Delay(millis(560)));
+        for _ in 0..900 {
+            let () = server.query(&["SCRIPT", "FLUSH"]).await;
+            sleep(millis(20)).await;
+        }
+        assert_eq!(count_lost(&guards), 0);
+    });
+}
