@@ -8,7 +8,7 @@
 //!
 //! ```text
 //! admin → election, job, multi, redlock, value → acquire → release → state
-//!       → hold, recovery → wait → base
+//!       → hold → recovery → wait → base
 //! ```
 
 mod acquire;

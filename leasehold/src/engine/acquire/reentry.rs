@@ -7,7 +7,6 @@ use super::call::Call;
 use crate::engine::base::kind::Kind;
 use crate::engine::base::replaced::is_replaced;
 use crate::engine::hold::reentrancy::OwnerSlot;
-use crate::engine::recovery;
 use crate::engine::release::background::release_in_background;
 use crate::engine::release::owned_hold::OwnedHold;
 use crate::model::lease::LossReason;
@@ -83,9 +82,7 @@ impl Reentry {
         }
         outcome.map(|entered| {
             let entry = self.entry.take().filter(|_| entered)?;
-            let hold = entry.hold();
-            recovery::on_reentry(&hold.spec, call.request.term, hold.max_ttl());
-            call.engine.watchdog.reschedule(hold);
+            call.engine.watchdog.reschedule(entry.hold());
             Some(entry)
         })
     }

@@ -16,6 +16,7 @@ use crate::engine::base::kind::Kind;
 use crate::engine::base::replaced::is_replaced;
 use crate::engine::base::retry::retry;
 use crate::engine::base::shared::Shared;
+use crate::engine::recovery;
 use crate::error::{Error, Result};
 use crate::model::lease::LossReason;
 use crate::model::{HoldId, LeaseTerm, Name, Owner, Timestamp};
@@ -234,6 +235,7 @@ impl ReentrantHold {
                 lost_or_failed => return lost_or_failed.map(|_| false),
             };
             let (sent_at, options) = (shared.clock.now(), options.clone());
+            recovery::on_reentry(spec, term, self.hold.max_ttl());
             self.hold.raise_max_ttl(ttl);
             // An entry that has left may not be subtracted yet. Then this entry takes its place,
             // and only renews the hold. Acquiring with a count of 1 could create a lost hold again.

@@ -29,15 +29,16 @@ pub(super) fn describe(spec: &HoldSpec) -> Option<ListedHold<'_>> {
     })
 }
 
-/// Adjusts the entry after its owner has acquired the hold again with `term`.
+/// Adjusts the entry before its owner acquires the hold again with `term`. `max_ttl` is the
+/// longest TTL so far.
 pub(in crate::engine) fn on_reentry(spec: &HoldSpec, term: LeaseTerm, max_ttl: Ttl) {
     let (Some(entry), Some(listed)) = (&spec.entry, describe(spec)) else {
         return;
     };
     match term {
         LeaseTerm::Fixed(_) => entry.erase(),
-        LeaseTerm::Renewed { ttl, .. } if ttl > spec.term.ttl() => entry.update(&ListedHold {
-            ttl_ms: max_ttl.as_millis(),
+        LeaseTerm::Renewed { ttl, .. } if ttl > max_ttl => entry.update(&ListedHold {
+            ttl_ms: ttl.as_millis(),
             ..listed
         }),
         LeaseTerm::Renewed { .. } => {}
