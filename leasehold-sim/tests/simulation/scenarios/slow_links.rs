@@ -319,3 +319,30 @@ fn constant_flushes_cost_a_renewal_only_one_more_round_trip() {
         assert_eq!(count_lost(&guards), 0);
     });
 }
+
+/// This can fail only on Valkey, which reads 16 KiB at a time.
+#[test]
+fn a_request_that_is_partly_read_with_wait_gets_its_reply() {
+    simulate(async {
+        let servers = Deployment::start(Topology::HostList, "").await;
+        let url = servers.servers()[0].url();
+        let app = App::connect(Client::builder().replicas(1), &url).await;
+        let _lag = wire::impair(Scope::BetweenServers, Effect::Delay(millis(100)));
+        let (short, long) = (app.client.mutex("a"), app.client.mutex(&"b".repeat(20_000)));
+        let behind_wait = async {
+            // The grant is on its way back. The pause makes the next two writes arrive together.
+            sleep(millis(15)).await;
+            let server = servers.servers()[0];
+            server.set_paused(true);
+            sleep(millis(10)).await;
+            let resume = async {
+                sleep(millis(20)).await;
+                server.set_paused(false);
+            };
+            tokio::join!(timeout(millis(500), long.is_locked()), resume).0
+        };
+        let _link = app.impair(Effect::Delay(millis(20)));
+        let (guard, is_locked) = tokio::join!(short.lock(), behind_wait);
+        assert!(guard.is_ok() && !is_locked.unwrap().unwrap());
+    });
+}

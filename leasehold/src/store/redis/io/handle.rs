@@ -115,6 +115,10 @@ impl Handle {
         Ok(reply.values.into_vec())
     }
 
+    pub(crate) fn has_in_flight(&self) -> bool {
+        self.queue.has_in_flight()
+    }
+
     /// Records that a renewal has waited too long for its reply.
     pub(crate) fn mark_overdue(&self) {
         self.queue.mark_overdue();

@@ -126,6 +126,10 @@ impl<T, R> Queue<T, R> {
         was_queued
     }
 
+    pub(super) fn has_in_flight(&self) -> bool {
+        self.0.lock().in_flight > 0
+    }
+
     pub(super) fn mark_overdue(&self) {
         let mut state = self.0.lock();
         state.overdue = state.in_flight;

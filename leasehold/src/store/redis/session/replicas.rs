@@ -181,6 +181,11 @@ async fn write_and_wait(
     let mut replies = connection
         .send_pipeline(&pipeline, priority, Timestamp::NEVER)
         .await?;
+    // If Valkey 9.1 has read part of a command together with `WAIT`, it executes that command only
+    // after further input.
+    if connection.handle.has_in_flight() {
+        connection.handle.submit_detached(&cmd(&["PING"]), priority);
+    }
     let count = parse_count(replies.pop().unwrap_or_default());
     if let Err(Error::Protocol(_)) = count {
         // A server that has become a replica rejects or interrupts `WAIT`.
