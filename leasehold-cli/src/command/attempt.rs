@@ -4,7 +4,7 @@ use leasehold::{Client, Error};
 
 use super::locks::AnyLock;
 use super::session::{Attempt, busy_message};
-use super::{elect, flock, once_per};
+use super::{elect, flock, scheduled_run};
 use crate::config::{Mode, Run, StoreConfig};
 
 pub(super) fn locks(clients: &[Client], store: &StoreConfig, task: &Run) -> Result<AnyLock, Error> {
@@ -22,7 +22,7 @@ pub(super) async fn attempt(
     locks: &AnyLock,
 ) -> Result<Attempt, Error> {
     let guard = match (&task.mode, clients) {
-        (Mode::OncePer(spec), [client]) => return once_per::claim(client, task, spec).await,
+        (Mode::Job(spec), [client]) => return scheduled_run::claim(client, task, spec).await,
         (Mode::Elect(value), [client]) => Some(elect::campaign(client, store, task, value).await?),
         (&Mode::Flock { explicit }, [client]) => flock::acquire(client, task, explicit).await?,
         _ => locks.acquire(task.wait_limit).await?,

@@ -16,7 +16,7 @@ use tokio::time::{Instant, MissedTickBehavior, Sleep, interval_at, sleep, timeou
 use self::stop::StopRequests;
 use super::held_locks::HeldLocks;
 use super::locks::AnyGuard;
-use super::once_per;
+use super::scheduled_run;
 use super::session::Cleanup;
 use crate::config::{Mode, Run, StoreConfig};
 use crate::error::CommandError;
@@ -149,7 +149,7 @@ async fn record(run: ActiveRun, outcome: &Outcome) {
     } else if outcome.lost {
         RunOutcome::Lost
     } else {
-        once_per::outcome_of(outcome.exit)
+        scheduled_run::outcome_of(outcome.exit)
     };
     if let Err(error) = run.finish(ending).await {
         print_stderr(&format!(
@@ -365,7 +365,7 @@ impl Execution<'_> {
             ),
         ];
         if let AnyGuard::Job(_, Some(run)) = self.guard {
-            environment.extend(once_per::environment(run));
+            environment.extend(scheduled_run::environment(run));
         }
         environment.extend(self.store.environment());
         environment

@@ -11,7 +11,7 @@ use super::client::dry_run_client;
 use super::execution::{execute, report_setup_failure};
 use super::hints::{self, Expected};
 use super::locks::AnyGuard;
-use super::once_per;
+use super::scheduled_run;
 use super::session::{Acquisition, Cleanup, connect_all};
 use crate::config::{LeaseMode, Mode, Run, StoreConfig, WaitLimit};
 use crate::error::CommandError;
@@ -48,7 +48,7 @@ pub(super) async fn run(store: &StoreConfig, mut task: Run) -> Result<Exit, Comm
     let exit = run_under_lock(&clients, store, &task, &mut signals, &mut cleanup).await;
     let expected = match task.mode {
         Mode::Exact | Mode::Flock { .. } => Expected::Lock(task.locks.kind),
-        Mode::OncePer(_) | Mode::Elect(_) => Expected::Mutex,
+        Mode::Job(_) | Mode::Elect(_) => Expected::Mutex,
     };
     let exit = hints::add_hints(&clients[0], &task.locks.names, expected, exit).await;
     if matches!(task.wait_limit, WaitLimit::Timeout(_))
@@ -85,7 +85,7 @@ async fn validate(store: &StoreConfig, task: &Run) -> Result<(), Error> {
     let locks = locks(&clients, store, task)?;
     let result = match &task.mode {
         Mode::Exact | Mode::Flock { .. } => locks.acquire(WaitLimit::NoWait).await.map(drop),
-        Mode::OncePer(spec) => once_per::job(&clients[0], task, spec)
+        Mode::Job(spec) => scheduled_run::job(&clients[0], task, spec)
             .try_start()
             .await
             .map(drop),
@@ -103,7 +103,7 @@ async fn run_under_lock(
     cleanup: &mut Cleanup,
 ) -> Result<Exit, CommandError> {
     // A claim cannot be undone. The client's threads count toward the limit, and exist by now.
-    if matches!(task.mode, Mode::OncePer(_))
+    if matches!(task.mode, Mode::Job(_))
         && let Err(error) = SupervisorHandle::check_process_limit()
     {
         report_setup_failure(&error);

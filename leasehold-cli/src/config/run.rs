@@ -48,7 +48,7 @@ pub(crate) enum Mode {
     /// `explicit` is set by `-s` and `-x`.
     Flock { explicit: bool },
     /// By claiming a job's period.
-    OncePer(JobSpec),
+    Job(JobSpec),
     /// By winning an election and publishing this value, again after each loss.
     Elect(String),
 }
@@ -82,7 +82,7 @@ impl TryFrom<cli::Run> for Run {
                     WaitLimit::Unbounded => WaitLimit::NoWait,
                     limit => limit,
                 };
-                (Mode::OncePer(JobSpec::new(period, &run.job)?), wait)
+                (Mode::Job(JobSpec::new(period, &run.job)?), wait)
             }
             (Some(_), count) => return Err(format!("--once-per takes one name, got {count}")),
             (None, _) if has_kind => (Mode::Exact, (&run.wait_args).into()),
@@ -141,7 +141,7 @@ impl Run {
     /// Rejects several URLs for a job or an election, which a RedLock cannot provide.
     pub(super) fn check_store(&self, store: &StoreConfig) -> Result<(), UsageError> {
         let feature = match self.mode {
-            Mode::OncePer(_) if store.urls.len() > 1 => "--once-per",
+            Mode::Job(_) if store.urls.len() > 1 => "--once-per",
             Mode::Elect(_) if store.urls.len() > 1 => "`elect`",
             _ => return Ok(()),
         };
