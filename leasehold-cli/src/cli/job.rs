@@ -1,51 +1,58 @@
-//! Arguments of `job`, and of `run --once-per`.
+//! Arguments of `job`, and of a `run` with a schedule.
 
 use std::time::Duration;
 
-use clap::{Args, ValueEnum, value_parser};
+use clap::{ArgGroup, Args, ValueEnum, value_parser};
 
 use super::values::duration;
 
 const WEEK_SECS: u64 = 7 * 24 * 3600;
+/// The lengths that [`duration`] gives a month and a year.
+const MONTH: Duration = Duration::from_secs(2_630_016);
+const YEAR: Duration = Duration::from_secs(31_557_600);
+const NOT_FOR_JOBS: [&str; 6] = ["lease", "min_hold", "kind", "permits", "plain", "shared"];
 
 #[derive(Debug, Args)]
+#[command(group = ArgGroup::new("schedule").args(["cron", "once_per"]))]
 pub(crate) struct JobArgs {
-    /// Run once per PERIOD, on any host
+    /// Run once per firing of EXPR, on any host
     ///
-    /// Exits as busy if the current period is already claimed or an earlier run is in progress.
-    /// With --wait, it waits for the store and for that run, but claims only the period in which it
-    /// first reaches the store. See Periods below. For a job that cron starts in local time, set
-    /// --tz.
+    /// EXPR is the expression of the crontab or Kubernetes job that starts this command, and --tz is
+    /// its time zone. leasehold is not a scheduler: it serves the latest firing, and exits as busy
+    /// if that is already claimed or an earlier run is in progress. With --wait, it waits for the
+    /// store and for that run, until the next firing at most. See Schedules below.
     ///
     /// Takes one name and one URL, and cannot be combined with --lease, --min-hold, --kind,
     /// --permits, --plain or -s. `leasehold job` shows how the last runs ended.
-    #[arg(
-        long,
-        value_name = "PERIOD",
-        value_parser = period,
-        conflicts_with_all = ["lease", "min_hold", "kind", "permits", "plain", "shared"]
-    )]
+    #[arg(long, value_name = "EXPR", requires = "tz", conflicts_with_all = NOT_FOR_JOBS)]
+    pub(crate) cron: Option<String>,
+
+    /// Run once per PERIOD, on any host
+    ///
+    /// Like --cron, for a command that starts at any time within a period. It claims only the period
+    /// in which it first reaches the store.
+    #[arg(long, value_name = "PERIOD", value_parser = period, conflicts_with_all = NOT_FOR_JOBS)]
     pub(crate) once_per: Option<Period>,
 
-    /// Count --once-per in the calendar of ZONE
+    /// Time zone of --cron or --once-per
     ///
-    /// ZONE is an IANA name, such as Europe/London or UTC. PERIOD must be whole days, weeks, months
-    /// or years. They start at local midnight, and weeks start on Monday.
+    /// ZONE is an IANA name, such as Europe/London or UTC. In a zone other than UTC, PERIOD must be
+    /// whole days, weeks, months or years. They start at local midnight, and weeks start on Monday.
     #[arg(
         long,
         value_name = "ZONE",
-        requires = "once_per",
+        requires = "schedule",
         hide_short_help = true
     )]
     pub(crate) tz: Option<String>,
 
     /// Start each period of --once-per later by TIME
     ///
-    /// With 1d and an offset of 2h, a period lasts from 02:00 to 02:00. TIME must be shorter than
-    /// PERIOD.
-    #[arg(long, value_name = "TIME", value_parser = duration)]
-    #[arg(requires = "once_per", hide_short_help = true)]
-    pub(crate) offset: Option<Duration>,
+    /// With 1d and an offset of 2h, a period lasts from 02:00 to 02:00. With 3months and 1month, it
+    /// starts on 1 February. TIME must be shorter than PERIOD.
+    #[arg(long, value_name = "TIME", value_parser = span)]
+    #[arg(requires = "once_per", conflicts_with = "cron", hide_short_help = true)]
+    pub(crate) offset: Option<Span>,
 
     /// Allow N runs per period until one succeeds [default: 1]
     ///
@@ -53,7 +60,7 @@ pub(crate) struct JobArgs {
     /// host. With --wait, a `run` that finds CMD running stands by to repeat it. CMD must be
     /// idempotent. One `run` starts it at most once.
     #[arg(long, value_name = "N", value_parser = value_parser!(u32).range(1..))]
-    #[arg(requires = "once_per", hide_short_help = true)]
+    #[arg(requires = "schedule", hide_short_help = true)]
     pub(crate) attempts: Option<u32>,
 }
 
@@ -67,31 +74,71 @@ pub(crate) enum Period {
     Approximate(Duration),
 }
 
-fn period(text: &str) -> Result<Period, String> {
-    let (length, text) = (duration(text)?, text.to_ascii_lowercase());
-    let split = |keep: fn(char) -> bool| {
-        let parts = text.split(move |c| !keep(c));
-        parts.filter(|part| !part.is_empty()).collect::<Vec<_>>()
+/// A duration that may contain months.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub(crate) struct Span {
+    /// The total, with months of an average length.
+    pub(crate) length: Duration,
+    /// The whole months, including those of whole years.
+    pub(crate) months: u32,
+    /// What remains of `length` without them.
+    pub(crate) rest: Duration,
+    /// `rest` contains a fraction of a month or year.
+    pub(crate) has_fraction: bool,
+}
+
+/// Splits a valid duration into its numbers and their units.
+fn terms(text: &str) -> impl Iterator<Item = (&str, String)> {
+    let split =
+        |keep: fn(char) -> bool| (text.split(move |c| !keep(c))).filter(|part| !part.is_empty());
+    let units = split(char::is_alphabetic).map(str::to_ascii_lowercase);
+    split(|c| c.is_ascii_digit() || c == '.').zip(units)
+}
+
+fn span(text: &str) -> Result<Span, String> {
+    let length = duration(text)?;
+    let mut span = Span {
+        length,
+        rest: length,
+        ..Span::default()
     };
-    let (numbers, units) = (
-        split(|c| c.is_ascii_digit() || c == '.'),
-        split(char::is_alphabetic),
-    );
-    let months_in = |unit: &str| match unit {
-        "month" | "months" => Some(1),
-        _ => unit.starts_with('y').then_some(12),
-    };
-    if units.iter().any(|unit| months_in(unit).is_some()) {
-        let add = |sum: u32, (number, unit): (&&str, &&str)| {
-            sum.checked_add(number.parse::<u32>().ok()?.checked_mul(months_in(unit)?)?)
+    for (number, unit) in terms(text) {
+        let (months, unit_length) = match unit.as_str() {
+            "month" | "months" => (1, MONTH),
+            _ if unit.starts_with('y') => (12, YEAR),
+            _ => continue,
         };
-        let months = numbers.iter().zip(&units).try_fold(0, add);
-        return Ok(months.map_or(Period::Approximate(length), Period::Months));
+        match number.parse::<u32>() {
+            Ok(count) => {
+                span.months = span.months.saturating_add(count.saturating_mul(months));
+                span.rest = span.rest.saturating_sub(unit_length * count);
+            }
+            Err(_) => span.has_fraction = true,
+        }
+    }
+    Ok(span)
+}
+
+fn period(text: &str) -> Result<Period, String> {
+    let Span {
+        length,
+        months,
+        has_fraction,
+        ..
+    } = span(text)?;
+    let has_only = |units: &[&str]| {
+        let mut terms = terms(text).peekable();
+        terms.peek().is_some()
+            && terms.all(|(_, unit)| units.iter().any(|start| unit.starts_with(start)))
+    };
+    if has_only(&["month", "y"]) && !has_fraction {
+        return Ok(Period::Months(months));
+    } else if months > 0 || has_fraction {
+        return Ok(Period::Approximate(length));
     }
     let weeks = u32::try_from(length.as_secs() / WEEK_SECS).unwrap_or(0);
-    let has_weeks = !units.is_empty() && units.iter().all(|unit| unit.starts_with('w'));
     Ok(
-        if has_weeks && Period::Weeks(weeks).length() == Some(length) {
+        if has_only(&["w"]) && Period::Weeks(weeks).length() == Some(length) {
             Period::Weeks(weeks)
         } else {
             Period::Fixed(length)
@@ -150,6 +197,12 @@ pub(crate) enum JobAction {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_span_separates_its_whole_months_from_the_rest() {
+        let span = span("1y 2Months 3h").unwrap();
+        assert_eq!((span.months, span.rest), (14, Duration::from_secs(10_800)));
+    }
 
     #[test]
     fn a_period_keeps_its_calendar_unit() {

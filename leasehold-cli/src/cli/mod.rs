@@ -297,7 +297,7 @@ pub(crate) enum Command {
     /// `run` needs -- before CMD, and exits with 75 instead of 1 if the lock is busy.
     #[command(after_long_help = [include_str!("help/run.txt"), examples::RUN].join("\n"))]
     #[command(override_usage = RUN_USAGE)]
-    Run(Run),
+    Run(Box<Run>),
 
     /// Acquire a lock for a fixed time and print its hold ID
     ///
@@ -495,8 +495,8 @@ impl Command {
     /// Returns `true` if the subcommand has `--quiet`.
     pub(crate) fn is_quiet(&self) -> bool {
         match self {
-            Self::Run(Run { wait_args, .. })
-            | Self::Acquire(Acquire { wait_args, .. })
+            Self::Run(run) => run.wait_args.quiet,
+            Self::Acquire(Acquire { wait_args, .. })
             | Self::Semaphore(Semaphore { wait_args, .. })
             | Self::Latch(Latch { wait_args, .. }) => wait_args.quiet,
             Self::Wait(wait) => wait.quiet,

@@ -28,6 +28,8 @@ const SETTINGS: &[(&str, &str)] = &[
     ("`tls_server_name`", "tls-server-name"),
     ("`ttl`", "ttl"),
     ("`value_ttl`", "value-ttl"),
+    ("`zone`", "tz"),
+    ("`Client::job`", "once-per"),
     ("a fixed lease or expiry", "lease"),
     ("a job's period", "once-per"),
     ("a leader's value", "value"),
@@ -37,6 +39,8 @@ const SETTINGS: &[(&str, &str)] = &[
 const ADVICE: &[(&str, &str)] = &[
     ("`prefix` or --prefix", "--prefix"),
     ("a reset clears", "`leasehold job NAME reset` clears"),
+    ("`Calendar::started_by_cron`", "--cron"),
+    (", or set `start_within`", " against the scheduler's"),
     ("`client_certificate`", "--cert and --key"),
     (
         ", or raise `response_timeout` if they lag",

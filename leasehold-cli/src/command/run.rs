@@ -85,10 +85,7 @@ async fn validate(store: &StoreConfig, task: &Run) -> Result<(), Error> {
     let locks = locks(&clients, store, task)?;
     let result = match &task.mode {
         Mode::Exact | Mode::Flock { .. } => locks.acquire(WaitLimit::NoWait).await.map(drop),
-        Mode::Job(spec) => scheduled_run::job(&clients[0], task, spec)
-            .try_start()
-            .await
-            .map(drop),
+        Mode::Job(spec) => scheduled_run::validate(&clients[0], task, spec).await,
         Mode::Elect(_) => attempt(&clients, store, task, &locks).await.map(drop),
     };
     close(clients).await;

@@ -1,4 +1,4 @@
-//! `leasehold run --once-per`.
+//! `leasehold run` with `--cron` or `--once-per`.
 
 use std::ffi::OsString;
 use std::time::{Duration, SystemTime};
@@ -19,11 +19,23 @@ const CLOCK_CHANGE: Duration = Duration::from_secs(3600);
 const CLAIM_TIMEOUT: Duration = Duration::from_secs(1);
 const CLAIM_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
-pub(super) fn job(client: &Client, task: &Run, spec: &JobSpec) -> Job {
+/// Tries the job's settings on the in-memory store of `client`.
+pub(super) async fn validate(client: &Client, task: &Run, spec: &JobSpec) -> Result<(), Error> {
+    let periods = match &spec.periods {
+        // The expression is valid. It would make this call wait and warn by the host's clock.
+        Periods::Cron(_) => &Periods::Fixed(Duration::from_secs(1)),
+        other => other,
+    };
+    job(client, task, spec, periods).try_start().await.map(drop)
+}
+
+fn job(client: &Client, task: &Run, spec: &JobSpec, periods: &Periods) -> Job {
     let name = &task.locks.names[0];
-    let job = match &spec.periods {
+    let job = match periods {
         Periods::Fixed(length) => client.job(name, *length),
-        Periods::Calendar(calendar) => client.calendar_job(name, calendar.clone()),
+        Periods::Calendar(calendar) | Periods::Cron(calendar) => {
+            client.calendar_job(name, calendar.clone())
+        }
     };
     let job = job.offset(spec.offset).attempts(spec.attempts);
     let job = job.ttl(task.lease.length());
@@ -34,15 +46,15 @@ pub(super) fn job(client: &Client, task: &Run, spec: &JobSpec) -> Job {
 pub(super) async fn claim(client: &Client, task: &Run, spec: &JobSpec) -> Result<Attempt, Error> {
     if spec.is_approximate {
         warn(
-            "--once-per is not a whole number of months, so it counts a month as 30.44 days and \
-             does not follow the calendar",
+            "this schedule counts a month as 30.44 days, and does not follow the calendar; give \
+             --once-per and --offset a whole number of months, or use --cron",
         );
     }
     let wait = match task.wait_limit {
         WaitLimit::Timeout(wait) => wait,
         WaitLimit::NoWait | WaitLimit::Unbounded => Duration::ZERO,
     };
-    let job = job(client, task, spec);
+    let job = job(client, task, spec, &spec.periods);
     let name = job.name();
     Ok(match job.try_start_for(wait).await? {
         Ok((run, guard)) => {
@@ -94,11 +106,12 @@ fn between(earlier: SystemTime, later: SystemTime) -> Duration {
 /// Warns if a clock change could move a run that is `distance` from the start of a period across
 /// it, and so into the period of the previous run.
 fn warn_near_start(spec: &JobSpec, distance: Duration) {
-    if spec.ignores_clock_changes && distance <= CLOCK_CHANGE {
+    let is_short = matches!(spec.periods, Periods::Fixed(length) if length <= CLOCK_CHANGE);
+    if spec.ignores_clock_changes && !is_short && distance <= CLOCK_CHANGE {
         warn(
             "this run is within an hour of the start of a period in UTC, so a change to daylight \
-             saving time can skip a run; set --tz to the time zone of the scheduler, even if that \
-             is UTC",
+             saving time can skip a run; use --cron with the scheduler's expression, or set --tz \
+             UTC if the scheduler uses UTC",
         );
     }
 }

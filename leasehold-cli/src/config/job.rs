@@ -1,11 +1,12 @@
-//! Validates the schedule of `run --once-per`.
+//! Validates the schedule of `run --cron` and `run --once-per`.
 
 use std::time::Duration;
 
 use leasehold::{Calendar, Error};
 
-use crate::cli::{JobArgs, Period};
+use crate::cli::{JobArgs, Period, Sources};
 use crate::error::UsageError;
+use crate::input::clean;
 
 const DAY: Duration = Duration::from_secs(24 * 3600);
 
@@ -15,9 +16,9 @@ pub(crate) struct JobSpec {
     pub(crate) periods: Periods,
     pub(crate) offset: Duration,
     pub(crate) attempts: u32,
-    /// The periods are whole days in UTC, although cron may start the job in local time.
+    /// The periods follow UTC, although cron may start the job in local time.
     pub(crate) ignores_clock_changes: bool,
-    /// The period has months of an average length.
+    /// The period or the offset has months of an average length.
     pub(crate) is_approximate: bool,
 }
 
@@ -25,37 +26,71 @@ pub(crate) struct JobSpec {
 pub(crate) enum Periods {
     Fixed(Duration),
     Calendar(Calendar),
+    Cron(Calendar),
 }
 
 impl JobSpec {
-    pub(super) fn new(period: Period, args: &JobArgs) -> Result<Self, UsageError> {
-        let zone = args.tz.as_deref().map(crate::input::clean);
-        let days = period.length().and_then(whole_days);
-        let calendar = match (period, zone, days) {
-            (Period::Months(count), _, _) => Some(Calendar::months(count, zone.unwrap_or("UTC"))),
-            (_, None, _) => None,
-            (Period::Weeks(count), Some(zone), _) => Some(Calendar::weeks(count, zone)),
-            (Period::Fixed(_), Some(zone), Some(days)) => Some(Calendar::days(days, zone)),
-            (Period::Fixed(length) | Period::Approximate(length), Some(_), _) => {
-                return Err(format!(
-                    "with --tz, --once-per must be whole days, weeks, months or years, got {}; \
-                     use --offset to shift a shorter period",
-                    humantime::format_duration(length)
-                ));
+    /// Returns `None` if the arguments have no schedule.
+    pub(super) fn new(args: &JobArgs) -> Result<Option<Self>, UsageError> {
+        let zone = args.tz.as_deref().map(clean);
+        let offset = args.offset.unwrap_or_default();
+        let periods = match (&args.cron, args.once_per) {
+            (Some(expression), _) => {
+                Calendar::started_by_cron(clean(expression), zone.unwrap_or_default())
+                    .map(Periods::Cron)
             }
+            (None, Some(period)) => periods(period, zone, offset.months),
+            (None, None) => return Ok(None),
         };
-        let calendar = calendar.transpose().map_err(|error| match error {
-            Error::Config(message) => message.replace("a job's period", "--once-per"),
-            other => other.to_string(),
-        })?;
-        let fixed = || Periods::Fixed(period.length().unwrap_or_default());
-        Ok(Self {
-            ignores_clock_changes: zone.is_none() && (days.is_some() || calendar.is_some()),
-            is_approximate: matches!(period, Period::Approximate(_)),
-            periods: calendar.map_or_else(fixed, Periods::Calendar),
-            offset: args.offset.unwrap_or_default(),
+        let counts_months = matches!(args.once_per, Some(Period::Months(_)));
+        Ok(Some(Self {
+            periods: periods.map_err(usage_error)?,
+            offset: if counts_months {
+                offset.rest
+            } else {
+                offset.length
+            },
             attempts: args.attempts.unwrap_or(1),
-        })
+            ignores_clock_changes: zone.is_none(),
+            is_approximate: matches!(args.once_per, Some(Period::Approximate(_)))
+                || offset.has_fraction
+                || offset.months > 0 && !counts_months,
+        }))
+    }
+
+    /// Returns the option that has set the schedule.
+    pub(super) fn option(&self) -> &'static str {
+        match self.periods {
+            Periods::Fixed(_) | Periods::Calendar(_) => "--once-per",
+            Periods::Cron(_) => "--cron",
+        }
+    }
+}
+
+fn periods(period: Period, zone: Option<&str>, offset_months: u32) -> Result<Periods, Error> {
+    let length = period.length().unwrap_or_default();
+    let calendar = match (period, zone, whole_days(length)) {
+        (Period::Months(count), _, _) => {
+            Calendar::months(count, zone.unwrap_or("UTC"))?.offset_months(offset_months)?
+        }
+        (Period::Weeks(count), Some(zone), _) => Calendar::weeks(count, zone)?,
+        (Period::Fixed(_), Some(zone), Some(days)) => Calendar::days(days, zone)?,
+        (_, Some(zone), _) if !matches!(&*zone.to_ascii_uppercase(), "UTC" | "ETC/UTC") => {
+            return Err(Error::Config(format!(
+                "with a --tz other than UTC, --once-per must be whole days, weeks, months or \
+                 years, got {}; use --cron with the scheduler's expression",
+                humantime::format_duration(length)
+            )));
+        }
+        _ => return Ok(Periods::Fixed(length)),
+    };
+    Ok(Periods::Calendar(calendar))
+}
+
+fn usage_error(error: Error) -> UsageError {
+    match error {
+        Error::Config(message) => Sources::default().translate(&message),
+        other => other.to_string(),
     }
 }
 

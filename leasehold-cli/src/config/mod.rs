@@ -118,7 +118,7 @@ impl TryFrom<Cli> for Config {
         recovery::configure(&cli.command, &mut store)?;
         let quiet = cli.command.is_quiet();
         let task = match cli.command {
-            cli::Command::Run(run) => Task::Run(run.try_into()?),
+            cli::Command::Run(run) => Task::Run((*run).try_into()?),
             cli::Command::Elect(elect) => Task::Run(elect.try_into()?),
             cli::Command::Leader(leader) => Task::Leader(leader),
             cli::Command::Acquire(acquire) => Task::Acquire(acquire.try_into()?),
@@ -348,7 +348,12 @@ mod tests {
             "run --tz UTC n -- true",
             "run --attempts 2 n -- true",
             "run --once-per 1d --attempts 0 n -- true",
-            "run --once-per 1h --tz UTC n -- true",
+            "run --once-per 1h --tz Europe/London n -- true",
+            "run --once-per 3months --offset 3months n -- true",
+            "run --cron @daily n -- true",
+            "run --cron @daily --tz UTC --once-per 1d n -- true",
+            "run --cron @daily --tz UTC --offset 1h n -- true",
+            "run --cron @daily --tz UTC --lease 1h n -- true",
             "run --once-per 1d --tz London n -- true",
             "run --once-per 0months n -- true",
             "run --max-hold 0 n -- true",

@@ -76,15 +76,17 @@ impl TryFrom<cli::Run> for Run {
             args.kind = Some(cli::Kind::Read);
         }
         let explicit = run.flock.shared || run.flock.exclusive;
-        let (mode, wait_limit) = match (run.job.once_per, run.names.len()) {
-            (Some(period), 1) => {
+        let (mode, wait_limit) = match (JobSpec::new(&run.job)?, run.names.len()) {
+            (Some(job), 1) => {
                 let wait = match (&run.wait_args).into() {
                     WaitLimit::Unbounded => WaitLimit::NoWait,
                     limit => limit,
                 };
-                (Mode::Job(JobSpec::new(period, &run.job)?), wait)
+                (Mode::Job(job), wait)
             }
-            (Some(_), count) => return Err(format!("--once-per takes one name, got {count}")),
+            (Some(job), count) => {
+                return Err(format!("{} takes one name, got {count}", job.option()));
+            }
             (None, _) if has_kind => (Mode::Exact, (&run.wait_args).into()),
             (None, _) => (Mode::Flock { explicit }, (&run.wait_args).into()),
         };
@@ -140,8 +142,8 @@ impl TryFrom<cli::Elect> for Run {
 impl Run {
     /// Rejects several URLs for a job or an election, which a RedLock cannot provide.
     pub(super) fn check_store(&self, store: &StoreConfig) -> Result<(), UsageError> {
-        let feature = match self.mode {
-            Mode::Job(_) if store.urls.len() > 1 => "--once-per",
+        let feature = match &self.mode {
+            Mode::Job(job) if store.urls.len() > 1 => job.option(),
             Mode::Elect(_) if store.urls.len() > 1 => "`elect`",
             _ => return Ok(()),
         };

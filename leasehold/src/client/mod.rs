@@ -179,6 +179,9 @@ impl Client {
     #[doc(alias = "cron")]
     #[must_use]
     pub fn calendar_job(&self, name: &str, calendar: crate::Calendar) -> Job {
+        for warning in &calendar.warnings {
+            crate::telemetry::config_warning(warning);
+        }
         Job::new(Arc::clone(&self.engine), name, Periods::Calendar(calendar))
     }
 

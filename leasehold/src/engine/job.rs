@@ -109,10 +109,15 @@ impl Job<'_> {
         let clock = self.engine.shared.clock;
         let (deadline, mut wanted) = (clock.now().after(wait), None);
         loop {
-            let limit = limit_of(deadline.since(clock.now()));
-            let wanted = Some(&mut wanted).filter(|_| !wait.is_zero());
-            let result = match self.acquire_if_due(limit, wanted).await {
-                Ok(Ok(due)) => self.start(due, limit).await.map(Ok),
+            let limit = || limit_of(deadline.since(clock.now()));
+            let due = async {
+                let planner = self.choose_period(&mut wanted, limit()).await?;
+                let wanted = wanted.filter(|_| !wait.is_zero());
+                self.acquire_if_due(&planner, limit(), wanted).await
+            };
+            let first_limit = limit();
+            let result = match due.await {
+                Ok(Ok(due)) => self.start(due, first_limit).await.map(Ok),
                 Ok(Err(skipped)) => {
                     self.report(skipped);
                     return Ok(Err(skipped));
@@ -123,6 +128,28 @@ impl Job<'_> {
                 Err(error) if clock.is_before(deadline) => self.back_off(error).await?,
                 result => return result,
             }
+        }
+    }
+
+    /// Reads the store, sets the `wanted` period if this is the call's first reading, and waits for
+    /// that period to start.
+    async fn choose_period(
+        &self,
+        wanted: &mut Option<Period>,
+        limit: WaitLimit,
+    ) -> Result<Planner<'_>> {
+        loop {
+            let planner = self.read(limit).await?;
+            let imminent = planner.imminent_period();
+            if wanted.is_none() && imminent.is_some() {
+                self.report_early_call(&planner);
+            }
+            let wanted = *wanted.get_or_insert(imminent.unwrap_or(planner.period));
+            if imminent != Some(wanted) {
+                return Ok(planner);
+            }
+            let lead = wanted.start.saturating_sub(planner.progress.now);
+            self.sleep(Duration::from_millis(lead)).await?;
         }
     }
 
@@ -148,7 +175,11 @@ impl Job<'_> {
     async fn wait_until_due(&self) -> Result<Due> {
         let mut reported = None;
         loop {
-            match self.acquire_if_due(UNBOUNDED, None).await {
+            let due = async {
+                let planner = self.read(UNBOUNDED).await?;
+                self.acquire_if_due(&planner, UNBOUNDED, None).await
+            };
+            match due.await {
                 Ok(Ok(due)) => return Ok(due),
                 Ok(Err(skipped)) => {
                     let state = Some((skipped.plan, skipped.next));
@@ -166,16 +197,14 @@ impl Job<'_> {
         }
     }
 
-    /// With `wanted`, only the period of the caller's first reading is due. A later one belongs to
-    /// the next call of its scheduler.
+    /// With `wanted`, only that period is due. A later one belongs to the scheduler's next call.
     async fn acquire_if_due(
         &self,
+        planner: &Planner<'_>,
         limit: WaitLimit,
-        wanted: Option<&mut Option<Period>>,
+        wanted: Option<Period>,
     ) -> Result<Result<Due, Skipped>> {
-        let planner = self.read(limit).await?;
         let (clock, asked_at) = (self.engine.shared.clock, self.engine.shared.clock.now());
-        let wanted = wanted.map(|wanted| *wanted.get_or_insert(planner.period));
         let limit = match limit {
             WaitLimit::Timeout(wait) => {
                 let end = wanted.unwrap_or(planner.period).end;
@@ -185,13 +214,13 @@ impl Job<'_> {
             other => other,
         };
         let grant = match planner.plan() {
-            _ if self.has_passed(wanted, &planner) => None,
+            _ if self.has_passed(wanted, planner) => None,
             Plan::StandBy if !limit.may_wait() => None,
             Plan::Run(_) | Plan::StandBy => acquire(self.engine, &self.mutex, limit).await?,
             Plan::RetryIn(_) | Plan::Done | Plan::Overlapped | Plan::TooLate => None,
         };
         let Some(grant) = grant else {
-            let mut skipped = Skipped::new(&planner);
+            let mut skipped = Skipped::new(planner);
             skipped.starts_in = (skipped.starts_in).saturating_sub(clock.now().since(asked_at));
             return Ok(Err(skipped));
         };
@@ -202,21 +231,8 @@ impl Job<'_> {
             let _ = grant.hold.release().await;
             return Ok(Err(Skipped::new(&planner)));
         };
-        if planner.has_missed_period() {
-            let lock = self.mutex.name.as_str();
-            log!(
-                warn,
-                job_missed,
-                "the job had no run in the previous period",
-                lock
-            );
-        }
-        if planner.may_repeat_run() {
-            config_warning(&format!(
-                "job {:?} runs although an earlier claim ended within the current period; that \
-                 claim's run is not recorded, so it may have been in this period too",
-                self.name()
-            ));
+        if attempt == 1 {
+            self.report_first_run(&planner);
         }
         let run = JobRun {
             period: planner.period,
@@ -317,6 +333,54 @@ impl Job<'_> {
             hold: owned,
             recorder,
         })
+    }
+
+    /// Warns if a caller that seems early may instead be very late for a firing without a run.
+    fn report_early_call(&self, planner: &Planner<'_>) {
+        if planner.progress.claimed_until == planner.period.start {
+            config_warning(&format!(
+                "job {:?} waits for its next firing, which is about to be due, and leaves the last \
+                 one without a run",
+                self.name()
+            ));
+        }
+    }
+
+    /// Warns of what is unusual about the time of a period's first run.
+    fn report_first_run(&self, planner: &Planner<'_>) {
+        if planner.has_missed_period() {
+            let lock = self.mutex.name.as_str();
+            log!(
+                warn,
+                job_missed,
+                "the job had no run in the previous period",
+                lock
+            );
+        }
+        if planner.may_repeat_run() {
+            config_warning(&format!(
+                "job {:?} runs although an earlier claim ended within the current period; that \
+                 claim's run is not recorded, so it may have been in this period too",
+                self.name()
+            ));
+        }
+        if planner.may_be_moved_by_clock_change() {
+            config_warning(&format!(
+                "job {:?} had no run in the period that a clock change has ended; if this call was \
+                 meant for that period, the next one is skipped; use `Calendar::started_by_cron`",
+                self.name()
+            ));
+        }
+        if let Some(delay) = planner.lateness() {
+            let minutes = delay.as_secs() / 60;
+            config_warning(&format!(
+                "job {:?} starts {}h {}m after its cron expression last fired; check the \
+                 expression and the time zone, or set `start_within`",
+                self.name(),
+                minutes / 60,
+                minutes % 60
+            ));
+        }
     }
 
     /// Warns of a damaged record. A missing permission matters only to a caller that wants retries.

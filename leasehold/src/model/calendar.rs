@@ -3,12 +3,12 @@
 use std::fmt;
 use std::sync::Arc;
 
-use croner::parser::{CronParser, Year};
 use croner::{Cron, CronDateTime};
 use jiff::civil::{DateTime, date};
-use jiff::tz::{AmbiguousOffset, TimeZone};
+use jiff::tz::{AmbiguousOffset, TimeZone, TimeZoneDatabase};
 use jiff::{SignedDuration, Span, Timestamp};
 
+use super::cron::{self, Dialect};
 use crate::error::{Error, Result};
 
 const DAY_MS: u64 = 86_400_000;
@@ -19,8 +19,8 @@ const FIRST_MONDAY: DateTime = date(1969, 12, 29).at(0, 0, 0, 0);
 /// When the periods of a [`Job`](crate::Job) start, in the local time of a time zone.
 ///
 /// Pass it to [`Client::calendar_job`](crate::Client::calendar_job). A zone is an IANA name, such
-/// as `Europe/London` or `UTC`. Its rules are read once, from the system's database or else from a
-/// copy in the library.
+/// as `Europe/London` or `UTC`. Its rules are read once, from the system's database or, if that
+/// lacks the name, from a copy in the library.
 ///
 /// # Clock changes
 ///
@@ -45,38 +45,83 @@ const FIRST_MONDAY: DateTime = date(1969, 12, 29).at(0, 0, 0, 0);
 pub struct Calendar {
     starts: Starts,
     zone: TimeZone,
+    /// The client logs these when it creates a job.
+    pub(crate) warnings: Vec<String>,
 }
 
 /// The local times at which periods start.
 #[derive(Clone)]
 enum Starts {
-    Cron(Arc<Cron>),
+    Cron(Arc<Cron>, Dialect),
     /// Every so many days from an origin.
     Days(u32, DateTime),
-    /// Every so many months from the epoch.
-    Months(u32),
+    /// Every so many months, from so many months after the epoch.
+    Months(u32, u32),
 }
 
 impl Calendar {
     /// Starts a period whenever `expression` matches the local time in `zone`.
     ///
-    /// The expression has the five fields of crontab(5), optionally preceded by one for seconds. It
-    /// can also be a name such as `@daily`.
+    /// A period lasts until the next match, so a new or edited job is due at once. Set
+    /// [`start_within`](crate::Job::start_within) to prevent that. Without it, a first attempt that
+    /// is over an hour late logs a warning.
+    ///
+    /// # Syntax
+    ///
+    /// The fields are those of crontab(5): the minute, hour, day of the month, month and weekday.
+    /// A sixth field in front of them has the second. Case does not matter.
+    ///
+    /// | Form | Field | Meaning |
+    /// |---|---|---|
+    /// | `*` | Any | Every value |
+    /// | `?` | Any of five, or the day and weekday of six | The same as `*` |
+    /// | `1,15`, `9-17` | Any | A list, and a range, which must rise |
+    /// | `*/10`, `/10`, `5-55/10`, `5/10` | Any | Every tenth value: of all, of a range, or from 5 |
+    /// | `JAN` to `DEC` | Month | 1 to 12 |
+    /// | `SUN` to `SAT` | Weekday | 0 to 6. Sunday is also 7, so it can end a range |
+    /// | `L`, `LW` | Day | The month's last day, and its last one from Monday to Friday |
+    /// | `15W` | Day | The month's nearest day to the 15th from Monday to Friday |
+    /// | `FRI#3`, `MON-FRI#3` | Weekday | The third such day of the month |
+    /// | `FRI#L`, `FRIL` | Weekday | The last Friday of the month |
+    /// | `+MON` | Weekday | Monday, and the day of the month must match too |
+    ///
+    /// The whole expression can also be `@hourly`, `@daily`, `@midnight`, `@weekly` (on Sunday),
+    /// `@monthly`, `@yearly` or `@annually`.
+    ///
+    /// As in cron, the day and the weekday must both match if one of them starts with `*`, so
+    /// `0 0 */2 * MON` matches the Mondays with an odd date. Otherwise, or if they can never match
+    /// together, either one is enough.
+    ///
+    /// If cron, Kubernetes, Quartz, Spring or Leasehold 0.1.1 would choose other days,
+    /// `calendar_job` logs a warning that says how the expression is read, and how to rewrite it.
     ///
     /// # Errors
     ///
     /// Returns [`Error::Config`] if the zone is unknown, or the expression is invalid or never
     /// matches.
     pub fn cron(expression: &str, zone: &str) -> Result<Self> {
-        let invalid = |cause: &dyn fmt::Display| {
-            Error::config(format!(
-                "the cron expression {expression:?} is invalid: {cause}"
-            ))
-        };
-        let parser = CronParser::builder().year(Year::Disallowed).build();
-        let cron = parser.parse(expression).map_err(|cause| invalid(&cause))?;
-        (cron.find_next_occurrence(&EPOCH, true)).map_err(|_| invalid(&"it matches no date"))?;
-        Self::new(Starts::Cron(cron.into()), zone)
+        Self::from_cron(expression, Dialect::Crontab, zone)
+    }
+
+    /// Like [`cron`](Self::cron), for a program that a crontab or a Kubernetes `CronJob` starts with
+    /// the same expression.
+    ///
+    /// A day counts if either scheduler fires on it. The `try_` methods of the job serve the latest
+    /// firing by the store's clock, however late. But if the next one is due within 30 s and a
+    /// quarter of the time between the two, the caller's clock is ahead, and they wait for that one.
+    ///
+    /// # Errors
+    ///
+    /// Returns the same errors as [`cron`](Self::cron).
+    pub fn started_by_cron(expression: &str, zone: &str) -> Result<Self> {
+        Self::from_cron(expression, Dialect::CrontabOrKubernetes, zone)
+    }
+
+    fn from_cron(expression: &str, dialect: Dialect, zone: &str) -> Result<Self> {
+        let (cron, warning) = cron::parse(expression, dialect)?;
+        let mut calendar = Self::new(Starts::Cron(cron.into(), dialect), zone)?;
+        calendar.warnings.extend(warning);
+        Ok(calendar)
     }
 
     /// Starts a period at midnight in `zone`, every `count` days from 1 January 1970.
@@ -107,26 +152,71 @@ impl Calendar {
     /// Returns the same errors as [`days`](Self::days).
     #[doc(alias = "years")]
     pub fn months(count: u32, zone: &str) -> Result<Self> {
-        Self::new(Starts::Months(checked(count, 1_200, "months")?), zone)
+        Self::new(Starts::Months(checked(count, 1_200, "months")?, 0), zone)
+    }
+
+    /// Starts the periods of [`months`](Self::months) later by whole calendar months.
+    ///
+    /// Quarters with an offset of 1 start in February, May, August and November.
+    ///
+    /// # Errors
+    ///
+    /// Returns [`Error::Config`] unless a period consists of more than `offset` months.
+    pub fn offset_months(mut self, offset: u32) -> Result<Self> {
+        match &mut self.starts {
+            Starts::Months(count, current) if offset < *count => *current = offset,
+            _ => {
+                return Err(Error::config(format!(
+                    "`offset` must have fewer months than the period, got {offset}"
+                )));
+            }
+        }
+        Ok(self)
     }
 
     fn new(starts: Starts, name: &str) -> Result<Self> {
-        let zone = TimeZone::get(name).ok().filter(|zone| !zone.is_unknown());
+        let zone = TimeZone::get(name).or_else(|_| TimeZoneDatabase::bundled().get(name));
+        let zone = zone.ok().filter(|zone| !zone.is_unknown());
         let zone = zone.ok_or_else(|| {
             Error::config(format!(
                 "the time zone {name:?} is unknown; use an IANA name, such as Europe/London or UTC"
             ))
         })?;
-        Ok(Self { starts, zone })
+        let mut warnings = vec![];
+        if name.eq_ignore_ascii_case("localtime") {
+            warnings.push(format!(
+                "the time zone {name:?} can differ between hosts; use an IANA name, such as \
+                 Europe/London or UTC"
+            ));
+        }
+        Ok(Self {
+            starts,
+            zone,
+            warnings,
+        })
+    }
+
+    pub(super) fn is_cron(&self) -> bool {
+        matches!(self.starts, Starts::Cron(..))
+    }
+
+    pub(super) fn is_started_by_cron(&self) -> bool {
+        matches!(self.starts, Starts::Cron(_, Dialect::CrontabOrKubernetes))
+    }
+
+    /// Returns `true` if the clocks change at `time`, in ms.
+    pub(super) fn changes_clocks_at(&self, time: u64) -> bool {
+        let offset = |time| Some(self.zone.to_offset(instant(time)?));
+        offset(time) != offset(time.saturating_sub(1))
     }
 
     /// Returns the minimum length of a period in local time, in ms, or `None` for a cron
     /// expression.
     pub(super) fn shortest_period(&self) -> Option<u64> {
         let days = match self.starts {
-            Starts::Cron(_) => return None,
+            Starts::Cron(..) => return None,
             Starts::Days(count, _) => count,
-            Starts::Months(count) => count / 12 * 365 + count % 12 * 28,
+            Starts::Months(count, _) => count / 12 * 365 + count % 12 * 28,
         };
         Some(u64::from(days) * DAY_MS)
     }
@@ -134,8 +224,8 @@ impl Calendar {
     /// Returns the start and end of the period that contains `time`, if every period starts
     /// `offset` later in local time. All are in ms. Returns `None` for a time in the far future.
     pub(super) fn bounds(&self, time: u64, offset: u64) -> Option<[i64; 2]> {
-        let time = Timestamp::from_millisecond(time.try_into().ok()?).ok()?;
-        if let Starts::Cron(cron) = &self.starts
+        let time = instant(time)?;
+        if let Starts::Cron(cron, _) = &self.starts
             && (0..24).all(|hour| cron.pattern.hour_match(hour) == Ok(true))
         {
             let second = Timestamp::from_second(time.as_second()).ok()?;
@@ -178,16 +268,18 @@ impl Starts {
     /// Returns the last start up to `local`, and the first one after it.
     fn bounds(&self, local: DateTime) -> Option<[DateTime; 2]> {
         let (index, count, origin, unit) = match self {
-            Self::Cron(cron) => {
+            Self::Cron(cron, _) => {
                 return cron_bounds(cron, &local.with().subsec_nanosecond(0).build().ok()?);
             }
             Self::Days(count, origin) => {
                 let days = local.duration_since(*origin).as_secs().div_euclid(86_400);
                 (days, count, *origin, Span::new().days(1))
             }
-            Self::Months(count) => {
+            Self::Months(count, offset) => {
                 let months = (i64::from(local.year()) - 1970) * 12 + i64::from(local.month()) - 1;
-                (months, count, EPOCH, Span::new().months(1))
+                let offset = i64::from(*offset);
+                let origin = EPOCH.checked_add(Span::new().months(offset)).ok()?;
+                (months - offset, count, origin, Span::new().months(1))
             }
         };
         let count = i64::from(*count);
@@ -195,6 +287,10 @@ impl Starts {
         let at = |index| origin.checked_add(unit.checked_mul(index).ok()?).ok();
         Some([at(first)?, at(first + count)?])
     }
+}
+
+fn instant(millis: u64) -> Option<Timestamp> {
+    Timestamp::from_millisecond(millis.try_into().ok()?).ok()
 }
 
 fn cron_bounds<T: CronDateTime>(cron: &Cron, time: &T) -> Option<[T; 2]> {
@@ -215,9 +311,9 @@ impl fmt::Debug for Calendar {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut printed = f.debug_struct("Calendar");
         match &self.starts {
-            Starts::Cron(cron) => printed.field("cron", &cron.as_str()),
+            Starts::Cron(cron, _) => printed.field("cron", &cron.as_str()),
             Starts::Days(count, _) => printed.field("days", count),
-            Starts::Months(count) => printed.field("months", count),
+            Starts::Months(count, offset) => printed.field("months", count).field("offset", offset),
         };
         printed.field("zone", &self.zone.iana_name()).finish()
     }

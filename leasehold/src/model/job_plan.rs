@@ -2,12 +2,17 @@
 
 use std::time::Duration;
 
+use super::calendar::Calendar;
 use super::job_status::{JobRun, RunRecord};
 use super::schedule::{Period, Progress, Schedule};
 
 /// The delay before a waiting caller's first retry. It doubles with each further one.
 const FIRST_RETRY_DELAY: u64 = 1_000;
 const MAX_RETRY_DELAY: u64 = 60_000;
+/// How far the clock of a host on which cron starts the job may be ahead of the store's.
+const MAX_LEAD: u64 = 30_000;
+/// A first attempt that follows its firing by more than this is probably a surprise.
+const LATE: u64 = 3_600_000;
 
 /// The validated settings that decide when a job runs.
 #[derive(Clone, Debug)]
@@ -79,6 +84,32 @@ impl<'a> Planner<'a> {
     pub(crate) fn may_repeat_run(&self) -> bool {
         let (claim, Period { start, end }) = (self.progress.claimed_until, self.period);
         (start + 1..end).contains(&claim) && self.claimed_by().is_none_or(|time| time >= start)
+    }
+
+    /// Returns the next period if cron has started the caller for that one, by a clock that is ahead.
+    pub(crate) fn imminent_period(&self) -> Option<Period> {
+        let (Period { start, end }, schedule) = (self.period, &self.rules.schedule);
+        let is_close = end.saturating_sub(self.progress.now) <= MAX_LEAD.min((end - start) / 4);
+        (is_close && schedule.calendar()?.is_started_by_cron()).then(|| schedule.period_at(end))
+    }
+
+    /// Returns how long ago a cron expression fired, if that is long and the user has set no limit.
+    pub(crate) fn lateness(&self) -> Option<Duration> {
+        let delay = self.progress.now.saturating_sub(self.period.start);
+        let is_unlimited = self.rules.start_within == u64::MAX;
+        (delay > LATE && is_unlimited && self.rules.schedule.calendar()?.is_cron())
+            .then(|| Duration::from_millis(delay))
+    }
+
+    /// Returns `true` if this call may have been meant for the end of the previous period, which the
+    /// clocks have skipped.
+    pub(crate) fn may_be_moved_by_clock_change(&self) -> bool {
+        let is_moved = |calendar: &Calendar| {
+            !calendar.is_cron() && calendar.changes_clocks_at(self.period.start)
+        };
+        !self.is_waiting
+            && self.rules.schedule.calendar().is_some_and(is_moved)
+            && self.has_missed_period()
     }
 
     pub(crate) fn plan(&self) -> Plan {

@@ -1,7 +1,9 @@
 //! Plain values, without I/O, async or clocks.
 
-#[cfg(feature = "calendar")]
+#[cfg_attr(not(feature = "calendar"), path = "no_calendar.rs")]
 pub(crate) mod calendar;
+#[cfg(feature = "calendar")]
+mod cron;
 pub(crate) mod escape;
 pub(crate) mod finding;
 pub(crate) mod hold;

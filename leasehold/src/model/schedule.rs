@@ -3,7 +3,6 @@
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use super::Ttl;
-#[cfg(feature = "calendar")]
 use super::calendar::Calendar;
 use super::time::millis;
 use crate::error::{Error, Result};
@@ -64,7 +63,10 @@ impl Progress {
 #[derive(Clone, Debug)]
 pub(crate) enum Periods {
     Fixed(Duration),
-    #[cfg(feature = "calendar")]
+    #[cfg_attr(
+        not(feature = "calendar"),
+        expect(dead_code, reason = "needs the feature")
+    )]
     Calendar(Calendar),
 }
 
@@ -88,7 +90,6 @@ impl Schedule {
                     )));
                 }
             },
-            #[cfg(feature = "calendar")]
             Periods::Calendar(calendar) => match calendar.shortest_period() {
                 Some(shortest) => shortest,
                 None if offset.is_zero() => u64::MAX,
@@ -120,13 +121,19 @@ impl Schedule {
                 let start = end.saturating_sub(length);
                 Period { start, end }
             }
-            #[cfg(feature = "calendar")]
             Periods::Calendar(calendar) => {
                 let bounds = calendar.bounds(time, self.offset);
                 // Only a damaged claim is beyond the calendar's range.
                 let [start, end] = bounds.map_or([time, time + 1], |bounds| bounds.map(clamp_time));
                 Period { start, end }
             }
+        }
+    }
+
+    pub(super) fn calendar(&self) -> Option<&Calendar> {
+        match &self.periods {
+            Periods::Fixed(_) => None,
+            Periods::Calendar(calendar) => Some(calendar),
         }
     }
 
