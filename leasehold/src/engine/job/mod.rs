@@ -8,6 +8,8 @@
 //! Step 1 keeps a caller with nothing to run from making the mutex busy for one that has. A caller
 //! that is told to stop finishes step 4, because the claim would otherwise have no run.
 
+mod report;
+
 use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::time::Duration;
@@ -27,7 +29,7 @@ use crate::model::lease::LossReason;
 use crate::model::schedule::Period;
 use crate::op::job;
 use crate::op::job_record::{Inspect, Keys, Update};
-use crate::telemetry::{config_warning, log};
+use crate::telemetry::config_warning;
 
 /// The longest sleep between two readings of the store's clock, which may drift or step.
 const MAX_SLEEP: Duration = Duration::from_secs(60);
@@ -333,88 +335,6 @@ impl Job<'_> {
             hold: owned,
             recorder,
         })
-    }
-
-    /// Warns if a caller that seems early may instead be very late for a firing without a run.
-    fn report_early_call(&self, planner: &Planner<'_>) {
-        if planner.progress.claimed_until == planner.period.start {
-            config_warning(&format!(
-                "job {:?} waits for its next firing, which is about to be due, and leaves the last \
-                 one without a run",
-                self.name()
-            ));
-        }
-    }
-
-    /// Warns of what is unusual about the time of a period's first run.
-    fn report_first_run(&self, planner: &Planner<'_>) {
-        if planner.has_missed_period() {
-            let lock = self.mutex.name.as_str();
-            log!(
-                warn,
-                job_missed,
-                "the job had no run in the previous period",
-                lock
-            );
-        }
-        if planner.may_repeat_run() {
-            config_warning(&format!(
-                "job {:?} runs although an earlier claim ended within the current period; that \
-                 claim's run is not recorded, so it may have been in this period too",
-                self.name()
-            ));
-        }
-        if planner.may_be_moved_by_clock_change() {
-            config_warning(&format!(
-                "job {:?} had no run in the period that a clock change has ended; if this call was \
-                 meant for that period, the next one is skipped; use `Calendar::started_by_cron`",
-                self.name()
-            ));
-        }
-        if let Some(delay) = planner.lateness() {
-            let minutes = delay.as_secs() / 60;
-            config_warning(&format!(
-                "job {:?} starts {}h {}m after its cron expression last fired; check the \
-                 expression and the time zone, or set `start_within`",
-                self.name(),
-                minutes / 60,
-                minutes % 60
-            ));
-        }
-    }
-
-    /// Warns of a damaged record. A missing permission matters only to a caller that wants retries.
-    fn report_missing_record(&self, error: &Error) {
-        let (lock, key) = (self.name(), self.mutex.name.runs_key());
-        if self.rules.attempts == 1 && matches!(error, Error::Refused(_)) {
-            return log!(
-                debug,
-                run_record_denied,
-                "cannot use the job's run record",
-                lock,
-                error
-            );
-        }
-        config_warning(&format!(
-            "job {lock:?} records no outcomes and repeats no run, because it cannot use the key \
-             {key:?}: {error}"
-        ));
-    }
-
-    /// Warns if the caller skips a period that may not have had a run.
-    fn report(&self, skipped: Skipped) {
-        let cause = match skipped.plan {
-            Plan::Overlapped => {
-                "a claim for another period overlaps the current one. Its schedule has changed or \
-                 differs between replicas, or the store's clock was wrong; a reset clears the claim"
-            }
-            Plan::TooLate => "the current period started more than `start_within` ago",
-            Plan::Run(_) | Plan::StandBy | Plan::RetryIn(_) | Plan::Done => return,
-        };
-        let (name, seconds) = (self.name(), skipped.starts_in.as_secs_f64().ceil());
-        config_warning(&format!(
-            "job {name:?} is not due for {seconds}s, because {cause}"
-        ));
     }
 
     fn name(&self) -> &str {
