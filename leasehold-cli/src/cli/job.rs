@@ -62,6 +62,14 @@ pub(crate) struct JobArgs {
     #[arg(long, value_name = "N", value_parser = value_parser!(u32).range(1..))]
     #[arg(requires = "schedule", hide_short_help = true)]
     pub(crate) attempts: Option<u32>,
+
+    /// Start no attempt within TIME of a failed one
+    ///
+    /// Until then `run` exits as busy, unless its --wait covers the delay. After a crash, TIME
+    /// counts from the start of the attempt.
+    #[arg(long, value_name = "TIME", value_parser = duration)]
+    #[arg(requires = "attempts", hide_short_help = true)]
+    pub(crate) retry_delay: Option<Duration>,
 }
 
 /// The value of `--once-per`.

@@ -38,7 +38,10 @@ fn job(client: &Client, task: &Run, spec: &JobSpec, periods: &Periods) -> Job {
         }
     };
     let job = job.offset(spec.offset).attempts(spec.attempts);
-    let job = job.ttl(task.lease.length());
+    let mut job = job.ttl(task.lease.length());
+    if let Some(delay) = spec.retry_delay {
+        job = job.retry_delay(delay);
+    }
     if task.locks.fenced { job.fenced() } else { job }
 }
 

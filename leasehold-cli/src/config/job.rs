@@ -16,6 +16,7 @@ pub(crate) struct JobSpec {
     pub(crate) periods: Periods,
     pub(crate) offset: Duration,
     pub(crate) attempts: u32,
+    pub(crate) retry_delay: Option<Duration>,
     /// The periods follow UTC, although cron may start the job in local time.
     pub(crate) ignores_clock_changes: bool,
     /// The period or the offset has months of an average length.
@@ -51,6 +52,7 @@ impl JobSpec {
                 offset.length
             },
             attempts: args.attempts.unwrap_or(1),
+            retry_delay: args.retry_delay,
             ignores_clock_changes: zone.is_none(),
             is_approximate: matches!(args.once_per, Some(Period::Approximate(_)))
                 || offset.has_fraction

@@ -96,6 +96,15 @@ impl Job {
         Self { inner, ..self }
     }
 
+    /// Sets the least time between a failed attempt and the next one.
+    ///
+    /// See the async [`retry_delay`](crate::Job::retry_delay).
+    #[must_use]
+    pub fn retry_delay(self, delay: Duration) -> Self {
+        let inner = self.inner.retry_delay(delay);
+        Self { inner, ..self }
+    }
+
     /// Skips a period if it has been under way for longer than `delay`.
     ///
     /// See the async [`start_within`](crate::Job::start_within).

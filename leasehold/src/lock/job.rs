@@ -14,7 +14,7 @@ use super::options::{LockOptions, WAIT_ENDED};
 use super::outcome::WorkOutcome;
 use super::repeated_work::{WorkResult, catch, finish, outcome_of};
 use super::setters::setters;
-use crate::engine::job::{self, Skipped};
+use crate::engine::job::{self, Reported, Skipped};
 use crate::engine::{Engine, Kind, admin, report_failure};
 use crate::error::{Error, Result};
 use crate::model::job_plan::{Plan, Rules};
@@ -58,7 +58,9 @@ pub struct Job {
     periods: Periods,
     offset: Duration,
     attempts: u32,
+    retry_delay: Option<Duration>,
     start_within: Duration,
+    reported: Arc<Reported>,
 }
 
 /// The result of [`Job::try_run`].
@@ -103,7 +105,7 @@ impl<T> JobOutcome<T> {
     fn of_skipped(skipped: Skipped) -> Self {
         let (next, starts_in) = (skipped.next, skipped.starts_in);
         match skipped.plan {
-            Plan::Run(_) => Self::Busy { next, starts_in },
+            Plan::Run | Plan::Repeat(_) => Self::Busy { next, starts_in },
             Plan::TooLate => Self::TooLate { next, starts_in },
             Plan::StandBy | Plan::RetryIn(_) | Plan::Done | Plan::Overlapped => {
                 Self::AlreadyClaimed { next, starts_in }
@@ -127,7 +129,9 @@ impl Job {
             periods,
             offset: Duration::ZERO,
             attempts: 1,
+            retry_delay: None,
             start_within: Duration::MAX,
+            reported: Arc::default(),
         }
     }
 
@@ -177,16 +181,27 @@ impl Job {
     /// had its effect, so the work must be idempotent. Only [`run_until`](Self::run_until) and
     /// [`try_start`](Self::try_start) can see that work returned an error.
     ///
-    /// A call that waits delays the first retry by 1 s, and each further one twice as long, up to a
-    /// minute or a tenth of the period.
-    ///
-    /// The `try_` methods retry without a delay when you call them again. After a crash, the retry
-    /// starts once the mutex has expired. A claim without a recorded run, as Leasehold 0.1.0 leaves
-    /// it, is never retried.
+    /// A retry starts after the [`retry_delay`](Self::retry_delay), and once the mutex is free. A
+    /// claim without a recorded run, as Leasehold 0.1.0 leaves it, is never retried.
     #[doc(alias = "retries", alias = "backoffLimit")]
     #[must_use]
     pub fn attempts(mut self, attempts: u32) -> Self {
         self.attempts = attempts;
+        self
+    }
+
+    /// Sets the least time between a failed attempt and the next one, by the store's clock.
+    ///
+    /// It counts from the end of the attempt or, after a crash, from its start. If the period ends
+    /// first, there is no retry. Until then the `try_` methods return
+    /// [`AlreadyClaimed`](JobOutcome::AlreadyClaimed), unless their wait covers the delay.
+    ///
+    /// By default, the `try_` methods have no delay. The others delay the first retry by 1 s, and
+    /// each further one twice as long, up to a minute or a tenth of the period.
+    #[doc(alias = "backoff")]
+    #[must_use]
+    pub fn retry_delay(mut self, delay: Duration) -> Self {
+        self.retry_delay = Some(delay);
         self
     }
 
@@ -517,9 +532,11 @@ impl Job {
         Ok(job::Job {
             engine: &self.options.engine,
             mutex: self.options.request(Kind::Mutex)?,
+            reported: &self.reported,
             rules: Rules {
                 schedule: Schedule::new(self.periods.clone(), self.offset)?,
                 attempts: self.attempts,
+                retry_delay: self.retry_delay.map(millis),
                 start_within: millis(self.start_within),
             },
         })

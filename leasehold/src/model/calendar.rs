@@ -9,6 +9,7 @@ use jiff::tz::{AmbiguousOffset, TimeZone, TimeZoneDatabase};
 use jiff::{SignedDuration, Span, Timestamp};
 
 use super::cron::{self, Dialect};
+use super::schedule::{LocalPeriod, Period, clamp_time};
 use crate::error::{Error, Result};
 
 const DAY_MS: u64 = 86_400_000;
@@ -225,9 +226,7 @@ impl Calendar {
     /// `offset` later in local time. All are in ms. Returns `None` for a time in the far future.
     pub(super) fn bounds(&self, time: u64, offset: u64) -> Option<[i64; 2]> {
         let time = instant(time)?;
-        if let Starts::Cron(cron, _) = &self.starts
-            && (0..24).all(|hour| cron.pattern.hour_match(hour) == Ok(true))
-        {
+        if let Some(cron) = self.starts.hourly_cron() {
             let second = Timestamp::from_second(time.as_second()).ok()?;
             let bounds = cron_bounds(cron, &second.to_zoned_datetime(self.zone.clone()))?;
             return Some(bounds.map(|bound| bound.timestamp().as_millisecond()));
@@ -239,6 +238,34 @@ impl Calendar {
             Some(instant.as_millisecond())
         });
         Some([start?, end?])
+    }
+
+    /// Returns `period` in local time, if that identifies it.
+    pub(super) fn to_local(&self, period: Period) -> Option<LocalPeriod> {
+        if self.starts.hourly_cron().is_some() {
+            return None;
+        }
+        let local = |time| Some(self.zone.to_datetime(instant(time)?).to_string());
+        Some(LocalPeriod {
+            zone: self.zone.iana_name()?.to_owned(),
+            start: local(period.start)?,
+            end: local(period.end)?,
+        })
+    }
+
+    /// Returns where this host's data put `local`, unless it is in another zone.
+    pub(super) fn locate(&self, local: &LocalPeriod) -> Option<Period> {
+        if self.zone.iana_name()? != local.zone {
+            return None;
+        }
+        let [start, end] = [&local.start, &local.end].map(|text| {
+            let time = self.first_instant(text.parse().ok()?)?;
+            Some(clamp_time(time.as_millisecond()))
+        });
+        Some(Period {
+            start: start?,
+            end: end?,
+        })
     }
 
     /// Returns the latest local time that the clocks have shown up to `time`. It stands still while
@@ -265,6 +292,16 @@ impl Calendar {
 }
 
 impl Starts {
+    /// Returns the expression if it matches every hour, so that clock changes do not affect it.
+    fn hourly_cron(&self) -> Option<&Cron> {
+        let Self::Cron(cron, _) = self else {
+            return None;
+        };
+        (0..24)
+            .all(|hour| cron.pattern.hour_match(hour) == Ok(true))
+            .then_some(cron)
+    }
+
     /// Returns the last start up to `local`, and the first one after it.
     fn bounds(&self, local: DateTime) -> Option<[DateTime; 2]> {
         let (index, count, origin, unit) = match self {

@@ -19,6 +19,8 @@ const LATE: u64 = 3_600_000;
 pub(crate) struct Rules {
     pub(crate) schedule: Schedule,
     pub(crate) attempts: u32,
+    /// The least time between a failed attempt and the next, if the user has set it.
+    pub(crate) retry_delay: Option<u64>,
     /// How long after the start of a period its first run may start.
     pub(crate) start_within: u64,
 }
@@ -29,7 +31,11 @@ pub(crate) struct Planner<'a> {
     rules: &'a Rules,
     /// The caller waits for the time of a run, instead of being started by its own scheduler.
     is_waiting: bool,
+    /// Has the claim where this host's time zone data put it.
     pub(crate) progress: Progress,
+    stored_claim: u64,
+    /// The run that made the claim, if it was recorded, also by this host's time zone data.
+    claiming_run: Option<JobRun>,
     pub(crate) period: Period,
     pub(crate) record: RunRecord,
 }
@@ -37,9 +43,11 @@ pub(crate) struct Planner<'a> {
 /// What a caller must do about the current period.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Plan {
-    /// Run this attempt.
-    Run(u32),
-    /// A run is in progress, and must be repeated if it fails.
+    /// Start the period's first run.
+    Run,
+    /// Run the claimed period again, as this attempt.
+    Repeat(u32),
+    /// A run is in progress, and the caller must see how it ends.
     StandBy,
     /// The last run has failed, and may be repeated after this delay.
     RetryIn(Duration),
@@ -52,20 +60,60 @@ pub(crate) enum Plan {
 }
 
 impl<'a> Planner<'a> {
-    pub(crate) fn new(rules: &'a Rules, progress: Progress, is_waiting: bool) -> Self {
+    pub(crate) fn new(
+        rules: &'a Rules,
+        mut progress: Progress,
+        record: RunRecord,
+        is_waiting: bool,
+    ) -> Self {
+        let stored_claim = progress.claimed_until;
+        let mut claiming_run = (record.last.clone()).filter(|run| run.period.end == stored_claim);
+        if let Some(run) = &mut claiming_run
+            && let (Some(calendar), Some(local)) = (rules.schedule.calendar(), &run.local)
+            && let Some(period) = calendar.locate(local)
+        {
+            run.started = (run.started + period.start).saturating_sub(run.period.start);
+            run.period = period;
+            progress.claimed_until = period.end;
+        }
         Self {
             rules,
             is_waiting,
             progress,
+            stored_claim,
+            claiming_run,
             period: rules.schedule.period_at(progress.now),
-            record: RunRecord::default(),
+            record,
         }
     }
 
-    /// Returns `true` if the plan depends on the run record.
-    pub(crate) fn needs_record(&self) -> bool {
-        let claim = self.progress.claimed_until;
-        claim > self.period.start && (claim != self.period.end || self.rules.attempts > 1)
+    /// Returns the last run if its host has other time zone data than this one.
+    pub(crate) fn run_with_other_zone_data(&self) -> Option<&JobRun> {
+        let period = self.claiming_run.as_ref()?.period;
+        self.record.last.as_ref().filter(|run| run.period != period)
+    }
+
+    /// Returns the run that `host` must start now, if any.
+    pub(crate) fn due_run(&self, host: String) -> Option<JobRun> {
+        let (attempt, period, local) = match (self.plan(), &self.record.last) {
+            (Plan::Run, _) => {
+                let calendar = self.rules.schedule.calendar();
+                let local = calendar.and_then(|calendar| calendar.to_local(self.period));
+                (1, self.period, local.map(Box::new))
+            }
+            // Every attempt gets the same period, whatever its host's time zone data.
+            (Plan::Repeat(attempt), Some(last)) => (attempt, last.period, last.local.clone()),
+            _ => return None,
+        };
+        Some(JobRun {
+            period,
+            attempt,
+            host,
+            outcome: None,
+            started: self.progress.now,
+            ended: None,
+            local,
+        })
     }
 
     /// Returns `true` if the claim reaches into a later period, and nothing tells yet that its run
@@ -119,8 +167,10 @@ impl<'a> Planner<'a> {
         }
         match self.opens_at(period) {
             Some(time) if time <= now && self.is_too_late(period, now) => Plan::TooLate,
-            Some(time) if time <= now => Plan::Run(1),
+            Some(time) if time <= now => Plan::Run,
             _ if claimed_until < period.end && self.has_run_in(period) => Plan::Done,
+            // That host is ahead of this one, which is reported separately.
+            _ if self.run_with_other_zone_data().is_some() => Plan::Done,
             _ => Plan::Overlapped,
         }
     }
@@ -145,6 +195,10 @@ impl<'a> Planner<'a> {
     /// it out, because it would run the next period soon afterward.
     fn opens_at(&self, period: Period) -> Option<u64> {
         let claim = self.progress.claimed_until;
+        // A run cannot lower the claim.
+        if self.stored_claim > period.end {
+            return None;
+        }
         if claim <= period.start {
             return Some(period.start);
         }
@@ -161,35 +215,42 @@ impl<'a> Planner<'a> {
     }
 
     fn retry(&self) -> Option<Plan> {
-        let (now, period) = (self.progress.now, self.period);
-        let run = self.claiming_run()?;
-        if run.period != period || run.attempt >= self.rules.attempts {
-            return None;
+        let run = (self.claiming_run.as_ref()).filter(|run| run.period == self.period)?;
+        let has_attempts_left = run.attempt < self.rules.attempts;
+        match &run.outcome {
+            None => (has_attempts_left || self.is_waiting).then_some(Plan::StandBy),
+            Some(outcome) if outcome.is_success() || !has_attempts_left => None,
+            Some(_) => Some(match self.time_until_retry()? {
+                0 => Plan::Repeat(run.attempt + 1),
+                wait => Plan::RetryIn(Duration::from_millis(wait)),
+            }),
         }
-        let Some(outcome) = &run.outcome else {
-            return Some(Plan::StandBy);
+    }
+
+    /// Returns the time until the last run may be repeated, or until the period ends.
+    fn time_until_retry(&self) -> Option<u64> {
+        let (run, Period { start, end }) = (self.record.last.as_ref()?, self.period);
+        let delay = match self.rules.retry_delay {
+            Some(delay) => delay,
+            None if self.is_waiting => {
+                let doublings = run.attempt.saturating_sub(1).min(16);
+                (FIRST_RETRY_DELAY << doublings)
+                    .min(MAX_RETRY_DELAY)
+                    .min((end - start) / 10)
+            }
+            None => return Some(0),
         };
-        let doublings = run.attempt.saturating_sub(1).min(16);
-        let delay = (FIRST_RETRY_DELAY << doublings).min(MAX_RETRY_DELAY);
-        let due = run.ended.unwrap_or(run.started) + delay.min((period.end - period.start) / 10);
-        (!outcome.is_success()).then(|| match due.min(period.end).saturating_sub(now) {
-            wait @ 1.. if self.is_waiting => Plan::RetryIn(Duration::from_millis(wait)),
-            _ => Plan::Run(run.attempt + 1),
-        })
+        let due = run.ended.unwrap_or(run.started).saturating_add(delay);
+        Some(due.min(end).saturating_sub(self.progress.now))
     }
 
     fn is_too_late(&self, period: Period, time: u64) -> bool {
         time.saturating_sub(period.start) > self.rules.start_within
     }
 
-    /// Returns the run that made the current claim, if it was recorded.
-    fn claiming_run(&self) -> Option<&JobRun> {
-        let claim = self.progress.claimed_until;
-        (self.record.last.as_ref()).filter(|run| run.period.end == claim)
-    }
-
     fn has_run_in(&self, period: Period) -> bool {
-        self.claiming_run()
+        self.claiming_run
+            .as_ref()
             .is_some_and(|run| run.started >= period.start)
     }
 
@@ -197,7 +258,7 @@ impl<'a> Planner<'a> {
     fn claimed_by(&self) -> Option<u64> {
         let is_current = |(claim, _): &(u64, u64)| *claim == self.progress.claimed_until;
         let observed = self.record.observed.filter(is_current);
-        let started = self.claiming_run().map(|run| run.started);
+        let started = self.claiming_run.as_ref().map(|run| run.started);
         started.or_else(|| observed.map(|(_, time)| time))
     }
 }
@@ -212,6 +273,7 @@ mod tests {
         Rules {
             schedule: Schedule::new(Periods::Fixed(length), Duration::from_millis(offset)).unwrap(),
             attempts: 1,
+            retry_delay: None,
             start_within: u64::MAX,
         }
     }
@@ -219,7 +281,12 @@ mod tests {
     /// Returns the plan for periods of 100 ms, and the start of the next with the time until then.
     fn plan(now: i64, claimed_until: i64) -> (Plan, u64, u128) {
         let rules = rules(Duration::from_millis(100), 0);
-        let planner = Planner::new(&rules, Progress::new(now, claimed_until), false);
+        let planner = Planner::new(
+            &rules,
+            Progress::new(now, claimed_until),
+            RunRecord::default(),
+            false,
+        );
         let (next, delay) = planner.next();
         (planner.plan(), next.start, delay.as_millis())
     }
@@ -227,9 +294,9 @@ mod tests {
     #[test]
     fn a_period_includes_its_start_but_not_its_end() {
         assert_eq!(plan(499, 500), (Plan::Done, 500, 1));
-        assert_eq!(plan(500, 500), (Plan::Run(1), 600, 100));
-        assert_eq!(plan(599, 500), (Plan::Run(1), 600, 1));
-        assert_eq!(plan(930, 500), (Plan::Run(1), 1000, 70));
+        assert_eq!(plan(500, 500), (Plan::Run, 600, 100));
+        assert_eq!(plan(599, 500), (Plan::Run, 600, 1));
+        assert_eq!(plan(930, 500), (Plan::Run, 1000, 70));
     }
 
     #[test]
@@ -242,10 +309,16 @@ mod tests {
 
     #[test]
     fn extreme_records_do_not_overflow() {
-        assert_eq!(plan(130, i64::MIN), (Plan::Run(1), 200, 70));
+        assert_eq!(plan(130, i64::MIN), (Plan::Run, 200, 70));
         let longest = rules(Ttl::MAX, 1);
         for now in [0, i64::MAX] {
-            let (next, _) = Planner::new(&longest, Progress::new(now, i64::MAX), true).next();
+            let (next, _) = Planner::new(
+                &longest,
+                Progress::new(now, i64::MAX),
+                RunRecord::default(),
+                true,
+            )
+            .next();
             assert!(next.start() < next.end());
         }
     }

@@ -2,7 +2,7 @@
 
 use std::time::SystemTime;
 
-use super::schedule::{Period, system_time};
+use super::schedule::{LocalPeriod, Period, system_time};
 
 /// The longest message of a failed run, in characters.
 const MAX_MESSAGE_LEN: usize = 200;
@@ -42,6 +42,7 @@ pub struct JobRun {
     pub outcome: Option<RunOutcome>,
     pub(crate) started: u64,
     pub(crate) ended: Option<u64>,
+    pub(crate) local: Option<Box<LocalPeriod>>,
 }
 
 impl JobRun {

@@ -1,5 +1,7 @@
 //! Replaces `calendar.rs` when the `calendar` feature is disabled.
 
+use super::schedule::{LocalPeriod, Period};
+
 #[derive(Clone, Debug)]
 pub(crate) enum Calendar {}
 
@@ -17,6 +19,14 @@ impl Calendar {
     }
 
     pub(super) fn shortest_period(&self) -> Option<u64> {
+        match *self {}
+    }
+
+    pub(super) fn to_local(&self, _: Period) -> Option<LocalPeriod> {
+        match *self {}
+    }
+
+    pub(super) fn locate(&self, _: &LocalPeriod) -> Option<Period> {
         match *self {}
     }
 

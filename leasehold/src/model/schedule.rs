@@ -34,6 +34,14 @@ impl Period {
     }
 }
 
+/// A period in local time, on which replicas agree even if their time zone data differ.
+#[derive(Clone, PartialEq, Eq, Debug, serde::Deserialize, serde::Serialize)]
+pub(crate) struct LocalPeriod {
+    pub(super) zone: String,
+    pub(super) start: String,
+    pub(super) end: String,
+}
+
 pub(crate) fn system_time(millis: u64) -> SystemTime {
     UNIX_EPOCH + Duration::from_millis(millis)
 }

@@ -9,7 +9,7 @@ use super::number::{parse_integer, stored_integer};
 use super::{Args, KeyList, Keyspace, Operation, Raw, Reply, Script, scripts};
 use crate::error::Result;
 use crate::model::job_status::{JobRun, RunOutcome, RunRecord};
-use crate::model::schedule::{Period, Progress, clamp_time};
+use crate::model::schedule::{LocalPeriod, Period, Progress, clamp_time};
 use crate::model::{HoldId, Name, Now};
 
 /// The fields of the record, in the order in which `job_inspect.lua` returns them.
@@ -33,6 +33,8 @@ struct StoredRun {
     exit_code: Option<i32>,
     #[serde(skip_serializing_if = "Option::is_none")]
     message: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    local: Option<Box<LocalPeriod>>,
 }
 
 /// Returns the value that stores `run`.
@@ -52,6 +54,7 @@ pub(super) fn encode(hold: &HoldId, run: &JobRun) -> String {
         outcome: run.outcome.as_ref().map(|outcome| outcome.as_str().into()),
         exit_code,
         message,
+        local: run.local.clone(),
     };
     let json = serde_json::to_string(&stored).unwrap_or_default();
     format!("{hold} {json}")
@@ -78,6 +81,7 @@ fn decode(value: &str, has_lock: bool) -> Option<JobRun> {
         outcome,
         started: clamp_time(stored.started),
         ended: stored.ended.map(clamp_time),
+        local: stored.local,
     })
 }
 

@@ -12,7 +12,7 @@ use tracing::{Span, debug_span};
 use super::labels::{
     AcquireOutcome, CONFIG_TARGET, LossLabel, ReleaseOutcome, ReleasedBy, TARGET, WakeCause, event,
 };
-use super::metrics::{Metrics, Presence, VoteCounters, count_job_runs};
+use super::metrics::{Metrics, Presence, VoteCounters, count_job_runs, set_job_success};
 use super::relay::{emit, relay};
 use crate::error::Error;
 use crate::model::job_status::RunOutcome;
@@ -177,6 +177,16 @@ impl Telemetry {
     pub(crate) fn job_ended(&self, name: &Name, outcome: &RunOutcome) {
         let (store, label, outcome) = (self.store, self.label(name).to_owned(), outcome.as_str());
         relay(move || count_job_runs(store, &label, outcome, 1));
+    }
+
+    /// Exports when a job last succeeded, and by when it should succeed again, both in Unix ms.
+    pub(crate) fn job_succeeded(&self, name: &Name, ended: u64, deadline: u64) {
+        // Unlike counts, the times of several jobs cannot share a label.
+        let label = self.label(name);
+        if !label.is_empty() {
+            let [ended, deadline] = [ended, deadline].map(Duration::from_millis);
+            set_job_success(self.store, label, ended, deadline);
+        }
     }
 
     /// Returns the counters for the RedLock server at `index`.

@@ -20,6 +20,8 @@ const RECONNECTS: &str = "leasehold_reconnects_total";
 const CONNECTED: &str = "leasehold_connected";
 const LEADER: &str = "leasehold_leader";
 const JOB_RUNS: &str = "leasehold_job_runs_total";
+const JOB_SUCCESS: &str = "leasehold_job_last_success_timestamp_seconds";
+const JOB_OVERDUE: &str = "leasehold_job_overdue_timestamp_seconds";
 const HOLD_TIME: &str = "leasehold_hold_seconds";
 
 /// One client's metrics, registered once so that recording needs no lookup.
@@ -93,6 +95,16 @@ pub(super) fn count_reconnect(connection: &'static str) {
 pub(super) fn count_job_runs(store: &'static str, lock: &str, outcome: &'static str, runs: u64) {
     let lock = lock.to_owned();
     counter!(JOB_RUNS, "store" => store, "lock" => lock, "outcome" => outcome).increment(runs);
+}
+
+pub(super) fn set_job_success(
+    store: &'static str,
+    lock: &str,
+    ended: Duration,
+    deadline: Duration,
+) {
+    gauge!(JOB_SUCCESS, "store" => store, "lock" => lock.to_owned()).set(ended);
+    gauge!(JOB_OVERDUE, "store" => store, "lock" => lock.to_owned()).set(deadline);
 }
 
 /// Adds one to a gauge while it is set. Several clients can share the gauge.
@@ -191,6 +203,16 @@ fn describe() {
         "Whether this process leads an election"
     );
     metrics::describe_counter!(JOB_RUNS, Unit::Count, "Runs of a job, by outcome");
+    metrics::describe_gauge!(
+        JOB_SUCCESS,
+        Unit::Seconds,
+        "Unix time of a job's last success"
+    );
+    metrics::describe_gauge!(
+        JOB_OVERDUE,
+        Unit::Seconds,
+        "Unix time at which a whole period has passed without a success"
+    );
     metrics::describe_histogram!(HOLD_TIME, Unit::Seconds, "Time for which locks were held");
     metrics::describe_counter!(RECONNECTS, Unit::Count, "Reconnections, by connection type");
 }

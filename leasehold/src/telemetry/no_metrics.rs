@@ -45,6 +45,8 @@ impl VoteCounters {
 
 pub(super) fn count_job_runs(_: &'static str, _: &str, _: &'static str, _: u64) {}
 
+pub(super) fn set_job_success(_: &'static str, _: &str, _: Duration, _: Duration) {}
+
 pub(crate) struct Presence;
 
 impl Presence {

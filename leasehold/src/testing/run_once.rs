@@ -57,6 +57,7 @@ pub enum RunOnceCall {
 
 fn job_run(period_end: u64, outcome: Option<RunOutcome>) -> JobRun {
     JobRun {
+        local: None,
         period: Period {
             start: 0,
             end: period_end,

@@ -14,6 +14,7 @@ use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::time::Duration;
 
+pub(crate) use self::report::Reported;
 use super::acquire::acquisition::acquire;
 use super::base::repeats::warn_once;
 use super::base::request::{AcquireRequest, WaitLimit};
@@ -24,7 +25,7 @@ use super::state::Engine;
 use crate::error::{Error, Refusal, Result};
 use crate::model::Timestamp;
 use crate::model::job_plan::{Plan, Planner, Rules};
-use crate::model::job_status::JobRun;
+use crate::model::job_status::{JobRun, RunRecord};
 use crate::model::lease::LossReason;
 use crate::model::schedule::Period;
 use crate::op::job;
@@ -54,6 +55,7 @@ pub(crate) struct Job<'a> {
     pub(crate) engine: &'a Arc<Engine>,
     pub(crate) mutex: AcquireRequest,
     pub(crate) rules: Rules,
+    pub(crate) reported: &'a Reported,
 }
 
 /// A run that holds the mutex, and has claimed its period.
@@ -66,7 +68,7 @@ pub(crate) struct Started {
 /// Why a caller runs nothing now.
 #[derive(Clone, Copy)]
 pub(crate) struct Skipped {
-    /// [`Plan::Run`] if the mutex was busy.
+    /// [`Plan::Run`] or [`Plan::Repeat`] if the mutex was busy.
     pub(crate) plan: Plan,
     pub(crate) next: Period,
     pub(crate) starts_in: Duration,
@@ -77,6 +79,7 @@ struct Due {
     run: JobRun,
     hold: OwnedHold,
     read_at: Timestamp,
+    is_first: bool,
 }
 
 /// Reports, when it is dropped, that the named job may have a claim without a run.
@@ -120,6 +123,14 @@ impl Job<'_> {
             let first_limit = limit();
             let result = match due.await {
                 Ok(Ok(due)) => self.start(due, first_limit).await.map(Ok),
+                Ok(Err(Skipped {
+                    plan: Plan::RetryIn(delay),
+                    starts_in,
+                    ..
+                })) if delay < starts_in.min(deadline.since(clock.now())) => {
+                    self.sleep(delay.min(MAX_SLEEP)).await?;
+                    continue;
+                }
                 Ok(Err(skipped)) => {
                     self.report(skipped);
                     return Ok(Err(skipped));
@@ -218,7 +229,9 @@ impl Job<'_> {
         let grant = match planner.plan() {
             _ if self.has_passed(wanted, planner) => None,
             Plan::StandBy if !limit.may_wait() => None,
-            Plan::Run(_) | Plan::StandBy => acquire(self.engine, &self.mutex, limit).await?,
+            Plan::Run | Plan::Repeat(_) | Plan::StandBy => {
+                acquire(self.engine, &self.mutex, limit).await?
+            }
             Plan::RetryIn(_) | Plan::Done | Plan::Overlapped | Plan::TooLate => None,
         };
         let Some(grant) = grant else {
@@ -228,24 +241,23 @@ impl Job<'_> {
         };
         let planner = self.read(limit).await?;
         let is_wanted = !self.has_passed(wanted, &planner);
-        let (Plan::Run(attempt), true) = (planner.plan(), is_wanted) else {
+        let Some(run) = planner.due_run(host_name()).filter(|_| is_wanted) else {
             // Nothing ran under the lock, and an unconfirmed release continues in the background.
             let _ = grant.hold.release().await;
             return Ok(Err(Skipped::new(&planner)));
         };
-        if attempt == 1 {
+        self.report_abandoned_run(&planner.record);
+        let is_first = planner.plan() == Plan::Run;
+        if is_first {
             self.report_first_run(&planner);
         }
-        let run = JobRun {
-            period: planner.period,
-            attempt,
-            host: host_name(),
-            outcome: None,
-            started: planner.progress.now,
-            ended: None,
-        };
         let (hold, read_at) = (grant.hold, clock.now());
-        Ok(Ok(Due { run, hold, read_at }))
+        Ok(Ok(Due {
+            run,
+            hold,
+            read_at,
+            is_first,
+        }))
     }
 
     /// Returns `true` if the `wanted` period is over, and warns unless it is known to be claimed.
@@ -262,23 +274,26 @@ impl Job<'_> {
 
     async fn read(&self, limit: WaitLimit) -> Result<Planner<'_>> {
         let (engine, name) = (self.engine, &self.mutex.name);
-        let plan = |progress| Planner::new(&self.rules, progress, limit == UNBOUNDED);
-        let planner = plan(engine.execute(job::Read::new(name)).await?);
-        if !planner.needs_record() {
-            return Ok(planner);
-        }
+        let is_waiting = limit == UNBOUNDED;
+        let plan = |progress, record| Planner::new(&self.rules, progress, record, is_waiting);
         let (progress, record) = match engine.execute(Inspect(Keys::new(name))).await {
             Err(error) if may_be_about_record(&error) => {
-                // A waiting caller reads once a minute, and warns when it starts a run.
-                if limit != UNBOUNDED {
+                let progress = engine.execute(job::Read::new(name)).await?;
+                let planner = plan(progress, RunRecord::default());
+                // A claim warns too, which is enough for a caller that reads once a minute.
+                if !is_waiting && planner.plan() != Plan::Run {
                     self.report_missing_record(&error);
                 }
                 return Ok(planner);
             }
             reply => reply?,
         };
-        let mut planner = plan(progress);
-        planner.record = record;
+        if is_waiting {
+            self.report_abandoned_run(&record);
+            self.export_last_success(&record);
+        }
+        let planner = plan(progress, record);
+        self.report_zone_data(&planner);
         if planner.must_observe_claim() {
             // Without this, a later period waits for the end of the claim.
             let _ = engine.execute(Update::observed(name, progress)).await;
@@ -301,6 +316,7 @@ impl Job<'_> {
             run,
             hold: mut owned,
             read_at,
+            is_first,
         } = due;
         let hold = Arc::clone(owned.hold());
         let plain = job::Claim::new(hold.name(), hold.id(), run.period.end);
@@ -312,7 +328,7 @@ impl Job<'_> {
                 Ok(true) => break,
                 Ok(false) => hold.mark_lost(LossReason::NotInStore),
                 // Only the record counts the attempts, so a retry cannot do without it.
-                Err(error) if is_recorded && run.attempt == 1 && may_be_about_record(&error) => {
+                Err(error) if is_recorded && is_first && may_be_about_record(&error) => {
                     self.report_missing_record(&error);
                     is_recorded = false;
                 }

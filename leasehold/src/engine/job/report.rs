@@ -1,11 +1,71 @@
-//! Tells the user why a job runs, or does not run, at an unexpected time.
+//! Tells the user when a job has stopped working, or runs at an unexpected time.
+
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use super::{Job, Skipped};
 use crate::error::Error;
 use crate::model::job_plan::{Plan, Planner};
+use crate::model::job_status::{JobRun, RunOutcome, RunRecord};
 use crate::telemetry::{config_warning, log};
 
+/// The start of the last run for which a job's handle has made each report.
+#[derive(Default)]
+pub(crate) struct Reported {
+    abandoned: AtomicU64,
+    zone_data: AtomicU64,
+}
+
+fn is_new(reported: &AtomicU64, run: &JobRun) -> bool {
+    reported.swap(run.started, Ordering::Relaxed) != run.started
+}
+
 impl Job<'_> {
+    /// Reports a run whose own process could not.
+    pub(super) fn report_abandoned_run(&self, record: &RunRecord) {
+        if let Some(run) = &record.last
+            && run.outcome == Some(RunOutcome::Abandoned)
+            && run.ended.is_none()
+            && is_new(&self.reported.abandoned, run)
+        {
+            let name = &self.mutex.name;
+            log!(
+                warn,
+                job_abandoned,
+                "the job's last run ended without an outcome",
+                lock = name.as_str(),
+                host = run.host
+            );
+            self.engine
+                .shared
+                .telemetry
+                .job_ended(name, &RunOutcome::Abandoned);
+        }
+    }
+
+    pub(super) fn export_last_success(&self, record: &RunRecord) {
+        if let Some(ended) = record.success.as_ref().and_then(|run| run.ended) {
+            let schedule = &self.rules.schedule;
+            let next = schedule.period_at(schedule.period_at(ended).end);
+            self.engine
+                .shared
+                .telemetry
+                .job_succeeded(&self.mutex.name, ended, next.end);
+        }
+    }
+
+    pub(super) fn report_zone_data(&self, planner: &Planner<'_>) {
+        if let Some(run) = planner.run_with_other_zone_data()
+            && is_new(&self.reported.zone_data, run)
+        {
+            config_warning(&format!(
+                "job {:?} last ran with different time zone data, on {:?}; each period runs once, \
+                 on the host that reaches it first; install the same tzdata on every host",
+                self.name(),
+                run.host
+            ));
+        }
+    }
+
     /// Warns if a caller that seems early may instead be very late for a firing without a run.
     pub(super) fn report_early_call(&self, planner: &Planner<'_>) {
         if planner.progress.claimed_until == planner.period.start {
@@ -80,7 +140,7 @@ impl Job<'_> {
                  differs between replicas, or the store's clock was wrong; a reset clears the claim"
             }
             Plan::TooLate => "the current period started more than `start_within` ago",
-            Plan::Run(_) | Plan::StandBy | Plan::RetryIn(_) | Plan::Done => return,
+            Plan::Run | Plan::Repeat(_) | Plan::StandBy | Plan::RetryIn(_) | Plan::Done => return,
         };
         let (name, seconds) = (self.name(), skipped.starts_in.as_secs_f64().ceil());
         config_warning(&format!(
