@@ -8,7 +8,6 @@
 #![allow(clippy::print_stdout, reason = "an example")]
 
 use std::io;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use leasehold::{Client, Leadership, Token};
@@ -20,16 +19,12 @@ async fn main() -> leasehold::Result<()> {
         Err(_) => Client::memory(),
     };
 
-    // `run_until` lets the work finish, so the work must learn of the shutdown too.
-    let is_stopping = AtomicBool::new(false);
-    let shutdown = async {
-        // A service should handle SIGTERM too, as the example `axum_orders` does.
-        tokio::signal::ctrl_c().await.expect("cannot handle Ctrl-C");
-        is_stopping.store(true, Ordering::Relaxed);
-    };
+    // A service should handle SIGTERM too, as the example `axum_orders` does.
+    let shutdown = tokio::signal::ctrl_c();
     // After an error, a panic or a lost lease, the process campaigns again.
     let work = async |leadership: Leadership| {
-        while !is_stopping.load(Ordering::Relaxed) {
+        // `run_until` lets the work finish, so the work must watch for the shutdown.
+        while !leadership.lease().is_shutdown_requested() {
             process_batch(leadership.term()).await?;
         }
         io::Result::Ok(())

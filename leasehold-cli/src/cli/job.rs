@@ -70,6 +70,16 @@ pub(crate) struct JobArgs {
     #[arg(long, value_name = "TIME", value_parser = duration)]
     #[arg(requires = "attempts", hide_short_help = true)]
     pub(crate) retry_delay: Option<Duration>,
+
+    /// Resume a run whose CMD exits with CODE at a shutdown
+    ///
+    /// If CMD exits with CODE after leasehold has received a termination signal, the run counts as
+    /// interrupted. That uses no attempt, and the next `run` in the same period starts CMD again.
+    /// With --wait, a `run` that finds CMD running stands by for that. Without a signal, CODE is a
+    /// failure. A CMD that SIGTERM kills has the code 143.
+    #[arg(long, value_name = "CODE", value_parser = value_parser!(u8).range(1..))]
+    #[arg(requires = "schedule", hide_short_help = true)]
+    pub(crate) interrupted_code: Option<u8>,
 }
 
 /// The value of `--once-per`.
@@ -184,8 +194,8 @@ pub(crate) struct Job {
     ///
     /// Fields: name, now_ms, claimed_until_ms, last_run, previous_run and last_success. Each run is
     /// null, or has period_start_ms, period_end_ms, attempt, host, started_ms, ended_ms, outcome,
-    /// exit_code and message. The outcome is running, succeeded, finished, failed, lost or
-    /// abandoned.
+    /// exit_code, message and interrupted. The outcome is running, succeeded, finished, failed,
+    /// lost or abandoned. An interrupted run has the outcome failed.
     ///
     /// Times are Unix milliseconds on the store's clock, and ended_ms is null until the run reports
     /// its end. Attempts count from 1 in each period. exit_code and message give the cause of a

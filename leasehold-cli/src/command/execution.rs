@@ -9,7 +9,7 @@ use std::io;
 use std::pin::pin;
 use std::time::Duration;
 
-use leasehold::{ActiveRun, Client, Error, Lease, LeaseState, RunOutcome};
+use leasehold::{Client, Error, Lease, LeaseState, RunOutcome};
 use tokio::sync::oneshot;
 use tokio::time::{Instant, MissedTickBehavior, Sleep, interval_at, sleep, timeout};
 
@@ -18,7 +18,7 @@ use super::held_locks::HeldLocks;
 use super::locks::AnyGuard;
 use super::scheduled_run;
 use super::session::Cleanup;
-use crate::config::{Mode, Run, StoreConfig};
+use crate::config::{JobSpec, Mode, Run, StoreConfig};
 use crate::error::CommandError;
 use crate::exit::Exit;
 use crate::output::{print_stderr, quoted};
@@ -93,17 +93,16 @@ pub(super) async fn execute(
     } else {
         lease.remaining()
     });
-    let run = match &mut guard {
-        AnyGuard::Job(_, run) => run.take(),
-        _ => None,
-    };
-    let release = async {
-        if let Some(run) = run {
-            record(run, &outcome).await;
-        }
-        guard.hand_over().await
-    };
-    let released = reap_during(cleanup.run(signals, release), helpers).await;
+    if let (AnyGuard::Job(_, run), Mode::Job(spec)) = (&mut guard, &task.mode)
+        && let Some(run) = run.take()
+    {
+        let ending = ending_of(&outcome, spec);
+        // Another host would repeat a success that is not recorded.
+        cleanup.hurries_after_signal = !ending.is_success() || run.attempt() >= spec.attempts;
+        let record = cleanup.run(signals, run.finish(ending));
+        warn_unless_recorded(reap_during(record, std::mem::take(&mut helpers)).await);
+    }
+    let released = reap_during(cleanup.run(signals, guard.hand_over()), helpers).await;
     let exit = if outcome.lost {
         Exit::Lost
     } else {
@@ -141,22 +140,28 @@ async fn reap_during<T>(release: impl Future<Output = T>, helpers: Helpers) -> T
     }
 }
 
-/// Records how a job's run ended, or warns.
-async fn record(run: ActiveRun, outcome: &Outcome) {
-    let ending = if outcome.timed_out {
+fn ending_of(outcome: &Outcome, spec: &JobSpec) -> RunOutcome {
+    if outcome.timed_out {
         let (exit_code, message) = (None, "ran longer than --max-hold".to_owned());
         RunOutcome::Failed { exit_code, message }
     } else if outcome.lost {
         RunOutcome::Lost
+    } else if outcome.was_signaled && spec.interrupted_code == Some(outcome.exit.code()) {
+        RunOutcome::Interrupted
     } else {
         scheduled_run::outcome_of(outcome.exit)
-    };
-    if let Err(error) = run.finish(ending).await {
-        print_stderr(&format!(
-            "warning: the store has not confirmed how the run ended, so it may count as \
-             abandoned: {error}"
-        ));
     }
+}
+
+fn warn_unless_recorded(recorded: Option<Result<(), Error>>) {
+    let cause = match recorded {
+        Some(Ok(())) => return,
+        Some(Err(error)) => format!(": {error}"),
+        None => String::new(),
+    };
+    print_stderr(&format!(
+        "warning: the store has not confirmed how the run ended, so it may count as abandoned{cause}"
+    ));
 }
 
 /// Reports a failed release. Returns the command's `exit`, unless the release shows that the lock
@@ -210,6 +215,8 @@ struct Outcome {
     exit: Exit,
     lost: bool,
     stop_requested: bool,
+    /// Unlike `stop_requested`, this includes a signal that may have been meant for CMD alone.
+    was_signaled: bool,
     terminated: bool,
     timed_out: bool,
 }
@@ -245,6 +252,7 @@ impl Execution<'_> {
             exit,
             lost: self.lost,
             stop_requested: self.stop_requests.any(exit, self.lost),
+            was_signaled: self.stop_requests.any_from_outside(),
             terminated: self.terminated && !self.has_exited,
             timed_out: self.timed_out,
         };

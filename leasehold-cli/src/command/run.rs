@@ -114,6 +114,7 @@ async fn run_under_lock(
         busy: task.busy,
     };
     loop {
+        cleanup.hurries_after_signal = matches!(task.mode, Mode::Job(_) | Mode::Elect(_));
         let start = Instant::now();
         let attempt = attempt(clients, store, task, acquisition.locks);
         let guard = match acquisition.run(attempt, signals, cleanup).await? {

@@ -42,6 +42,9 @@ fn job(client: &Client, task: &Run, spec: &JobSpec, periods: &Periods) -> Job {
     if let Some(delay) = spec.retry_delay {
         job = job.retry_delay(delay);
     }
+    if spec.interrupted_code.is_some() {
+        job = job.stand_by();
+    }
     if task.locks.fenced { job.fenced() } else { job }
 }
 

@@ -24,6 +24,9 @@ use crate::signals::Signals;
 const CONNECT_RETRY_DELAY: Duration = Duration::from_millis(250);
 /// How long cleanup may continue after the lease has expired.
 const CLEANUP_MARGIN: Duration = Duration::from_secs(1);
+/// How long the cleanup of a job or an election may continue after a signal. With the exit, that is
+/// within the library's call timeout.
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_millis(4500);
 /// How long the search for the holders may delay a busy message.
 const HOLDERS_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -188,6 +191,8 @@ pub(super) struct Cleanup {
     is_rollback: bool,
     /// Whether a signal has already requested an exit. The next one aborts the cleanup.
     pub(super) signalled: bool,
+    /// Whether [`SHUTDOWN_TIMEOUT`] applies.
+    pub(super) hurries_after_signal: bool,
 }
 
 impl Cleanup {
@@ -196,6 +201,7 @@ impl Cleanup {
             deadline: None,
             is_rollback: false,
             signalled: false,
+            hurries_after_signal: false,
         }
     }
 
@@ -237,12 +243,15 @@ impl Cleanup {
         signals: &mut Signals,
         work: impl Future<Output = T>,
     ) -> Option<T> {
-        let deadline = *self.deadline.get_or_insert_with(Instant::now);
-        let mut work = pin!(timeout_at(deadline, work));
+        let mut work = pin!(work);
         loop {
+            let deadline = self.deadline.get_or_insert_with(Instant::now);
+            if self.signalled && self.hurries_after_signal {
+                *deadline = (*deadline).min(Instant::now() + SHUTDOWN_TIMEOUT);
+            }
             tokio::select! {
                 biased;
-                result = &mut work => return result.ok(),
+                result = timeout_at(*deadline, &mut work) => return result.ok(),
                 _ = signals.interrupted() => if std::mem::replace(&mut self.signalled, true) {
                     self.deadline = Some(Instant::now());
                     return None;

@@ -17,6 +17,7 @@ pub(crate) struct JobSpec {
     pub(crate) offset: Duration,
     pub(crate) attempts: u32,
     pub(crate) retry_delay: Option<Duration>,
+    pub(crate) interrupted_code: Option<u8>,
     /// The periods follow UTC, although cron may start the job in local time.
     pub(crate) ignores_clock_changes: bool,
     /// The period or the offset has months of an average length.
@@ -53,6 +54,7 @@ impl JobSpec {
             },
             attempts: args.attempts.unwrap_or(1),
             retry_delay: args.retry_delay,
+            interrupted_code: args.interrupted_code,
             ignores_clock_changes: zone.is_none(),
             is_approximate: matches!(args.once_per, Some(Period::Approximate(_)))
                 || offset.has_fraction

@@ -217,11 +217,11 @@ impl Election {
         mut work: impl FnMut(&LeaderGuard) -> R,
     ) -> Result<()> {
         loop {
-            let campaign = shutdown.run(self.inner.campaign_through_outages(value));
-            let guard = match self.driver.call(campaign) {
-                Err(Error::Interrupted) => return Ok(()),
-                guard => LeaderGuard::new(guard?, &self.driver),
+            let campaign = self.inner.campaign_before(value, &shutdown.flag);
+            let Some(guard) = self.driver.call(campaign)? else {
+                return Ok(());
             };
+            let guard = LeaderGuard::new(guard, &self.driver);
             let caught = catch_unwind(AssertUnwindSafe(|| {
                 outcome_of(&guard.lease().scope(|| work(&guard)))
             }));

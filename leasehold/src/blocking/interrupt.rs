@@ -1,9 +1,6 @@
 //! Cancellation of blocking waits from another thread.
 
-use std::sync::Arc;
-
-use tokio::sync::watch;
-
+use crate::engine::Stop;
 use crate::error::{Error, Result};
 
 /// A flag that lets one thread cancel blocking waits on other threads.
@@ -43,7 +40,7 @@ use crate::error::{Error, Result};
 #[doc(alias = "CancellationToken")]
 #[derive(Clone, Debug, Default)]
 pub struct Interrupt {
-    flag: Arc<watch::Sender<bool>>,
+    pub(super) flag: Stop,
 }
 
 impl Interrupt {
@@ -58,7 +55,7 @@ impl Interrupt {
     /// This never blocks, and can be called from any thread or from an async context.
     #[doc(alias = "cancel")]
     pub fn interrupt(&self) {
-        self.flag.send_replace(true);
+        self.flag.replace(true);
     }
 
     /// Returns `true` if the flag is set.
@@ -66,26 +63,21 @@ impl Interrupt {
     #[doc(alias = "is_cancelled")]
     #[must_use]
     pub fn is_interrupted(&self) -> bool {
-        *self.flag.borrow()
+        self.flag.is_requested()
     }
 
     /// Clears the flag so that later waits are not interrupted, and returns `true` if it was set.
     #[doc(alias = "reset")]
     pub fn clear(&self) -> bool {
-        self.flag.send_replace(false)
+        self.flag.replace(false)
     }
 
     /// Runs `wait`, or drops it when the flag is set. Waits are cancel safe, so no hold leaks.
     pub(super) async fn run<T>(&self, wait: impl Future<Output = Result<T>>) -> Result<T> {
         tokio::select! {
             biased;
-            () = self.interrupted() => Err(Error::Interrupted),
+            () = self.flag.requested() => Err(Error::Interrupted),
             result = wait => result,
         }
-    }
-
-    /// Waits until the flag is set.
-    pub(super) async fn interrupted(&self) {
-        let _ = self.flag.subscribe().wait_for(|flag| *flag).await;
     }
 }

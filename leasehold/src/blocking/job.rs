@@ -3,13 +3,11 @@
 use std::convert::Infallible;
 use std::fmt;
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::pin::pin;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use super::driver::Driver;
 use super::{ActiveRun, Interrupt, Lease, MutexGuard};
-use crate::engine::report_failure;
 use crate::error::{Error, Result};
 use crate::lock::repeated_work::{WorkResult, outcome_of, outcome_of_panic};
 use crate::lock::{JobOutcome, LockOptions, setters};
@@ -102,6 +100,16 @@ impl Job {
     #[must_use]
     pub fn retry_delay(self, delay: Duration) -> Self {
         let inner = self.inner.retry_delay(delay);
+        Self { inner, ..self }
+    }
+
+    /// Makes [`try_start_for`](Self::try_start_for) wait for a run in progress even if no attempts
+    /// remain, to resume that run if it is [interrupted](RunOutcome::Interrupted).
+    ///
+    /// See the async [`stand_by`](crate::Job::stand_by).
+    #[must_use]
+    pub fn stand_by(self) -> Self {
+        let inner = self.inner.stand_by();
         Self { inner, ..self }
     }
 
@@ -229,8 +237,9 @@ impl Job {
 
     /// Runs `work` in every period that this caller claims, until `shutdown` is set.
     ///
-    /// A run in progress finishes under a renewed lease. The loop logs and outlasts an error or a
-    /// panic of `work`.
+    /// A run in progress finishes under a renewed lease, unless `work`
+    /// [reports that it was interrupted](Lease::report_interrupted). The loop logs and outlasts an
+    /// error or a panic of `work`.
     ///
     /// # Errors
     ///
@@ -335,8 +344,7 @@ impl Job {
 
     #[track_caller]
     fn start_before(&self, interrupt: &Interrupt) -> Result<Option<Started>> {
-        let interrupted = pin!(interrupt.interrupted());
-        self.driver.call(self.inner.start_before(interrupted))
+        self.driver.call(self.inner.start_before(&interrupt.flag))
     }
 
     #[track_caller]
@@ -349,9 +357,8 @@ impl Job {
         // A loss has been logged and recorded.
         let _ = MutexGuard::new(guard, &self.driver).run(|lease| {
             let caught = catch_unwind(AssertUnwindSafe(|| work(run.period(), lease)));
-            let outcome = caught.unwrap_or_else(outcome_of_panic);
-            report_failure(self.name(), &outcome);
-            run.set_outcome(outcome);
+            run.set_outcome(caught.unwrap_or_else(outcome_of_panic));
+            run.report_failure(self.name());
         });
     }
 }

@@ -10,7 +10,7 @@ use super::driver::Driver;
 use crate::error::Error;
 use crate::lock::Scoped;
 use crate::model::lease::LeaseState;
-use crate::model::{Loss, Token};
+use crate::model::{HoldId, Loss, Token};
 use crate::store::Clock;
 
 /// The interval at which a thread checks a lease after its client has closed.
@@ -95,6 +95,28 @@ impl Lease {
     #[must_use]
     pub fn renewal_error(&self) -> Option<Error> {
         self.inner.renewal_error()
+    }
+
+    /// Returns the ID of the acquisition.
+    ///
+    /// See the async [`hold_id`](crate::Lease::hold_id).
+    #[must_use]
+    pub fn hold_id(&self) -> Option<&HoldId> {
+        self.inner.hold_id()
+    }
+
+    /// Returns `true` if the [`Interrupt`](super::Interrupt) of the `run_until` or
+    /// `run_next_interruptibly` that has started this work is set.
+    #[must_use]
+    pub fn is_shutdown_requested(&self) -> bool {
+        self.inner.is_shutdown_requested()
+    }
+
+    /// Reports that the work of a [`Job`](super::Job) is about to return unfinished.
+    ///
+    /// See the async [`report_interrupted`](crate::Lease::report_interrupted).
+    pub fn report_interrupted(&self) {
+        self.inner.report_interrupted();
     }
 
     /// Blocks until the lock is lost or released, and returns `true` if it was lost.

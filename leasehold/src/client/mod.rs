@@ -232,6 +232,8 @@ impl Client {
     /// If the store does not confirm a release within the [call timeout], the lock is left to
     /// expire. The client disconnects once no release is pending and no guard has a valid lease.
     ///
+    /// If a `run_until` has just waited for the store in vain, that time counts toward the timeout.
+    ///
     /// Lock handles and clones of the client do not keep it connected. Updates to a `Semaphore` or
     /// `Latch` are still retried for 30 s, because no TTL would correct a missed one.
     ///

@@ -35,6 +35,7 @@ pub(crate) use acquire::upgrade::try_upgrade;
 pub(crate) use admin::live_check;
 pub(crate) use base::kind::Kind;
 pub(crate) use base::request::{AcquireRequest, MIN_REQUEST_TIME, WaitLimit};
+pub(crate) use base::stop::Stop;
 pub(crate) use base::value_state::Ending;
 pub(crate) use base::warnings::report_failure;
 pub(crate) use election::observer::Observer;

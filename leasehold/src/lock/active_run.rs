@@ -6,7 +6,7 @@ use std::time::SystemTime;
 
 use super::guard::MutexGuard;
 use crate::engine::job::Started;
-use crate::engine::{Engine, Recorder};
+use crate::engine::{Engine, Recorder, report_failure};
 use crate::error::Result;
 use crate::model::job_status::{JobRun, RunOutcome};
 use crate::model::schedule::Period;
@@ -39,7 +39,7 @@ impl ActiveRun {
         self.run.period
     }
 
-    /// Returns the number of this run within its period, from 1.
+    /// Returns the number of this run within its period, from 1. A resumed run keeps its number.
     #[must_use]
     pub fn attempt(&self) -> u32 {
         self.run.attempt
@@ -54,11 +54,14 @@ impl ActiveRun {
     /// Records how the run ended. If the mutex was lost, any outcome but a failure is recorded as
     /// [`Lost`](RunOutcome::Lost).
     ///
+    /// Pass [`Interrupted`](RunOutcome::Interrupted) only while your process shuts down, because
+    /// nothing limits how often such a run is resumed.
+    ///
     /// # Errors
     ///
     /// Returns an error if the store has not confirmed the outcome within three quarters of the
-    /// remaining lease. If the run cannot be [repeated](crate::Job::attempts), the call timeout
-    /// applies too. The release of the guard retries the outcome.
+    /// remaining lease. The call timeout applies too, except to a success while
+    /// [attempts](crate::Job::attempts) remain. The release of the guard retries the outcome.
     ///
     /// # Cancel safety
     ///
@@ -71,6 +74,13 @@ impl ActiveRun {
     /// Sets what the release of the mutex records.
     pub(crate) fn set_outcome(&self, outcome: RunOutcome) {
         self.recorder.set_outcome(outcome);
+    }
+
+    /// Logs the outcome if it is a failure.
+    pub(crate) fn report_failure(&self, job: &str) {
+        if let Some(outcome) = self.recorder.pending_outcome() {
+            report_failure(job, &outcome);
+        }
     }
 }
 

@@ -1,7 +1,6 @@
 //! Leader election.
 
 use std::fmt;
-use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -9,10 +8,12 @@ use super::leader_guard::LeaderGuard;
 use super::leader_observer::LeaderObserver;
 use super::leadership::Leadership;
 use super::options::{LockOptions, WAIT_ENDED};
-use super::repeated_work::{WorkResult, catch, finish, outcome_of};
+use super::repeated_work::{WorkResult, catch, outcome_of};
 use super::setters::setters;
 use super::status::Status;
-use crate::engine::{AcquireRequest, Engine, Kind, WaitLimit, admin, election, report_failure};
+use crate::engine::{
+    AcquireRequest, Engine, Kind, Stop, WaitLimit, admin, election, report_failure,
+};
 use crate::error::{Error, Result};
 use crate::model::LockKind;
 use crate::model::leader::{Leader, check_value};
@@ -211,7 +212,8 @@ impl Election {
     /// Runs `work` in every term that this candidate wins, until `shutdown` completes.
     ///
     /// A candidate that is waiting returns at once. A leader keeps renewing its lease until `work`
-    /// has returned, and then resigns. So `work` must end by itself, or watch the same signal.
+    /// has returned, and then resigns. So `work` must end by itself, or watch
+    /// [its lease](crate::Lease::is_shutdown_requested) for the shutdown.
     ///
     /// If `work` returns or panics before the shutdown, this logs any failure, resigns, and
     /// campaigns again after 500 ms. If the leadership is lost, it first cancels `work`.
@@ -222,7 +224,8 @@ impl Election {
     /// `work` must be `Clone` so that the future can be spawned. Borrow a value that is not
     /// `Clone`, or put it into an `Arc`.
     ///
-    /// If the store is down, resigning delays a shutdown by the call timeout.
+    /// If the store is down, this method and [`Client::close`](crate::Client::close) together
+    /// delay a shutdown by one call timeout.
     ///
     /// # Errors
     ///
@@ -238,17 +241,15 @@ impl Election {
     /// # #[tokio::main(flavor = "current_thread")]
     /// # async fn main() -> leasehold::Result<()> {
     /// let client = leasehold::Client::memory();
-    /// let (stop, stopped) = tokio::sync::watch::channel(false);
-    /// let mut signal = stopped.clone();
-    /// let lead = async |_leadership| {
-    ///     while !*stopped.borrow() {
+    /// # let shutdown = tokio::task::yield_now();
+    /// let lead = async |leadership: leasehold::Leadership| {
+    ///     while !leadership.lease().is_shutdown_requested() {
     ///         // Do one step of the leader's work.
-    ///         # stop.send_replace(true);
     ///         # tokio::task::yield_now().await;
     ///     }
     /// };
     /// let election = client.election("lock:scheduler");
-    /// election.run_until("node-1", signal.changed(), lead).await?;
+    /// election.run_until("node-1", shutdown, lead).await?;
     /// # Ok(())
     /// # }
     /// ```
@@ -259,18 +260,16 @@ impl Election {
         shutdown: impl Future,
         work: impl AsyncFn(Leadership) -> R + Clone,
     ) -> Result<()> {
-        let mut shutdown = pin!(shutdown);
-        loop {
-            let guard = tokio::select! {
-                biased;
-                _ = &mut shutdown => return Ok(()),
-                guard = self.campaign_through_outages(value) => guard?,
-            };
-            let term = lead(guard, work.clone());
-            if finish(term, shutdown.as_mut()).await {
-                return Ok(());
+        let stop = Stop::default();
+        let terms = async {
+            // Owns the work, so that the future is `Send` even if the work is not `Sync`.
+            let work = work;
+            while let Some(guard) = self.campaign_before(value, &stop).await? {
+                lead(guard, work.clone()).await;
             }
-        }
+            Ok(())
+        };
+        stop.follow(shutdown, Box::pin(terms)).await
     }
 
     /// Queries the store for the current leader, or returns `None` if there is none.
@@ -336,6 +335,21 @@ impl Election {
         won.map(LeaderGuard::new).ok_or(WAIT_ENDED)
     }
 
+    /// Campaigns for a loop, and returns `None` after a `stop`.
+    pub(crate) async fn campaign_before(
+        &self,
+        value: &str,
+        stop: &Stop,
+    ) -> Result<Option<LeaderGuard>> {
+        let guard = tokio::select! {
+            biased;
+            () = stop.requested() => return Ok(None),
+            guard = self.campaign_through_outages(value) => guard?,
+        };
+        guard.owned.hold().set_stop(stop);
+        Ok(Some(guard))
+    }
+
     async fn campaign_within(&self, value: &str, limit: WaitLimit) -> Result<Option<LeaderGuard>> {
         let request = self.request(value)?;
         let won = election::campaign(&self.options.engine, &request, value, limit).await?;
@@ -356,6 +370,7 @@ async fn lead<R: WorkResult>(guard: LeaderGuard, work: impl AsyncFnOnce(Leadersh
     if let Ok(outcome) = lease.while_held(catch(outcome)).await {
         report_failure(guard.name(), &outcome);
     }
+    Stop::catch_up().await;
     guard.step_down().await;
 }
 

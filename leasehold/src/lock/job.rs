@@ -2,8 +2,6 @@
 
 use std::convert::Infallible;
 use std::fmt;
-use std::future::pending;
-use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
@@ -12,10 +10,10 @@ use super::guard::MutexGuard;
 use super::lease::Lease;
 use super::options::{LockOptions, WAIT_ENDED};
 use super::outcome::WorkOutcome;
-use super::repeated_work::{WorkResult, catch, finish, outcome_of};
+use super::repeated_work::{WorkResult, catch, outcome_of};
 use super::setters::setters;
 use crate::engine::job::{self, Reported, Skipped};
-use crate::engine::{Engine, Kind, admin, report_failure};
+use crate::engine::{Engine, Kind, Stop, admin};
 use crate::error::{Error, Result};
 use crate::model::job_plan::{Plan, Rules};
 use crate::model::job_status::{JobStatus, RunOutcome};
@@ -59,6 +57,7 @@ pub struct Job {
     offset: Duration,
     attempts: u32,
     retry_delay: Option<Duration>,
+    stands_by: bool,
     start_within: Duration,
     reported: Arc<Reported>,
 }
@@ -130,6 +129,7 @@ impl Job {
             offset: Duration::ZERO,
             attempts: 1,
             retry_delay: None,
+            stands_by: false,
             start_within: Duration::MAX,
             reported: Arc::default(),
         }
@@ -202,6 +202,16 @@ impl Job {
     #[must_use]
     pub fn retry_delay(mut self, delay: Duration) -> Self {
         self.retry_delay = Some(delay);
+        self
+    }
+
+    /// Makes [`try_start_for`](Self::try_start_for) wait for a run in progress even if no attempts
+    /// remain, to resume that run if it is [interrupted](RunOutcome::Interrupted).
+    ///
+    /// The methods without a time limit always do that.
+    #[must_use]
+    pub fn stand_by(mut self) -> Self {
+        self.stands_by = true;
         self
     }
 
@@ -349,18 +359,19 @@ impl Job {
     /// Runs `work` in every period that this caller claims, until `shutdown` completes.
     ///
     /// A caller that is waiting returns at once. One that is running keeps renewing the mutex until
-    /// `work` has returned. The loop logs and outlasts an error or a panic of `work`, a lost mutex
-    /// and an outage. A claim that was sent before the shutdown is followed by its run, so that the
-    /// period is not lost. During an outage, that can delay the return by one TTL.
+    /// `work` has returned. Long work can see the shutdown in its lease, and
+    /// [report that it was interrupted](Lease::report_interrupted). The loop logs and outlasts an
+    /// error or a panic of `work`, a lost mutex and an outage. A claim that was sent before the
+    /// shutdown is followed by its run, so that the period is not lost.
     ///
     /// `work` cannot change what it has captured. Keep mutable state behind a mutex.
     ///
     /// `work` must be `Clone` so that the future can be spawned. Borrow a value that is not
     /// `Clone`, or put it into an `Arc`.
     ///
-    /// If the store is down when a run ends, recording its outcome and releasing its lock each
-    /// delay a shutdown by the call timeout. With `attempts` left, the former takes up to three
-    /// quarters of the remaining lease, because another replica would repeat the run.
+    /// If the store is down, this method and [`Client::close`](crate::Client::close) together
+    /// delay a shutdown by one call timeout. Only a success with `attempts` left first waits for up
+    /// to three quarters of the remaining lease, because another replica would repeat the run.
     ///
     /// # Errors
     ///
@@ -387,14 +398,16 @@ impl Job {
         shutdown: impl Future,
         work: impl AsyncFn(Period, Lease) -> R + Clone,
     ) -> Result<()> {
-        let mut shutdown = pin!(shutdown);
-        while let Some(started) = self.start_before(shutdown.as_mut()).await? {
-            let run = self.run_in_loop(started, work.clone(), outcome_of);
-            if finish(run, shutdown.as_mut()).await {
-                break;
+        let stop = Stop::default();
+        let runs = async {
+            // Owns the work, so that the future is `Send` even if the work is not `Sync`.
+            let work = work;
+            while let Some(started) = self.start_before(&stop).await? {
+                self.run_in_loop(started, work.clone(), outcome_of).await;
             }
-        }
-        Ok(())
+            Ok(())
+        };
+        stop.follow(shutdown, Box::pin(runs)).await
     }
 
     /// Runs `work` in every period that this caller claims, until the client is closed.
@@ -492,14 +505,14 @@ impl Job {
 
     pub(crate) async fn start_before(
         &self,
-        stop: Pin<&mut impl Future>,
+        stop: &Stop,
     ) -> Result<Option<(ActiveRun, MutexGuard)>> {
         let started = self.validate()?.start_next(stop).await?;
         Ok(started.map(|started| ActiveRun::new(&self.options.engine, started)))
     }
 
     pub(crate) async fn start_next(&self) -> Result<(ActiveRun, MutexGuard)> {
-        let started = self.start_before(pin!(pending::<()>())).await?;
+        let started = self.start_before(&Stop::default()).await?;
         started.ok_or(WAIT_ENDED)
     }
 
@@ -511,8 +524,9 @@ impl Job {
     ) {
         let scope = guard.run(async |lease| {
             let outcome = catch(async { outcome_of(&work(run.period(), lease).await) }).await;
-            report_failure(self.name(), &outcome);
             run.set_outcome(outcome);
+            Stop::catch_up().await;
+            run.report_failure(self.name());
         });
         // A loss has been logged and recorded.
         let _ = scope.await;
@@ -537,6 +551,7 @@ impl Job {
                 schedule: Schedule::new(self.periods.clone(), self.offset)?,
                 attempts: self.attempts,
                 retry_delay: self.retry_delay.map(millis),
+                stands_by: self.stands_by,
                 start_within: millis(self.start_within),
             },
         })

@@ -23,7 +23,7 @@ use crate::model::{HoldId, Token};
 #[must_use = "the leader resigns when the guard is dropped"]
 #[clippy::has_significant_drop]
 pub struct LeaderGuard {
-    owned: OwnedHold,
+    pub(super) owned: OwnedHold,
     pub(super) leadership: Leadership,
     end: TermEnd,
 }
@@ -97,7 +97,7 @@ impl LeaderGuard {
         let mut end = self.end;
         end.ending = Ending::Yielded;
         // An unconfirmed release continues in the background.
-        let _ = self.owned.release().await;
+        let _ = self.owned.release_in_loop().await;
     }
 
     /// Returns `true` if the lease is still valid. This checks local state and sends no request.

@@ -8,7 +8,7 @@ use super::outcome::Scoped;
 use crate::engine::{Hold, Holds, LeaseSet, Until};
 use crate::error::{Error, Result};
 use crate::model::lease::{End, LeaseState};
-use crate::model::{Loss, Token};
+use crate::model::{HoldId, Loss, Token};
 
 /// A read-only view of a lock's lease, for checking its remaining time and detecting its loss.
 ///
@@ -177,6 +177,55 @@ impl Lease {
     /// completes.
     pub async fn while_held<T>(&self, work: impl Future<Output = T>) -> Result<T> {
         self.until_ended(work).await.into_result()
+    }
+
+    /// Returns the ID of the acquisition, or `None` for a `MultiLock` or `RedLock`.
+    ///
+    /// With [`ValueMutex::store_as`](crate::ValueMutex::store_as), the work of a job or a leader can
+    /// use it to keep a checkpoint in the value of its own lock.
+    #[must_use]
+    pub fn hold_id(&self) -> Option<&HoldId> {
+        self.only_hold().map(Hold::id)
+    }
+
+    /// Returns `true` if the `run_until` that has started this work is shutting down.
+    ///
+    /// The lock stays held until the work returns. Outside of `run_until`, this is always `false`.
+    #[doc(alias = "is_cancelled")]
+    #[must_use]
+    pub fn is_shutdown_requested(&self) -> bool {
+        self.only_hold()
+            .is_some_and(|hold| hold.stop().is_requested())
+    }
+
+    /// Waits until [`is_shutdown_requested`](Self::is_shutdown_requested) is `true`.
+    ///
+    /// # Cancel safety
+    ///
+    /// This method is cancel safe.
+    pub async fn shutdown_requested(&self) {
+        let stop = self.only_hold().map(Hold::stop).unwrap_or_default();
+        stop.requested().await;
+    }
+
+    /// Reports that the work of a [`Job`](crate::Job) is about to return unfinished.
+    ///
+    /// After a [shutdown request](Self::is_shutdown_requested), the run counts as
+    /// [interrupted](crate::RunOutcome::Interrupted), whatever the work returns. At any other time it
+    /// counts as failed. Other locks have no outcome, so this does not affect them.
+    ///
+    /// See [Deployments](crate::manual::jobs#deployments).
+    pub fn report_interrupted(&self) {
+        if let Some(hold) = self.only_hold() {
+            hold.mark_interrupted();
+        }
+    }
+
+    fn only_hold(&self) -> Option<&Hold> {
+        match &self.holds {
+            Holds::One(hold) => Some(hold),
+            Holds::Set(_) => None,
+        }
     }
 
     /// Returns how the lease ended, if it has. A loss takes precedence, because a MultiLock

@@ -3,7 +3,6 @@
 use std::any::Any;
 use std::fmt::Display;
 use std::panic::AssertUnwindSafe;
-use std::pin::{Pin, pin};
 
 use futures_util::FutureExt;
 
@@ -54,21 +53,4 @@ pub(crate) fn outcome_of_panic(panic: Box<dyn Any + Send>) -> RunOutcome {
     let text = text.or_else(|| panic.downcast_ref::<&str>().copied());
     let message = text.map_or_else(|| "panicked".into(), |text| format!("panicked: {text}"));
     RunOutcome::failed(None, &message)
-}
-
-/// Awaits `work` to its end, and returns `true` if `shutdown` has completed meanwhile.
-///
-/// `shutdown` is polled throughout, because it may be what tells `work` to end.
-pub(super) async fn finish(
-    work: impl Future<Output = ()>,
-    shutdown: Pin<&mut impl Future>,
-) -> bool {
-    let mut work = pin!(work);
-    tokio::select! {
-        biased;
-        () = &mut work => return false,
-        () = async { drop(shutdown.await) } => {}
-    }
-    work.await;
-    true
 }

@@ -161,12 +161,13 @@ impl Serialize for JobStatus {
 
 impl Serialize for JobRun {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let outcome = self.outcome.as_ref().map_or("running", RunOutcome::as_str);
-        let (exit_code, message) = match &self.outcome {
+        let (ending, interrupted) = RunOutcome::released_form(self.outcome.as_ref());
+        let outcome = ending.as_ref().map_or("running", RunOutcome::as_str);
+        let (exit_code, message) = match &ending {
             Some(RunOutcome::Failed { exit_code, message }) => (*exit_code, Some(message)),
             _ => (None, None),
         };
-        let mut fields = serializer.serialize_struct("JobRun", 9)?;
+        let mut fields = serializer.serialize_struct("JobRun", 10)?;
         fields.serialize_field("period_start_ms", &self.period.start)?;
         fields.serialize_field("period_end_ms", &self.period.end)?;
         fields.serialize_field("attempt", &self.attempt)?;
@@ -176,6 +177,7 @@ impl Serialize for JobRun {
         fields.serialize_field("outcome", outcome)?;
         fields.serialize_field("exit_code", &exit_code)?;
         fields.serialize_field("message", &message.filter(|message| !message.is_empty()))?;
+        fields.serialize_field("interrupted", &interrupted)?;
         fields.end()
     }
 }

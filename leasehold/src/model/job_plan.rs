@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::calendar::Calendar;
-use super::job_status::{JobRun, RunRecord};
+use super::job_status::{JobRun, RunOutcome, RunRecord};
 use super::schedule::{Period, Progress, Schedule};
 
 /// The delay before a waiting caller's first retry. It doubles with each further one.
@@ -21,6 +21,8 @@ pub(crate) struct Rules {
     pub(crate) attempts: u32,
     /// The least time between a failed attempt and the next, if the user has set it.
     pub(crate) retry_delay: Option<u64>,
+    /// A caller with a time limit waits for the last attempt too, which may be interrupted.
+    pub(crate) stands_by: bool,
     /// How long after the start of a period its first run may start.
     pub(crate) start_within: u64,
 }
@@ -218,7 +220,9 @@ impl<'a> Planner<'a> {
         let run = (self.claiming_run.as_ref()).filter(|run| run.period == self.period)?;
         let has_attempts_left = run.attempt < self.rules.attempts;
         match &run.outcome {
-            None => (has_attempts_left || self.is_waiting).then_some(Plan::StandBy),
+            None => (has_attempts_left || self.is_waiting || self.rules.stands_by)
+                .then_some(Plan::StandBy),
+            Some(RunOutcome::Interrupted) => Some(Plan::Repeat(run.attempt)),
             Some(outcome) if outcome.is_success() || !has_attempts_left => None,
             Some(_) => Some(match self.time_until_retry()? {
                 0 => Plan::Repeat(run.attempt + 1),
@@ -274,6 +278,7 @@ mod tests {
             schedule: Schedule::new(Periods::Fixed(length), Duration::from_millis(offset)).unwrap(),
             attempts: 1,
             retry_delay: None,
+            stands_by: false,
             start_within: u64::MAX,
         }
     }

@@ -34,7 +34,7 @@ pub struct JobStatus {
 pub struct JobRun {
     /// The period that the run claimed.
     pub period: Period,
-    /// The number of this run within its period, from 1.
+    /// The number of this run within its period, from 1. A resumed run keeps its number.
     pub attempt: u32,
     /// The name of the host that ran it.
     pub host: String,
@@ -80,6 +80,9 @@ pub enum RunOutcome {
     Lost,
     /// The run was canceled, or its process ended or lost the store before it reported an outcome.
     Abandoned,
+    /// The work stopped unfinished because of a shutdown. This uses no attempt, and any replica
+    /// resumes the run within its period.
+    Interrupted,
 }
 
 impl RunOutcome {
@@ -99,6 +102,17 @@ impl RunOutcome {
             Self::Failed { .. } => "failed",
             Self::Lost => "lost",
             Self::Abandoned => "abandoned",
+            Self::Interrupted => "interrupted",
+        }
+    }
+
+    /// Returns the outcome as 0.1.1 can read it, and whether that stands for an interruption.
+    pub(crate) fn released_form(outcome: Option<&Self>) -> (Option<Self>, bool) {
+        match outcome {
+            Some(Self::Interrupted) => {
+                (Some(Self::failed(None, "interrupted by a shutdown")), true)
+            }
+            other => (other.cloned(), false),
         }
     }
 

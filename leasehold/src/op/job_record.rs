@@ -33,13 +33,16 @@ struct StoredRun {
     exit_code: Option<i32>,
     #[serde(skip_serializing_if = "Option::is_none")]
     message: Option<String>,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    interrupted: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
     local: Option<Box<LocalPeriod>>,
 }
 
 /// Returns the value that stores `run`.
 pub(super) fn encode(hold: &HoldId, run: &JobRun) -> String {
-    let (exit_code, message) = match &run.outcome {
+    let (outcome, interrupted) = RunOutcome::released_form(run.outcome.as_ref());
+    let (exit_code, message) = match &outcome {
         Some(RunOutcome::Failed { exit_code, message }) => (*exit_code, Some(message.clone())),
         _ => (None, None),
     };
@@ -51,9 +54,10 @@ pub(super) fn encode(hold: &HoldId, run: &JobRun) -> String {
         host: run.host.clone(),
         started: time(run.started),
         ended: run.ended.map(time),
-        outcome: run.outcome.as_ref().map(|outcome| outcome.as_str().into()),
+        outcome: outcome.map(|outcome| outcome.as_str().into()),
         exit_code,
         message,
+        interrupted,
         local: run.local.clone(),
     };
     let json = serde_json::to_string(&stored).unwrap_or_default();
@@ -69,6 +73,7 @@ fn decode(value: &str, has_lock: bool) -> Option<JobRun> {
         None | Some("abandoned") => Some(RunOutcome::Abandoned),
         Some("succeeded") => Some(RunOutcome::Succeeded),
         Some("finished") => Some(RunOutcome::Finished),
+        Some("failed") if stored.interrupted => Some(RunOutcome::Interrupted),
         Some("failed") => Some(RunOutcome::failed(stored.exit_code, &message)),
         Some("lost") => Some(RunOutcome::Lost),
         Some(_) => return None,

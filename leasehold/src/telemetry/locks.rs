@@ -167,9 +167,9 @@ impl Telemetry {
 
     /// Registers a job's counters at zero, so that its first failure shows as an increase.
     pub(crate) fn job_scheduled(&self, name: &Name) {
-        use RunOutcome::{Abandoned, Finished, Lost, Succeeded};
+        use RunOutcome::{Abandoned, Finished, Interrupted, Lost, Succeeded};
         let failed = RunOutcome::failed(None, "");
-        for outcome in [Succeeded, Finished, failed, Lost, Abandoned] {
+        for outcome in [Succeeded, Finished, failed, Lost, Abandoned, Interrupted] {
             count_job_runs(self.store, self.label(name), outcome.as_str(), 0);
         }
     }

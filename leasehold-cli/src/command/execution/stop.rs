@@ -29,6 +29,11 @@ impl StopRequests {
         }
     }
 
+    /// Returns `true` if a termination signal has arrived that the job is not known to have sent.
+    pub(super) fn any_from_outside(&self) -> bool {
+        (self.received.iter()).any(|(_, sender, _)| !self.own.contains(sender))
+    }
+
     pub(super) fn any(&self, exit: Exit, lost: bool) -> bool {
         self.received.iter().any(|&(number, sender, after_loss)| {
             // A daemon that is still running takes SIGHUP as a request to reload.

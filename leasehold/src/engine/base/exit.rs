@@ -31,6 +31,8 @@ struct State {
     flushed_at: Option<Timestamp>,
     /// The part of [`EXIT_TIMEOUT`] that is left.
     budget: Duration,
+    /// What stopping a loop has left of the call timeout, and until when that applies.
+    rest: Option<(Duration, Timestamp)>,
 }
 
 /// What the exit waits for, and its result.
@@ -52,8 +54,21 @@ impl ExitFlush {
             moved: Some(vec![]),
             flushed_at: None,
             budget: EXIT_TIMEOUT,
+            rest: None,
         });
         Arc::new(Self { runtime, state })
+    }
+
+    /// Limits the wait of the exit, and of a `close` that starts before `until`, to `rest`.
+    pub(super) fn shorten(&self, rest: Duration, until: Timestamp) {
+        let mut state = self.state.lock();
+        state.rest = Some((rest, until));
+        state.budget = state.budget.min(rest);
+    }
+
+    pub(super) fn shortened_wait(&self, now: Timestamp) -> Option<Duration> {
+        let (rest, until) = self.state.lock().rest?;
+        (now < until).then_some(rest)
     }
 
     pub(crate) fn on_flushed(&self, now: Timestamp) {

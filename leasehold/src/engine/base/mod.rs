@@ -15,6 +15,7 @@ pub(super) mod retry;
 pub(super) mod shared;
 pub(super) mod shutdown;
 pub(super) mod spec;
+pub(super) mod stop;
 pub(super) mod turns;
 pub(super) mod value_reads;
 pub(super) mod value_state;

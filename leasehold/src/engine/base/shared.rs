@@ -90,6 +90,17 @@ impl Shared {
         self.clock.now().after(self.call_timeout)
     }
 
+    /// Returns the time at which a `close` that starts now stops waiting for the store.
+    pub(crate) fn close_deadline(&self) -> Timestamp {
+        let now = self.clock.now();
+        now.after(
+            self.reaper
+                .exit
+                .shortened_wait(now)
+                .unwrap_or(self.call_timeout),
+        )
+    }
+
     /// Waits until connecting has failed. Never returns if `name` has, or gets, a connection.
     pub(crate) async fn connect_error(&self, name: &Name) -> Error {
         match self

@@ -8,6 +8,7 @@ use tokio::sync::Notify;
 
 use crate::engine::base::shared::Shared;
 use crate::engine::base::spec::HoldSpec;
+use crate::engine::base::stop::Stop;
 use crate::error::{Error, Result};
 use crate::model::lease::{End, LeaseState, LossReason, Tracker};
 use crate::model::{HoldId, LeaseTerm, Name, Timestamp, Token, Ttl};
@@ -47,6 +48,10 @@ struct State {
     renewal_error: Option<Box<Error>>,
     /// The longest TTL that any request has set.
     max_ttl: Ttl,
+    /// Ends the loop whose work runs under this hold.
+    stop: Option<Stop>,
+    /// That work has reported that it is unfinished.
+    is_interrupted: bool,
 }
 
 /// A state of a hold that a caller can wait for.
@@ -89,6 +94,8 @@ impl Hold {
             retry_at: None,
             renewal_error: None,
             max_ttl: spec.term.ttl(),
+            stop: None,
+            is_interrupted: false,
         });
         Arc::new(Self {
             spec,
@@ -100,6 +107,23 @@ impl Hold {
             changed: Notify::new(),
             telemetry: Arc::clone(&shared.telemetry),
         })
+    }
+
+    pub(crate) fn set_stop(&self, stop: &Stop) {
+        self.state.lock().stop = Some(stop.clone());
+    }
+
+    /// Returns a flag that is never set, unless a loop has acquired the hold.
+    pub(crate) fn stop(&self) -> Stop {
+        self.state.lock().stop.clone().unwrap_or_default()
+    }
+
+    pub(crate) fn mark_interrupted(&self) {
+        self.state.lock().is_interrupted = true;
+    }
+
+    pub(in crate::engine) fn is_interrupted(&self) -> bool {
+        self.state.lock().is_interrupted
     }
 
     /// Runs `change` at the current time, and reports the end of the hold if that is new.

@@ -6,11 +6,11 @@
 //! 4. Record the claim and the start of the run. The store rejects both if the mutex was lost.
 //!
 //! Step 1 keeps a caller with nothing to run from making the mutex busy for one that has. A caller
-//! that is told to stop finishes step 4, because the claim would otherwise have no run.
+//! that is told to stop tries to finish step 4, because the claim would otherwise have no run.
 
 mod report;
 
-use std::pin::{Pin, pin};
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -18,6 +18,7 @@ pub(crate) use self::report::Reported;
 use super::acquire::acquisition::acquire;
 use super::base::repeats::warn_once;
 use super::base::request::{AcquireRequest, WaitLimit};
+use super::base::stop::Stop;
 use super::hold::client_record::host_name;
 use super::release::job_run::Recorder;
 use super::release::owned_hold::OwnedHold;
@@ -166,20 +167,20 @@ impl Job<'_> {
         }
     }
 
-    /// Waits until this caller has claimed a period, or returns `None` once `stop` completes.
-    pub(crate) async fn start_next(
-        &self,
-        mut stop: Pin<&mut impl Future>,
-    ) -> Result<Option<Started>> {
-        self.engine.shared.telemetry.job_scheduled(&self.mutex.name);
+    /// Waits until this caller has claimed a period, or returns `None` after a `stop`.
+    pub(crate) async fn start_next(&self, stop: &Stop) -> Result<Option<Started>> {
+        let shared = &self.engine.shared;
+        shared.telemetry.job_scheduled(&self.mutex.name);
         loop {
             let due = tokio::select! {
                 biased;
-                _ = &mut stop => return Ok(None),
+                () = stop.requested() => return Ok(None),
                 due = self.wait_until_due() => due?,
             };
-            match self.start(due, UNBOUNDED).await {
+            due.hold.hold().set_stop(stop);
+            match stop.limit(shared, self.start(due, UNBOUNDED)).await {
                 Ok(started) => return Ok(Some(started)),
+                Err(error) if stop.is_requested() && error.is_retryable() => return Ok(None),
                 Err(error) => self.back_off(error).await?,
             }
         }

@@ -88,6 +88,14 @@ impl Job<'_> {
                 lock
             );
         }
+        if let Some(run) = &planner.record.last
+            && run.outcome == Some(RunOutcome::Interrupted)
+        {
+            config_warning(&format!(
+                "job {:?} starts a new period, although its last run was interrupted and not resumed",
+                self.name()
+            ));
+        }
         if planner.may_repeat_run() {
             config_warning(&format!(
                 "job {:?} runs although an earlier claim ended within the current period; that \

@@ -290,7 +290,7 @@ pub(super) fn reconcile_in_background(engine: &Engine, reentrant: Arc<ReentrantH
     });
 }
 
-/// Waits until `close` has been called, and then for one call timeout.
+/// Waits until `close` has been called, and then for as long as it waits.
 ///
 /// Never returns for a client that was only dropped: its last handle is often a guard, whose
 /// release must survive an outage like any other.
@@ -298,5 +298,5 @@ async fn close_timeout(shared: &Shared) {
     if shared.shutdown.triggered().await != ShutdownReason::CloseCalled {
         return std::future::pending().await;
     }
-    shared.clock.sleep_until(shared.call_deadline()).await;
+    shared.clock.sleep_until(shared.close_deadline()).await;
 }

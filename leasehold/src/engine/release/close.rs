@@ -20,7 +20,7 @@ pub(crate) enum LiveHolds {
 /// counts, and the number of holds that were left to their guards.
 pub(crate) async fn close(engine: &Engine, live: LiveHolds) -> (ReleaseStats, usize) {
     let shared = &engine.shared;
-    let deadline = shared.call_deadline();
+    let deadline = shared.close_deadline();
     // Keeps a concurrent `close` from disconnecting before the releases below are submitted.
     let submitting = engine.shared.reaper.in_flight();
     let is_first = shared.shutdown.trigger(ShutdownReason::CloseCalled);

@@ -27,8 +27,7 @@ pub(crate) struct Recorder {
     run: JobRun,
     /// The start of the run on the client's clock.
     started_at: Timestamp,
-    /// Another caller repeats the run unless it learns of its success.
-    pub(super) may_be_repeated: bool,
+    has_attempts_left: bool,
     /// The store has accepted the record of the start. Otherwise only the metrics get the outcome.
     is_stored: bool,
     state: Mutex<State>,
@@ -39,7 +38,7 @@ enum State {
     /// What to record if the mutex is released now.
     Running(RunOutcome),
     /// The store has yet to confirm this outcome.
-    Ended(Update),
+    Ended(JobRun),
     /// The store has confirmed the outcome, or rejected it for good.
     Settled,
 }
@@ -54,7 +53,7 @@ impl Recorder {
     ) -> Self {
         Self {
             hold: Arc::clone(hold),
-            may_be_repeated: is_stored && run.attempt < attempts,
+            has_attempts_left: run.attempt < attempts,
             is_stored,
             run,
             started_at,
@@ -66,6 +65,30 @@ impl Recorder {
         if let State::Running(pending) = &mut *self.state.lock() {
             *pending = outcome;
         }
+    }
+
+    /// Returns the outcome that the store has yet to confirm.
+    pub(crate) fn pending_outcome(&self) -> Option<RunOutcome> {
+        let reported = match &*self.state.lock() {
+            State::Running(reported) => reported.clone(),
+            State::Ended(run) => return run.outcome.clone(),
+            State::Settled => return None,
+        };
+        Some(final_outcome(reported, &self.hold))
+    }
+
+    /// Returns `true` if the outcome decides whether another caller runs the period again.
+    pub(super) fn may_be_repeated(&self) -> bool {
+        self.is_stored
+            && (self.has_attempts_left || self.pending_outcome() == Some(RunOutcome::Interrupted))
+    }
+
+    /// Returns `true` if another caller repeats the run unless it learns of its success.
+    pub(super) fn may_repeat_success(&self) -> bool {
+        self.may_be_repeated()
+            && self
+                .pending_outcome()
+                .is_some_and(|outcome| outcome.is_success())
     }
 
     pub(in crate::engine) fn has_ended(&self) -> bool {
@@ -82,7 +105,7 @@ impl Recorder {
         let shared = &engine.shared;
         // The last quarter of the lease is for the release, which would otherwise report a loss.
         let within_lease = self.hold.remaining() / 4 * 3;
-        let wait = match self.may_be_repeated {
+        let wait = match self.may_repeat_success() {
             _ if within_lease.is_zero() => shared.call_timeout,
             true => within_lease,
             false => within_lease.min(shared.call_timeout),
@@ -105,7 +128,7 @@ impl Recorder {
             )),
         };
         let mut write = self.write(shared, before_release(now.after(wait)));
-        if self.may_be_repeated {
+        if self.may_be_repeated() {
             // The mutex is no longer renewed, so the outcome must not wait for a blocked runtime.
             write = on_renewal_thread(shared, write);
         }
@@ -144,7 +167,7 @@ impl Recorder {
                     return Err(error);
                 }
                 // The store accepted the start of the run, so a refusal may be brief.
-                let is_worth_waiting = this.may_be_repeated && matches!(error, Error::Refused(_));
+                let is_worth_waiting = this.may_be_repeated() && matches!(error, Error::Refused(_));
                 if !error.is_retryable()
                     && !is_worth_waiting
                     && !store.may_accept_login_again(&error)
@@ -174,41 +197,36 @@ impl Recorder {
             lease_end: self.hold.deadline().min(options.deadline),
         };
         let copy = async { result_of(self.submit(shared, unordered(options))).await };
-        let result = request.with_copy(result_of(response), |_| self.may_be_repeated, copy);
+        let result = request.with_copy(result_of(response), |_| self.may_be_repeated(), copy);
         result.await.map_err(|failure| failure.error)
     }
 
     /// Submits the outcome once, unless it is settled. The first call ends the run.
     fn submit(&self, shared: &Shared, options: RequestOptions) -> Response<()> {
-        let (is_lost, now) = (self.hold.loss().is_some(), shared.clock.now());
+        let (outcome, now) = (self.pending_outcome(), shared.clock.now());
         let mut state = self.state.lock();
-        let (update, ended) = match &*state {
-            State::Running(pending) => {
-                let outcome = final_outcome(pending, is_lost);
-                (self.update(outcome.clone(), now), Some(outcome))
-            }
-            State::Ended(update) => (update.clone(), None),
+        let run = match &*state {
+            State::Running(_) => JobRun {
+                outcome,
+                ended: Some(self.run.started + millis(now.since(self.started_at))),
+                ..self.run.clone()
+            },
+            State::Ended(run) => run.clone(),
             State::Settled => return Response::ready(()),
         };
-        *state = State::Ended(update.clone());
+        let previous = std::mem::replace(&mut *state, State::Ended(run.clone()));
         drop(state);
-        if let Some(outcome) = ended {
-            shared.telemetry.job_ended(self.hold.name(), &outcome);
+        let name = self.hold.name();
+        if let (State::Running(_), Some(outcome)) = (previous, &run.outcome) {
+            shared.telemetry.job_ended(name, outcome);
         }
         if self.is_stored {
-            shared.store.submit(update, options)
+            shared
+                .store
+                .submit(Update::end_of(name, self.hold.id(), &run), options)
         } else {
             Response::ready(())
         }
-    }
-
-    fn update(&self, outcome: RunOutcome, now: Timestamp) -> Update {
-        let run = JobRun {
-            outcome: Some(outcome),
-            ended: Some(self.run.started + millis(now.since(self.started_at))),
-            ..self.run.clone()
-        };
-        Update::end_of(self.hold.name(), self.hold.id(), &run)
     }
 }
 
@@ -220,12 +238,16 @@ async fn result_of(response: Response<()>) -> Result<(), Failure> {
         .map_err(|error| Failure { error, rejected })
 }
 
-fn final_outcome(pending: &RunOutcome, is_lost: bool) -> RunOutcome {
-    match pending {
-        RunOutcome::Failed { exit_code, message } => RunOutcome::failed(*exit_code, message),
+fn final_outcome(reported: RunOutcome, hold: &Hold) -> RunOutcome {
+    let (is_lost, is_interrupted) = (hold.loss().is_some(), hold.is_interrupted());
+    match reported {
+        _ if is_interrupted && !is_lost && hold.stop().is_requested() => RunOutcome::Interrupted,
+        RunOutcome::Failed { exit_code, message } => RunOutcome::failed(exit_code, &message),
         _ if is_lost => RunOutcome::Lost,
         _ if std::thread::panicking() => RunOutcome::failed(None, "panicked"),
-        outcome => outcome.clone(),
+        // Otherwise the work could run again and again.
+        _ if is_interrupted => RunOutcome::failed(None, "interrupted without a shutdown"),
+        outcome => outcome,
     }
 }
 

@@ -107,13 +107,35 @@ impl OwnedHold {
         // Declared second, so that it is dropped first: `close` must not find the client idle
         // before a background release has started.
         let mut this = self;
-        this.release_and_disarm().await
+        match &this.run {
+            Some(run) => Box::pin(this.end_run(Arc::clone(run))).await,
+            None => this.release_and_disarm().await,
+        }
+    }
+
+    /// Like [`release`](Self::release), within the time that a shutdown of the hold's loop allows.
+    pub(crate) async fn release_in_loop(self) -> Result<()> {
+        let (shared, stop) = (Arc::clone(&self.engine.shared), self.hold.stop());
+        stop.limit(&shared, self.release()).await
+    }
+
+    /// Records the outcome of a job's run, and releases its mutex.
+    async fn end_run(&mut self, run: Arc<Recorder>) -> Result<()> {
+        let (shared, stop) = (Arc::clone(&self.engine.shared), self.hold.stop());
+        let requests = async {
+            self.record(&run).await?;
+            self.release_and_disarm().await
+        };
+        if run.may_repeat_success() {
+            return requests.await;
+        }
+        stop.limit(&shared, requests).await
     }
 
     /// Waits for the outcome of a job's run. After an error, only `Drop` may release the mutex.
     async fn record(&self, run: &Arc<Recorder>) -> Result<()> {
         if run.has_ended() {
-            if !run.may_be_repeated {
+            if !run.may_be_repeated() {
                 return Ok(());
             }
             // An earlier wait may have used most of the lease, and this one must not cause a loss.
@@ -121,7 +143,9 @@ impl OwnedHold {
         }
         match run.record(&self.engine).await {
             Err(error) if run.is_settled() => run.warn(&error),
-            Err(error) if run.may_be_repeated => return self.hold.check_not_lost().and(Err(error)),
+            Err(error) if run.may_be_repeated() => {
+                return self.hold.check_not_lost().and(Err(error));
+            }
             // `Drop` retries an unconfirmed outcome.
             Ok(()) | Err(_) => {}
         }
@@ -129,9 +153,6 @@ impl OwnedHold {
     }
 
     async fn release_and_disarm(&mut self) -> Result<()> {
-        if let Some(run) = &self.run {
-            Box::pin(self.record(run)).await?;
-        }
         self.leave();
         let shared = &self.engine.shared;
         let (result, is_complete) = match &self.on_drop {
@@ -184,8 +205,8 @@ impl OwnedHold {
 impl Drop for OwnedHold {
     fn drop(&mut self) {
         let run = self.run.take().filter(|run| !run.is_settled());
-        // Another client repeats such a run if it finds the mutex free and no outcome stored.
-        let must_wait = run.as_ref().is_some_and(|run| run.may_be_repeated);
+        // Another client takes such a run for abandoned if it finds the mutex free and no outcome stored.
+        let must_wait = run.as_ref().is_some_and(|run| run.may_be_repeated());
         let outcome = run.map(|run| run.record_in_background(&self.engine));
         let outcome = outcome.filter(|_| must_wait);
         self.leave();

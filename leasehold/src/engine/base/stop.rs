@@ -1,0 +1,81 @@
+//! The request that the loop of a job or an election ends, and how long the store may delay that.
+//!
+//! A process stops its loops and then closes its client. During an outage both wait for the store,
+//! so they share one call timeout.
+
+use std::future::pending;
+use std::sync::Arc;
+
+use tokio::sync::watch;
+
+use super::shared::Shared;
+use crate::error::{Error, Result};
+use crate::sync::task;
+
+/// A flag that its clones share.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Stop(Arc<watch::Sender<bool>>);
+
+impl Stop {
+    /// Sets or clears the flag, and returns its previous value.
+    pub(crate) fn replace(&self, is_requested: bool) -> bool {
+        self.0.send_replace(is_requested)
+    }
+
+    pub(crate) fn is_requested(&self) -> bool {
+        *self.0.borrow()
+    }
+
+    pub(crate) async fn requested(&self) {
+        let _ = self.0.subscribe().wait_for(|flag| *flag).await;
+    }
+
+    /// Runs `body`, and sets the flag if `shutdown` completes meanwhile.
+    pub(crate) async fn follow<T>(
+        &self,
+        shutdown: impl Future,
+        body: impl Future<Output = T>,
+    ) -> T {
+        let request = async {
+            drop(shutdown.await);
+            self.replace(true);
+            pending().await
+        };
+        tokio::select! {
+            biased;
+            never = request => never,
+            output = body => output,
+        }
+    }
+
+    /// Lets [`follow`](Self::follow) see a shutdown that the work has just seen or caused.
+    pub(crate) async fn catch_up() {
+        task::yield_now().await;
+    }
+
+    /// Runs `requests`, but cancels them if they delay a stop for too long.
+    pub(in crate::engine) async fn limit<T>(
+        &self,
+        shared: &Shared,
+        requests: impl Future<Output = Result<T>>,
+    ) -> Result<T> {
+        // The rest is for `close`, which may have releases for other servers.
+        let share = shared.call_timeout / 5 * 4;
+        let started_at = shared.clock.now();
+        let is_overdue = async {
+            self.requested().await;
+            shared.clock.sleep_until(started_at.after(share)).await;
+        };
+        let result = tokio::select! {
+            biased;
+            result = requests => result,
+            () = is_overdue => Err(Error::Timeout(share)),
+        };
+        if self.is_requested() && result.is_err() {
+            let now = shared.clock.now();
+            let rest = shared.call_timeout - now.since(started_at).min(share);
+            (shared.reaper.exit).shorten(rest, now.after(shared.call_timeout));
+        }
+        result
+    }
+}
