@@ -46,7 +46,7 @@ Commands:
   acquire, renew, release    Hold a lock across several commands
   status, ls, top            Show one lock, all locks, or a live view
   wait, unlock, recover      Wait for a lock; free it by force or after a crash
-  job, value                 Manage the runs of `--once-per`, or a lock's value
+  job, value                 Manage the runs of a job, or a lock's value
   elect, leader              Run a command on one elected host; show the leader
   semaphore, latch, counter  Manage a semaphore, countdown latch or counter
   doctor                     Check that the servers are configured safely
@@ -431,9 +431,10 @@ pub(crate) enum Command {
 
     /// Show or reset the runs of a job
     ///
-    /// Shows the claimed period, the last two runs and the last success of `run --once-per`, or of
-    /// a job of the library. A run that the library reports as finished counts as a success. Exits
-    /// with 1 if the job has never run or, with --max-age, has not succeeded recently.
+    /// Shows the claimed period, the last two runs and the last success of `run --cron` or
+    /// --once-per, or of a job of the library. A run that the library reports as finished counts as
+    /// a success. Exits with 1 if the job has never run or, with --max-age, has not succeeded
+    /// recently. `ls --jobs` lists all jobs.
     ///
     /// CMD has succeeded if it exited with 0. It has failed if it exited otherwise, could not start
     /// or exceeded --max-hold.
@@ -601,6 +602,13 @@ pub(crate) struct Ls {
     /// Use * to match any string and ? to match one character.
     #[arg(default_value = "*")]
     pub(crate) pattern: String,
+
+    /// List jobs and their last runs instead of locks
+    ///
+    /// Lists every job that has run and was not reset, without progress or retries. With --json, the
+    /// objects are those of `job --json`. A job that cannot be read has only name and error.
+    #[arg(long)]
+    pub(crate) jobs: bool,
 
     /// Print a JSON array of `status --json` objects
     #[arg(long)]

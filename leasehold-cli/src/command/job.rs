@@ -2,7 +2,7 @@
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use leasehold::{Client, Job, JobRun, JobStatus, RunOutcome};
+use leasehold::{Client, Error, Job, JobRun, JobStatus, RunOutcome};
 use serde_json::json;
 
 use crate::cli::{self, JobAction};
@@ -30,14 +30,15 @@ pub(super) async fn job(client: &Client, args: &cli::Job) -> Result<Exit, Comman
     }
     let status = job.status().await?;
     print_line(&if args.json {
-        let mut object = json!(status);
-        object["name"] = json!(args.name);
-        json_text(&object)
+        json(&args.name, &status)
     } else {
         format!("{name}: {}", text(&status))
     })?;
+    let is_known = status.claimed_until.is_some() || status.last_run.is_some();
+    if !is_known && !args.json {
+        print_stderr("no job has run under this name; `leasehold ls --jobs` lists those that have");
+    }
     let Some(max_age) = args.max_age else {
-        let is_known = status.claimed_until.is_some() || status.last_run.is_some();
         return Ok(if is_known { Exit::Success } else { Exit::Free });
     };
     let ended = status.last_success.as_ref().and_then(JobRun::ended);
@@ -47,6 +48,34 @@ pub(super) async fn job(client: &Client, args: &cli::Job) -> Result<Exit, Comman
     let (name, max_age) = (&args.name, humantime::format_duration(max_age));
     print_stderr(&format!("job {name:?} has not succeeded within {max_age}"));
     Ok(Exit::Free)
+}
+
+fn json(name: &str, status: &JobStatus) -> String {
+    let mut object = json!(status);
+    object["name"] = json!(name);
+    json_text(&object)
+}
+
+/// Returns what `ls --jobs` shows of a job. A damaged or forbidden record does not hide the others.
+pub(super) async fn row(job: &Job, as_json: bool) -> Result<String, Error> {
+    let name = job.name();
+    let summary = match job.status().await {
+        Err(error) if error.is_retryable() => return Err(error),
+        Err(error) if as_json => {
+            return Ok(json_text(
+                &json!({"name": name, "error": error.to_string()}),
+            ));
+        }
+        Err(error) => format!("cannot read its runs: {}", escaped(&error.to_string())),
+        Ok(status) if as_json => return Ok(json(name, &status)),
+        Ok(status) => claiming_run(&status).map_or_else(|| claim_text(&status), run_text),
+    };
+    Ok(format!("{}: {summary}", escaped(name)))
+}
+
+/// Returns the run that made the claim, if it was recorded.
+pub(super) fn claiming_run(status: &JobStatus) -> Option<&JobRun> {
+    (status.last_run.as_ref()).filter(|run| status.claimed_until == Some(run.period.end()))
 }
 
 /// What `status` shows of a job.
@@ -79,8 +108,7 @@ pub(super) async fn claim(client: &Client, name: &str) -> Option<Claim> {
     })
 }
 
-/// Formats the claim, and then one line per run.
-fn text(status: &JobStatus) -> String {
+fn claim_text(status: &JobStatus) -> String {
     let mut text = match status.claimed_until {
         None => "no claim".to_owned(),
         Some(end) => match end.duration_since(status.now) {
@@ -92,13 +120,15 @@ fn text(status: &JobStatus) -> String {
             Err(_) => format!("the last claim ended at {}", format_time(end)),
         },
     };
-    let recorded = status.last_run.as_ref().map(|run| run.period.end());
-    if status
-        .claimed_until
-        .is_some_and(|end| Some(end) != recorded)
-    {
+    if status.claimed_until.is_some() && claiming_run(status).is_none() {
         text += "; its run is not recorded";
     }
+    text
+}
+
+/// Formats the claim, and then one line per run.
+fn text(status: &JobStatus) -> String {
+    let mut text = claim_text(status);
     for (label, run) in [
         ("last run", &status.last_run),
         ("previous run", &status.previous_run),
@@ -111,7 +141,7 @@ fn text(status: &JobStatus) -> String {
     text
 }
 
-fn run_text(run: &JobRun) -> String {
+pub(super) fn run_text(run: &JobRun) -> String {
     let mut text = outcome_name(run).to_owned();
     if let Some(RunOutcome::Failed { exit_code, message }) = &run.outcome {
         text.extend(exit_code.map(|code| format!(" with exit code {code}")));

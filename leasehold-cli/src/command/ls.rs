@@ -8,8 +8,10 @@ use std::time::Duration;
 
 use leasehold::{Client, Error, Scan, Status};
 use tokio::sync::watch;
+use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
+use super::job;
 use super::status_line::StatusLine;
 use crate::error::CommandError;
 use crate::exit::Exit;
@@ -19,6 +21,7 @@ use crate::{output, view};
 const MAX_OUTAGE: Duration = Duration::from_secs(30);
 const RETRY_INTERVAL: Duration = Duration::from_millis(250);
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(500);
+const JOBS_PER_PIPELINE: usize = 500;
 /// The approximate size of each write to stdout.
 const WRITE_SIZE: usize = 64 * 1024;
 
@@ -32,10 +35,28 @@ pub(super) async fn ls(client: &Client, pattern: &str, json: bool) -> Result<Exi
         rows = collect(client.scan(pattern), format, &progress) => rows?,
         never = show_progress(&progress) => match never {},
     };
+    print(&rows, json)
+}
+
+pub(super) async fn jobs(client: &Client, pattern: &str, json: bool) -> Result<Exit, CommandError> {
+    let mut rows = Rows::new();
+    for names in client.list_jobs(pattern).await?.chunks(JOBS_PER_PIPELINE) {
+        let reads = names.iter().map(|name| {
+            let job = job::handle(client, name);
+            async move { (job.name().to_owned(), job::row(&job, json).await) }
+        });
+        for (name, row) in JoinSet::from_iter(reads).join_all().await {
+            rows.insert(name, row?.into());
+        }
+    }
+    print(&rows, json)
+}
+
+fn print(rows: &Rows, json: bool) -> Result<Exit, CommandError> {
     if json {
-        print_joined(&rows, "[", ",", "]\n")?;
+        print_joined(rows, "[", ",", "]\n")?;
     } else if !rows.is_empty() {
-        print_joined(&rows, "", "\n", "\n")?;
+        print_joined(rows, "", "\n", "\n")?;
     }
     Ok(Exit::Success)
 }

@@ -6,7 +6,9 @@ use std::time::{Duration, SystemTime};
 use leasehold::{ActiveRun, Client, Error, Job, JobOutcome, RunOutcome};
 use tokio::time::{sleep, timeout};
 
+use super::job::{claiming_run, run_text};
 use super::locks::AnyGuard;
+use super::notice;
 use super::session::Attempt;
 use super::warnings::warn;
 use crate::config::{JobSpec, Periods, Run, WaitLimit};
@@ -74,8 +76,9 @@ pub(super) async fn claim(client: &Client, task: &Run, spec: &JobSpec) -> Result
         Err(JobOutcome::AlreadyClaimed { starts_in, .. }) => {
             warn_near_start(spec, starts_in);
             Err(format!(
-                "job {name:?} is already claimed; the next period starts in {}",
-                format_duration(starts_in)
+                "job {name:?} is already claimed; the next period starts in {}{}",
+                format_duration(starts_in),
+                describe_failure(&job, spec).await.unwrap_or_default()
             ))
         }
         Err(outcome) => {
@@ -87,6 +90,28 @@ pub(super) async fn claim(client: &Client, task: &Run, spec: &JobSpec) -> Result
             ))
         }
     })
+}
+
+/// Returns the end of a message that names the period's failed run, and says how to repeat it.
+async fn describe_failure(job: &Job, spec: &JobSpec) -> Option<String> {
+    if notice::is_quiet() {
+        return None;
+    }
+    let status = job.status().await.ok()?;
+    let run = claiming_run(&status)?;
+    if run.outcome.as_ref()?.is_success() {
+        return None;
+    }
+    let changes = [
+        (run.attempt >= spec.attempts)
+            .then(|| format!(" with --attempts {}", run.attempt.saturating_add(1))),
+        spec.retry_delay
+            .map(|_| " without --retry-delay".to_owned()),
+    ];
+    let changes = Vec::from_iter(changes.into_iter().flatten()).join(" and");
+    let run = run_text(run);
+    (!changes.is_empty())
+        .then(|| format!("; last run: {run}; to repeat it now, run this command{changes}"))
 }
 
 /// Warns unless the holder of the job's busy lock claims the period that ends at `end`. That is

@@ -54,7 +54,7 @@ pub(crate) enum Task {
 #[derive(Debug)]
 pub(crate) enum Request {
     Status { lock: LockRef, json: bool },
-    Ls { pattern: String, json: bool },
+    Ls(cli::Ls),
     Wait(Wait),
     Renew(Renew),
     Release { lock: LockRef, hold: HoldId },
@@ -80,7 +80,7 @@ impl Request {
             }
             Self::Wait(wait) => Some(&wait.lock),
             Self::Renew(renew) => Some(&renew.lock),
-            Self::Ls { .. } | Self::Count(_) | Self::Job(_) | Self::Value(_) => None,
+            Self::Ls(_) | Self::Count(_) | Self::Job(_) | Self::Value(_) => None,
         }
     }
 
@@ -148,7 +148,7 @@ impl TryFrom<cli::Command> for Request {
                 lock: LockRef::new(status.name, &status.format),
                 json: status.json,
             },
-            cli::Command::Ls(cli::Ls { pattern, json }) => Self::Ls { pattern, json },
+            cli::Command::Ls(args) => Self::Ls(args),
             cli::Command::Wait(wait) => Self::Wait(Wait {
                 lock: LockRef::new(wait.name, &wait.format),
                 semaphore: false,

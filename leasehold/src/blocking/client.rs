@@ -364,6 +364,20 @@ impl Client {
         self.driver.call(self.driver.client.list(pattern))
     }
 
+    /// Returns the sorted names of the jobs that have run and match `pattern`.
+    ///
+    /// # Errors
+    ///
+    /// Returns the same errors as the async [`list_jobs`](crate::Client::list_jobs).
+    ///
+    /// # Panics
+    ///
+    /// Panics if called from an async context.
+    #[track_caller]
+    pub fn list_jobs(&self, pattern: &str) -> Result<Vec<String>> {
+        self.driver.call(self.driver.client.list_jobs(pattern))
+    }
+
     /// Starts a scan that returns the locks of [`list`](Self::list) one page at a time.
     ///
     /// See the async [`scan`](crate::Client::scan).

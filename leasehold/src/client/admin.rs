@@ -72,6 +72,18 @@ impl Client {
         Ok(found)
     }
 
+    /// Returns the sorted names of the [jobs](crate::Job) that have run and match `pattern`.
+    ///
+    /// The pattern, the prefix and the cost are the same as for [`list`](Self::list). A job is
+    /// listed until it is [reset](crate::Job::reset).
+    ///
+    /// # Errors
+    ///
+    /// Returns the same errors as [`list`](Self::list).
+    pub async fn list_jobs(&self, pattern: &str) -> Result<Vec<String>> {
+        admin::job_names(self.engine(), pattern).await
+    }
+
     /// Starts a scan that returns the locks of [`list`](Self::list) one page at a time.
     ///
     /// Use this to show progress, to limit the load on the store, or to avoid keeping all locks in

@@ -45,7 +45,7 @@ pub(crate) use event::{Event, EventHandler};
 pub(crate) use glob::glob;
 pub(crate) use local::HoldFile;
 pub(crate) use request::{InFlight, Outcome, Purpose, RequestOptions, Response};
-pub(crate) use scan::{Cursor, KeyPage, Masters, PAGE_SIZE};
+pub(crate) use scan::{Cursor, KeyPage, Masters, PAGE_SIZE, Sought};
 
 /// A back end. It is an enum so that no type parameter reaches the public API.
 pub(crate) enum Store {
@@ -261,9 +261,10 @@ impl Store {
         }
     }
 
-    /// Returns the page at `cursor` of the keys that match the [`glob`] `pattern` and may be locks.
+    /// Returns the page at `cursor` of the keys that match the [`glob`] `pattern`.
     pub(crate) async fn scan_keys(
         &self,
+        sought: Sought,
         pattern: &str,
         cursor: &Cursor,
         deadline: Timestamp,
@@ -274,7 +275,12 @@ impl Store {
                 Ok(KeyPage::only(store.scan_keys(pattern)))
             }
             Self::Local(store) => store.scan_keys(pattern, cursor).await,
-            Self::Redis(store) => store.get()?.scan_keys(pattern, cursor, deadline).await,
+            Self::Redis(store) => {
+                store
+                    .get()?
+                    .scan_keys(sought, pattern, cursor, deadline)
+                    .await
+            }
         }
     }
 

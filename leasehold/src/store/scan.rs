@@ -7,6 +7,14 @@ use std::sync::Arc;
 /// The approximate number of keys or files that a store visits for one page.
 pub(crate) const PAGE_SIZE: usize = 1000;
 
+/// What a scan looks for. A store may return other keys too.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Sought {
+    Locks,
+    /// The claims and run records of jobs.
+    Jobs,
+}
+
 /// The position of a scan.
 #[derive(Debug)]
 pub(crate) enum Cursor {
@@ -25,7 +33,7 @@ pub(crate) enum Masters {
     Abandoned,
 }
 
-/// A `SCAN` cursor for hashes and one for sorted sets. Each is `None` once its scan is complete.
+/// A `SCAN` cursor for hashes and one for another type. Each is `None` once its scan is complete.
 pub(crate) type MasterCursors = [Option<String>; 2];
 
 /// The result of one step of a scan.

@@ -1,6 +1,7 @@
 //! Operations on locks that this client need not hold: inspect, list, diagnose and force-unlock.
 
 mod advice;
+mod jobs;
 pub(crate) mod live_check;
 mod records;
 mod scan;
@@ -20,6 +21,7 @@ use crate::op::reply::Released;
 use crate::op::{Inspected, any, permit, rw};
 use crate::store::{RequestOptions, Store};
 
+pub(crate) use jobs::job_names;
 pub(crate) use records::Records;
 pub(crate) use scan::Scanner;
 pub(crate) use wait::wait_until_free;

@@ -11,7 +11,7 @@ use crate::engine::state::Engine;
 use crate::error::{Error, Result};
 use crate::model::{ClientId, LockKind};
 use crate::op::Inspected;
-use crate::store::{Cursor, KeyPage, Masters, Outcome, PAGE_SIZE, glob};
+use crate::store::{Cursor, KeyPage, Masters, Outcome, PAGE_SIZE, Sought, glob};
 use crate::sync::task;
 
 /// Limits the names of a page, each of which is repeated in several keys of its request.
@@ -117,8 +117,25 @@ async fn next_keys(
     let Some(cursor) = cursor else {
         return Ok(None);
     };
-    let (shared, prefix) = (&engine.shared, engine.prefix()?);
-    let (prefixed, deadline) = (&format!("{prefix}{pattern}"), shared.call_deadline());
+    let prefix = engine.prefix()?;
+    let mut page = scan_keys(engine, Sought::Locks, &format!("{prefix}{pattern}"), cursor).await?;
+    // Match again without the prefix: the store treats a `*` in the prefix as a wildcard.
+    page.names = (page.names.iter())
+        .filter(|key| !ClientId::is_record(key))
+        .filter_map(|key| key.strip_prefix(prefix))
+        .filter(|name| glob(pattern, name))
+        .map(str::to_owned)
+        .collect();
+    Ok(Some(page))
+}
+
+pub(super) async fn scan_keys(
+    engine: &Engine,
+    sought: Sought,
+    pattern: &str,
+    cursor: &Cursor,
+) -> Result<KeyPage> {
+    let (shared, deadline) = (&engine.shared, engine.shared.call_deadline());
     let retry_until = match cursor {
         // A proxy without `SCAN` may close the connection, which also fails other requests.
         Cursor::Start => shared.clock.now(),
@@ -131,18 +148,15 @@ async fn next_keys(
         Cursor::Files(..) | Cursor::Masters(_) => deadline,
     };
     let attempt = move || async move {
-        Outcome::from(shared.store.scan_keys(prefixed, cursor, deadline).await)
+        Outcome::from(
+            shared
+                .store
+                .scan_keys(sought, pattern, cursor, deadline)
+                .await,
+        )
     };
     let scan = pin!(retry(shared.clock, retry_until, attempt));
-    let mut page = shared.call(scan).await?;
-    // Match again without the prefix: the store treats a `*` in the prefix as a wildcard.
-    page.names = (page.names.iter())
-        .filter(|key| !ClientId::is_record(key))
-        .filter_map(|key| key.strip_prefix(prefix))
-        .filter(|name| glob(pattern, name))
-        .map(str::to_owned)
-        .collect();
-    Ok(Some(page))
+    shared.call(scan).await
 }
 
 /// Inspects `names` in one pipeline, and loads the records of the locks' holders and waiters.

@@ -34,7 +34,7 @@ use futures_util::future::BoxFuture;
 
 use super::credentials::Login;
 use super::url::{StoreUrl, Target};
-use super::{Cursor, EventHandler, KeyPage, Outcome, RequestOptions};
+use super::{Cursor, EventHandler, KeyPage, Outcome, RequestOptions, Sought};
 use crate::error::Result;
 use crate::model::{Examined, Name, ServerEpoch, Timestamp};
 use crate::op::Operation;
@@ -186,12 +186,13 @@ impl RedisStore {
 
     pub(super) async fn scan_keys(
         &self,
+        sought: Sought,
         pattern: &str,
         cursor: &Cursor,
         deadline: Timestamp,
     ) -> Result<KeyPage> {
         let topology = self.discovery.wait(&RequestOptions::new(deadline)).await?;
-        scan::page(&topology, pattern, cursor, deadline).await
+        scan::page(&topology, sought, pattern, cursor, deadline).await
     }
 
     pub(super) fn slot(&self, name: &Name) -> u64 {

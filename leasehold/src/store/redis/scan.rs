@@ -1,4 +1,4 @@
-//! Finds the keys of locks with `SCAN`.
+//! Finds the keys of locks and jobs with `SCAN`.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -15,7 +15,7 @@ use super::topology::router::Topology;
 use crate::error::{Error, Refusal, Result};
 use crate::model::{HoldId, Name, Timestamp};
 use crate::store::RequestOptions;
-use crate::store::scan::{Cursor, KeyPage, MasterCursors, Masters, PAGE_SIZE};
+use crate::store::scan::{Cursor, KeyPage, MasterCursors, Masters, PAGE_SIZE, Sought};
 use crate::telemetry::config_warning;
 
 /// The cursor with which a `SCAN` starts and ends.
@@ -30,6 +30,7 @@ const MAX_CONNECTIONS_PER_MASTER: usize = 8;
 /// kept by connection, so that a master is scanned from the start after a restart or a failover.
 pub(crate) async fn page(
     topology: &Topology,
+    sought: Sought,
     pattern: &str,
     cursor: &Cursor,
     deadline: Timestamp,
@@ -61,17 +62,24 @@ pub(crate) async fn page(
     }
     let id = session.connection.id;
     let start = || [START; 2].map(|cursor| Some(cursor.to_owned()));
-    let [hashes, sets] = masters.remove(&id).unwrap_or_else(start);
-    // A permit semaphore's own key is a plain number. Only its set of permits identifies it. Two
-    // filtered scans in one round trip cost less than inspecting every key of an unfiltered one.
-    let ((hashes, mut names), (sets, permit_sets)) = try_join(
+    let [hashes, others] = masters.remove(&id).unwrap_or_else(start);
+    let (other_type, other_pattern) = match sought {
+        // A permit semaphore's own key is a plain number. Only its set of permits identifies it.
+        Sought::Locks => ("zset", "*:timeout"),
+        Sought::Jobs => ("string", pattern),
+    };
+    // Two filtered scans in one round trip cost less than inspecting every key of an unfiltered one.
+    let ((hashes, mut names), (others, keys)) = try_join(
         scan(session, hashes, "hash", pattern, deadline),
-        scan(session, sets, "zset", "*:timeout", deadline),
+        scan(session, others, other_type, other_pattern, deadline),
     )
     .await?;
-    names.extend(permit_sets.iter().flat_map(|key| Name::of_permits(key)));
+    match sought {
+        Sought::Locks => names.extend(keys.iter().flat_map(|key| Name::of_permits(key))),
+        Sought::Jobs => names.extend(keys),
+    }
     let scanned = hashes.as_ref().map_or(names.len(), |_| PAGE_SIZE);
-    masters.insert(id, [hashes, sets]);
+    masters.insert(id, [hashes, others]);
     let has_more = first_incomplete(&sessions, &masters).is_some();
     Ok(KeyPage {
         names,
