@@ -295,27 +295,20 @@ fn the_requests_in_flight_share_one_load_of_a_flushed_script() {
 }
 
 #[test]
-fn constant_flushes_cost_a_renewal_only_one_more_round_trip() {
+fn the_renewals_on_a_cluster_share_the_load_of_a_flushed_script() {
     simulate(async {
-        let server = Server::start("").await;
-        let app = App::connect(Client::builder().ttl(secs(3)), &server.url()).await;
-        let mut guards = vec![];
-        for index in 0..20 {
-            guards.push(
-                app.client
-                    .mutex(&format!("lock:{index}"))
-                    .lock()
-                    .await
-                    .unwrap(),
-            );
-            sleep(millis(50)).await;
-        }
-        sleep(secs(2)).await;
-        let _link = app.impair(Effect::Delay(millis(560)));
-        for _ in 0..900 {
-            let () = server.query(&["SCRIPT", "FLUSH"]).await;
-            sleep(millis(20)).await;
-        }
+        let servers = Deployment::start(Topology::Cluster, "").await;
+        let app = App::connect(Client::builder().ttl(secs(6)), &servers.urls()[0]).await;
+        let guards = app.hold(200).await;
+        let _link = app.impair(Effect::Delay(millis(50)));
+        sleep(secs(3)).await;
+        let (master, _) = servers.roles(0).await;
+        let () = master.query(&["SCRIPT", "FLUSH"]).await;
+        let () = master.query(&["CONFIG", "RESETSTAT"]).await;
+        sleep(secs(6)).await;
+        let stats = master.info("commandstats", "cmdstat_script|load").await;
+        let loads: u32 = stats.split(['=', ',']).nth(1).unwrap().parse().unwrap();
+        assert!(loads <= 4, "{stats}");
         assert_eq!(count_lost(&guards), 0);
     });
 }

@@ -583,8 +583,6 @@ impl Request {
                     Form::Reload => Form::Text,
                     // The other request was canceled or overtaken, or its load has failed.
                     Form::Reloaded => Form::Reload,
-                    // Only its own load is safe from another flush, which would cost a round trip.
-                    _ if self.options.purpose == Purpose::Renewal => Form::Reload,
                     _ if target.session.claim_reload(call.script(), queued_at) => Form::Reload,
                     _ => Form::Reloaded,
                 };
