@@ -212,3 +212,21 @@ async fn a_reentry_raises_the_listed_ttl() {
     assert_eq!(client.recover().await.unwrap(), 1);
     assert!(host.has("forgotten").await);
 }
+
+#[tokio::test]
+async fn a_rejected_reentry_with_a_fixed_lease_leaves_the_hold_listed() {
+    let host = Host::start().await;
+    let client = host.builder().connect(&host.server.url()).await.unwrap();
+    let mutex = client.mutex("x").owner(&client.owner());
+    let _guard = mutex.clone().ttl(LONG).lock().await.unwrap();
+    let allow = async |rule| {
+        host.server
+            .query::<()>(&["ACL", "SETUSER", "default", rule])
+            .await
+    };
+    allow("resetkeys").await;
+    mutex.fixed_lease(LONG).lock().await.unwrap_err();
+    allow("allkeys").await;
+    client.recovery_file().unwrap().unwrap().unlock().unwrap();
+    assert_eq!(client.recover().await.unwrap(), 1);
+}

@@ -7,6 +7,7 @@ use super::call::Call;
 use crate::engine::base::kind::Kind;
 use crate::engine::base::replaced::is_replaced;
 use crate::engine::hold::reentrancy::OwnerSlot;
+use crate::engine::recovery;
 use crate::engine::release::background::release_in_background;
 use crate::engine::release::owned_hold::OwnedHold;
 use crate::model::lease::LossReason;
@@ -82,6 +83,7 @@ impl Reentry {
         }
         outcome.map(|entered| {
             let entry = self.entry.take().filter(|_| entered)?;
+            recovery::on_reentry(&entry.hold().spec, call.request.term);
             call.engine.watchdog.reschedule(entry.hold());
             Some(entry)
         })

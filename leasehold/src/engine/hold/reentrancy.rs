@@ -235,7 +235,9 @@ impl ReentrantHold {
                 lost_or_failed => return lost_or_failed.map(|_| false),
             };
             let (sent_at, options) = (shared.clock.now(), options.clone());
-            recovery::on_reentry(spec, term, self.hold.max_ttl());
+            if ttl > self.hold.max_ttl() {
+                recovery::raise_ttl(spec, ttl);
+            }
             self.hold.raise_max_ttl(ttl);
             // An entry that has left may not be subtracted yet. Then this entry takes its place,
             // and only renews the hold. Acquiring with a count of 1 could create a lost hold again.

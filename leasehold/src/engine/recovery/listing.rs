@@ -29,19 +29,18 @@ pub(super) fn describe(spec: &HoldSpec) -> Option<ListedHold<'_>> {
     })
 }
 
-/// Adjusts the entry before its owner acquires the hold again with `term`. `max_ttl` is the
-/// longest TTL so far.
-pub(in crate::engine) fn on_reentry(spec: &HoldSpec, term: LeaseTerm, max_ttl: Ttl) {
-    let (Some(entry), Some(listed)) = (&spec.entry, describe(spec)) else {
-        return;
-    };
-    match term {
-        LeaseTerm::Fixed(_) => entry.erase(),
-        LeaseTerm::Renewed { ttl, .. } if ttl > max_ttl => entry.update(&ListedHold {
-            ttl_ms: ttl.as_millis(),
-            ..listed
-        }),
-        LeaseTerm::Renewed { .. } => {}
+/// Lists a longer TTL, before the request that may set it.
+pub(in crate::engine) fn raise_ttl(spec: &HoldSpec, ttl: Ttl) {
+    if let (Some(entry), Some(listed)) = (&spec.entry, describe(spec)) {
+        let ttl_ms = ttl.as_millis();
+        entry.update(&ListedHold { ttl_ms, ..listed });
+    }
+}
+
+/// Erases the entry if its owner has acquired the hold again with a fixed lease.
+pub(in crate::engine) fn on_reentry(spec: &HoldSpec, term: LeaseTerm) {
+    if let (Some(entry), LeaseTerm::Fixed(_)) = (&spec.entry, term) {
+        entry.erase();
     }
 }
 

@@ -4,5 +4,5 @@ mod listing;
 mod passes;
 mod release;
 
-pub(super) use listing::on_reentry;
+pub(super) use listing::{on_reentry, raise_ttl};
 pub(crate) use passes::Recovery;
