@@ -1,4 +1,4 @@
-//! Managed services, proxies and Redis-compatible servers, each as a local profile.
+//! Managed services, proxies and Redis-compatible servers, each as a local profile, and Prometheus.
 //!
 //! No test contacts a hosted service. Part of `./check full`.
 #![allow(
@@ -8,11 +8,15 @@
     reason = "test helpers fail by panicking"
 )]
 
+mod alerts;
 mod diagnosis;
 mod disconnects;
 mod envoy;
 mod fronts;
 mod profiles;
+#[path = "../api/observing/recorder.rs"]
+#[expect(dead_code, reason = "the `api` suite uses the rest")]
+mod recorder;
 mod refusals;
 mod scenario;
 mod service;

@@ -45,8 +45,3 @@ pub(crate) fn metrics() -> BTreeMap<String, (String, String, BTreeSet<String>)> 
     };
     rows("## Metrics").into_iter().map(row).collect()
 }
-
-pub(crate) fn alerts() -> Vec<&'static str> {
-    let rows = rows("## What to alert on").into_iter();
-    rows.map(|cells| cells[0].trim_matches('`')).collect()
-}

@@ -49,8 +49,12 @@ impl GaugeFn for Series {
         self.push(-value);
     }
 
-    fn set(&self, _: f64) {
-        panic!("clients share a gauge, so none may set it");
+    fn set(&self, value: f64) {
+        assert!(
+            self.name.contains("timestamp"),
+            "clients share a count, so none may set it"
+        );
+        *self.values.lock().unwrap() = vec![value];
     }
 }
 
@@ -112,25 +116,23 @@ impl Recorder {
             .collect()
     }
 
-    /// Returns the value of each series that a Prometheus selector such as `a{b!="c"}` matches.
-    pub(crate) fn select(&self, selector: &str) -> Vec<f64> {
-        let mut parts = selector.split_terminator(['{', ',', '}']);
-        let (name, all) = (parts.next().unwrap(), self.series.lock().unwrap());
-        let value = |series: &Arc<Series>| {
+    /// Returns each series as Prometheus names it, with its value. A histogram has only its count.
+    #[allow(dead_code, reason = "only the `services` suite calls this")]
+    pub(crate) fn scrape(&self) -> BTreeMap<String, f64> {
+        let sample = |series: &Arc<Series>| {
             let values = series.values.lock().unwrap();
-            let value = match (name.strip_prefix(&series.name)?, series.kind) {
-                ("_count", "histogram") => values.len() as f64,
-                ("", "counter" | "gauge") => values.iter().sum(),
-                _ => return None,
+            let (suffix, value) = match series.kind {
+                "histogram" => ("_count", values.len() as f64),
+                _ => ("", values.iter().sum()),
             };
-            let matches = |matcher: &str| {
-                let (label, text) = matcher.split_once('=').unwrap();
-                let is_equal = series.labels[label.trim_end_matches('!')] == text.trim_matches('"');
-                is_equal != label.ends_with('!')
-            };
-            parts.clone().all(matches).then_some(value)
+            let labels = series
+                .labels
+                .iter()
+                .map(|(name, text)| format!("{name}={text:?}"));
+            let labels = Vec::from_iter(labels).join(",");
+            (format!("{}{suffix}{{{labels}}}", series.name), value)
         };
-        all.values().filter_map(value).collect()
+        self.series.lock().unwrap().values().map(sample).collect()
     }
 
     /// Returns all samples of a metric.
@@ -149,13 +151,18 @@ impl Recorder {
 
     /// Like `value`, but sums only the series that have all of these label values.
     pub(crate) fn labelled(&self, name: &str, labels: &[&str]) -> f64 {
+        self.each(name, labels).iter().sum()
+    }
+
+    /// Returns the value of each series that has all of these label values.
+    pub(crate) fn each(&self, name: &str, labels: &[&str]) -> Vec<f64> {
         let all = self.series.lock().unwrap();
         let has = |series: &Series, label: &&str| series.labels.values().any(|one| one == label);
         let named = all.values().filter(|series| series.name == name);
         let matching = named.filter(|series| labels.iter().all(|label| has(series, label)));
         matching
-            .flat_map(|series| series.values.lock().unwrap().clone())
-            .sum()
+            .map(|series| series.values.lock().unwrap().iter().sum())
+            .collect()
     }
 
     /// Returns `true` if a series with this name, type and label is registered.

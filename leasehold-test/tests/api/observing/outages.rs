@@ -4,72 +4,10 @@ use std::future::pending;
 use std::time::Duration;
 
 use leasehold::{Client, Memory, RedLock};
-use leasehold_test::{DURABLE, LONG, Server, TTL, eventually, isolated_async, long_timeouts};
+use leasehold_test::{LONG, Server, TTL, eventually, isolated_async, long_timeouts};
 use tokio::time::sleep;
 
-use super::{Capture, lead_and_run_a_job, manual};
-
-/// Evaluates an alert for one process and one election, over the whole test.
-fn fires(capture: &Capture, alert: &str) -> bool {
-    let selector = &alert[alert.find("leasehold_").unwrap()..];
-    let values = capture
-        .metrics
-        .select(selector.split([' ', '[', ')']).next().unwrap());
-    assert!(!values.is_empty(), "{alert} has no series");
-    if alert.starts_with("increase(") && alert.ends_with(") > 0") {
-        return values.iter().any(|&value| value > 0.0);
-    }
-    assert!(alert.ends_with(" == 0"), "cannot evaluate {alert}");
-    values.contains(&0.0)
-}
-
-#[tokio::test]
-async fn every_alert_of_the_manual_is_quiet_until_an_outage_and_then_fires() {
-    isolated_async(async {
-        Capture::run(async |capture| {
-            let mut server = Server::start_with(&DURABLE).await;
-            let client = Client::builder()
-                .ttl(2 * TTL)
-                .connect(&server.url())
-                .await
-                .unwrap();
-            lead_and_run_a_job(&client).await;
-            let _leader = client.election("e").campaign("").await.unwrap();
-            let (_run, running) = client.job("k", LONG).try_start().await.unwrap().unwrap();
-            let others = [Client::memory(), Client::memory()];
-            let red_lock = RedLock::new(others.iter().chain([&client]), "r")
-                .ttl(4 * TTL)
-                .answer_timeout(TTL);
-            red_lock.with(async |_| ()).await.unwrap();
-            let alerts = manual::alerts();
-            for alert in &alerts {
-                assert!(!fires(capture, alert), "{alert}");
-            }
-
-            server.kill();
-            client
-                .mutex("m")
-                .try_lock_for(Duration::ZERO)
-                .await
-                .unwrap_err();
-            // Returns once connecting has failed.
-            client.check_health().await.unwrap_err();
-            red_lock.with(async |_| ()).await.unwrap();
-            running.lost().await;
-            drop(running);
-            for alert in &alerts {
-                eventually(alert, async || fires(capture, alert)).await;
-            }
-            assert_eq!(capture.traces.named("unreachable").len(), 1);
-            assert_eq!(capture.traces.named("elected").len(), 2);
-
-            server.restart().await;
-            eventually("the gauge recovers", async || !fires(capture, alerts[0])).await;
-        })
-        .await;
-    })
-    .await;
-}
+use super::Capture;
 
 #[tokio::test(start_paused = true)]
 async fn each_outage_is_reported_once() {
@@ -114,7 +52,7 @@ async fn a_job_per_tenant_creates_a_limited_number_of_series() {
         }
         let runs = capture
             .metrics
-            .select(r#"leasehold_job_runs_total{outcome="finished"}"#);
+            .each("leasehold_job_runs_total", &["finished"]);
         assert_eq!((runs.len(), runs.iter().sum()), (101, 150.0));
     })
     .await;
@@ -141,9 +79,7 @@ async fn a_red_lock_server_that_is_still_connecting_is_not_silent() {
         let lazy = long_timeouts().lazy().connect(&server.url()).await.unwrap();
         let red_lock = RedLock::new(&[Client::memory(), Client::memory(), lazy], "r");
         red_lock.with(async |_| ()).await.unwrap();
-        let silent = capture
-            .metrics
-            .select(r#"leasehold_votes_total{answer="silent"}"#);
+        let silent = capture.metrics.each("leasehold_votes_total", &["silent"]);
         assert_eq!(silent, [0.0; 3]);
     })
     .await;

@@ -1,0 +1,168 @@
+//! The shipped alerts, evaluated by `promtool` on the metrics of real failures.
+
+use std::collections::BTreeMap;
+use std::future::pending;
+use std::process::Command;
+use std::sync::Arc;
+use std::time::Duration;
+
+use leasehold::{Client, Memory, RedLock};
+use leasehold_test::{
+    DURABLE, HolderProcess, LONG, Server, TTL, eventually, isolated_async, waiters_parked,
+};
+use serde_json::json;
+use tokio::time::sleep;
+
+use crate::recorder::Recorder;
+
+const RULES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../leasehold/alerts.yml");
+const CENTURY: Duration = Duration::from_secs(100 * 365 * 24 * 3600);
+
+type Scrape = BTreeMap<String, f64>;
+
+fn record_metrics() -> Arc<Recorder> {
+    let metrics = Arc::default();
+    assert!(metrics::set_global_recorder(Arc::<Recorder>::clone(&metrics)).is_ok());
+    metrics
+}
+
+/// Checks which alerts fire after 17 minutes of `before` and three of `after`, from the Unix epoch.
+#[track_caller]
+fn assert_alerts(before: &Scrape, after: &Scrape, alerts: &[&str]) {
+    let series = after.iter().map(|(name, last)| {
+        let first = before
+            .get(name)
+            .map_or_else(|| "_".to_owned(), f64::to_string);
+        let values = format!("{first} ").repeat(17) + &format!("{last}+0x3");
+        json!({"series": name, "values": values})
+    });
+    let firing = |name| json!({"labels": format!("{{alertname=\"Leasehold{name}\"}}"), "value": 1});
+    let test = json!({
+        "rule_files": [RULES],
+        "tests": [{
+            "interval": "1m",
+            "input_series": Vec::from_iter(series),
+            "promql_expr_test": [{
+                "expr": r#"max by (alertname) (ALERTS{alertstate="firing"})"#,
+                "eval_time": "20m",
+                "exp_samples": Vec::from_iter(alerts.iter().map(firing)),
+            }],
+        }],
+    });
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&file, test.to_string()).unwrap();
+    let output = Command::new("promtool")
+        .args(["test", "rules"])
+        .arg(file.path())
+        .output();
+    let output = output.expect("promtool is missing (Debian: prometheus)");
+    assert!(output.status.success(), "{output:?}");
+}
+
+#[tokio::test]
+async fn the_alerts_are_quiet_until_an_outage() {
+    isolated_async(async {
+        let (metrics, mut server) = (record_metrics(), Server::start_with(&DURABLE).await);
+        let client = Client::builder()
+            .ttl(2 * TTL)
+            .connect(&server.url())
+            .await
+            .unwrap();
+        let _leader = client.election("e").campaign("").await.unwrap();
+        let (_run, running) = client.job("j", LONG).try_start().await.unwrap().unwrap();
+        let others = [Client::memory(), Client::memory()];
+        let red_lock = RedLock::new(others.iter().chain([&client]), "r");
+        let red_lock = red_lock.ttl(4 * TTL).answer_timeout(TTL);
+        red_lock.with(async |_| ()).await.unwrap();
+        let healthy = metrics.scrape();
+
+        server.kill();
+        client
+            .mutex("m")
+            .try_lock_for(Duration::ZERO)
+            .await
+            .unwrap_err();
+        // Returns once connecting has failed.
+        client.check_health().await.unwrap_err();
+        red_lock.with(async |_| ()).await.unwrap();
+        running.lost().await;
+        drop(running);
+        let votes = |answer| metrics.labelled("leasehold_votes_total", &[answer]);
+        eventually("the metrics of the outage", async || {
+            metrics.value("leasehold_connected") + metrics.value("leasehold_leader") == 0.0
+                && metrics.value("leasehold_losses_total") > 0.0
+                && votes("silent") + votes("failed") > 0.0
+        })
+        .await;
+        assert_alerts(&Scrape::new(), &healthy, &[]);
+        let alerts = [
+            "Disconnected",
+            "NoLeader",
+            "LockLost",
+            "AcquireFailed",
+            "JobFailed",
+            "RedLockDegraded",
+        ];
+        assert_alerts(&healthy, &metrics.scrape(), &alerts);
+
+        server.restart().await;
+        eventually("a connection", async || {
+            metrics.value("leasehold_connected") == 1.0
+        })
+        .await;
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn a_killed_runner_fires_an_alert_on_a_waiting_replica() {
+    isolated_async(async {
+        let (metrics, server) = (record_metrics(), Server::start().await);
+        let options = [&*CENTURY.as_millis().to_string(), "3000"];
+        let mut runner = HolderProcess::spawn(
+            env!("CARGO_BIN_EXE_job_runner"),
+            &server.url(),
+            "x",
+            &options,
+        );
+        runner.line().await;
+        runner.send("hang").await;
+        assert_eq!(runner.line().await, "running");
+        let client = Client::connect(&server.url()).await.unwrap();
+        let job = client.job("x", CENTURY);
+        tokio::spawn(async move { job.run_until(pending::<()>(), async |_, _| ()).await });
+        waiters_parked(&client).await;
+        let healthy = metrics.scrape();
+
+        runner.kill().await;
+        eventually("the report", async || {
+            metrics.value("leasehold_job_runs_total") > 0.0
+        })
+        .await;
+        let crashed = metrics.scrape();
+        assert_alerts(&healthy, &healthy, &[]);
+        assert_alerts(&healthy, &crashed, &["JobFailed"]);
+        // The replica has only just started.
+        assert_alerts(&Scrape::new(), &crashed, &["JobFailed"]);
+        assert_alerts(&crashed, &crashed, &[]);
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_job_is_overdue_after_a_period_without_a_success() {
+    isolated_async(async {
+        let (metrics, memory) = (record_metrics(), Memory::new());
+        let minute = Duration::from_secs(60);
+        memory.set_time(std::time::UNIX_EPOCH);
+        let job = Client::builder().memory(&memory).job("x", minute * 5);
+        // The last success is in minute 0, and then in minute 15.
+        for (minutes, alerts) in [(4, &["JobOverdue"][..]), (12, &[])] {
+            job.run_until(sleep(minute * minutes), async |_, _| ())
+                .await
+                .unwrap();
+            assert_alerts(&metrics.scrape(), &metrics.scrape(), alerts);
+        }
+    })
+    .await;
+}

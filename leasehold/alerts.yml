@@ -1,0 +1,52 @@
+# Prometheus alerts for the metrics of Leasehold. Add this file to `rule_files`.
+#
+# A process that is not running exports nothing, so monitor the processes too.
+groups:
+  - name: leasehold
+    rules:
+      # This also fires after the process has closed its last client.
+      - alert: LeaseholdDisconnected
+        expr: leasehold_connected == 0
+        for: 1m
+        annotations:
+          summary: No client of the process is connected to {{ $labels.server }}.
+
+      - alert: LeaseholdNoLeader
+        expr: sum by (lock) (leasehold_leader) == 0
+        for: 1m
+        annotations:
+          summary: The election {{ $labels.lock }} has no leader.
+
+      - alert: LeaseholdLockLost
+        expr: increase(leasehold_losses_total{reason!="closed"}[5m]) > 0
+        annotations:
+          summary: Two processes may have been in a critical section at the same time.
+
+      - alert: LeaseholdAcquireFailed
+        expr: increase(leasehold_wait_seconds_count{outcome="failed"}[5m]) > 0
+        annotations:
+          summary: Calls to acquire a lock fail.
+
+      # The second term is for a new process that has counted a run before its first scrape.
+      - alert: LeaseholdJobFailed
+        expr: |
+          max by (lock, outcome) (
+            increase(leasehold_job_runs_total{outcome=~"failed|lost|abandoned"}[5m]) > 0
+            or
+            leasehold_job_runs_total{outcome=~"failed|lost|abandoned"} > 0
+              unless last_over_time(leasehold_job_runs_total[1h] offset 5m)
+          )
+        annotations:
+          summary: A run of the job {{ $labels.lock }} has the outcome {{ $labels.outcome }}.
+
+      # This also detects a run that hangs. Raise `for` if a run may take longer than its period.
+      - alert: LeaseholdJobOverdue
+        expr: max by (lock) (leasehold_job_overdue_timestamp_seconds) < time()
+        for: 5m
+        annotations:
+          summary: A whole period has passed without a success of the job {{ $labels.lock }}.
+
+      - alert: LeaseholdRedLockDegraded
+        expr: increase(leasehold_votes_total{answer!="given",answer!="busy"}[5m]) > 0
+        annotations:
+          summary: A RedLock may not tolerate another server failure.
