@@ -41,11 +41,12 @@ mod threads;
 
 pub use client::{Client, ClientBuilder};
 pub use error::{Error, Result};
-pub use lock::{FairMutex, JobOutcome, Lease, Mutex, MutexGuard, RedLock, guard};
+pub use lock::{FairMutex, JobOutcome, Leadership, Lease, Mutex, MutexGuard, RedLock, guard};
 pub use model::hold::HoldId;
 pub use model::job_status::RunOutcome;
 pub use model::lease::LeaseState;
 pub use model::loss::Loss;
+pub use model::schedule::Period;
 pub use model::token::Token;
 pub use model::wire::Wire;
 pub use store::memory::Memory;

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use std::process::Stdio;
 
 use leasehold::Client;
-use leasehold_test::{DURABLE, Port, Server, within};
+use leasehold_test::{DURABLE, LONG, Port, Server, within};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader, Lines};
@@ -303,6 +303,26 @@ async fn nightly_job_finishes_and_records_its_run_before_it_exits() {
         let end = "finished backup\nlast run: succeeded\n";
         assert!(output.ends_with(end), "{output}");
     }
+}
+
+#[tokio::test]
+async fn resumable_job_continues_from_its_checkpoint() {
+    let server = Server::start().await;
+    let mut command = command("resumable_job", Some(&server.url()));
+    let first = interrupt_during_work(&mut command).await;
+    let second = interrupt_during_work(&mut command).await;
+    let client = Client::connect(&server.url()).await.unwrap();
+    let status = client.job("lock:export", LONG).status().await.unwrap();
+    let is_same_day = status.previous_run.unwrap().period == status.last_run.unwrap().period;
+    let page = if is_same_day {
+        first.lines().count()
+    } else {
+        0
+    };
+    assert!(
+        second.starts_with(&format!("started page {page}\n")),
+        "{first}{second}"
+    );
 }
 
 #[tokio::test]

@@ -30,6 +30,9 @@ on_each_store![
     status_shows_the_claim_and_keeps_its_exit_code,
     a_run_records_why_it_failed,
     a_failed_run_is_repeated_until_one_succeeds,
+    a_claimed_period_names_its_failed_run_and_how_to_repeat_it,
+    only_a_signal_makes_the_interrupted_code_resume_a_run,
+    ls_lists_jobs_with_their_last_runs,
     a_killed_runner_is_replaced_once_with_two_attempts,
     a_wait_ends_at_once_if_the_period_has_had_its_run,
     max_hold_terminates_a_hung_run,
@@ -99,6 +102,7 @@ fn the_json_follows_a_run_from_its_start_to_its_success(fixture: &Fixture) {
         "outcome": "running",
         "exit_code": null,
         "message": null,
+        "interrupted": false,
     });
     assert_eq!(running["last_run"], expected);
     assert_eq!(running["claimed_until_ms"], PERIOD_END_MS);
@@ -224,6 +228,56 @@ fn a_failed_run_is_repeated_until_one_succeeds(fixture: &Fixture) {
     let shown = record(fixture);
     assert_eq!(summary(&shown["previous_run"]), json!([2, "failed", 4]));
     assert_eq!(summary(&shown["last_run"]), json!([3, "succeeded", null]));
+}
+
+fn a_claimed_period_names_its_failed_run_and_how_to_repeat_it(fixture: &Fixture) {
+    assert_run(fixture, ONCE, "exit 3", 3);
+    let delayed = [TWICE, &["--retry-delay", "1h", "--wait", "10m"]].concat();
+    for (options, fix) in [
+        (ONCE, "with --attempts 2"),
+        (&delayed, "without --retry-delay"),
+    ] {
+        let stderr = assert_run(fixture, options, "true", 75).stderr;
+        assert!(
+            stderr.contains("failed with exit code 3") && stderr.contains(fix),
+            "{stderr}"
+        );
+    }
+    assert_run(fixture, TWICE, "true", 0);
+}
+
+fn only_a_signal_makes_the_interrupted_code_resume_a_run(fixture: &Fixture) {
+    let options = [ONCE, &["--interrupted-code", "9", "--wait", "1h"]].concat();
+    let mut first = fixture.run(&options, &format!("trap 'exit 9' TERM; {UNTIL_GO}"));
+    fixture.wait_for_file("pid");
+    let standby = fixture.run(&options, "exit 9");
+    first.signal("TERM");
+    assert_eq!([first.wait().code, standby.wait().code], [9, 9]);
+    let record = record(fixture);
+    assert_eq!(summary(&record["previous_run"]), json!([1, "failed", null]));
+    assert_eq!(record["previous_run"]["interrupted"], true);
+    assert_eq!(summary(&record["last_run"]), json!([1, "failed", 9]));
+    assert_run(fixture, &options, "true", 75);
+}
+
+fn ls_lists_jobs_with_their_last_runs(fixture: &Fixture) {
+    assert_run(fixture, ONCE, "exit 3", 3);
+    leasehold(
+        fixture,
+        "run --prefix app: --cron @yearly --tz UTC other -- true",
+    );
+    let all = leasehold(fixture, "ls --jobs").stdout;
+    let rows = Vec::from_iter(all.lines().map(|line| line.split(" on ").next().unwrap()));
+    assert_eq!(
+        rows,
+        ["app:other: succeeded", "job: failed with exit code 3"]
+    );
+    let prefixed = parse(&leasehold(fixture, "ls --jobs --json --prefix app:"));
+    assert_eq!(
+        json!([prefixed[0]["name"], prefixed[1]]),
+        json!(["other", null])
+    );
+    assert_eq!(prefixed[0]["last_run"]["outcome"], "succeeded");
 }
 
 fn a_killed_runner_is_replaced_once_with_two_attempts(fixture: &Fixture) {
@@ -405,7 +459,7 @@ fn a_quiet_daily_run_warns_near_the_start_of_a_period(fixture: &Fixture) {
         let offset = format!("{}s", (now - minutes * 60) % DAY_SECS);
         let daily = ["-q", "--once-per", "1d", "--offset", &offset];
         let stderr = assert_run(fixture, &[&daily, options].concat(), "true", code).stderr;
-        let has_warning = stderr.contains("warning: ") && stderr.contains("set --tz");
+        let has_warning = stderr.contains("warning: ") && stderr.contains("use --cron");
         assert_eq!(stderr.lines().count(), usize::from(has_warning), "{stderr}");
         has_warning
     };
@@ -536,7 +590,7 @@ fn invalid_input_exits_with_64_before_any_request() {
         ("run --attempts 2", "--once-per"),
         ("run --once-per 1d --attempts 0", "--attempts"),
         ("run --once-per 1d --tz London", "\"London\" is unknown"),
-        ("run --once-per 1h --tz UTC", "whole days"),
+        ("run --once-per 1h --tz Europe/London", "whole days"),
         ("run --once-per 36h --tz UTC", "whole days"),
         ("run --once-per 0.5y --tz UTC", "whole days"),
         ("run --once-per 0d --tz UTC", "--once-per"),

@@ -247,6 +247,16 @@ async fn an_invalid_schedule_is_rejected_with_its_cause() {
         (Calendar::cron("0 0 30 2 *", "UTC"), "matches no date"),
         (Calendar::cron("0 0 0 1 1 * 2030", "UTC"), "2030"),
         (Calendar::cron("0 2 * * *", "Mars/Olympus"), "Mars/Olympus"),
+        (Calendar::cron("@every 1h", "UTC"), "`Client::job`"),
+        (Calendar::cron("@reboot", "UTC"), "@hourly"),
+        (Calendar::cron("CRON_TZ=UTC 0 2 * * *", "UTC"), "`zone`"),
+        (Calendar::cron("0 2 * * FRI-MON", "UTC"), "FRI-SUN,MON"),
+        (Calendar::cron("0 2 * * Monday", "UTC"), "SUN to SAT"),
+        (Calendar::cron("0 12 * * ? *", "UTC"), "have no year"),
+        (
+            Calendar::days(90, "UTC").unwrap().offset_months(1),
+            "fewer months",
+        ),
         (Calendar::weeks(0, "UTC"), "got 0"),
         (Calendar::months(1201, "UTC"), "got 1201"),
     ] {
@@ -269,4 +279,58 @@ async fn an_invalid_schedule_is_rejected_with_its_cause() {
     }
     let status = client.job("x", DAY).status().await.unwrap();
     assert_eq!(status.claimed_until, None);
+}
+
+/// An upgrade of the parser must not change any of these.
+#[tokio::test(start_paused = true)]
+async fn each_documented_form_of_an_expression_keeps_its_meaning() {
+    for (expression, expected) in [
+        ("0 0 */2 * 1", "05-03 05-17 05-31"),
+        ("0 0 1-31/2 * 2", "05-01 05-03 05-04"),
+        ("0 0 1-7 * */7", "05-02 06-06 07-04"),
+        ("0 0 0 1-7 * +mon", "05-03 06-07 07-05"),
+        ("0 0 30 2 */7", "02-06 02-13 02-20"),
+        ("0 0 ? ? 7", "05-02 05-09 05-16"),
+        ("0 0 * * SAT-SUN", "05-01 05-02 05-08"),
+        ("0 0 5/20 JUN,AUG *", "06-05 06-25 08-05"),
+        ("0 0 /20 * *", "05-01 05-21 06-01"),
+        ("0 0 L * *", "05-31 06-30 07-31"),
+        ("0 0 LW * *", "05-31 06-30 07-30"),
+        ("0 0 1W * *", "05-03 06-01 07-01"),
+        ("0 0 * * THU-FRI#3", "05-20 05-21 06-17"),
+        ("0 0 * * FRIL,MON#L", "05-28 05-31 06-25"),
+        ("@weekly", "05-02 05-09 05-16"),
+        ("@midnight", "05-01 05-02 05-03"),
+    ] {
+        let world = World::new();
+        let start: Timestamp = "2027-04-30T12:00Z".parse().unwrap();
+        world.memory.set_time(start.try_into().unwrap());
+        let calendar = Calendar::cron(expression, "UTC").unwrap();
+        let (job, mut days) = (world.client.calendar_job("x", calendar), vec![]);
+        for _ in 0..3 {
+            let next = job.run_next(async |period, _| period.end()).await.unwrap();
+            days.push(Timestamp::try_from(next).unwrap().to_string()[5..10].to_owned());
+            world.memory.set_time(next);
+        }
+        assert_eq!(days.join(" "), expected, "{expression}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_call_that_cron_starts_waits_only_for_an_imminent_firing() {
+    for (expression, lead, waits) in [
+        ("@daily", 30, true),
+        ("@daily", 31, false),
+        ("* * * * *", 15, true),
+        ("* * * * *", 16, false),
+    ] {
+        let (world, firing) = (World::new(), UNIX_EPOCH + DAY * 20_000);
+        let called = firing - Duration::from_secs(lead);
+        world.memory.set_time(called);
+        let calendar = Calendar::started_by_cron(expression, "UTC").unwrap();
+        let job = world.client.calendar_job("x", calendar);
+        let (run, _guard) = job.try_start().await.unwrap().unwrap();
+        assert_eq!(run.period().start() == firing, waits, "{expression} {lead}");
+        assert_eq!(run.started(), if waits { firing } else { called });
+    }
 }

@@ -83,6 +83,30 @@ async fn a_shutdown_during_the_claim_still_runs_the_period() {
 }
 
 #[tokio::test]
+async fn a_shutdown_gives_up_a_claim_that_gets_no_reply() {
+    let server = Server::start().await;
+    let proxy = Proxy::start(server.port()).await;
+    let client = long_timeouts().call_timeout(TTL).ttl(LONG);
+    let job = client
+        .connect(&proxy.url())
+        .await
+        .unwrap()
+        .job("x", CENTURY);
+    let fault = proxy.inject(
+        Trigger::script("job_claim"),
+        Point::BeforeExecution,
+        Action::Stall,
+    );
+    let shutdown = async {
+        fault.fired().await;
+        server.pause();
+    };
+    step("the shutdown", job.run_until(shutdown, async |_, _| ()))
+        .await
+        .unwrap();
+}
+
+#[tokio::test]
 async fn a_success_is_recorded_although_the_connection_fails() {
     let server = Server::start().await;
     let proxy = Proxy::start(server.port()).await;

@@ -66,7 +66,7 @@ async fn an_early_release_is_retried_after_a_lost_request_or_reply() {
 async fn a_job_runs_once_wherever_the_connection_fails() {
     let (server, proxy, client) = start().await;
     let job = client.job("x", CENTURY);
-    for (script, nth) in [("job_read", 1), ("job_read", 2), ("job_claim", 1)] {
+    for (script, nth) in [("job_inspect", 1), ("job_inspect", 2), ("job_claim", 1)] {
         for point in POINTS {
             let fault = proxy.inject(Trigger::script(script).nth(nth), point, Action::Disconnect);
             let outcome = step("the run", job.try_run(async |_period, _lease| ())).await;

@@ -112,6 +112,19 @@ impl Lease {
         self.inner.is_shutdown_requested()
     }
 
+    /// Blocks until [`is_shutdown_requested`](Self::is_shutdown_requested) is `true`, the lock is
+    /// lost or released, or the client is closed.
+    ///
+    /// # Panics
+    ///
+    /// Panics if called from an async context.
+    #[track_caller]
+    pub fn shutdown_requested(&self) {
+        let _ = self
+            .driver
+            .call(self.inner.while_held(self.inner.shutdown_requested()));
+    }
+
     /// Reports that the work of a [`Job`](super::Job) is about to return unfinished.
     ///
     /// See the async [`report_interrupted`](crate::Lease::report_interrupted).

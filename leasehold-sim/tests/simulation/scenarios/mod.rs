@@ -2,6 +2,7 @@
 
 mod dead_connections;
 mod denied_wait;
+mod deployments;
 mod fault_points;
 mod memory;
 mod one_connection;

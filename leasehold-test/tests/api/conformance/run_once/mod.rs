@@ -1,5 +1,6 @@
 //! Minimum hold times and jobs.
 
+mod deployments;
 mod job;
 mod min_hold;
 mod outcomes;
@@ -32,6 +33,9 @@ on_all_stores! {
     outcomes::a_waiting_replica_repeats_a_run_that_fails,
     outcomes::a_loop_outlasts_errors_and_panics,
     outcomes::a_shutdown_lets_the_run_finish_under_a_renewed_lease,
+    deployments::a_waiting_replica_resumes_an_interrupted_run,
+    deployments::an_interruption_without_a_shutdown_is_a_failure,
+    outcomes::jobs_are_listed_under_their_own_names,
     outcomes::names_that_share_a_claim_have_separate_records,
 }
 

@@ -203,3 +203,22 @@ pub(super) async fn names_that_share_a_claim_have_separate_records(kind: Kind) {
     let status = client.job("{x}", CENTURY).status().await.unwrap();
     assert!(status.claimed_until.is_some() && status.last_run.is_none());
 }
+
+pub(super) async fn jobs_are_listed_under_their_own_names(kind: Kind) {
+    let store = Backend::start(kind).await;
+    let client = store.client().await;
+    let names = ["a:b", "a{b}c", "old", "x:leasehold_job", "{y}"];
+    for name in names.into_iter().filter(|name| *name != "old") {
+        let _ = try_run(&client.job(name, CENTURY)).await;
+    }
+    // 0.1.0 leaves only a claim.
+    client
+        .counter("{old}:leasehold_job")
+        .store(1)
+        .await
+        .unwrap();
+    let _other = client.value_mutex("other").lock().await.unwrap();
+    assert_eq!(client.list_jobs("*").await.unwrap(), names);
+    assert_eq!(client.list_jobs("a*").await.unwrap(), names[..2]);
+    assert_eq!(client.list_jobs("old").await.unwrap(), ["old"]);
+}

@@ -96,6 +96,32 @@ async fn a_skipped_call_reports_the_time_until_the_next_period() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn every_kind_of_caller_keeps_the_retry_delay() {
+    let [job, ..] = replicas().await;
+    let (job, start) = (job.attempts(9).retry_delay(SECOND * 40), Instant::now());
+    let fail = async |wait| match job.try_start_for(wait).await.unwrap() {
+        Ok((_run, guard)) => guard.release().await.is_ok(),
+        Err(_) => false,
+    };
+    // The last retry would be due after the end of the period.
+    for (wait, runs, elapsed) in [
+        (0, true, 0),
+        (0, false, 0),
+        (39, false, 0),
+        (41, true, 40),
+        (999, true, 80),
+        (999, false, 80),
+    ] {
+        assert_eq!(fail(SECOND * wait).await, runs, "{wait}");
+        assert_eq!(start.elapsed(), SECOND * elapsed);
+    }
+    sleep_until(start + PERIOD).await;
+    assert!(fail(Duration::ZERO).await);
+    job.run_next(async |_, _| ()).await.unwrap();
+    assert_eq!(start.elapsed(), PERIOD + SECOND * 40);
+}
+
+#[tokio::test(start_paused = true)]
 async fn max_hold_ends_a_hung_run() {
     let [hung, other, _] = replicas().await;
     let hung = hung.max_hold(PERIOD * 3);
