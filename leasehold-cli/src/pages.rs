@@ -50,7 +50,7 @@ const EXPORTED: &[(&str, &str)] = &[
     ),
     (
         "LEASEHOLD_PERIOD_START, LEASEHOLD_PERIOD_END",
-        "Set for CMD: the period of run --once-per, in UTC",
+        "Set for CMD: the period of run --cron or --once-per, in UTC",
     ),
 ];
 

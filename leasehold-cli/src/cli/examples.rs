@@ -23,8 +23,8 @@ pub(super) const RUN: &str = "Examples:
   # In cron, skip the job silently while its previous run is in progress
   leasehold run --url redis://db -q -n -E 0 lock:sync -- ./sync.sh
 
-  # In cron on several hosts, run the job once per hour
-  leasehold run --url redis://db -q -E 0 --once-per 1h lock:report -- ./report
+  # In the same crontab on several hosts, run each firing once
+  leasehold run --url redis://db --cron '0 */6 * * *' --tz UTC lock:etl -- ./etl
 
   # Run once per calendar day in London, with one retry
   leasehold run --once-per 1d --tz Europe/London --attempts 2 lock:pay -- ./pay
@@ -60,6 +60,9 @@ pub(super) const STATUS: &str = "Examples:
 pub(super) const LS: &str = "Examples:
   # List all held locks
   leasehold ls
+
+  # List all jobs with their last runs
+  leasehold ls --jobs
 
   # List matching locks as JSON
   leasehold ls 'lock:order:*' --json";

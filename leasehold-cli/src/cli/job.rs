@@ -17,10 +17,10 @@ const NOT_FOR_JOBS: [&str; 6] = ["lease", "min_hold", "kind", "permits", "plain"
 pub(crate) struct JobArgs {
     /// Run once per firing of EXPR, on any host
     ///
-    /// EXPR is the expression of the crontab or Kubernetes job that starts this command, and --tz is
-    /// its time zone. leasehold is not a scheduler: it serves the latest firing, and exits as busy
-    /// if that is already claimed or an earlier run is in progress. With --wait, it waits for the
-    /// store and for that run, until the next firing at most. See Schedules below.
+    /// EXPR is the expression of the crontab or Kubernetes job that starts this command, and --tz
+    /// is its time zone. leasehold is not a scheduler: it serves the latest firing, and exits as
+    /// busy if that is already claimed or an earlier run is in progress. With --wait, it waits for
+    /// the store and for that run, until the next firing at most. See Schedules below.
     ///
     /// Takes one name and one URL, and cannot be combined with --lease, --min-hold, --kind,
     /// --permits, --plain or -s. `leasehold job` shows how the last runs ended.
@@ -29,8 +29,8 @@ pub(crate) struct JobArgs {
 
     /// Run once per PERIOD, on any host
     ///
-    /// Like --cron, for a command that starts at any time within a period. It claims only the period
-    /// in which it first reaches the store.
+    /// Like --cron, for a command that starts at any time within a period. It claims only the
+    /// period in which it first reaches the store.
     #[arg(long, value_name = "PERIOD", value_parser = period, conflicts_with_all = NOT_FOR_JOBS)]
     pub(crate) once_per: Option<Period>,
 

@@ -605,8 +605,8 @@ pub(crate) struct Ls {
 
     /// List jobs and their last runs instead of locks
     ///
-    /// Lists every job that has run and was not reset, without progress or retries. With --json, the
-    /// objects are those of `job --json`. A job that cannot be read has only name and error.
+    /// Lists every job that has run and was not reset, without progress or retries. With --json,
+    /// the objects are those of `job --json`. A job that cannot be read has only name and error.
     #[arg(long)]
     pub(crate) jobs: bool,
 

@@ -160,7 +160,8 @@ fn warn_unless_recorded(recorded: Option<Result<(), Error>>) {
         None => String::new(),
     };
     print_stderr(&format!(
-        "warning: the store has not confirmed how the run ended, so it may count as abandoned{cause}"
+        "warning: the store has not confirmed how the run ended, so it may count as \
+         abandoned{cause}"
     ));
 }
 

@@ -181,8 +181,8 @@ impl Lease {
 
     /// Returns the ID of the acquisition, or `None` for a `MultiLock` or `RedLock`.
     ///
-    /// With [`ValueMutex::store_as`](crate::ValueMutex::store_as), the work of a job or a leader can
-    /// use it to keep a checkpoint in the value of its own lock.
+    /// With [`ValueMutex::store_as`](crate::ValueMutex::store_as), the work of a job or a leader
+    /// can use it to keep a checkpoint in the value of its own lock.
     #[must_use]
     pub fn hold_id(&self) -> Option<&HoldId> {
         self.only_hold().map(Hold::id)
@@ -211,8 +211,8 @@ impl Lease {
     /// Reports that the work of a [`Job`](crate::Job) is about to return unfinished.
     ///
     /// After a [shutdown request](Self::is_shutdown_requested), the run counts as
-    /// [interrupted](crate::RunOutcome::Interrupted), whatever the work returns. At any other time it
-    /// counts as failed. Other locks have no outcome, so this does not affect them.
+    /// [interrupted](crate::RunOutcome::Interrupted), whatever the work returns. At any other time
+    /// it counts as failed. Other locks have no outcome, so this does not affect them.
     ///
     /// See [Deployments](crate::manual::jobs#deployments).
     pub fn report_interrupted(&self) {

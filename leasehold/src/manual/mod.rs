@@ -43,6 +43,7 @@ pub mod cookbook {
         nightly_job,
         partitions,
         redlock,
+        resumable_job,
         rotating_credentials,
         scheduled_job,
         single_flight
@@ -83,6 +84,7 @@ pub mod leases_and_loss {}
 
 #[doc = include_str!("rustdoc_links.txt")]
 #[doc = include_str!("observing.md")]
+#[doc = concat!("\n```yaml\n", include_str!("../../alerts.yml"), "```")]
 pub mod observing {}
 
 #[doc = include_str!("rustdoc_links.txt")]

@@ -104,12 +104,13 @@ impl Calendar {
         Self::from_cron(expression, Dialect::Crontab, zone)
     }
 
-    /// Like [`cron`](Self::cron), for a program that a crontab or a Kubernetes `CronJob` starts with
-    /// the same expression.
+    /// Like [`cron`](Self::cron), for a program that a crontab or a Kubernetes `CronJob` starts
+    /// with the same expression.
     ///
     /// A day counts if either scheduler fires on it. The `try_` methods of the job serve the latest
     /// firing by the store's clock, however late. But if the next one is due within 30 s and a
-    /// quarter of the time between the two, the caller's clock is ahead, and they wait for that one.
+    /// quarter of the time between the two, the caller's clock is ahead, and they wait for that
+    /// one.
     ///
     /// # Errors
     ///

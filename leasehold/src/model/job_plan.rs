@@ -136,7 +136,8 @@ impl<'a> Planner<'a> {
         (start + 1..end).contains(&claim) && self.claimed_by().is_none_or(|time| time >= start)
     }
 
-    /// Returns the next period if cron has started the caller for that one, by a clock that is ahead.
+    /// Returns the next period if cron has started the caller for that one, by a clock that is
+    /// ahead.
     pub(crate) fn imminent_period(&self) -> Option<Period> {
         let (Period { start, end }, schedule) = (self.period, &self.rules.schedule);
         let is_close = end.saturating_sub(self.progress.now) <= MAX_LEAD.min((end - start) / 4);
@@ -151,8 +152,8 @@ impl<'a> Planner<'a> {
             .then(|| Duration::from_millis(delay))
     }
 
-    /// Returns `true` if this call may have been meant for the end of the previous period, which the
-    /// clocks have skipped.
+    /// Returns `true` if this call may have been meant for the end of the previous period, which
+    /// the clocks have skipped.
     pub(crate) fn may_be_moved_by_clock_change(&self) -> bool {
         let is_moved = |calendar: &Calendar| {
             !calendar.is_cron() && calendar.changes_clocks_at(self.period.start)

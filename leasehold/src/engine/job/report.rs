@@ -92,7 +92,8 @@ impl Job<'_> {
             && run.outcome == Some(RunOutcome::Interrupted)
         {
             config_warning(&format!(
-                "job {:?} starts a new period, although its last run was interrupted and not resumed",
+                "job {:?} starts a new period, although its last run was interrupted and not \
+                 resumed",
                 self.name()
             ));
         }

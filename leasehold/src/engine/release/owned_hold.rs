@@ -205,7 +205,8 @@ impl OwnedHold {
 impl Drop for OwnedHold {
     fn drop(&mut self) {
         let run = self.run.take().filter(|run| !run.is_settled());
-        // Another client takes such a run for abandoned if it finds the mutex free and no outcome stored.
+        // Another client takes such a run for abandoned if it finds the mutex free and no outcome
+        // stored.
         let must_wait = run.as_ref().is_some_and(|run| run.may_be_repeated());
         let outcome = run.map(|run| run.record_in_background(&self.engine));
         let outcome = outcome.filter(|_| must_wait);

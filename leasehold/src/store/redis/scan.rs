@@ -68,7 +68,8 @@ pub(crate) async fn page(
         Sought::Locks => ("zset", "*:timeout"),
         Sought::Jobs => ("string", pattern),
     };
-    // Two filtered scans in one round trip cost less than inspecting every key of an unfiltered one.
+    // Two filtered scans in one round trip cost less than inspecting every key of an unfiltered
+    // one.
     let ((hashes, mut names), (others, keys)) = try_join(
         scan(session, hashes, "hash", pattern, deadline),
         scan(session, others, other_type, other_pattern, deadline),
