@@ -46,7 +46,7 @@ pub use model::hold::HoldId;
 pub use model::job_status::RunOutcome;
 pub use model::lease::LeaseState;
 pub use model::loss::Loss;
-pub use model::schedule::Period;
+pub use model::period::Period;
 pub use model::token::Token;
 pub use model::wire::Wire;
 pub use store::memory::Memory;

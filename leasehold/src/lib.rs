@@ -47,7 +47,7 @@ pub use model::leader::Leader;
 pub use model::lease::LeaseState;
 pub use model::loss::Loss;
 pub use model::owner::{Identity, Owner};
-pub use model::schedule::Period;
+pub use model::period::Period;
 pub use model::token::Token;
 pub use model::wait::{Backoff, Wait};
 pub use model::wire::Wire;

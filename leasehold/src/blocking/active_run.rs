@@ -7,7 +7,7 @@ use std::time::SystemTime;
 use super::driver::Driver;
 use crate::error::Result;
 use crate::model::job_status::RunOutcome;
-use crate::model::schedule::Period;
+use crate::model::period::Period;
 
 /// A run that has claimed its period. See the async [`ActiveRun`](crate::ActiveRun).
 #[must_use = "the run is recorded as abandoned unless you call `finish`"]

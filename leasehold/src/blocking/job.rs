@@ -12,7 +12,7 @@ use crate::error::{Error, Result};
 use crate::lock::repeated_work::{WorkResult, outcome_of, outcome_of_panic};
 use crate::lock::{JobOutcome, LockOptions, setters};
 use crate::model::job_status::{JobStatus, RunOutcome};
-use crate::model::schedule::Period;
+use crate::model::period::Period;
 
 /// A claimed period, as the async API returns it.
 type Started = (crate::ActiveRun, crate::MutexGuard);

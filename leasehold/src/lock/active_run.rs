@@ -9,7 +9,7 @@ use crate::engine::job::Started;
 use crate::engine::{Engine, Recorder, report_failure};
 use crate::error::Result;
 use crate::model::job_status::{JobRun, RunOutcome};
-use crate::model::schedule::Period;
+use crate::model::period::Period;
 
 /// A run that has claimed its period. Returned by [`Job::try_start`](crate::Job::try_start) with
 /// the guard of the job's mutex.

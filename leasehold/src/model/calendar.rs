@@ -9,7 +9,7 @@ use jiff::tz::{AmbiguousOffset, TimeZone, TimeZoneDatabase};
 use jiff::{SignedDuration, Span, Timestamp};
 
 use super::cron::{self, Dialect};
-use super::schedule::{LocalPeriod, Period, clamp_time};
+use super::period::{LocalPeriod, Period, clamp_time};
 use crate::error::{Error, Result};
 
 const DAY_MS: u64 = 86_400_000;

@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use super::calendar::Calendar;
 use super::job_status::{JobRun, RunOutcome, RunRecord};
-use super::schedule::{Period, Progress, Schedule};
+use super::period::Period;
+use super::schedule::{Progress, Schedule};
 
 /// The delay before a waiting caller's first retry. It doubles with each further one.
 const FIRST_RETRY_DELAY: u64 = 1_000;

@@ -2,7 +2,7 @@
 
 use std::time::SystemTime;
 
-use super::schedule::{LocalPeriod, Period, system_time};
+use super::period::{LocalPeriod, Period, system_time};
 
 /// The longest message of a failed run, in characters.
 const MAX_MESSAGE_LEN: usize = 200;

@@ -15,6 +15,7 @@ pub(crate) mod lease;
 pub(crate) mod loss;
 pub(crate) mod name;
 pub(crate) mod owner;
+pub(crate) mod period;
 pub(crate) mod quorum;
 mod recovery;
 pub(crate) mod schedule;

@@ -1,6 +1,6 @@
 //! Replaces `calendar.rs` when the `calendar` feature is disabled.
 
-use super::schedule::{LocalPeriod, Period};
+use super::period::{LocalPeriod, Period};
 
 #[derive(Clone, Debug)]
 pub(crate) enum Calendar {}

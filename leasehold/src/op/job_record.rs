@@ -9,7 +9,8 @@ use super::number::{parse_integer, stored_integer};
 use super::{Args, KeyList, Keyspace, Operation, Raw, Reply, Script, scripts};
 use crate::error::Result;
 use crate::model::job_status::{JobRun, RunOutcome, RunRecord};
-use crate::model::schedule::{LocalPeriod, Period, Progress, clamp_time};
+use crate::model::period::{LocalPeriod, Period, clamp_time};
+use crate::model::schedule::Progress;
 use crate::model::{HoldId, Name, Now};
 
 /// The fields of the record, in the order in which `job_inspect.lua` returns them.

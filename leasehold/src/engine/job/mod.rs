@@ -28,7 +28,7 @@ use crate::model::Timestamp;
 use crate::model::job_plan::{Plan, Planner, Rules};
 use crate::model::job_status::{JobRun, RunRecord};
 use crate::model::lease::LossReason;
-use crate::model::schedule::Period;
+use crate::model::period::Period;
 use crate::op::job;
 use crate::op::job_record::{Inspect, Keys, Update};
 use crate::telemetry::config_warning;
