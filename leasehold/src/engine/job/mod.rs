@@ -15,6 +15,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 pub(crate) use self::report::Reported;
+use self::report::Reporter;
 use super::acquire::acquisition::acquire;
 use super::base::repeats::warn_once;
 use super::base::request::{AcquireRequest, WaitLimit};
@@ -133,7 +134,7 @@ impl Job<'_> {
                     continue;
                 }
                 Ok(Err(skipped)) => {
-                    self.report(skipped);
+                    self.report().skip(skipped.plan, skipped.starts_in);
                     return Ok(Err(skipped));
                 }
                 Err(error) => Err(error),
@@ -156,7 +157,7 @@ impl Job<'_> {
             let planner = self.read(limit).await?;
             let imminent = planner.imminent_period();
             if wanted.is_none() && imminent.is_some() {
-                self.report_early_call(&planner);
+                self.report().early_call(&planner);
             }
             let wanted = *wanted.get_or_insert(imminent.unwrap_or(planner.period));
             if imminent != Some(wanted) {
@@ -198,7 +199,7 @@ impl Job<'_> {
                 Ok(Err(skipped)) => {
                     let state = Some((skipped.plan, skipped.next));
                     if std::mem::replace(&mut reported, state) != state {
-                        self.report(skipped);
+                        self.report().skip(skipped.plan, skipped.starts_in);
                     }
                     let delay = match skipped.plan {
                         Plan::RetryIn(delay) => delay,
@@ -247,10 +248,10 @@ impl Job<'_> {
             let _ = grant.hold.release().await;
             return Ok(Err(Skipped::new(&planner)));
         };
-        self.report_abandoned_run(&planner.record);
+        self.report().abandoned_run(&planner.record);
         let is_first = planner.plan() == Plan::Run;
         if is_first {
-            self.report_first_run(&planner);
+            self.report().first_run(&planner);
         }
         let (hold, read_at) = (grant.hold, clock.now());
         Ok(Ok(Due {
@@ -283,18 +284,18 @@ impl Job<'_> {
                 let planner = plan(progress, RunRecord::default());
                 // A claim warns too, which is enough for a caller that reads once a minute.
                 if !is_waiting && planner.plan() != Plan::Run {
-                    self.report_missing_record(&error);
+                    self.report().missing_record(&error);
                 }
                 return Ok(planner);
             }
             reply => reply?,
         };
         if is_waiting {
-            self.report_abandoned_run(&record);
-            self.export_last_success(&record);
+            self.report().abandoned_run(&record);
+            self.report().last_success(&record);
         }
         let planner = plan(progress, record);
-        self.report_zone_data(&planner);
+        self.report().zone_data(&planner);
         if planner.must_observe_claim() {
             // Without this, a later period waits for the end of the claim.
             let _ = engine.execute(Update::observed(name, progress)).await;
@@ -330,7 +331,7 @@ impl Job<'_> {
                 Ok(false) => hold.mark_lost(LossReason::NotInStore),
                 // Only the record counts the attempts, so a retry cannot do without it.
                 Err(error) if is_recorded && is_first && may_be_about_record(&error) => {
-                    self.report_missing_record(&error);
+                    self.report().missing_record(&error);
                     is_recorded = false;
                 }
                 Err(error) if limit.may_wait() => self.back_off(error).await?,
@@ -352,6 +353,15 @@ impl Job<'_> {
             hold: owned,
             recorder,
         })
+    }
+
+    fn report(&self) -> Reporter<'_> {
+        Reporter {
+            engine: self.engine,
+            key: &self.mutex.name,
+            rules: &self.rules,
+            reported: self.reported,
+        }
     }
 
     fn name(&self) -> &str {

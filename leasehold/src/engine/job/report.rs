@@ -1,10 +1,12 @@
 //! Tells the user when a job has stopped working, or runs at an unexpected time.
 
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
-use super::{Job, Skipped};
+use crate::engine::state::Engine;
 use crate::error::Error;
-use crate::model::job_plan::{Plan, Planner};
+use crate::model::Name;
+use crate::model::job_plan::{Plan, Planner, Rules};
 use crate::model::job_status::{JobRun, RunOutcome, RunRecord};
 use crate::telemetry::{config_warning, log};
 
@@ -19,15 +21,26 @@ fn is_new(reported: &AtomicU64, run: &JobRun) -> bool {
     reported.swap(run.started, Ordering::Relaxed) != run.started
 }
 
-impl Job<'_> {
+pub(super) struct Reporter<'a> {
+    pub(super) engine: &'a Engine,
+    pub(super) key: &'a Name,
+    pub(super) rules: &'a Rules,
+    pub(super) reported: &'a Reported,
+}
+
+impl Reporter<'_> {
+    fn name(&self) -> &str {
+        self.engine.strip_prefix(self.key)
+    }
+
     /// Reports a run whose own process could not.
-    pub(super) fn report_abandoned_run(&self, record: &RunRecord) {
+    pub(super) fn abandoned_run(&self, record: &RunRecord) {
         if let Some(run) = &record.last
             && run.outcome == Some(RunOutcome::Abandoned)
             && run.ended.is_none()
             && is_new(&self.reported.abandoned, run)
         {
-            let name = &self.mutex.name;
+            let name = self.key;
             log!(
                 warn,
                 job_abandoned,
@@ -42,18 +55,18 @@ impl Job<'_> {
         }
     }
 
-    pub(super) fn export_last_success(&self, record: &RunRecord) {
+    pub(super) fn last_success(&self, record: &RunRecord) {
         if let Some(ended) = record.success.as_ref().and_then(|run| run.ended) {
             let schedule = &self.rules.schedule;
             let next = schedule.period_at(schedule.period_at(ended).end);
             self.engine
                 .shared
                 .telemetry
-                .job_succeeded(&self.mutex.name, ended, next.end);
+                .job_succeeded(self.key, ended, next.end);
         }
     }
 
-    pub(super) fn report_zone_data(&self, planner: &Planner<'_>) {
+    pub(super) fn zone_data(&self, planner: &Planner<'_>) {
         if let Some(run) = planner.run_with_other_zone_data()
             && is_new(&self.reported.zone_data, run)
         {
@@ -67,7 +80,7 @@ impl Job<'_> {
     }
 
     /// Warns if a caller that seems early may instead be very late for a firing without a run.
-    pub(super) fn report_early_call(&self, planner: &Planner<'_>) {
+    pub(super) fn early_call(&self, planner: &Planner<'_>) {
         if planner.progress.claimed_until == planner.period.start {
             config_warning(&format!(
                 "job {:?} waits for its next firing, which is about to be due, and leaves the last \
@@ -78,9 +91,9 @@ impl Job<'_> {
     }
 
     /// Warns of what is unusual about the time of a period's first run.
-    pub(super) fn report_first_run(&self, planner: &Planner<'_>) {
+    pub(super) fn first_run(&self, planner: &Planner<'_>) {
         if planner.has_missed_period() {
-            let lock = self.mutex.name.as_str();
+            let lock = self.key.as_str();
             log!(
                 warn,
                 job_missed,
@@ -124,8 +137,8 @@ impl Job<'_> {
     }
 
     /// Warns of a damaged record. A missing permission matters only to a caller that wants retries.
-    pub(super) fn report_missing_record(&self, error: &Error) {
-        let (lock, key) = (self.name(), self.mutex.name.runs_key());
+    pub(super) fn missing_record(&self, error: &Error) {
+        let (lock, key) = (self.name(), self.key.runs_key());
         if self.rules.attempts == 1 && matches!(error, Error::Refused(_)) {
             return log!(
                 debug,
@@ -142,8 +155,8 @@ impl Job<'_> {
     }
 
     /// Warns if the caller skips a period that may not have had a run.
-    pub(super) fn report(&self, skipped: Skipped) {
-        let cause = match skipped.plan {
+    pub(super) fn skip(&self, plan: Plan, starts_in: Duration) {
+        let cause = match plan {
             Plan::Overlapped => {
                 "a claim for another period overlaps the current one. Its schedule has changed or \
                  differs between replicas, or the store's clock was wrong; a reset clears the claim"
@@ -151,7 +164,7 @@ impl Job<'_> {
             Plan::TooLate => "the current period started more than `start_within` ago",
             Plan::Run | Plan::Repeat(_) | Plan::StandBy | Plan::RetryIn(_) | Plan::Done => return,
         };
-        let (name, seconds) = (self.name(), skipped.starts_in.as_secs_f64().ceil());
+        let (name, seconds) = (self.name(), starts_in.as_secs_f64().ceil());
         config_warning(&format!(
             "job {name:?} is not due for {seconds}s, because {cause}"
         ));
