@@ -11,7 +11,7 @@ use crate::hosts::{Hosts, Version};
 use crate::schedulers::{HOUR, ZONES, firings, instant, is_near_clock_change, is_repeated, seeds};
 
 /// Returns a field whose numbers are from `low` to `high`.
-fn field(random: &mut Random, low: u64, high: u64) -> String {
+fn field(random: &mut Random, scheduler: &str, low: u64, high: u64) -> String {
     let first = random.between(low, high);
     let last = random.between(first + 1, high + 1);
     let step = random.between(1, high);
@@ -20,15 +20,19 @@ fn field(random: &mut Random, low: u64, high: u64) -> String {
         3..6 => format!("*/{step}"),
         6 => format!("{first}-{last}"),
         7 => format!("{first}-{last}/{step}"),
-        8 => format!("{first}/{step}"),
-        9 => format!("{},{}", field(random, low, high), field(random, low, high)),
+        8 if scheduler == "kubernetes" => format!("{first}/{step}"),
+        9 => format!(
+            "{},{}",
+            field(random, scheduler, low, high),
+            field(random, scheduler, low, high)
+        ),
         _ => last.to_string(),
     }
 }
 
-fn days(random: &mut Random) -> String {
+fn days(random: &mut Random, scheduler: &str) -> String {
     [(1, 28), (1, 12), (0, 6)]
-        .map(|(low, high)| field(random, low, high))
+        .map(|(low, high)| field(random, scheduler, low, high))
         .join(" ")
 }
 
@@ -54,13 +58,13 @@ async fn call(job: &Job, (delay, wait): (Duration, Duration)) -> Option<SystemTi
 async fn three_skewed_hosts_run_each_firing_once() {
     for mut random in seeds(100) {
         let ((minute, hour), zone) = (times(&mut random), *random.one_of(&ZONES));
+        let scheduler = *random.one_of(&["cron", "kubernetes"]);
         let days = if random.between(0, 4) == 0 {
             "* * 0,6".to_owned()
         } else {
-            days(&mut random)
+            days(&mut random, scheduler)
         };
         let expression = format!("{minute} {hour} {days}");
-        let scheduler = *random.one_of(&["cron", "kubernetes"]);
         let memory = Memory::new();
         let calendar = Calendar::started_by_cron(&expression, zone).unwrap();
         let host = |()| {
@@ -112,7 +116,7 @@ async fn find_wrong_day(version: Version) -> Option<String> {
     for mut random in seeds(12) {
         let (hosts, zone) = (Hosts::start().await, *random.one_of(&ZONES));
         let time_of_day = format!("30 {}", random.between(0, 4));
-        let expression = format!("{time_of_day} {}", days(&mut random));
+        let expression = format!("{time_of_day} {}", days(&mut random, "cron"));
         let due = BTreeSet::from_iter(firings("cron", &expression, zone));
         let mut replicas = [(); 3].map(|()| hosts.replica(version, &expression, zone));
         let daily = firings("cron", &format!("{time_of_day} * * *"), zone);

@@ -4,7 +4,7 @@ use leasehold::{Calendar, Client, RunOutcome};
 
 use crate::hosts::Hosts;
 use crate::hosts::Version::{New, Old};
-use crate::schedulers::{firings, instant};
+use crate::schedulers::{DAY, firings, instant};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_offset_in_months_runs_each_quarter_once_as_soon_as_one_host_is_upgraded() {
@@ -23,6 +23,30 @@ async fn an_offset_in_months_runs_each_quarter_once_as_soon_as_one_host_is_upgra
                 assert_eq!(runs.lines().count(), 1, "{versions:?} at {}", instant(time));
             }
         }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_reset_and_an_empty_run_prevent_an_extra_run_of_a_job_that_starts_daily() {
+    let options = ["--once-per", "3months", "--offset", "1month", "--tz", "UTC"];
+    let quarters = firings("cron", "0 12 1 2-12/3 *", "UTC");
+    for (has_step, expected) in [(false, 2), (true, 1)] {
+        let hosts = Hosts::start().await;
+        hosts.set_clock(quarters[2] - DAY).await;
+        hosts.run(Old, &options);
+        hosts.set_clock(quarters[2] + 20 * DAY).await;
+        if has_step {
+            hosts
+                .fixture
+                .exec(&["job", "--url", &hosts.server.url(), "job", "reset"]);
+            hosts.run(New, &options);
+        }
+        let mut runs = String::new();
+        for day in -3..3 {
+            hosts.set_clock(quarters[3] + day * DAY).await;
+            runs += &hosts.run(New, &options).stdout;
+        }
+        assert_eq!(runs.lines().count(), expected, "{runs}");
     }
 }
 

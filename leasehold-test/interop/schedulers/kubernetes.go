@@ -23,6 +23,9 @@ func main() {
 	start := time.Unix(must(strconv.ParseInt(os.Args[3], 10, 64)), 0)
 	end := time.Unix(must(strconv.ParseInt(os.Args[4], 10, 64)), 0)
 	for t := schedule.Next(start); !t.IsZero() && t.Before(end); t = schedule.Next(t) {
-		fmt.Println(t.Unix())
+		// A search across some clock changes ends at a time that does not match the expression.
+		if schedule.Next(t.Add(-time.Second)).Equal(t) {
+			fmt.Println(t.Unix())
+		}
 	}
 }
