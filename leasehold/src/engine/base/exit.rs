@@ -59,11 +59,9 @@ impl ExitFlush {
         Arc::new(Self { runtime, state })
     }
 
-    /// Limits the wait of the exit, and of a `close` that starts before `until`, to `rest`.
+    /// Limits the wait of an exit or a `close` that starts before `until`, to `rest`.
     pub(super) fn shorten(&self, rest: Duration, until: Timestamp) {
-        let mut state = self.state.lock();
-        state.rest = Some((rest, until));
-        state.budget = state.budget.min(rest);
+        self.state.lock().rest = Some((rest, until));
     }
 
     pub(super) fn shortened_wait(&self, now: Timestamp) -> Option<Duration> {
@@ -109,7 +107,9 @@ impl ExitFlush {
     }
 
     fn wait(&self, releases: Vec<Moved>) {
-        let deadline = Clock::Boot.now().after(self.state.lock().budget);
+        let now = Clock::Boot.now();
+        let limit = self.shortened_wait(now).unwrap_or(EXIT_TIMEOUT);
+        let deadline = now.after(self.state.lock().budget.min(limit));
         for (work, result) in releases {
             match result.recv_timeout(deadline.since(Clock::Boot.now())) {
                 Ok(Ok(())) | Err(RecvTimeoutError::Disconnected) => {}

@@ -61,19 +61,20 @@ impl Stop {
     ) -> Result<T> {
         // The rest is for `close`, which may have releases for other servers.
         let share = shared.call_timeout / 5 * 4;
-        let started_at = shared.clock.now();
+        let mut stopped_at = None;
         let is_overdue = async {
             self.requested().await;
-            shared.clock.sleep_until(started_at.after(share)).await;
+            stopped_at = Some(shared.clock.now());
+            shared.clock.sleep(share).await;
         };
         let result = tokio::select! {
             biased;
             result = requests => result,
             () = is_overdue => Err(Error::Timeout(share)),
         };
-        if self.is_requested() && result.is_err() {
+        if let (Some(stopped_at), Err(_)) = (stopped_at, &result) {
             let now = shared.clock.now();
-            let rest = shared.call_timeout - now.since(started_at).min(share);
+            let rest = shared.call_timeout - now.since(stopped_at).min(share);
             (shared.reaper.exit).shorten(rest, now.after(shared.call_timeout));
         }
         result
