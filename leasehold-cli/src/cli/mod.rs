@@ -26,7 +26,7 @@ use clap::{Args, Parser, Subcommand};
 
 pub(crate) use counts::{Counter, CounterAction, Latch, LatchAction, Semaphore, SemaphoreAction};
 pub(crate) use election::{ELECT_USAGE, Elect, Leader};
-pub(crate) use job::{Job, JobAction, JobArgs, Period};
+pub(crate) use job::{Job, JobAction, JobArgs, MONTH, Period};
 pub(crate) use locks::{Acquire, FlockArgs, Format, Kind, LockArgs, RUN_USAGE, Run, WaitArgs};
 pub(crate) use recovery::Recover;
 pub(crate) use redact::{may_contain_password, redacted};

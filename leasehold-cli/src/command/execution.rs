@@ -97,6 +97,7 @@ pub(super) async fn execute(
         && let Some(run) = run.take()
     {
         let ending = ending_of(&outcome, spec);
+        cleanup.signalled |= ending == RunOutcome::Interrupted;
         // Another host would repeat a success that is not recorded.
         cleanup.hurries_after_signal = !ending.is_success() || run.attempt() >= spec.attempts;
         let record = cleanup.run(signals, run.finish(ending));

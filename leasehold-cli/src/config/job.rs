@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use leasehold::{Calendar, Error};
 
-use crate::cli::{JobArgs, Period, Sources};
+use crate::cli::{JobArgs, MONTH, Period, Sources};
 use crate::error::UsageError;
 use crate::input::clean;
 
@@ -44,6 +44,10 @@ impl JobSpec {
             (None, Some(period)) => periods(period, zone, offset.months),
             (None, None) => return Ok(None),
         };
+        if matches!(args.once_per, Some(Period::Months(count @ 1..)) if offset.length >= MONTH * count)
+        {
+            return Err("--offset must be shorter than --once-per".into());
+        }
         let counts_months = matches!(args.once_per, Some(Period::Months(_)));
         Ok(Some(Self {
             periods: periods.map_err(usage_error)?,

@@ -168,8 +168,8 @@ fn once_per_rejects_options_that_a_job_does_not_have() {
 fn every_command_line_in_the_recipes_works() {
     // Join the continuation lines of unit files and of YAML lists.
     let recipes = RECIPES.replace("\\\n", " ").replace(",\n", ", ");
-    // Tabs keep the quoted expression in one argument.
-    let recipes = recipes.replace("5 4 * * *", "5\t4\t*\t*\t*");
+    // This is one argument, and does not fire during the test.
+    let recipes = recipes.replace("5 4 * * *", "0\t0\t29\t2\t+MON");
     let code = recipes.split("```").skip(1).step_by(2).flat_map(str::lines);
     let mut count = 0;
     for line in code {
@@ -183,8 +183,6 @@ fn every_command_line_in_the_recipes_works() {
         };
         // `run` does not exit before the minimum has passed.
         let args = args.replace("--min-hold 5m", "--min-hold 5ms");
-        // Just before its daily firing, `run` would wait for that.
-        let args = args.replace("5\t4\t", "*\t*\t*\t");
         let (args, expected) = match args.split_once(" -- ") {
             Some((options, _)) => (format!("{options} -- sh -c exit\t42"), 42),
             None => (args, 1),

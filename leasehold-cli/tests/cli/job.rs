@@ -31,7 +31,6 @@ on_each_store![
     a_run_records_why_it_failed,
     a_failed_run_is_repeated_until_one_succeeds,
     a_claimed_period_names_its_failed_run_and_how_to_repeat_it,
-    only_a_signal_makes_the_interrupted_code_resume_a_run,
     ls_lists_jobs_with_their_last_runs,
     a_killed_runner_is_replaced_once_with_two_attempts,
     a_wait_ends_at_once_if_the_period_has_had_its_run,
@@ -246,11 +245,19 @@ fn a_claimed_period_names_its_failed_run_and_how_to_repeat_it(fixture: &Fixture)
     assert_run(fixture, TWICE, "true", 0);
 }
 
-fn only_a_signal_makes_the_interrupted_code_resume_a_run(fixture: &Fixture) {
+#[test]
+fn only_a_signal_makes_the_interrupted_code_resume_a_run() {
+    let fixture = &Fixture::redis();
     let options = [ONCE, &["--interrupted-code", "9", "--wait", "1h"]].concat();
     let mut first = fixture.run(&options, &format!("trap 'exit 9' TERM; {UNTIL_GO}"));
     fixture.wait_for_file("pid");
     let standby = fixture.run(&options, "exit 9");
+    eventually("the standby to subscribe", || {
+        fixture
+            .server()
+            .command("PUBSUB CHANNELS")
+            .contains("{job}")
+    });
     first.signal("TERM");
     assert_eq!([first.wait().code, standby.wait().code], [9, 9]);
     let record = record(fixture);
@@ -258,6 +265,21 @@ fn only_a_signal_makes_the_interrupted_code_resume_a_run(fixture: &Fixture) {
     assert_eq!(record["previous_run"]["interrupted"], true);
     assert_eq!(summary(&record["last_run"]), json!([1, "failed", 9]));
     assert_run(fixture, &options, "true", 75);
+}
+
+#[test]
+fn a_signal_during_an_outage_does_not_wait_for_the_lease() {
+    let fixture = Fixture::redis();
+    let mut run = fixture.run(&[TWICE, &["--ttl", "1h"]].concat(), UNTIL_GO);
+    fixture.wait_for_file("pid");
+    fixture.server().signal("KILL");
+    run.signal("TERM");
+    let result = run.wait();
+    assert_eq!(result.code, 143);
+    assert!(
+        result.stderr.contains("may count as abandoned"),
+        "{result:?}"
+    );
 }
 
 fn ls_lists_jobs_with_their_last_runs(fixture: &Fixture) {
@@ -591,13 +613,15 @@ fn invalid_input_exits_with_64_before_any_request() {
         ("run --once-per 1d --attempts 0", "--attempts"),
         ("run --once-per 1d --tz London", "\"London\" is unknown"),
         ("run --once-per 1h --tz Europe/London", "whole days"),
-        ("run --once-per 36h --tz UTC", "whole days"),
-        ("run --once-per 0.5y --tz UTC", "whole days"),
+        ("run --once-per 36h --tz Asia/Tokyo", "whole days"),
+        ("run --once-per 0.5y --tz Asia/Tokyo", "whole days"),
         ("run --once-per 0d --tz UTC", "--once-per"),
         ("run --once-per 0months", "--once-per"),
         ("run --once-per 1h --offset 1h", "--offset"),
         ("run --once-per 1d --tz UTC --offset 1d", "--offset"),
         ("run --once-per 1month --offset 28d", "--offset"),
+        ("run --once-per 3months --offset 2months80d", "--offset"),
+        ("run --cron @every\t1h --tz UTC", "use --once-per"),
         ("run --once-per 1d --wait 1s -n", "--wait"),
         ("run --max-hold 0", "--max-hold"),
         ("job j reset --json", "--json"),

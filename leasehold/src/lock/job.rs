@@ -303,6 +303,8 @@ impl Job {
     /// also ends with that period. However short `wait` is, each request is retried for the call
     /// timeout, so that a reconnect skips no run.
     ///
+    /// With `Calendar::started_by_cron`, every `try_` method first waits for an imminent firing.
+    ///
     /// # Errors
     ///
     /// Returns the same errors as [`try_run`](Self::try_run).
@@ -363,7 +365,7 @@ impl Job {
     /// `work` has returned. Long work can see the shutdown in its lease, and
     /// [report that it was interrupted](Lease::report_interrupted). The loop logs and outlasts an
     /// error or a panic of `work`, a lost mutex and an outage. A claim that was sent before the
-    /// shutdown is followed by its run, so that the period is not lost.
+    /// shutdown is followed by its run, unless the store is down.
     ///
     /// `work` cannot change what it has captured. Keep mutable state behind a mutex.
     ///

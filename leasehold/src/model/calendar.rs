@@ -77,7 +77,7 @@ impl Calendar {
     /// | `*` | Any | Every value |
     /// | `?` | Any of five, or the day and weekday of six | The same as `*` |
     /// | `1,15`, `9-17` | Any | A list, and a range, which must rise |
-    /// | `*/10`, `/10`, `5-55/10`, `5/10` | Any | Every tenth value: of all, of a range, or from 5 |
+    /// | `*/10`, `/10`, `5-55/10`, `5/10` | Any | Every tenth: of all, of a range, or from 5 |
     /// | `JAN` to `DEC` | Month | 1 to 12 |
     /// | `SUN` to `SAT` | Weekday | 0 to 6. Sunday is also 7, so it can end a range |
     /// | `L`, `LW` | Day | The month's last day, and its last one from Monday to Friday |

@@ -37,8 +37,8 @@ pub(crate) struct Planner<'a> {
     /// Has the claim where this host's time zone data put it.
     pub(crate) progress: Progress,
     stored_claim: u64,
-    /// The run that made the claim, if it was recorded, also by this host's time zone data.
-    claiming_run: Option<JobRun>,
+    /// The period of the last run by the same data, if that run has made the claim.
+    claimed_period: Option<Period>,
     pub(crate) period: Period,
     pub(crate) record: RunRecord,
 }
@@ -70,21 +70,16 @@ impl<'a> Planner<'a> {
         is_waiting: bool,
     ) -> Self {
         let stored_claim = progress.claimed_until;
-        let mut claiming_run = (record.last.clone()).filter(|run| run.period.end == stored_claim);
-        if let Some(run) = &mut claiming_run
-            && let (Some(calendar), Some(local)) = (rules.schedule.calendar(), &run.local)
-            && let Some(period) = calendar.locate(local)
-        {
-            run.started = (run.started + period.start).saturating_sub(run.period.start);
-            run.period = period;
-            progress.claimed_until = period.end;
-        }
+        let claiming_run = (record.last.as_ref()).filter(|run| run.period.end == stored_claim);
+        let locate = |run: &JobRun| rules.schedule.calendar()?.locate(run.local.as_ref()?);
+        let claimed_period = claiming_run.map(|run| locate(run).unwrap_or(run.period));
+        progress.claimed_until = claimed_period.map_or(stored_claim, |period| period.end);
         Self {
             rules,
             is_waiting,
             progress,
             stored_claim,
-            claiming_run,
+            claimed_period,
             period: rules.schedule.period_at(progress.now),
             record,
         }
@@ -92,7 +87,7 @@ impl<'a> Planner<'a> {
 
     /// Returns the last run if its host has other time zone data than this one.
     pub(crate) fn run_with_other_zone_data(&self) -> Option<&JobRun> {
-        let period = self.claiming_run.as_ref()?.period;
+        let period = self.claimed_period?;
         self.record.last.as_ref().filter(|run| run.period != period)
     }
 
@@ -174,7 +169,9 @@ impl<'a> Planner<'a> {
             Some(time) if time <= now => Plan::Run,
             _ if claimed_until < period.end && self.has_run_in(period) => Plan::Done,
             // That host is ahead of this one, which is reported separately.
-            _ if self.run_with_other_zone_data().is_some() => Plan::Done,
+            _ if claimed_until > period.end && self.run_with_other_zone_data().is_some() => {
+                Plan::Done
+            }
             _ => Plan::Overlapped,
         }
     }
@@ -219,23 +216,24 @@ impl<'a> Planner<'a> {
     }
 
     fn retry(&self) -> Option<Plan> {
-        let run = (self.claiming_run.as_ref()).filter(|run| run.period == self.period)?;
+        let run =
+            (self.record.last.as_ref()).filter(|_| self.claimed_period == Some(self.period))?;
         let has_attempts_left = run.attempt < self.rules.attempts;
         match &run.outcome {
             None => (has_attempts_left || self.is_waiting || self.rules.stands_by)
                 .then_some(Plan::StandBy),
             Some(RunOutcome::Interrupted) => Some(Plan::Repeat(run.attempt)),
             Some(outcome) if outcome.is_success() || !has_attempts_left => None,
-            Some(_) => Some(match self.time_until_retry()? {
+            Some(_) => Some(match self.time_until_retry(run) {
                 0 => Plan::Repeat(run.attempt + 1),
                 wait => Plan::RetryIn(Duration::from_millis(wait)),
             }),
         }
     }
 
-    /// Returns the time until the last run may be repeated, or until the period ends.
-    fn time_until_retry(&self) -> Option<u64> {
-        let (run, Period { start, end }) = (self.record.last.as_ref()?, self.period);
+    /// Returns the time until `run` may be repeated, or until the period ends.
+    fn time_until_retry(&self, run: &JobRun) -> u64 {
+        let Period { start, end } = self.period;
         let delay = match self.rules.retry_delay {
             Some(delay) => delay,
             None if self.is_waiting => {
@@ -244,28 +242,31 @@ impl<'a> Planner<'a> {
                     .min(MAX_RETRY_DELAY)
                     .min((end - start) / 10)
             }
-            None => return Some(0),
+            None => return 0,
         };
         let due = run.ended.unwrap_or(run.started).saturating_add(delay);
-        Some(due.min(end).saturating_sub(self.progress.now))
+        due.min(end).saturating_sub(self.progress.now)
     }
 
     fn is_too_late(&self, period: Period, time: u64) -> bool {
         time.saturating_sub(period.start) > self.rules.start_within
     }
 
+    /// Returns the start of the run that made the claim, by this host's time zone data.
+    fn claimed_at(&self) -> Option<u64> {
+        let (run, period) = (self.record.last.as_ref()?, self.claimed_period?);
+        Some((period.start + run.started).saturating_sub(run.period.start))
+    }
+
     fn has_run_in(&self, period: Period) -> bool {
-        self.claiming_run
-            .as_ref()
-            .is_some_and(|run| run.started >= period.start)
+        self.claimed_at().is_some_and(|time| time >= period.start)
     }
 
     /// Returns a time by which the current claim had been made.
     fn claimed_by(&self) -> Option<u64> {
         let is_current = |(claim, _): &(u64, u64)| *claim == self.progress.claimed_until;
         let observed = self.record.observed.filter(is_current);
-        let started = self.claiming_run.as_ref().map(|run| run.started);
-        started.or_else(|| observed.map(|(_, time)| time))
+        self.claimed_at().or_else(|| observed.map(|(_, time)| time))
     }
 }
 

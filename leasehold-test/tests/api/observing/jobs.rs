@@ -2,7 +2,7 @@
 
 use std::time::{Duration, UNIX_EPOCH};
 
-use leasehold::{Calendar, Client, Memory};
+use leasehold::{Calendar, Client, Memory, RunOutcome};
 use leasehold_test::isolated_async;
 use tokio::time::sleep;
 
@@ -99,6 +99,28 @@ async fn a_waiting_replica_reports_an_abandoned_run_once_and_exports_the_last_su
         assert_eq!(
             metrics.value("leasehold_job_overdue_timestamp_seconds"),
             3.0 * 3600.0
+        );
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_firing_that_stays_unfinished_or_is_passed_over_causes_a_warning() {
+    isolated_async(async {
+        let (capture, memory) = Capture::run(async |_| Memory::new()).await;
+        let calendar = Calendar::started_by_cron("@hourly", "UTC").unwrap();
+        let job = Client::builder()
+            .memory(&memory)
+            .calendar_job("x", calendar);
+        for time in [HOUR, HOUR * 3 - Duration::from_secs(9)] {
+            memory.set_time(UNIX_EPOCH + time);
+            let (run, _guard) = job.try_start().await.unwrap().unwrap();
+            run.finish(RunOutcome::Interrupted).await.unwrap();
+        }
+        let warnings = capture.traces.warnings().concat();
+        assert!(
+            warnings.contains("without a run") && warnings.contains("not resumed"),
+            "{warnings}"
         );
     })
     .await;

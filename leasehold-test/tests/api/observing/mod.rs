@@ -57,11 +57,11 @@ fn waiter(client: &Client, name: &str) -> JoinHandle<Result<MutexGuard, Error>> 
 async fn lead_and_run_a_job(client: &Client) {
     let leader = client.election("e").campaign("").await.unwrap();
     leader.resign().await.unwrap();
-    // The second call finds a last success.
-    let job = client.job("j", Duration::from_millis(10));
-    for _ in 0..2 {
-        job.run_next(async |_, _| ()).await.unwrap();
-    }
+    client
+        .job("j", TTL)
+        .run_next(async |_, _| ())
+        .await
+        .unwrap();
 }
 
 /// Triggers every span, event and metric that the manual lists.

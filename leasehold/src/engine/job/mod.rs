@@ -292,7 +292,7 @@ impl Job<'_> {
         };
         if is_waiting {
             self.report().abandoned_run(&record);
-            self.report().last_success(&record);
+            self.report().last_success(&record, progress.now);
         }
         let planner = plan(progress, record);
         self.report().zone_data(&planner);

@@ -55,15 +55,14 @@ impl Reporter<'_> {
         }
     }
 
-    pub(super) fn last_success(&self, record: &RunRecord) {
-        if let Some(ended) = record.success.as_ref().and_then(|run| run.ended) {
-            let schedule = &self.rules.schedule;
-            let next = schedule.period_at(schedule.period_at(ended).end);
-            self.engine
-                .shared
-                .telemetry
-                .job_succeeded(self.key, ended, next.end);
-        }
+    pub(super) fn last_success(&self, record: &RunRecord, now: u64) {
+        let ended = record.success.as_ref().and_then(|run| run.ended);
+        // The first run may hang too.
+        let started = record.last.as_ref().map_or(now, |run| run.started);
+        let schedule = &self.rules.schedule;
+        let next = schedule.period_at(schedule.period_at(ended.unwrap_or(started)).end);
+        let telemetry = &self.engine.shared.telemetry;
+        telemetry.job_succeeded(self.key, ended.unwrap_or(0), next.end);
     }
 
     pub(super) fn zone_data(&self, planner: &Planner<'_>) {
@@ -71,8 +70,8 @@ impl Reporter<'_> {
             && is_new(&self.reported.zone_data, run)
         {
             config_warning(&format!(
-                "job {:?} last ran with different time zone data, on {:?}; each period runs once, \
-                 on the host that reaches it first; install the same tzdata on every host",
+                "job {:?} last ran with different time zone data, on {:?}; no period runs twice, \
+                 but one may run at the wrong time; install the same tzdata on every host",
                 self.name(),
                 run.host
             ));

@@ -19,7 +19,7 @@ use crate::model::{Timestamp, millis};
 use crate::op::job_record::Update;
 use crate::store::{Purpose, RequestOptions, Response};
 use crate::sync::Mutex;
-use crate::telemetry::log;
+use crate::telemetry::{config_warning, log};
 
 /// A run that has claimed its period.
 pub(crate) struct Recorder {
@@ -219,6 +219,12 @@ impl Recorder {
         let name = self.hold.name();
         if let (State::Running(_), Some(outcome)) = (previous, &run.outcome) {
             shared.telemetry.job_ended(name, outcome);
+            if *outcome == RunOutcome::Interrupted && !self.is_stored {
+                config_warning(&format!(
+                    "job {name:?} cannot resume its interrupted run without access to the key {:?}",
+                    name.runs_key()
+                ));
+            }
         }
         if self.is_stored {
             shared
