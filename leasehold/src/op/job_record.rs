@@ -191,16 +191,20 @@ pub(crate) struct Update {
 enum UpdateKind {
     Success,
     Failure,
+    Interruption,
     Observed,
 }
 
 impl Update {
     /// Records how a run ended, unless the record no longer has that run.
     pub(crate) fn end_of(name: &Name, hold: &HoldId, run: &JobRun) -> Self {
-        let is_success = run.outcome.as_ref().is_some_and(RunOutcome::is_success);
         Self {
             record: name.runs_key(),
-            kind: [UpdateKind::Failure, UpdateKind::Success][usize::from(is_success)],
+            kind: match &run.outcome {
+                Some(outcome) if outcome.is_success() => UpdateKind::Success,
+                Some(RunOutcome::Interrupted) => UpdateKind::Interruption,
+                _ => UpdateKind::Failure,
+            },
             value: encode(hold, run),
         }
     }
@@ -226,15 +230,15 @@ impl Operation for Update {
     fn args(&self, out: &mut Args<'_>) {
         out.text(match self.kind {
             UpdateKind::Success => "success",
-            UpdateKind::Failure => "failure",
+            UpdateKind::Failure | UpdateKind::Interruption => "failure",
             UpdateKind::Observed => "observed",
         });
         out.text(&self.value);
     }
 
-    /// A failover that lost a success would cause a retry.
+    /// A failover that lost the outcome would repeat a success, or not resume an interrupted run.
     fn needs_replication(&self, (): &()) -> bool {
-        self.kind == UpdateKind::Success
+        matches!(self.kind, UpdateKind::Success | UpdateKind::Interruption)
     }
 
     fn apply(&self, state: &mut Keyspace, _now: Now) -> Result<()> {

@@ -4,11 +4,14 @@ use std::sync::Mutex;
 use std::time::SystemTime;
 
 use leasehold_sim::sim::time::{now, sleep};
-use leasehold_sim::{Client, Leadership, Lease, Period};
+use leasehold_sim::{Client, Leadership, Lease, Period, RunOutcome};
 
 use super::support::{App, millis, secs};
+use crate::world::deployment::{Deployment, Topology};
+use crate::world::link::{Effect, Scope};
 use crate::world::runner::simulate;
 use crate::world::server::Server;
+use crate::world::wire;
 
 const STEPS: u8 = 45;
 
@@ -113,5 +116,22 @@ fn loops_and_their_client_shut_down_within_one_call_timeout_of_an_outage() {
             let time = now() - signal;
             assert!(time <= secs(5) + millis(50), "TTL {ttl}: {time:?}");
         }
+    });
+}
+
+#[test]
+fn an_interruption_is_confirmed_only_once_it_is_replicated() {
+    simulate(async {
+        let servers = Deployment::start(Topology::HostList, "").await;
+        let app = App::connect(Client::builder().replicas(1), &servers.urls()[0]).await;
+        let (run, _guard) = app
+            .client
+            .job("x", secs(3600))
+            .try_start()
+            .await
+            .unwrap()
+            .unwrap();
+        let _cut = wire::impair(Scope::BetweenServers, Effect::Silence);
+        run.finish(RunOutcome::Interrupted).await.unwrap_err();
     });
 }
