@@ -7,7 +7,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use jiff::civil::{Date, Weekday};
 use jiff::tz::TimeZone;
 use jiff::{Timestamp, ToSpan};
-use leasehold::{Calendar, Client, Error, Job, JobOutcome, Memory};
+use leasehold::{Calendar, Client, Error, Job, JobOutcome, Memory, RunOutcome};
 use tokio::time::{sleep, timeout};
 
 const MINUTE: Duration = Duration::from_secs(60);
@@ -333,4 +333,26 @@ async fn a_call_that_cron_starts_waits_only_for_an_imminent_firing() {
         assert_eq!(run.period().start() == firing, waits, "{expression} {lead}");
         assert_eq!(run.started(), if waits { firing } else { called });
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_deployment_that_changes_the_schedule_resumes_the_interrupted_run() {
+    let world = World::new();
+    world.memory.set_time(UNIX_EPOCH + DAY * 14);
+    let (run, guard) = world
+        .client
+        .job("x", DAY)
+        .try_start()
+        .await
+        .unwrap()
+        .unwrap();
+    let period = run.period();
+    run.finish(RunOutcome::Interrupted).await.unwrap();
+    guard.release().await.unwrap();
+    let weekly = world.client.job("x", DAY * 7);
+    assert_eq!(
+        weekly.try_run(async |period, _| period).await.unwrap(),
+        JobOutcome::Ran(period)
+    );
+    assert!(!runs(&weekly).await);
 }

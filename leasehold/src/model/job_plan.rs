@@ -160,9 +160,16 @@ impl<'a> Planner<'a> {
     }
 
     pub(crate) fn plan(&self) -> Plan {
+        match self.plan_first_run() {
+            Plan::Run => Plan::Run,
+            skip => self.follow_last_run().unwrap_or(skip),
+        }
+    }
+
+    fn plan_first_run(&self) -> Plan {
         let (Progress { now, claimed_until }, period) = (self.progress, self.period);
         if claimed_until == period.end {
-            return self.retry().unwrap_or(Plan::Done);
+            return Plan::Done;
         }
         match self.opens_at(period) {
             Some(time) if time <= now && self.is_too_late(period, now) => Plan::TooLate,
@@ -215,10 +222,14 @@ impl<'a> Planner<'a> {
         }
     }
 
-    fn retry(&self) -> Option<Plan> {
-        let run =
-            (self.record.last.as_ref()).filter(|_| self.claimed_period == Some(self.period))?;
-        let has_attempts_left = run.attempt < self.rules.attempts;
+    fn follow_last_run(&self) -> Option<Plan> {
+        let (run, period) = (self.record.last.as_ref()?, self.claimed_period?);
+        if self.progress.now >= period.end {
+            return None;
+        }
+        // The deployment that interrupts a run may also change its schedule. That ends only
+        // retries.
+        let has_attempts_left = run.attempt < self.rules.attempts && period == self.period;
         match &run.outcome {
             None => (has_attempts_left || self.is_waiting || self.rules.stands_by)
                 .then_some(Plan::StandBy),
