@@ -80,6 +80,7 @@ pub(super) async fn execute(
     let (supervised, ()) = tokio::join!(execution.supervise(), explain_loss);
     let (outcome, mut helpers) = supervised?;
     cleanup.signalled = outcome.stop_requested;
+    cleanup.hurries_after_signal &= !outcome.stop_requests.are_all_hangups();
     // Even an expired timer waits for the next tick.
     if !outcome.lost && !outcome.stop_requested && !task.min_hold.is_zero() {
         // `--min-hold` may keep this process alive for hours, so do not let orphans become zombies.
@@ -99,7 +100,7 @@ pub(super) async fn execute(
         let ending = ending_of(&outcome, spec);
         cleanup.signalled |= ending == RunOutcome::Interrupted;
         // Another host would repeat a success that is not recorded.
-        cleanup.hurries_after_signal = !ending.is_success() || run.attempt() >= spec.attempts;
+        cleanup.hurries_after_signal &= !ending.is_success() || run.attempt() >= spec.attempts;
         let record = cleanup.run(signals, run.finish(ending));
         warn_unless_recorded(reap_during(record, std::mem::take(&mut helpers)).await);
     }
@@ -147,7 +148,9 @@ fn ending_of(outcome: &Outcome, spec: &JobSpec) -> RunOutcome {
         RunOutcome::Failed { exit_code, message }
     } else if outcome.lost {
         RunOutcome::Lost
-    } else if outcome.was_signaled && spec.interrupted_code == Some(outcome.exit.code()) {
+    } else if outcome.stop_requests.any_from_outside()
+        && spec.interrupted_code == Some(outcome.exit.code())
+    {
         RunOutcome::Interrupted
     } else {
         scheduled_run::outcome_of(outcome.exit)
@@ -217,8 +220,7 @@ struct Outcome {
     exit: Exit,
     lost: bool,
     stop_requested: bool,
-    /// Unlike `stop_requested`, this includes a signal that may have been meant for CMD alone.
-    was_signaled: bool,
+    stop_requests: StopRequests,
     terminated: bool,
     timed_out: bool,
 }
@@ -254,7 +256,7 @@ impl Execution<'_> {
             exit,
             lost: self.lost,
             stop_requested: self.stop_requests.any(exit, self.lost),
-            was_signaled: self.stop_requests.any_from_outside(),
+            stop_requests: self.stop_requests,
             terminated: self.terminated && !self.has_exited,
             timed_out: self.timed_out,
         };

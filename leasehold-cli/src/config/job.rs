@@ -44,7 +44,8 @@ impl JobSpec {
             (None, Some(period)) => periods(period, zone, offset.months),
             (None, None) => return Ok(None),
         };
-        if matches!(args.once_per, Some(Period::Months(count @ 1..)) if offset.length >= MONTH * count)
+        if let Some(Period::Months(count @ 1..)) = args.once_per
+            && offset.length >= MONTH * count
         {
             return Err("--offset must be shorter than --once-per".into());
         }

@@ -34,6 +34,11 @@ impl StopRequests {
         (self.received.iter()).any(|(_, sender, _)| !self.own.contains(sender))
     }
 
+    /// Returns `true` if signals have arrived, and all of them may be requests to reload.
+    pub(super) fn are_all_hangups(&self) -> bool {
+        !self.received.is_empty() && self.received.iter().all(|(number, ..)| *number == SIGHUP)
+    }
+
     pub(super) fn any(&self, exit: Exit, lost: bool) -> bool {
         self.received.iter().any(|&(number, sender, after_loss)| {
             // A daemon that is still running takes SIGHUP as a request to reload.
