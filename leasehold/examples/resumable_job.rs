@@ -52,9 +52,11 @@ async fn export(
         }
         println!("started page {page}");
         tokio::time::sleep(Duration::from_millis(100)).await;
-        checkpoint
-            .store_as(hold, (period.start(), page + 1))
-            .await?;
+        match checkpoint.store_as(hold, (period.start(), page + 1)).await {
+            // A short outage need not end the run. A restart would only repeat this page.
+            Err(error) if error.is_retryable() => println!("no checkpoint: {error}"),
+            result => result?,
+        }
     }
     println!("finished the export");
     Ok(())

@@ -70,3 +70,12 @@ pub(crate) fn config_warning(message: &str) {
     let message = message.to_owned();
     emit(move || tracing::warn!(target: CONFIG_TARGET, event = "config", "{message}"));
 }
+
+/// Has the same target, so that the CLI prints it.
+pub(crate) fn job_abandoned(lock: &str, host: &str) {
+    let (lock, host) = (lock.to_owned(), host.to_owned());
+    emit(move || {
+        let message = "a run of the job ended without an outcome; check its host";
+        tracing::warn!(target: CONFIG_TARGET, event = "job_abandoned", lock, host, "{message}");
+    });
+}

@@ -11,7 +11,9 @@ mod locks;
 mod metrics;
 mod relay;
 
-pub(crate) use connections::{ConnectionKind, config_warning, sentinel_lost, unresponsive};
+pub(crate) use connections::{
+    ConnectionKind, config_warning, job_abandoned, sentinel_lost, unresponsive,
+};
 pub(crate) use labels::{AcquireOutcome, ReleaseOutcome, ReleasedBy, WakeCause};
 pub(crate) use locks::{RenewSpan, Telemetry, in_span};
 pub(crate) use metrics::{Presence, VoteCounters};

@@ -125,3 +125,22 @@ async fn a_firing_that_stays_unfinished_or_is_passed_over_causes_a_warning() {
     })
     .await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn every_waiter_reports_a_crash_although_only_one_repeats_the_run() {
+    isolated_async(async {
+        let (capture, memory) = Capture::run(async |_| Memory::new()).await;
+        memory.set_time(UNIX_EPOCH + HOUR);
+        let job = || Client::builder().memory(&memory).job("x", HOUR).attempts(2);
+        let _dead = job()
+            .max_hold(HOUR / 60)
+            .try_start()
+            .await
+            .unwrap()
+            .unwrap();
+        let wait = async || drop(job().try_start_for(HOUR).await.unwrap());
+        tokio::join!(wait(), wait());
+        assert_eq!(capture.traces.named("job_abandoned").len(), 2);
+    })
+    .await;
+}

@@ -160,11 +160,12 @@ impl Job<'_> {
                 self.report().early_call(&planner);
             }
             let wanted = *wanted.get_or_insert(imminent.unwrap_or(planner.period));
-            if imminent != Some(wanted) {
+            let lead = Duration::from_millis(wanted.start.saturating_sub(planner.progress.now));
+            // A longer lead means that the store's clock has stepped back.
+            if lead.is_zero() || lead > MAX_SLEEP {
                 return Ok(planner);
             }
-            let lead = wanted.start.saturating_sub(planner.progress.now);
-            self.sleep(Duration::from_millis(lead)).await?;
+            self.sleep(lead).await?;
         }
     }
 
@@ -192,6 +193,7 @@ impl Job<'_> {
         loop {
             let due = async {
                 let planner = self.read(UNBOUNDED).await?;
+                self.report().abandoned_run(planner.record.last.as_ref());
                 self.acquire_if_due(&planner, UNBOUNDED, None).await
             };
             match due.await {
@@ -241,14 +243,15 @@ impl Job<'_> {
             skipped.starts_in = (skipped.starts_in).saturating_sub(clock.now().since(asked_at));
             return Ok(Err(skipped));
         };
+        let waiting_since = planner.progress.now;
         let planner = self.read(limit).await?;
+        self.report().abandoned_runs(&planner.record, waiting_since);
         let is_wanted = !self.has_passed(wanted, &planner);
         let Some(run) = planner.due_run(host_name()).filter(|_| is_wanted) else {
             // Nothing ran under the lock, and an unconfirmed release continues in the background.
             let _ = grant.hold.release().await;
             return Ok(Err(Skipped::new(&planner)));
         };
-        self.report().abandoned_run(&planner.record);
         let is_first = planner.plan() == Plan::Run;
         if is_first {
             self.report().first_run(&planner);
@@ -291,7 +294,6 @@ impl Job<'_> {
             reply => reply?,
         };
         if is_waiting {
-            self.report().abandoned_run(&record);
             self.report().last_success(&record, progress.now);
         }
         let planner = plan(progress, record);

@@ -8,7 +8,7 @@ use crate::error::Error;
 use crate::model::Name;
 use crate::model::job_plan::{Plan, Planner, Rules};
 use crate::model::job_status::{JobRun, RunOutcome, RunRecord};
-use crate::telemetry::{config_warning, log};
+use crate::telemetry::{config_warning, job_abandoned, log};
 
 /// The start of the last run for which a job's handle has made each report.
 #[derive(Default)]
@@ -34,25 +34,31 @@ impl Reporter<'_> {
     }
 
     /// Reports a run whose own process could not.
-    pub(super) fn abandoned_run(&self, record: &RunRecord) {
-        if let Some(run) = &record.last
+    pub(super) fn abandoned_run(&self, run: Option<&JobRun>) {
+        if let Some(run) = run
             && run.outcome == Some(RunOutcome::Abandoned)
             && run.ended.is_none()
             && is_new(&self.reported.abandoned, run)
         {
             let name = self.key;
-            log!(
-                warn,
-                job_abandoned,
-                "the job's last run ended without an outcome",
-                lock = name.as_str(),
-                host = run.host
-            );
+            job_abandoned(name.as_str(), &run.host);
             self.engine
                 .shared
                 .telemetry
                 .job_ended(name, &RunOutcome::Abandoned);
         }
+    }
+
+    /// Also reports a run that another caller has followed while this one waited for the mutex.
+    pub(super) fn abandoned_runs(&self, record: &RunRecord, waiting_since: u64) {
+        if record
+            .last
+            .as_ref()
+            .is_some_and(|run| run.started > waiting_since)
+        {
+            self.abandoned_run(record.previous.as_ref());
+        }
+        self.abandoned_run(record.last.as_ref());
     }
 
     pub(super) fn last_success(&self, record: &RunRecord, now: u64) {
