@@ -36,7 +36,7 @@ pub(crate) use admin::live_check;
 pub(crate) use base::kind::Kind;
 pub(crate) use base::request::{AcquireRequest, MIN_REQUEST_TIME, WaitLimit};
 pub(crate) use base::stop::Stop;
-pub(crate) use base::value_state::Ending;
+pub(crate) use base::value_state::{Ending, ValueSettings};
 pub(crate) use base::warnings::report_failure;
 pub(crate) use election::observer::Observer;
 pub(crate) use hold::client_record::client_info;

@@ -59,7 +59,8 @@ impl<T> ValueGuard<T> {
     /// This method cannot see the crash of a `Mutex`, Redisson or `leasehold run` holder, and those
     /// do not reset it. It misses an abandonment whose record the store has lost. It reports a
     /// false one if a release did not reach the store in time. An abandoned lock leaves one small
-    /// key until the next `commit` or `release`.
+    /// key until the next `commit` or `release`, or until its
+    /// [`value_ttl`](crate::ValueMutex::value_ttl) ends.
     #[doc(alias = "is_poisoned", alias = "EOWNERDEAD")]
     #[must_use]
     pub fn was_abandoned(&self) -> bool {

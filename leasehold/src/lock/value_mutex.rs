@@ -10,7 +10,7 @@ use super::setters::setters;
 use super::value_codec::Codec;
 use super::value_guard::ValueGuard;
 use crate::engine::value::{self, Flight, ValueHold};
-use crate::engine::{AcquireRequest, Engine, Kind, WaitLimit};
+use crate::engine::{AcquireRequest, Engine, Kind, ValueSettings, WaitLimit};
 #[cfg(doc)]
 use crate::error::Error;
 use crate::error::Result;
@@ -86,6 +86,8 @@ impl<T> ValueMutex<T> {
     /// Makes each value that this handle writes expire after `ttl`, even while the lock is held.
     ///
     /// By default, a write makes the value permanent. `ttl` must be between 1 ms and 100 years.
+    /// The record of an [abandoned](ValueGuard::was_abandoned) lock expires too, `ttl` after the
+    /// lease of its holder.
     #[must_use]
     pub fn value_ttl(mut self, ttl: Duration) -> Self {
         self.codec.ttl = Some(ttl);
@@ -248,9 +250,9 @@ impl<T> ValueMutex<T> {
 
     /// Checks every setting.
     fn request(&self) -> Result<AcquireRequest> {
-        self.codec.checked_ttl()?;
+        let ttl = self.codec.checked_ttl()?;
         let mut request = self.options.request(Kind::Mutex)?;
-        request.has_value = true;
+        request.value = Some(ValueSettings { ttl });
         Ok(request)
     }
 }

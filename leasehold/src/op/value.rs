@@ -10,6 +10,7 @@ use percent_encoding::{AsciiSet, CONTROLS, percent_decode_str, percent_encode};
 
 use super::count::{IDEMPOTENCY_TTL, RequestKeys};
 use super::mutex::{self, UNLOCKED};
+use super::renew::Renewal;
 use super::reply::{Acquired, Released, remaining};
 use super::{Args, KeyList, Keyspace, Operation, Raw, Reply, Script, scripts};
 use crate::error::Result;
@@ -63,6 +64,28 @@ pub(crate) struct Found {
 pub(crate) struct Acquire {
     pub(crate) keys: Keys,
     pub(crate) mutex: mutex::Acquire,
+    /// The holder record expires this long after the lease.
+    pub(crate) value_ttl: Option<Ttl>,
+}
+
+impl Acquire {
+    fn record_ttl_ms(&self) -> u64 {
+        self.value_ttl
+            .map_or(0, |ttl| record_ttl(self.mutex.ttl, ttl).as_millis())
+    }
+}
+
+fn record_ttl(lease: Ttl, value_ttl: Ttl) -> Ttl {
+    Ttl::from_remaining(lease.as_duration() + value_ttl.as_duration())
+}
+
+/// Returns the renewal of an expiring holder record, whose marker has the form of a hold count.
+pub(crate) fn record_renewal(lock: &Name, lease: Ttl, value_ttl: Ttl) -> Option<Renewal> {
+    Some(Renewal {
+        name: Name::new(&lock.holder_key()).ok()?,
+        hold: HoldId::found("expires"),
+        ttl: Some(record_ttl(lease, value_ttl)),
+    })
 }
 
 impl Reply for (Acquired, Found) {
@@ -94,6 +117,7 @@ impl Operation for Acquire {
 
     fn args(&self, out: &mut Args<'_>) {
         self.mutex.args(out);
+        out.number(self.record_ttl_ms());
     }
 
     fn apply(&self, state: &mut Keyspace, now: Now) -> Result<Self::Reply> {
@@ -106,9 +130,18 @@ impl Operation for Acquire {
         if !acquired.is_held() {
             return Ok((acquired, Found::default()));
         }
+        let remaining = is_own.and_then(|_| u64::try_from(state.pttl(holder, now.mono_ms)).ok());
+        let ttl_ms = self.record_ttl_ms();
         if is_own != Some(true) {
+            if ttl_ms == 0 && remaining.is_some() {
+                state.remove(holder);
+            }
             state.set_field(holder, "hold", hold)?;
             state.set_field(holder, "abandoned", u8::from(is_own.is_some()))?;
+        }
+        if remaining.unwrap_or(0) < ttl_ms {
+            state.set_field(holder, "expires", 1)?;
+            state.set_ttl(holder, ttl_ms, now.mono_ms);
         }
         let found = Found {
             value: self.keys.read(state)?,

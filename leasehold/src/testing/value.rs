@@ -17,6 +17,7 @@ pub enum ValueCall {
     Acquire {
         hold: HoldId,
         ttl: Duration,
+        value_ttl: Option<Duration>,
     },
     Read,
     Release {
@@ -42,14 +43,28 @@ pub async fn call_value(client: &Client, name: &str, call: &ValueCall) -> Result
     let name = Name::new(name)?;
     let keys = Keys::new(&name);
     match call.clone() {
-        ValueCall::Acquire { hold, ttl } => {
+        ValueCall::Acquire {
+            hold,
+            ttl,
+            value_ttl,
+        } => {
+            let value_ttl = value_ttl.map(Ttl::of_value).transpose()?;
             let mutex = new_hold(name.as_str(), hold, ttl, false)?;
             let render = |(reply, found): &(_, Found)| {
                 let reply = acquired(reply);
                 let text = format!("{} {:?} {}", reply.text, found.value, found.was_abandoned);
                 Reply { text, ..reply }
             };
-            run(client, &Acquire { keys, mutex }, render).await
+            run(
+                client,
+                &Acquire {
+                    keys,
+                    mutex,
+                    value_ttl,
+                },
+                render,
+            )
+            .await
         }
         ValueCall::Read => {
             let render = |current: &Current| Reply {

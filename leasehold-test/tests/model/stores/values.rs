@@ -22,7 +22,11 @@ fn step(random: &mut Random, names: &Names) -> Step {
     let hold: HoldId = hold.parse().unwrap();
     let (ttl, key) = (random_ttl(random), random.one_of(&keys(names)).clone());
     let call = match random.between(0, 26) {
-        0..5 => ValueCall::Acquire { hold, ttl },
+        choice @ 0..5 => ValueCall::Acquire {
+            hold,
+            ttl,
+            value_ttl: (choice < 2).then(|| random_ttl(random)),
+        },
         5..8 => ValueCall::Read,
         choice @ 8..10 => ValueCall::Release {
             hold,

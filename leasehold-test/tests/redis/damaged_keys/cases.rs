@@ -138,7 +138,10 @@ pub(super) fn values() -> Cases {
         ],
         states: vec![format!("HSET {LOCK} {OWN} 1; {records}"), records],
         requests: vec![
-            Request::Eval("value_acquire", format!("3 {keys} {HOLDER} {OWN} 1 60000")),
+            Request::Eval(
+                "value_acquire",
+                format!("3 {keys} {HOLDER} {OWN} 1 60000 90000"),
+            ),
             Request::Eval("value_read", format!("2 {VALUE} {LOCK}")),
             Request::Eval(
                 "value_write",

@@ -9,6 +9,7 @@ use crate::engine::base::dispatch::{self, AcquireArgs};
 use crate::engine::base::reaper::InFlightGuard;
 use crate::engine::base::request::{AcquireRequest, MIN_ROLLBACK_TIME};
 use crate::engine::base::spec::HoldSpec;
+use crate::engine::base::value_state::ValueState;
 use crate::engine::hold::Hold;
 use crate::engine::release::background::roll_back;
 use crate::engine::release::owned_hold::OwnedHold;
@@ -70,7 +71,7 @@ impl<'a> Attempt<'a> {
             let id = engine.new_hold_id(request.kind, name);
             let mut spec = HoldSpec::new(request.kind, name, id, request.term);
             spec.settings = request.settings;
-            spec.value = request.has_value.then(Arc::default);
+            spec.value = request.value.map(ValueState::new).map(Arc::new);
             spec.records_intent = enqueue.is_some() && request.intent_ttl().is_some();
             // With a hold file, the local store would free the lock as soon as this process exits.
             if request.kind.has_lease() && request.settings.min_hold.is_none() {

@@ -100,6 +100,11 @@ pub(crate) fn extend(
         hold.raise_max_ttl(ttl);
         let sent_at = shared.clock.now();
         let deadline = shared.call_deadline().min(hold.deadline());
+        if let Some(record) = dispatch::record_renewals([(&hold.spec, Some(ttl))]) {
+            let submit = |store: &Store, options| store.submit(record.clone(), options);
+            // The next request reports an outage.
+            let _ = shared.execute_until(deadline, Purpose::Call, submit).await;
+        }
         let submit =
             |store: &Store, options| dispatch::renew(store, &hold.spec, Some(ttl), options);
         let renewal = pin!(shared.execute_until(deadline, Purpose::Call, submit));

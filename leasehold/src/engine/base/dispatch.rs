@@ -106,8 +106,15 @@ fn acquire_mutex(
     let Some(state) = spec.value.clone() else {
         return store.submit(mutex, options);
     };
-    let keys = value::Keys::new(&spec.name);
-    let response = store.submit(value::Acquire { keys, mutex }, options);
+    let (keys, value_ttl) = (value::Keys::new(&spec.name), state.value_ttl);
+    let response = store.submit(
+        value::Acquire {
+            keys,
+            mutex,
+            value_ttl,
+        },
+        options,
+    );
     response.and_then(move |(acquired, found)| {
         *state.found.lock() = found;
         Ok(acquired)
@@ -225,6 +232,19 @@ pub(crate) fn renew_all(
         Kind::Permits(_) => store.submit(permit::Batch::new(renewals), options),
         Kind::Semaphore(_) | Kind::Latch => Response::ready(vec![false; renewals.len()]),
     }
+}
+
+/// Returns the request that renews the expiring holder records of these leases, if there are any.
+///
+/// It is separate from that of the locks, because two keys cannot be renewed while their slot
+/// migrates.
+pub(crate) fn record_renewals<'a>(
+    leases: impl IntoIterator<Item = (&'a HoldSpec, Option<Ttl>)>,
+) -> Option<renew::Batch> {
+    let renewals = Vec::from_iter(leases.into_iter().filter_map(|(spec, lease)| {
+        value::record_renewal(&spec.name, lease?, spec.value.as_ref()?.value_ttl?)
+    }));
+    (!renewals.is_empty()).then_some(renew::Batch(renewals))
 }
 
 /// Checks that the store still has the hold, and raises its TTL to `ttl` if there is one.

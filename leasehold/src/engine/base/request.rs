@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use super::kind::Kind;
 use super::spec::HoldSettings;
+use super::value_state::ValueSettings;
 use crate::model::{Backoff, HoldId, LeaseTerm, Name, Owner, Timestamp, WaiterTtl};
 use crate::store::Clock;
 
@@ -26,7 +27,7 @@ pub(crate) struct AcquireRequest {
     /// with preference, how long its intent outlives its last request.
     pub(crate) waiter_ttl: Option<WaiterTtl>,
     /// For a mutex, whether to read its value and record its holder.
-    pub(crate) has_value: bool,
+    pub(crate) value: Option<ValueSettings>,
     /// Makes the lock reentrant for this owner.
     pub(crate) owner: Option<Owner>,
     /// Further mutexes in the same slot, which are acquired atomically with `name`.
@@ -46,7 +47,7 @@ impl AcquireRequest {
             settings: HoldSettings::default(),
             polling: None,
             waiter_ttl: None,
-            has_value: false,
+            value: None,
             owner: None,
             extra_locks: vec![],
             downgrades: None,

@@ -1,5 +1,6 @@
 //! What the requests of a mutex with a value share with its guard.
 
+use crate::model::Ttl;
 use crate::op::value::Found;
 use crate::sync::Mutex;
 
@@ -13,9 +14,24 @@ pub(crate) enum Ending {
     Orderly,
 }
 
-#[derive(Default)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) struct ValueSettings {
+    pub(crate) ttl: Option<Ttl>,
+}
+
 pub(crate) struct ValueState {
+    pub(super) value_ttl: Option<Ttl>,
     /// The reply to the last acquire request.
     pub(in crate::engine) found: Mutex<Found>,
     pub(in crate::engine) ending: Mutex<Ending>,
+}
+
+impl ValueState {
+    pub(in crate::engine) fn new(settings: ValueSettings) -> Self {
+        Self {
+            value_ttl: settings.ttl,
+            found: Mutex::default(),
+            ending: Mutex::default(),
+        }
+    }
 }

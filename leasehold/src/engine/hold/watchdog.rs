@@ -394,6 +394,14 @@ impl Watchdog {
             .map(|(hold, ttl)| renewal(hold, *ttl))
             .collect();
         let response = dispatch::renew_all(&shared.store, kind, renewals, options);
+        let specs = holds.iter().map(|hold| &hold.spec);
+        if let Some(records) = dispatch::record_renewals(specs.zip(ttls.iter().copied())) {
+            // No lease depends on the reply, and the next renewal makes up for a failure.
+            let response = shared
+                .store
+                .submit(records, shared.renewal_options(deadline));
+            shared.spawn_renewal(async move { drop(response.await) });
+        }
         let (error, rejected) = match response.await {
             Outcome::Done(held) if held.len() == holds.len() => {
                 let mut renewed = vec![];

@@ -26,7 +26,7 @@ pub(crate) struct ValueHold {
 }
 
 impl ValueHold {
-    /// Acquires the lock of a request that `has_value`.
+    /// Acquires the lock of a request that has a `value`.
     pub(crate) async fn acquire(
         engine: &Arc<Engine>,
         request: &AcquireRequest,
