@@ -18,6 +18,10 @@ pub enum Error {
     /// The client was closed, or the tokio runtime that created it has shut down.
     #[doc(alias = "RedissonShutdownException")]
     Closed(&'static str),
+    /// The call waited for another caller's computation of a value, which returned an error.
+    ///
+    /// Only a handle that [shares failures](crate::ValueMutex::share_failures) returns this.
+    ComputationFailed,
     /// A setting, name or URL is invalid, or does not match the server's configuration.
     Config(String),
     /// The application interrupted a blocking wait. The call acquired nothing.
@@ -67,6 +71,7 @@ impl fmt::Display for Error {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Closed(reason) => write!(f, "the client is closed: {reason}"),
+            Self::ComputationFailed => f.write_str("another caller failed to compute the value"),
             Self::Config(message) => write!(f, "invalid configuration: {message}"),
             Self::Interrupted => f.write_str("the wait was interrupted"),
             Self::Lost(reason) => write!(f, "lock lost: {reason}"),
@@ -206,6 +211,7 @@ impl Error {
                 answers.iter().filter(is_permanent).count() * 2 < answers.len()
             }
             Self::Closed(_)
+            | Self::ComputationFailed
             | Self::Config(_)
             | Self::Interrupted
             | Self::Lost(_)
@@ -227,6 +233,7 @@ impl Error {
                 outcome_unknown, ..
             } => *outcome_unknown,
             Self::Closed(_)
+            | Self::ComputationFailed
             | Self::Config(_)
             | Self::Interrupted
             | Self::Lost(_)

@@ -32,8 +32,8 @@ pub use error::{Answer, Error, Refusal, Result};
 pub use lock::{ActiveRun, WorkOutcome, WorkResult, fair, guard};
 pub use lock::{
     Counter, FairMutex, FloatCounter, Holder, Latch, Lease, Member, MultiGuard, MultiHold,
-    MultiLock, Mutex, MutexGuard, Permit, PermitSemaphore, ReadGuard, RedLock, RedLockGuard,
-    RwLock, Scan, Semaphore, Status, ValueGuard, ValueMutex, WriteGuard,
+    MultiLock, Mutex, MutexGuard, OldValue, Permit, PermitSemaphore, ReadGuard, RedLock,
+    RedLockGuard, RwLock, Scan, Semaphore, Status, ValueGuard, ValueMutex, WriteGuard,
 };
 pub use lock::{Election, Job, JobOutcome, LeaderGuard, LeaderObserver, Leadership};
 #[cfg(feature = "calendar")]

@@ -7,6 +7,7 @@ use std::time::Duration;
 use super::Lease;
 use super::driver::Driver;
 use crate::error::Result;
+use crate::lock::WorkOutcome;
 use crate::model::lease::LeaseState;
 use crate::model::{HoldId, Token};
 
@@ -92,6 +93,22 @@ impl<T> ValueGuard<T> {
     #[track_caller]
     pub fn release(self) -> Result<()> {
         self.driver.call(self.inner.release())
+    }
+
+    /// Runs `work`, and then releases the lock without changing the value.
+    ///
+    /// See [`MutexGuard::run`](super::MutexGuard::run).
+    ///
+    /// # Panics
+    ///
+    /// Panics if called from an async context.
+    #[track_caller]
+    pub fn run<R>(self, work: impl FnOnce(Lease) -> R) -> WorkOutcome<R> {
+        let lease = self.lease();
+        lease
+            .run(work)
+            .after_release(self.release(), lease.loss())
+            .outcome
     }
 
     /// Makes the lease last for at least `lease` from now.

@@ -7,6 +7,7 @@ use std::time::Duration;
 use super::driver::Driver;
 use super::{Interrupt, Lease, ValueGuard};
 use crate::error::Result;
+use crate::lock::value_computation::{Awaited, OldValue, any_value, fresh_value};
 use crate::lock::{LockOptions, setters};
 use crate::model::HoldId;
 
@@ -41,6 +42,14 @@ impl<T> ValueMutex<T> {
     #[must_use]
     pub fn value_ttl(self, ttl: Duration) -> Self {
         Self::new(self.inner.value_ttl(ttl), &self.driver)
+    }
+
+    /// Makes the callers that wait for a computation fail if it returns an error.
+    ///
+    /// See the async [`share_failures`](crate::ValueMutex::share_failures).
+    #[must_use]
+    pub fn share_failures(self) -> Self {
+        Self::new(self.inner.share_failures(), &self.driver)
     }
 
     setters! {
@@ -199,14 +208,66 @@ impl<T> ValueMutex<T> {
         interrupt: &Interrupt,
         compute: impl FnOnce(Lease) -> Result<T, E>,
     ) -> Result<Result<T, E>> {
-        let guard = match self.driver.call(interrupt.run(self.inner.get_or_lock()))? {
-            Ok(value) => return Ok(Ok(value)),
-            Err(guard) => guard,
+        let wait = interrupt.run(self.inner.get_or_lock(any_value));
+        self.complete(self.driver.call(wait)?, |_, lease| compute(lease))
+    }
+
+    /// Like [`get_or_compute`](Self::get_or_compute), but also replaces a value that `is_fresh`
+    /// rejects, or that cannot be decoded.
+    ///
+    /// # Errors
+    ///
+    /// Returns the same errors as the async [`get_or_refresh`](crate::ValueMutex::get_or_refresh).
+    ///
+    /// # Panics
+    ///
+    /// Panics if called from an async context, or if `is_fresh` makes a blocking call to a client.
+    #[track_caller]
+    pub fn get_or_refresh<E>(
+        &self,
+        is_fresh: impl Fn(&T) -> bool,
+        compute: impl FnOnce(OldValue<T>, Lease) -> Result<T, E>,
+    ) -> Result<Result<T, E>> {
+        self.get_or_refresh_interruptibly(&Interrupt::new(), is_fresh, compute)
+    }
+
+    /// Like [`get_or_refresh`](Self::get_or_refresh), but `interrupt` can end the wait.
+    ///
+    /// # Errors
+    ///
+    /// Returns the same errors as the async [`get_or_refresh`](crate::ValueMutex::get_or_refresh).
+    ///
+    /// # Panics
+    ///
+    /// Panics if called from an async context, or if `is_fresh` makes a blocking call to a client.
+    #[track_caller]
+    pub fn get_or_refresh_interruptibly<E>(
+        &self,
+        interrupt: &Interrupt,
+        is_fresh: impl Fn(&T) -> bool,
+        compute: impl FnOnce(OldValue<T>, Lease) -> Result<T, E>,
+    ) -> Result<Result<T, E>> {
+        let wait = interrupt.run(self.inner.get_or_lock(fresh_value(is_fresh)));
+        self.complete(self.driver.call(wait)?, compute)
+    }
+
+    #[track_caller]
+    fn complete<E>(
+        &self,
+        awaited: Awaited<T>,
+        compute: impl FnOnce(OldValue<T>, Lease) -> Result<T, E>,
+    ) -> Result<Result<T, E>> {
+        let (computation, old) = match awaited {
+            Awaited::Value(value) => return Ok(Ok(value)),
+            Awaited::Lock(computation, old) => (computation, old),
         };
-        let lease = Lease::new(guard.lease(), &self.driver);
-        match lease.scope(|| compute(lease.clone())) {
-            Ok(value) => self.driver.call(guard.commit_and_return(value)).map(Ok),
-            Err(error) => Ok(Err(error)),
+        let lease = Lease::new(computation.lease(), &self.driver);
+        match lease.scope(|| compute(old, lease.clone())) {
+            Ok(value) => self.driver.call(computation.commit(value)).map(Ok),
+            Err(error) => {
+                computation.fail();
+                Ok(Err(error))
+            }
         }
     }
 

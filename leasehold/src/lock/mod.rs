@@ -30,6 +30,7 @@ mod setters;
 mod status;
 mod try_with;
 mod value_codec;
+pub(crate) mod value_computation;
 mod value_guard;
 mod value_mutex;
 
@@ -55,6 +56,7 @@ pub use rw_lock::RwLock;
 pub use scan::Scan;
 pub use semaphore::Semaphore;
 pub use status::{Holder, Status};
+pub use value_computation::OldValue;
 pub use value_guard::ValueGuard;
 pub use value_mutex::ValueMutex;
 #[cfg(feature = "blocking")]

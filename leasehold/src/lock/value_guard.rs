@@ -4,6 +4,7 @@ use std::fmt;
 use std::time::Duration;
 
 use super::lease::Lease;
+use super::outcome::WorkOutcome;
 use super::value_codec::Codec;
 use crate::engine::value::ValueHold;
 use crate::engine::{self, Ending};
@@ -30,7 +31,7 @@ pub struct ValueGuard<T = Vec<u8>> {
 impl<T> ValueGuard<T> {
     pub(super) fn new(hold: ValueHold, found: Found, codec: Codec<T>) -> Result<Self> {
         let decode = |bytes| codec.decode(hold.owned.hold().name(), bytes);
-        let value = found.value.map(decode).transpose()?;
+        let value = found.stored.into_value().map(decode).transpose()?;
         Ok(Self {
             hold,
             codec,
@@ -125,15 +126,10 @@ impl<T> ValueGuard<T> {
     ///
     /// If the future is dropped, the lock is released, and the value may or may not be stored.
     pub async fn commit(self, value: T) -> Result<()> {
-        self.commit_and_return(value).await.map(drop)
-    }
-
-    pub(crate) async fn commit_and_return(self, value: T) -> Result<T> {
         let update = self
             .codec
             .encode(self.hold.owned.hold().name(), Some(&value));
-        self.hold.commit(update.map(|(update, _)| update)).await?;
-        Ok(value)
+        self.hold.commit(update.map(|(update, _)| update)).await
     }
 
     /// Releases the lock without changing the value. The lock is then not abandoned.
@@ -144,6 +140,23 @@ impl<T> ValueGuard<T> {
     #[doc(alias = "unlock")]
     pub async fn release(self) -> Result<()> {
         self.hold.release().await
+    }
+
+    /// Runs `work`, canceling it if the lock is lost first.
+    ///
+    /// # Errors
+    ///
+    /// Returns [`Error::Lost`] if the lock is lost before `work` completes.
+    pub async fn while_held<R>(&self, work: impl Future<Output = R>) -> Result<R> {
+        self.lease().while_held(work).await
+    }
+
+    /// Runs `work` as [`MutexGuard::run`](crate::MutexGuard::run) does, and then
+    /// [releases](Self::release) the lock without changing the value.
+    ///
+    /// To store the result, use [`while_held`](Self::while_held) and [`commit`](Self::commit).
+    pub async fn run<R>(self, work: impl AsyncFnOnce(Lease) -> R) -> WorkOutcome<R> {
+        self.lease().run(work, self.release()).await.outcome
     }
 
     /// Makes the lease last for at least `lease` from now.

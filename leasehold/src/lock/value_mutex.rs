@@ -8,14 +8,14 @@ use super::lease::Lease;
 use super::options::{LockOptions, WAIT_ENDED};
 use super::setters::setters;
 use super::value_codec::Codec;
+use super::value_computation::{Awaited, Computation, OldValue, any_value, fresh_value};
 use super::value_guard::ValueGuard;
-use crate::engine::value::{self, Flight, ValueHold};
+use crate::engine::value::{self, Caller, Flight, ValueHold, Written};
 use crate::engine::{AcquireRequest, Engine, Kind, ValueSettings, WaitLimit};
 #[cfg(doc)]
 use crate::error::Error;
 use crate::error::Result;
 use crate::model::HoldId;
-use crate::op::value::Found;
 
 /// A distributed mutex with a value that only its current holder can write.
 ///
@@ -42,6 +42,7 @@ use crate::op::value::Found;
 pub struct ValueMutex<T = Vec<u8>> {
     options: LockOptions,
     codec: Codec<T>,
+    shares_failures: bool,
 }
 
 impl ValueMutex {
@@ -49,6 +50,7 @@ impl ValueMutex {
         Self {
             options: LockOptions::new(engine, name),
             codec: Codec::BYTES,
+            shares_failures: false,
         }
     }
 
@@ -72,6 +74,7 @@ impl ValueMutex {
         ValueMutex {
             options: self.options,
             codec: Codec::json(self.codec.ttl),
+            shares_failures: self.shares_failures,
         }
     }
 }
@@ -94,6 +97,18 @@ impl<T> ValueMutex<T> {
         self
     }
 
+    /// Makes the callers that wait for a computation fail if it returns an error, instead of
+    /// computing one after another.
+    ///
+    /// They get [`Error::ComputationFailed`], in any process. The error itself is not stored, and a
+    /// later call computes again. So does a waiting caller after a panic, a cancellation or a
+    /// crash. Both the computing and the waiting handle need this setting.
+    #[must_use]
+    pub fn share_failures(mut self) -> Self {
+        self.shares_failures = true;
+        self
+    }
+
     setters! {
         /// Sets the TTL of the renewed lease, as [`Mutex::ttl`](crate::Mutex::ttl) does.
         pub fn ttl(..);
@@ -104,7 +119,7 @@ impl<T> ValueMutex<T> {
         /// [Stops renewal](crate::Mutex::max_hold) once the lock has been held for `longest`.
         pub fn max_hold(..);
 
-        /// Sets the [outage timeout](crate::Mutex::outage) of `lock` and `get_or_compute`.
+        /// Sets the [outage timeout](crate::Mutex::outage) of `lock`, `get` and single flight.
         pub fn outage(..);
 
         /// Requests a [fencing token](crate::Mutex::fenced), for writes to other resources.
@@ -162,11 +177,14 @@ impl<T> ValueMutex<T> {
     ///
     /// # Errors
     ///
-    /// Returns [`Error::Protocol`] if the value cannot be decoded, or another [`Error`] if the
-    /// request fails.
+    /// Returns [`Error::Protocol`] if the value cannot be decoded, or another [`Error`] if no
+    /// request succeeds within the shorter of [`outage`](Self::outage) and the call timeout.
     pub async fn get(&self) -> Result<Option<T>> {
         let name = self.options.key()?;
-        let bytes = value::get(&self.options.engine, &name).await?;
+        // Unlike an acquire, a read has never refused an outage timeout of zero.
+        let outage = Some(self.options.outage).filter(|outage| !outage.is_zero());
+        let bytes =
+            value::get(&self.options.engine, &name, outage.unwrap_or(Duration::MAX)).await?;
         bytes
             .map(|bytes| self.codec.decode(&name, bytes))
             .transpose()
@@ -176,7 +194,8 @@ impl<T> ValueMutex<T> {
     /// its result, for which the others wait.
     ///
     /// An error of `compute` is not stored, and is returned as the inner result. Another caller
-    /// then computes. See [single flight](crate::manual::values#single-flight).
+    /// then computes, unless they [share failures](Self::share_failures). See
+    /// [single flight](crate::manual::values#single-flight).
     ///
     /// # Errors
     ///
@@ -186,6 +205,7 @@ impl<T> ValueMutex<T> {
     /// # Cancel safety
     ///
     /// Dropping the future cancels `compute` and releases the lock, so another caller takes over.
+    /// A result that `compute` has already returned is still stored.
     #[doc(
         alias = "get_or_try_init",
         alias = "get_or_insert_with",
@@ -195,24 +215,95 @@ impl<T> ValueMutex<T> {
         &self,
         compute: impl AsyncFnOnce(Lease) -> Result<T, E>,
     ) -> Result<Result<T, E>> {
-        let guard = match self.get_or_lock().await? {
-            Ok(value) => return Ok(Ok(value)),
-            Err(guard) => guard,
+        let computation = match self.get_or_lock(any_value).await? {
+            Awaited::Value(value) => return Ok(Ok(value)),
+            Awaited::Lock(computation, _) => computation,
         };
-        let lease = guard.lease();
-        match lease.while_held(compute(lease.clone())).await? {
-            Ok(value) => guard.commit_and_return(value).await.map(Ok),
-            Err(error) => Ok(Err(error)),
-        }
+        let work = compute(computation.lease());
+        computation.run(work).await
     }
 
-    /// Returns the value, or else the guard under which the caller must compute it.
-    pub(crate) async fn get_or_lock(&self) -> Result<Result<T, ValueGuard<T>>> {
-        let (options, request) = (&self.options, self.request()?);
-        match value::get_or_acquire(&options.engine, &request, options.outage).await? {
-            Flight::Stored(bytes) => self.codec.decode(&request.name, bytes).map(Ok),
-            Flight::Missing(hold) => ValueGuard::new(hold, Found::default(), self.codec).map(Err),
-        }
+    /// Like [`get_or_compute`](Self::get_or_compute), but also replaces a value that `is_fresh`
+    /// rejects, or that cannot be decoded.
+    ///
+    /// `compute` receives what the store has while the lock is held, so it needs no check of its
+    /// own. If it returns an error, the old value stays. `is_fresh` applies only to the value that
+    /// the call finds first: a caller accepts any result that it has waited for.
+    ///
+    /// # Errors
+    ///
+    /// Returns the same errors as [`get_or_compute`](Self::get_or_compute), except that `compute`
+    /// decides about an undecodable value.
+    ///
+    /// # Cancel safety
+    ///
+    /// Same as [`get_or_compute`](Self::get_or_compute).
+    ///
+    /// # Examples
+    ///
+    /// ```
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> leasehold::Result<()> {
+    /// use leasehold::OldValue;
+    ///
+    /// # let client = leasehold::Client::memory();
+    /// let rates = client.value_mutex("lock:rates");
+    /// let is_of_today = |rates: &Vec<u8>| rates.starts_with(b"Monday");
+    /// let download = async |old, _lease| match old {
+    ///     OldValue::Missing | OldValue::Stale(_) => Ok(b"Monday: 1.08".to_vec()),
+    ///     OldValue::Undecodable(error) => Err(error),
+    /// };
+    /// assert_eq!(rates.get_or_refresh(is_of_today, download).await??, b"Monday: 1.08");
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub async fn get_or_refresh<E>(
+        &self,
+        is_fresh: impl Fn(&T) -> bool,
+        compute: impl AsyncFnOnce(OldValue<T>, Lease) -> Result<T, E>,
+    ) -> Result<Result<T, E>> {
+        let (computation, old) = match self.get_or_lock(fresh_value(is_fresh)).await? {
+            Awaited::Value(value) => return Ok(Ok(value)),
+            Awaited::Lock(computation, old) => (computation, old),
+        };
+        let work = compute(old, computation.lease());
+        computation.run(work).await
+    }
+
+    /// Returns a value that `accept` takes, or else the lock under which the caller must compute
+    /// one.
+    pub(crate) async fn get_or_lock(
+        &self,
+        accept: impl Fn(Result<T>, Written) -> Result<Option<T>>,
+    ) -> Result<Awaited<T>> {
+        let (request, codec) = (self.request()?, self.codec);
+        let (outage, shares_failures) = (self.options.outage, self.shares_failures);
+        let name = request.name.clone();
+        let caller = Caller {
+            engine: &self.options.engine,
+            request,
+            outage,
+            shares_failures,
+            accept: |bytes, written| accept(codec.decode(&name, bytes), written),
+        };
+        let (hold, bytes) = match caller.get_or_acquire().await? {
+            Flight::Accepted(value) => return Ok(Awaited::Value(value)),
+            Flight::Locked(hold, bytes) => (hold, bytes),
+        };
+        let old = match bytes.map(|bytes| codec.decode(&name, bytes)) {
+            None => OldValue::Missing,
+            Some(Ok(value)) => OldValue::Stale(value),
+            Some(Err(error)) => OldValue::Undecodable(error),
+        };
+        Ok(Awaited::Lock(
+            Computation {
+                hold,
+                codec,
+                outage,
+                shares_failures,
+            },
+            old,
+        ))
     }
 
     /// Stores `value` for `hold`, without a guard.
@@ -262,6 +353,7 @@ impl<T> Clone for ValueMutex<T> {
         Self {
             options: self.options.clone(),
             codec: self.codec,
+            shares_failures: self.shares_failures,
         }
     }
 }

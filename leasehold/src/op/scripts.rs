@@ -138,7 +138,9 @@ scripts! {
     VALUE_WRITE = value_write: [
         errors, damaged, blame, probe_hash, hold_count, record_size, publish
     ];
-    VALUE_RELEASE = value_release: [errors, damaged, blame, probe_hash, hold_count, publish];
+    VALUE_RELEASE = value_release: [
+        errors, damaged, blame, probe_hash, hold_count, record_size, publish
+    ];
     RECORD_WRITE = record_write: [errors, probe_hash, time, format];
     RECORD_DELETE = record_delete: [probe_hash];
     RECORD_READ = record_read: [errors, probe_hash, time, format];

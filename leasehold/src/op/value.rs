@@ -18,6 +18,7 @@ use crate::model::{ClientId, HoldId, Name, Now, Ttl, millis};
 
 /// The size limit of a value, as in `read_value.lua`.
 pub(crate) const MAX_LEN: usize = 1 << 20;
+const MAX_ID_LEN: usize = 128;
 /// A [`Keyspace`] stores text, so it gets a value in percent-encoding. Part of the local format.
 const ESCAPED: &AsciiSet = &CONTROLS.add(b'%');
 
@@ -42,9 +43,14 @@ impl Keys {
         [self.lock.as_str(), &self.value, &self.holder]
     }
 
-    fn read(&self, state: &Keyspace) -> Result<Option<Vec<u8>>> {
-        let text = field(state, &self.value, "value")?;
-        Ok(text.map(|text| percent_decode_str(text).take(MAX_LEN + 1).collect()))
+    fn read(&self, state: &Keyspace) -> Result<Stored> {
+        let decode = |text| Arc::new(percent_decode_str(text).take(MAX_LEN + 1).collect());
+        let id = |text: &str| text.bytes().take(MAX_ID_LEN).collect();
+        Ok(Stored {
+            value: field(state, &self.value, "value")?.map(decode),
+            write: field(state, &self.value, "request")?.map(id),
+            failure: field(state, &self.value, "failed")?.map(id),
+        })
     }
 }
 
@@ -52,10 +58,37 @@ fn field<'a>(state: &'a Keyspace, key: &str, name: &str) -> Result<Option<&'a st
     Ok(state.hash(key)?.get(name).map(String::as_str))
 }
 
-/// What a new holder finds. It has no `Debug`, because the value may be a secret.
+/// The contents of a value's key. It has no `Debug`, because the value may be a secret.
+#[derive(Clone, PartialEq, Eq, Default)]
+pub(crate) struct Stored {
+    /// The ID of the last write, which tells two equal values apart.
+    pub(crate) write: Option<Vec<u8>>,
+    /// The last hold that has shared the failure of its computation.
+    pub(crate) failure: Option<Vec<u8>>,
+    pub(crate) value: Option<Arc<Vec<u8>>>,
+}
+
+impl Stored {
+    pub(crate) fn into_value(self) -> Option<Vec<u8>> {
+        self.value.map(Arc::unwrap_or_clone)
+    }
+}
+
+impl Reply for Stored {
+    fn parse(raw: Raw) -> Result<Self> {
+        let [value, write, failure] = raw.array()?.map(Option::parse);
+        Ok(Self {
+            value: value?.map(Arc::new),
+            write: write?,
+            failure: failure?,
+        })
+    }
+}
+
+/// What a new holder finds.
 #[derive(Default)]
 pub(crate) struct Found {
-    pub(crate) value: Option<Vec<u8>>,
+    pub(crate) stored: Stored,
     pub(crate) was_abandoned: bool,
 }
 
@@ -93,9 +126,9 @@ impl Reply for (Acquired, Found) {
         if let Raw::Int(_) = raw {
             return Ok((raw.parse()?, Found::default()));
         }
-        let [token, value, abandoned] = raw.array()?;
+        let [token, stored, abandoned] = raw.array()?;
         let found = Found {
-            value: value.parse()?,
+            stored: stored.parse()?,
             was_abandoned: abandoned.parse()?,
         };
         Ok((token.parse()?, found))
@@ -144,7 +177,7 @@ impl Operation for Acquire {
             state.set_ttl(holder, ttl_ms, now.mono_ms);
         }
         let found = Found {
-            value: self.keys.read(state)?,
+            stored: self.keys.read(state)?,
             was_abandoned: field(state, holder, "abandoned")? == Some("1"),
         };
         Ok((acquired, found))
@@ -170,16 +203,15 @@ pub(crate) enum ReadMode {
 /// The reply to a [`Read`].
 #[derive(Clone)]
 pub(crate) struct Current {
-    pub(crate) value: Option<Arc<Vec<u8>>>,
+    pub(crate) stored: Stored,
     /// How long the lock is held unless it is renewed. `None` if it is free, or was not read.
     pub(crate) busy_for: Option<Duration>,
 }
 
 impl Current {
-    fn new(value: Option<Vec<u8>>, pttl: i64) -> Self {
+    fn new(stored: Stored, pttl: i64) -> Self {
         let busy_for = remaining(pttl).or_else(|| (pttl == -1).then_some(Ttl::MAX));
-        let value = value.map(Arc::new);
-        Self { value, busy_for }
+        Self { stored, busy_for }
     }
 }
 
@@ -202,7 +234,7 @@ impl Operation for Read {
     fn args(&self, _out: &mut Args<'_>) {}
 
     fn needs_replication(&self, current: &Current) -> bool {
-        self.mode != ReadMode::Inspect && current.value.is_some()
+        self.mode != ReadMode::Inspect && current.stored.value.is_some()
     }
 
     fn apply(&self, state: &mut Keyspace, now: Now) -> Result<Current> {
@@ -222,6 +254,8 @@ pub(crate) struct Release {
     pub(crate) hold: HoldId,
     /// A lock that was abandoned before this hold stays so.
     pub(crate) is_undo: bool,
+    /// Records a failed computation. A key that has only this record gets this TTL.
+    pub(crate) failure_ttl: Option<Ttl>,
 }
 
 impl Operation for Release {
@@ -229,31 +263,51 @@ impl Operation for Release {
     type Reply = Released;
 
     fn keys(&self) -> KeyList<'_> {
-        KeyList::from_slice(&[self.keys.lock.as_str(), &self.keys.holder])
+        let [lock, value, holder] = self.keys.all();
+        [lock, holder]
+            .into_iter()
+            .chain(self.failure_ttl.map(|_| value))
+            .collect()
     }
 
     fn args(&self, out: &mut Args<'_>) {
         out.text(self.hold.as_str()).number(self.is_undo.into());
         out.text(self.keys.lock.mutex_channel()).publish();
+        if let Some(ttl) = self.failure_ttl {
+            out.number(ttl.as_millis());
+        }
     }
 
     fn reports_loss(&self, released: &Released) -> bool {
         *released == Released::Gone
     }
 
-    fn apply(&self, state: &mut Keyspace, _now: Now) -> Result<Released> {
-        let (Keys { lock, holder, .. }, hold) = (&self.keys, self.hold.as_str());
+    fn apply(&self, state: &mut Keyspace, now: Now) -> Result<Released> {
+        let (
+            Keys {
+                lock,
+                value,
+                holder,
+            },
+            hold,
+        ) = (&self.keys, self.hold.as_str());
         let count = state.count(lock.as_str(), hold)?;
         let is_abandoned =
             count == 0 || (self.is_undo && field(state, holder, "abandoned")? == Some("1"));
         if field(state, holder, "hold")? == Some(hold) && !is_abandoned {
             state.remove(holder);
         }
-        Ok(if count == 0 {
-            Released::Gone
-        } else {
-            free(state, lock)
-        })
+        if count == 0 {
+            return Ok(Released::Gone);
+        }
+        if let (Some(ttl), Ok(fields)) = (self.failure_ttl, state.record(value)) {
+            let is_new = fields.is_empty();
+            state.set_field(value, "failed", hold)?;
+            if is_new {
+                state.set_ttl(value, ttl.as_millis(), now.mono_ms);
+            }
+        }
+        Ok(free(state, lock))
     }
 }
 

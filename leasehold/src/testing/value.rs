@@ -7,7 +7,9 @@ use super::call::{Reply, acquired, debug_reply, released, run};
 use crate::client::Client;
 use crate::error::Result;
 use crate::model::{HoldId, Name, Ttl};
-use crate::op::value::{Acquire, Current, Found, Keys, Read, ReadMode, Release, Update, Write};
+use crate::op::value::{
+    Acquire, Current, Found, Keys, Read, ReadMode, Release, Stored, Update, Write,
+};
 
 /// A raw operation on a mutex with a value.
 #[derive(Clone, Debug)]
@@ -23,6 +25,7 @@ pub enum ValueCall {
     Release {
         hold: HoldId,
         is_undo: bool,
+        failure_ttl: Option<Duration>,
     },
     Write {
         hold: HoldId,
@@ -52,39 +55,41 @@ pub async fn call_value(client: &Client, name: &str, call: &ValueCall) -> Result
             let mutex = new_hold(name.as_str(), hold, ttl, false)?;
             let render = |(reply, found): &(_, Found)| {
                 let reply = acquired(reply);
-                let text = format!("{} {:?} {}", reply.text, found.value, found.was_abandoned);
+                let text = format!(
+                    "{} {:?} {}",
+                    reply.text,
+                    fields(&found.stored),
+                    found.was_abandoned
+                );
                 Reply { text, ..reply }
             };
-            run(
-                client,
-                &Acquire {
-                    keys,
-                    mutex,
-                    value_ttl,
-                },
-                render,
-            )
-            .await
+            let op = Acquire {
+                keys,
+                mutex,
+                value_ttl,
+            };
+            run(client, &op, render).await
         }
         ValueCall::Read => {
             let render = |current: &Current| Reply {
                 time: current.busy_for,
-                ..debug_reply(&current.value)
+                ..debug_reply(&fields(&current.stored))
             };
             let mode = ReadMode::ValueAndLock;
             run(client, &Read { keys, mode }, render).await
         }
-        ValueCall::Release { hold, is_undo } => {
-            run(
-                client,
-                &Release {
-                    keys,
-                    hold,
-                    is_undo,
-                },
-                released,
-            )
-            .await
+        ValueCall::Release {
+            hold,
+            is_undo,
+            failure_ttl,
+        } => {
+            let op = Release {
+                keys,
+                hold,
+                is_undo,
+                failure_ttl: failure_ttl.map(Ttl::of_value).transpose()?,
+            };
+            run(client, &op, released).await
         }
         ValueCall::Write {
             hold,
@@ -100,4 +105,12 @@ pub async fn call_value(client: &Client, name: &str, call: &ValueCall) -> Result
             run(client, &op, released).await
         }
     }
+}
+
+fn fields(stored: &Stored) -> [Option<&Vec<u8>>; 3] {
+    [
+        stored.value.as_deref(),
+        stored.write.as_ref(),
+        stored.failure.as_ref(),
+    ]
 }

@@ -31,6 +31,7 @@ fn step(random: &mut Random, names: &Names) -> Step {
         choice @ 8..10 => ValueCall::Release {
             hold,
             is_undo: choice == 8,
+            failure_ttl: (random.between(0, 2) == 0).then_some(ttl),
         },
         choice @ 10..18 => ValueCall::Write {
             hold,

@@ -151,6 +151,10 @@ pub(super) fn values() -> Cases {
                 "value_release",
                 format!("2 {LOCK} {HOLDER} {OWN} 0 {notify}"),
             ),
+            Request::Eval(
+                "value_release",
+                format!("3 {LOCK} {HOLDER} {VALUE} {OWN} 1 {notify} 60000"),
+            ),
         ],
     }
 }

@@ -157,11 +157,13 @@ pub(crate) fn release(
 ) -> Response<Released> {
     // An ordinary release leaves the holder record, so the lock counts as abandoned.
     let ending = spec.value.as_ref().map(|state| *state.ending.lock());
-    if let Some(Ending::Orderly | Ending::Unchanged) = ending {
+    if let Some(Ending::Orderly | Ending::Unchanged | Ending::Failed) = ending {
         let op = value::Release {
             keys: value::Keys::new(&spec.name),
             hold: spec.id.clone(),
-            is_undo: ending == Some(Ending::Unchanged),
+            is_undo: ending != Some(Ending::Orderly),
+            // Even a waiter that misses the notification reads again by the end of the lease.
+            failure_ttl: (ending == Some(Ending::Failed)).then(|| spec.term.ttl()),
         };
         return store.submit(op, options);
     }

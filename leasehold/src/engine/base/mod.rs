@@ -19,4 +19,5 @@ pub(super) mod stop;
 pub(super) mod turns;
 pub(super) mod value_reads;
 pub(super) mod value_state;
+pub(super) mod value_waiters;
 pub(super) mod warnings;

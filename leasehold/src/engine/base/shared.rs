@@ -16,6 +16,7 @@ use super::retry::retry;
 use super::shutdown::Shutdown;
 use super::turns::Turns;
 use super::value_reads::ValueReads;
+use super::value_waiters::ValueWaiters;
 use crate::error::{Error, Result};
 use crate::model::{Name, Timestamp};
 use crate::store::{Clock, Outcome, Purpose, RequestOptions, Response, Store};
@@ -48,6 +49,7 @@ pub(crate) struct Shared {
     pub(crate) repeats: Repeats,
     pub(crate) turns: Turns,
     pub(crate) value_reads: ValueReads,
+    pub(crate) value_waiters: ValueWaiters,
     pub(crate) stats: Stats,
 }
 
@@ -65,6 +67,7 @@ impl Shared {
             key_tracking,
             repeats: Repeats::new(store.clock(), reconnects),
             value_reads: ValueReads::default(),
+            value_waiters: ValueWaiters::default(),
             slow_poll: AtomicBool::new(slow_poll_default()),
             reaper: Reaper::new(Runtime::current()),
             renewal_runtime: renewal_thread.then(|| store.renewal_runtime()).flatten(),

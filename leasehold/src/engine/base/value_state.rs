@@ -10,6 +10,8 @@ pub(crate) enum Ending {
     /// The next holder gets the same report as this one.
     #[default]
     Unchanged,
+    /// Like `Unchanged`, and the callers that wait for the value fail.
+    Failed,
     Abandoned,
     Orderly,
 }

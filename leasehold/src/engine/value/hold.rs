@@ -2,7 +2,12 @@
 
 use std::pin::pin;
 use std::sync::Arc;
+use std::time::Duration;
 
+use tokio::sync::oneshot;
+use tracing::Instrument;
+
+use super::read::GRACE;
 use super::write;
 use crate::engine::acquire::acquisition::acquire;
 use crate::engine::base::request::{AcquireRequest, WaitLimit, WaitTimer};
@@ -12,6 +17,7 @@ use crate::engine::release::owned_hold::OwnedHold;
 use crate::engine::release::send::{on_release_reply, report_release, stop_renewal};
 use crate::engine::state::Engine;
 use crate::error::{Error, Result};
+use crate::model::Timestamp;
 use crate::model::lease::LossReason;
 use crate::op::value::{Found, Update};
 use crate::store::Purpose;
@@ -86,15 +92,42 @@ impl ValueHold {
     pub(crate) async fn commit(self, update: Result<Update>) -> Result<()> {
         // A closed client must not disconnect before `Drop` has started the release.
         let _in_flight = self.owned.engine.shared.reaper.in_flight();
-        self.send_commit(update).await
+        let deadline = self.owned.engine.shared.call_deadline();
+        self.send_commit(update, deadline).await
     }
 
-    async fn send_commit(mut self, update: Result<Update>) -> Result<()> {
+    /// Commits a result that may be impossible to compute again. The retries continue for `outage`
+    /// within the lease, even if the caller is canceled.
+    pub(crate) async fn commit_computed(
+        mut self,
+        update: Result<Update>,
+        outage: Duration,
+    ) -> Result<()> {
+        self.ending = Ending::Abandoned;
+        let shared = Arc::clone(&self.owned.engine.shared);
+        let patience = outage
+            .min(self.owned.hold().remaining())
+            .max(shared.call_timeout);
+        let deadline = shared.clock.now().after(patience);
+        let (in_flight, (sender, result)) = (shared.reaper.in_flight(), oneshot::channel());
+        let commit = async move {
+            let _ = sender.send(self.send_commit(update, deadline).await);
+            drop(in_flight);
+        };
+        shared.reaper.spawn(commit.in_current_span());
+        // The task does not run while the client's runtime is blocked.
+        match shared.clock.timeout_at(deadline.after(GRACE), result).await {
+            Some(Ok(result)) => result,
+            Some(Err(_)) | None => Err(shared.diagnose(Error::Timeout(patience)).await),
+        }
+    }
+
+    async fn send_commit(mut self, update: Result<Update>, deadline: Timestamp) -> Result<()> {
         self.ending = Ending::Abandoned;
         let (engine, hold) = (&*self.owned.engine, self.owned.hold());
         let (shared, spec) = (&*engine.shared, &hold.spec);
         let mut op = write::new(engine, &spec.name, &spec.id, update?);
-        let mut options = spec.options(shared.call_deadline());
+        let mut options = spec.options(deadline);
         (op.releases, options.purpose) = (true, Purpose::Release);
         if let Some(loss) = stop_renewal(engine, hold) {
             return Err(loss.into());

@@ -15,19 +15,14 @@ use crate::op::value::{Current, Keys, Read, ReadMode};
 use crate::store::{Outcome, RequestOptions};
 
 /// How long a caller waits past its deadline, so that it gets the request's own error.
-const GRACE: Duration = Duration::from_millis(100);
+pub(super) const GRACE: Duration = Duration::from_millis(100);
 
-/// Reads the value, with retries until the call timeout.
-pub(crate) async fn get(engine: &Engine, name: &Name) -> Result<Option<Vec<u8>>> {
+/// Reads the value, with retries until the call timeout or for `outage`, whichever is shorter.
+pub(crate) async fn get(engine: &Engine, name: &Name, outage: Duration) -> Result<Option<Vec<u8>>> {
     let shared = &engine.shared;
-    let current = pin!(read(
-        shared,
-        name,
-        ReadMode::Inspect,
-        shared.call_deadline()
-    ));
-    let current = shared.call(current).await?;
-    Ok(current.value.map(Arc::unwrap_or_clone))
+    let deadline = shared.clock.now().after(outage.min(shared.call_timeout));
+    let current = pin!(read(shared, name, ReadMode::Inspect, deadline));
+    Ok(shared.call(current).await?.stored.into_value())
 }
 
 pub(super) async fn read(

@@ -1,129 +1,136 @@
-//! Waits until a mutex has a value, or until the caller holds it and must compute one.
+//! Waits until a mutex has a usable value, or until the caller holds it and must compute one.
 
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
 use super::hold::ValueHold;
+use super::member::Member;
 use super::read::read;
 use crate::engine::acquire::attempt::is_transient;
-use crate::engine::acquire::mistakes::check_self_deadlock;
-use crate::engine::base::request::{AcquireRequest, WaitLimit};
+use crate::engine::base::request::AcquireRequest;
 use crate::engine::base::retry::Retry;
 use crate::engine::state::Engine;
-use crate::engine::wait::slow_poll::Observation;
-use crate::engine::wait::subscriptions::{Poller, Subscription, TTL_RESOLUTION};
-use crate::error::Result;
-use crate::model::{Timestamp, Ttl};
-use crate::op::value::{Current, ReadMode};
-use crate::telemetry::WakeCause;
+use crate::error::{Error, Result};
+use crate::model::Timestamp;
+use crate::op::value::{ReadMode, Stored};
 
 /// How the wait for a value ended.
-pub(crate) enum Flight {
-    Stored(Vec<u8>),
-    Missing(ValueHold),
+pub(crate) enum Flight<T> {
+    Accepted(T),
+    /// The caller must replace this value, or store the first one.
+    Locked(ValueHold, Option<Vec<u8>>),
 }
 
-/// Fails if the store is unavailable for `outage`.
-pub(crate) async fn get_or_acquire(
-    engine: &Arc<Engine>,
-    request: &AcquireRequest,
-    outage: Duration,
-) -> Result<Flight> {
-    let clock = engine.shared.clock;
-    let mut waiter = Waiter {
-        engine,
-        request,
-        subscription: None,
-        is_slow_poll: false,
-    };
-    let wait = Box::pin(async move {
-        let mut failing = None;
-        loop {
-            let (deadline, retry) =
-                failing.get_or_insert_with(|| (clock.now().after(outage), Retry::default()));
-            match waiter.step(*deadline).await {
-                Ok(Some(flight)) => return Ok(flight),
-                Ok(None) => failing = None,
-                Err(error) if is_transient(&error) => {
-                    retry.back_off(clock, *deadline, error)?.await;
-                }
-                Err(error) => return Err(error),
+/// When a value was written.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Written {
+    BeforeCall,
+    DuringCall,
+}
+
+/// The settings of one call.
+pub(crate) struct Caller<'a, F> {
+    pub(crate) engine: &'a Arc<Engine>,
+    pub(crate) request: AcquireRequest,
+    /// The call fails if the store is unavailable for this long.
+    pub(crate) outage: Duration,
+    pub(crate) shares_failures: bool,
+    /// Returns the result of the call, or `None` if a value is of no use.
+    pub(crate) accept: F,
+}
+
+/// What a call remembers across errors.
+#[derive(Default)]
+struct Progress {
+    /// The reply to its first request.
+    first: Option<Stored>,
+    /// When the call started, or last stopped waiting for a holder.
+    trying_since: Option<Timestamp>,
+}
+
+impl<T, F: Fn(Vec<u8>, Written) -> Result<Option<T>>> Caller<'_, F> {
+    pub(crate) async fn get_or_acquire(self) -> Result<Flight<T>> {
+        let shared = &self.engine.shared;
+        let wait = Box::pin(async move {
+            let (mut progress, mut retry) = (Progress::default(), Retry::default());
+            loop {
+                let error = match self.wait(&mut progress).await {
+                    Err(error) if is_transient(&error) => error,
+                    result => return result,
+                };
+                retry
+                    .back_off(shared.clock, self.deadline(&mut progress), error)?
+                    .await;
             }
-        }
-    });
-    engine.shared.call(pin!(wait)).await
-}
+        });
+        shared.call(pin!(wait)).await
+    }
 
-struct Waiter<'a> {
-    engine: &'a Arc<Engine>,
-    request: &'a AcquireRequest,
-    subscription: Option<Subscription>,
-    is_slow_poll: bool,
-}
+    fn deadline(&self, progress: &mut Progress) -> Timestamp {
+        let now = self.engine.shared.clock.now();
+        progress.trying_since.get_or_insert(now).after(self.outage)
+    }
 
-impl Waiter<'_> {
-    /// Reads the value. If there is none, acquires the lock or sleeps until something changes.
-    async fn step(&mut self, deadline: Timestamp) -> Result<Option<Flight>> {
-        let Current { value, busy_for } = self.read(deadline).await?;
-        if let Some(value) = value {
-            return Ok(Some(Flight::Stored(Arc::unwrap_or_clone(value))));
-        }
-        if busy_for.is_none()
-            && let Some((hold, found)) =
-                ValueHold::acquire(self.engine, self.request, WaitLimit::NO_WAIT).await?
+    async fn wait(&self, progress: &mut Progress) -> Result<Flight<T>> {
+        let shared = &self.engine.shared;
+        let deadline = self.deadline(progress).min(shared.call_deadline());
+        let (delayed, names) = (&shared.reaper.delayed, || self.request.names());
+        // A caller that tries again at once must not wait for its own failure.
+        if self.shares_failures
+            && let Some(last) = delayed.last_if_any(names())
         {
-            return Ok(Some(
-                found.value.map_or(Flight::Missing(hold), Flight::Stored),
-            ));
+            shared
+                .clock
+                .timeout_at(deadline, delayed.finished(names(), last))
+                .await;
         }
-        // The first sleep ends once the subscription is active.
-        if busy_for.is_some() || self.subscription.is_none() {
-            self.sleep(busy_for.unwrap_or(Ttl::MAX)).await;
+        let known = read(shared, &self.request.name, ReadMode::Value, deadline)
+            .await?
+            .stored;
+        if let Some(value) = self.judge(progress, &known)? {
+            return Ok(Flight::Accepted(value));
+        }
+        let mut member = Member::join(self.engine, &self.request, known);
+        let mut free_in = Some(0);
+        loop {
+            if let Some(number) = free_in
+                && let Some((hold, found)) = member.try_acquire(number).await?
+            {
+                return Ok(match self.judge(progress, &found.stored)? {
+                    Some(value) => Flight::Accepted(value),
+                    None => Flight::Locked(hold, found.stored.into_value()),
+                });
+            }
+            let reading = member.next(self.outage).await;
+            // The time in which the lock had a holder was no outage.
+            progress.trying_since = progress.trying_since.max(reading.held_until);
+            let current = reading.result?;
+            if let Some(value) = self.judge(progress, &current.stored)? {
+                return Ok(Flight::Accepted(value));
+            }
+            free_in = current.busy_for.is_none().then_some(reading.number);
+        }
+    }
+
+    /// Returns the result of the call if `stored` has one.
+    fn judge(&self, progress: &mut Progress, stored: &Stored) -> Result<Option<T>> {
+        let accept = |written| match &stored.value {
+            Some(value) => (self.accept)(value.to_vec(), written),
+            None => Ok(None),
+        };
+        let Some(first) = &progress.first else {
+            progress.first = Some(stored.clone());
+            return accept(Written::BeforeCall);
+        };
+        if (stored.write != first.write || stored.value != first.value)
+            && let Some(value) = accept(Written::DuringCall)?
+        {
+            return Ok(Some(value));
+        }
+        if self.shares_failures && stored.failure.is_some() && stored.failure != first.failure {
+            return Err(Error::ComputationFailed);
         }
         Ok(None)
-    }
-
-    async fn read(&mut self, deadline: Timestamp) -> Result<Current> {
-        self.subscription
-            .iter_mut()
-            .for_each(Subscription::mark_seen);
-        let mode = self
-            .subscription
-            .as_ref()
-            .map_or(ReadMode::Value, |_| ReadMode::ValueAndLock);
-        let deadline = deadline.min(self.engine.shared.call_deadline());
-        let current = read(&self.engine.shared, &self.request.name, mode, deadline).await;
-        if std::mem::take(&mut self.is_slow_poll)
-            && !matches!(
-                current,
-                Ok(Current {
-                    value: None,
-                    busy_for: Some(_)
-                })
-            )
-            && let Some(subscription) = &self.subscription
-        {
-            subscription.share_poll(Observation::AVAILABLE);
-        }
-        current
-    }
-
-    async fn sleep(&mut self, busy_for: Duration) {
-        let (shared, name) = (&self.engine.shared, &self.request.name);
-        check_self_deadlock(self.engine, self.request, name);
-        let subscribe = || {
-            self.engine
-                .subscribe(name, name.mutex_channel(), Poller::Group)
-        };
-        let subscription = self.subscription.get_or_insert_with(subscribe);
-        let expiry = shared.clock.now().after(busy_for + TTL_RESOLUTION);
-        let changed = pin!(subscription.wait((expiry, Some(WakeCause::Timer)), Observation::BUSY));
-        let wake = shared.telemetry.waiting(name, changed).await;
-        if let Some(cause) = wake.cause {
-            shared.stats.count_wakeup(cause);
-            shared.telemetry.woken(name, cause);
-        }
-        self.is_slow_poll = wake.is_slow_poll;
     }
 }

@@ -1,6 +1,14 @@
--- Returns the value of a lock, false if there is none, or an error. The reply is limited to one
--- byte more than a client accepts.
+-- Returns an error, or an array: the value of a lock, the ID of its write, and the hold of the last
+-- shared failure, each false if there is none. The value is limited to one byte more than a client
+-- accepts.
 local function read_value(key)
-    local value = redis.pcall('hget', key, 'value')
-    return is_error(value) and blame(key, value) or value and string.sub(value, 1, 1048577)
+    local reply = {}
+    for index, field in ipairs({'value', 'request', 'failed'}) do
+        local stored = redis.pcall('hget', key, field)
+        if is_error(stored) then
+            return blame(key, stored)
+        end
+        reply[index] = stored and string.sub(stored, 1, index == 1 and 1048577 or 128)
+    end
+    return reply
 end

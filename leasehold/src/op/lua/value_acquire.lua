@@ -5,7 +5,7 @@
 -- KEYS[4]  the fencing token counter, if fenced
 -- ARGV     those of a mutex, with the hold ID in ARGV[1], and then the holder record's TTL in ms,
 --          or 0 for none
--- reply    an array: acquired, with the token or nil, the value or nil, and 1 if the previous
+-- reply    an array: acquired, with the token or nil, that of read_value, and 1 if the previous
 --          holder abandoned the lock | else as for a mutex
 local lock, value_key, holder_key, hold = KEYS[1], KEYS[2], KEYS[3], ARGV[1]
 local record_ttl = ARGV[#ARGV]

@@ -1,7 +1,7 @@
 -- Reads the value of a lock, without acquiring it.
 -- KEYS[1]  the value
 -- KEYS[2]  the lock, if the caller needs its TTL
--- reply    an array: the value or nil, and the lock's TTL in ms, -1 if it has none, or else -2
+-- reply    an array: that of read_value, and the lock's TTL in ms, -1 if it has none, or else -2
 local lock = KEYS[2]
 local failure = probe_hash(KEYS[1])
 if failure then

@@ -1,0 +1,157 @@
+//! Groups a client's callers that wait for one value, so that they cost the store as much as one.
+//!
+//! A task reads the value and the lock for the whole group. If the lock is free, the first caller
+//! that sees this gets the *turn* to acquire it, so none depends on another one being polled.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::sync::{Notify, watch};
+
+use crate::error::Result;
+use crate::model::{Name, Timestamp};
+use crate::op::value::Current;
+use crate::sync::Mutex;
+use crate::telemetry::WakeCause;
+
+/// The result of one request of a group.
+#[derive(Clone)]
+pub(in crate::engine) struct Reading {
+    /// Counts the group's requests, in the order in which they were sent.
+    pub(in crate::engine) number: u64,
+    /// When the group last stopped waiting for a holder.
+    pub(in crate::engine) held_until: Option<Timestamp>,
+    pub(in crate::engine) cause: Option<WakeCause>,
+    pub(in crate::engine) result: Result<Current>,
+}
+
+/// Each group, with the number of its members.
+#[derive(Default)]
+pub(crate) struct ValueWaiters(Mutex<HashMap<Name, (Arc<Group>, usize)>>);
+
+#[derive(Default)]
+pub(in crate::engine) struct Group {
+    pub(in crate::engine) latest: watch::Sender<Option<Reading>>,
+    /// Notified when the next read has been brought forward.
+    pub(in crate::engine) rescheduled: Notify,
+    state: Mutex<State>,
+}
+
+#[derive(Default)]
+struct State {
+    has_task: bool,
+    /// The number of the last request.
+    sent: u64,
+    /// When to read again, if no notification comes first.
+    read_at: Option<Timestamp>,
+    /// The shortest outage timeout of the members that wait for the next reading.
+    patience: Option<Duration>,
+    /// The last reply has shown a holder.
+    is_held: bool,
+    held_until: Option<Timestamp>,
+    /// When the current turn ends, even if its caller is no longer polled.
+    turn_ends: Option<Timestamp>,
+    /// Earlier readings precede the reply to the last acquire.
+    first_for_turn: u64,
+}
+
+impl ValueWaiters {
+    /// Returns the group, and a receiver that keeps its task running.
+    pub(in crate::engine) fn join(
+        &self,
+        name: &Name,
+    ) -> (Arc<Group>, watch::Receiver<Option<Reading>>) {
+        let mut all = self.0.lock();
+        let (group, members) = all.entry(name.clone()).or_default();
+        *members += 1;
+        (Arc::clone(group), group.latest.subscribe())
+    }
+
+    pub(in crate::engine) fn leave(&self, name: &Name) {
+        let mut all = self.0.lock();
+        match all.get_mut(name) {
+            Some((_, members @ 2..)) => *members -= 1,
+            _ => drop(all.remove(name)),
+        }
+    }
+}
+
+impl Group {
+    pub(in crate::engine) fn sent(&self) -> u64 {
+        self.state.lock().sent
+    }
+
+    /// Registers a wait. Returns `true` if the caller must start the task.
+    pub(in crate::engine) fn begin_wait(&self, outage: Duration) -> bool {
+        let mut state = self.state.lock();
+        state.patience = Some(state.patience.unwrap_or(Duration::MAX).min(outage));
+        !std::mem::replace(&mut state.has_task, true)
+    }
+
+    pub(in crate::engine) fn read_at(&self) -> Timestamp {
+        self.state.lock().read_at.unwrap_or(Timestamp::NEVER)
+    }
+
+    pub(in crate::engine) fn read_by(&self, time: Timestamp) {
+        let mut state = self.state.lock();
+        // A new task reads once it has subscribed.
+        if state.sent > 0 {
+            state.read_at = Some(state.read_at.unwrap_or(Timestamp::NEVER).min(time));
+            drop(state);
+            self.rescheduled.notify_one();
+        }
+    }
+
+    /// Returns the number and the timeout of the next read.
+    pub(in crate::engine) fn begin_read(&self, now: Timestamp) -> (u64, Duration) {
+        let mut state = self.state.lock();
+        state.sent += 1;
+        state.read_at = None;
+        if std::mem::take(&mut state.is_held) {
+            state.held_until = Some(now);
+        }
+        (state.sent, state.patience.take().unwrap_or(Duration::MAX))
+    }
+
+    pub(in crate::engine) fn mark_held(&self) {
+        self.state.lock().is_held = true;
+    }
+
+    pub(in crate::engine) fn publish(
+        &self,
+        number: u64,
+        cause: Option<WakeCause>,
+        result: Result<Current>,
+    ) {
+        let held_until = self.state.lock().held_until;
+        self.latest.send_replace(Some(Reading {
+            number,
+            held_until,
+            cause,
+            result,
+        }));
+    }
+
+    /// Returns `true` if the caller may acquire the lock, which reading `number` has found free.
+    /// The group's first turn needs no reading, and has the number 0.
+    pub(in crate::engine) fn begin_turn(
+        &self,
+        number: u64,
+        now: Timestamp,
+        end: Timestamp,
+    ) -> bool {
+        let mut state = self.state.lock();
+        let is_free = number >= state.first_for_turn && state.turn_ends <= Some(now);
+        if is_free {
+            state.turn_ends = Some(end);
+        }
+        is_free
+    }
+
+    pub(in crate::engine) fn end_turn(&self) {
+        let mut state = self.state.lock();
+        state.turn_ends = None;
+        state.first_for_turn = state.sent + 1;
+    }
+}

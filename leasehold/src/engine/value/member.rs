@@ -1,0 +1,182 @@
+//! One caller in a [group of waiters](crate::engine::base::value_waiters), and the group's task.
+
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::sync::watch;
+
+use super::hold::ValueHold;
+use super::read::read;
+use crate::engine::acquire::attempt::is_transient;
+use crate::engine::acquire::mistakes::check_self_deadlock;
+use crate::engine::base::request::{AcquireRequest, WaitLimit};
+use crate::engine::base::shared::Shared;
+use crate::engine::base::value_waiters::{Group, Reading};
+use crate::engine::state::Engine;
+use crate::engine::wait::slow_poll::Observation;
+use crate::engine::wait::subscriptions::{Poller, Subscription, TTL_RESOLUTION};
+use crate::error::Result;
+use crate::model::{Name, Timestamp};
+use crate::op::value::{Current, Found, ReadMode, Stored};
+use crate::telemetry::WakeCause;
+
+pub(super) struct Member<'a> {
+    engine: &'a Arc<Engine>,
+    request: &'a AcquireRequest,
+    group: Arc<Group>,
+    readings: watch::Receiver<Option<Reading>>,
+    /// What the caller had read before it joined.
+    known: Stored,
+    /// The readings up to this number may be older than that.
+    joined_after: u64,
+}
+
+impl<'a> Member<'a> {
+    pub(super) fn join(
+        engine: &'a Arc<Engine>,
+        request: &'a AcquireRequest,
+        known: Stored,
+    ) -> Self {
+        let (group, mut readings) = engine.shared.value_waiters.join(&request.name);
+        readings.mark_changed();
+        let joined_after = group.sent();
+        Self {
+            engine,
+            request,
+            group,
+            readings,
+            known,
+            joined_after,
+        }
+    }
+
+    /// Acquires the lock, unless it is busy or another member has acted on reading `number`.
+    pub(super) async fn try_acquire(&self, number: u64) -> Result<Option<(ValueHold, Found)>> {
+        let (shared, group) = (&self.engine.shared, &*self.group);
+        let sent_at = shared.clock.now();
+        if !group.begin_turn(number, sent_at, shared.call_deadline()) {
+            return Ok(None);
+        }
+        let mut turn = Turn {
+            group,
+            read_at: sent_at,
+        };
+        let result = ValueHold::acquire(self.engine, self.request, WaitLimit::NO_WAIT).await;
+        match &result {
+            Ok(Some((hold, _))) => {
+                group.mark_held();
+                turn.read_at = hold.owned.hold().deadline();
+            }
+            // Otherwise the members would find out about the outage one after another.
+            Err(error) if is_transient(error) => {
+                group.publish(group.begin_read(sent_at).0, None, Err(error.clone()));
+            }
+            Ok(None) => group.mark_held(),
+            Err(_) => {}
+        }
+        result
+    }
+
+    /// Waits for a reading that is new to the caller.
+    pub(super) async fn next(&mut self, outage: Duration) -> Reading {
+        let (shared, name) = (&self.engine.shared, &self.request.name);
+        check_self_deadlock(self.engine, self.request, name);
+        if self.group.begin_wait(outage) {
+            let subscription = self
+                .engine
+                .subscribe(name, name.mutex_channel(), Poller::Itself);
+            let (client, group) = (Arc::clone(shared), Arc::clone(&self.group));
+            // There, a read times out even if the client's runtime is blocked.
+            shared.spawn_renewal(serve(client, name.clone(), group, subscription));
+        }
+        let reading = shared.telemetry.waiting(name, pin!(self.receive())).await;
+        if let Some(cause) = reading.cause {
+            shared.stats.count_wakeup(cause);
+            shared.telemetry.woken(name, cause);
+        }
+        reading
+    }
+
+    async fn receive(&mut self) -> Reading {
+        loop {
+            // The group has the sender.
+            let _ = self.readings.changed().await;
+            let Some(reading) = self.readings.borrow_and_update().clone() else {
+                continue;
+            };
+            match &reading.result {
+                _ if reading.number > self.joined_after => return reading,
+                Ok(Current {
+                    stored,
+                    busy_for: Some(_),
+                }) if *stored == self.known => {}
+                // This may be the change that the caller waits for, so no notification need follow.
+                _ if reading.number == self.group.sent() => {
+                    self.group.read_by(self.engine.shared.clock.now());
+                }
+                _ => {}
+            }
+        }
+    }
+}
+
+impl Drop for Member<'_> {
+    fn drop(&mut self) {
+        self.engine.shared.value_waiters.leave(&self.request.name);
+    }
+}
+
+/// Ends a turn, also if its caller is canceled.
+struct Turn<'a> {
+    group: &'a Group,
+    /// When the other members need to know the state of the lock.
+    read_at: Timestamp,
+}
+
+impl Drop for Turn<'_> {
+    fn drop(&mut self) {
+        self.group.end_turn();
+        self.group.read_by(self.read_at);
+    }
+}
+
+/// Reads the value and its lock whenever they may have changed, until the last member has left.
+async fn serve(shared: Arc<Shared>, name: Name, group: Arc<Group>, mut subscription: Subscription) {
+    let reads = async {
+        let mut expiry = Timestamp::NEVER;
+        loop {
+            let alarm = match group.read_at() {
+                requested if requested < expiry => (requested, None),
+                _ => (expiry, Some(WakeCause::Timer)),
+            };
+            let cause = tokio::select! {
+                biased;
+                wake = subscription.wait(alarm, Observation::BUSY) => wake.cause,
+                () = group.rescheduled.notified() => continue,
+            };
+            subscription.mark_seen();
+            subscription.postpone_poll();
+            let sent_at = shared.clock.now();
+            let (number, patience) = group.begin_read(sent_at);
+            let deadline = sent_at.after(patience.min(shared.call_timeout));
+            let result = read(&shared, &name, ReadMode::ValueAndLock, deadline).await;
+            expiry = Timestamp::NEVER;
+            if let Ok(Current {
+                busy_for: Some(ttl),
+                ..
+            }) = &result
+            {
+                group.mark_held();
+                expiry = shared.clock.now().after(*ttl + TTL_RESOLUTION);
+            }
+            group.publish(number, cause, result);
+        }
+    };
+    tokio::select! {
+        biased;
+        () = group.latest.closed() => {}
+        _ = shared.shutdown.triggered() => {}
+        () = reads => {}
+    }
+}

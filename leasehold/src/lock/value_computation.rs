@@ -1,0 +1,105 @@
+//! The computation of a value by the caller that has acquired its lock.
+
+use std::fmt;
+use std::time::Duration;
+
+use super::lease::Lease;
+use super::value_codec::Codec;
+use crate::engine::Ending;
+use crate::engine::value::{ValueHold, Written};
+use crate::error::{Error, Result};
+
+/// What the computation of [`get_or_refresh`](crate::ValueMutex::get_or_refresh) replaces.
+///
+/// Its `Debug` output omits the value, which may be a secret.
+#[expect(
+    clippy::exhaustive_enums,
+    reason = "a computation must decide each case"
+)]
+pub enum OldValue<T> {
+    /// There is no value.
+    Missing,
+    /// The value has failed the test of freshness.
+    Stale(T),
+    /// The value is not a `T`, for this reason. A newer version of the program may have written it,
+    /// so return an error to keep it.
+    Undecodable(Error),
+}
+
+impl<T> fmt::Debug for OldValue<T> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Missing => f.write_str("Missing"),
+            Self::Stale(_) => f.write_str("Stale(..)"),
+            Self::Undecodable(error) => f.debug_tuple("Undecodable").field(error).finish(),
+        }
+    }
+}
+
+/// What `get_or_compute` accepts.
+pub(crate) fn any_value<T>(decoded: Result<T>, _: Written) -> Result<Option<T>> {
+    decoded.map(Some)
+}
+
+/// What `get_or_refresh` accepts.
+pub(crate) fn fresh_value<T>(
+    is_fresh: impl Fn(&T) -> bool,
+) -> impl Fn(Result<T>, Written) -> Result<Option<T>> {
+    // Otherwise, results that are stale at once would be computed by every waiter in turn.
+    move |decoded, written| {
+        Ok(decoded
+            .ok()
+            .filter(|value| written == Written::DuringCall || is_fresh(value)))
+    }
+}
+
+/// How the wait for a value ended.
+pub(crate) enum Awaited<T> {
+    Value(T),
+    Lock(Computation<T>, OldValue<T>),
+}
+
+/// Dropping it releases the lock, so that another caller computes.
+pub(crate) struct Computation<T> {
+    pub(super) hold: ValueHold,
+    pub(super) codec: Codec<T>,
+    pub(super) outage: Duration,
+    pub(super) shares_failures: bool,
+}
+
+impl<T> Computation<T> {
+    pub(crate) fn lease(&self) -> Lease {
+        Lease::new(self.hold.owned.hold())
+    }
+
+    pub(super) async fn run<E>(
+        self,
+        work: impl Future<Output = Result<T, E>>,
+    ) -> Result<Result<T, E>> {
+        let value = match self.lease().while_held(work).await? {
+            Ok(value) => value,
+            Err(error) => {
+                self.fail();
+                return Ok(Err(error));
+            }
+        };
+        self.commit(value).await.map(Ok)
+    }
+
+    pub(crate) async fn commit(self, value: T) -> Result<T> {
+        let name = self.hold.owned.hold().name();
+        let update = self
+            .codec
+            .encode(name, Some(&value))
+            .map(|(update, _)| update);
+        self.hold.commit_computed(update, self.outage).await?;
+        Ok(value)
+    }
+
+    /// Releases the lock in the background, after the computation has returned an error.
+    pub(crate) fn fail(mut self) {
+        if self.shares_failures {
+            self.hold.ending = Ending::Failed;
+        }
+    }
+}
