@@ -41,7 +41,9 @@ mod threads;
 
 pub use client::{Client, ClientBuilder};
 pub use error::{Error, Result};
-pub use lock::{FairMutex, JobOutcome, Leadership, Lease, Mutex, MutexGuard, RedLock, guard};
+pub use lock::{
+    FairMutex, JobOutcome, Leadership, Lease, Mutex, MutexGuard, OldValue, RedLock, guard,
+};
 pub use model::hold::HoldId;
 pub use model::job_status::RunOutcome;
 pub use model::lease::LeaseState;

@@ -7,6 +7,7 @@ mod fault_points;
 mod memory;
 mod one_connection;
 mod overload;
+mod single_flight;
 mod slow_links;
 mod support;
 mod upgrade;

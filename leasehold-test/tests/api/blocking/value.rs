@@ -3,6 +3,7 @@
 use std::thread;
 
 use leasehold::blocking::{Client, Interrupt};
+use leasehold::{OldValue, WorkOutcome};
 
 #[test]
 fn threads_compute_a_value_once_and_then_increment_it() {
@@ -37,4 +38,27 @@ fn an_interrupt_ends_the_wait_for_a_value() {
         let result = mutex.get_or_compute_interruptibly(&interrupt, |_| Err(()));
         assert!(matches!(result, Err(leasehold::Error::Interrupted)));
     });
+}
+
+#[test]
+fn a_refresh_replaces_a_stale_value() {
+    let mutex = Client::memory()
+        .value_mutex("v")
+        .share_failures()
+        .json::<u32>();
+    let next = |old, _| match old {
+        OldValue::Stale(number) => Ok(number + 1),
+        OldValue::Missing | OldValue::Undecodable(_) => Err(()),
+    };
+    assert_eq!(mutex.get_or_refresh(|_| false, next).unwrap(), Err(()));
+    let mut guard = mutex.lock().unwrap();
+    guard.store(1).unwrap();
+    assert_eq!(
+        guard.run(|lease| lease.is_held()),
+        WorkOutcome::Completed(true)
+    );
+    assert_eq!(
+        mutex.get_or_refresh(|number| *number > 1, next).unwrap(),
+        Ok(2)
+    );
 }

@@ -2,7 +2,7 @@
 
 use std::future::pending;
 
-use leasehold::{Client, Error};
+use leasehold::{Client, Error, OldValue};
 use leasehold_test::{Backend, Kind, step, waiters_parked};
 use tokio::sync::oneshot;
 use tokio::task::JoinSet;
@@ -62,4 +62,95 @@ pub(super) async fn one_waiter_takes_over_from_a_caller_that_stores_nothing(kind
         let values = step(ending, waiters.join_all()).await;
         assert!(values[0] > 0 && values == [values[0]; 10], "{values:?}");
     }
+}
+
+pub(super) async fn only_the_waiters_with_the_setting_share_a_failure(kind: Kind) {
+    let backend = Backend::start(kind).await;
+    let (one, two) = backend.clients().await;
+    let sharing = |client: &Client| client.value_mutex("v").share_failures().json::<u32>();
+    let fail_with_waiter = async |waiter: leasehold::ValueMutex<u32>, client: &Client| {
+        let compute = async |_| {
+            let call = async move { waiter.get_or_compute(async |_| Err("own")).await };
+            let task = tokio::spawn(call);
+            waiters_parked(client).await;
+            Err(task)
+        };
+        let task = sharing(&one)
+            .get_or_compute(compute)
+            .await
+            .unwrap()
+            .unwrap_err();
+        step("the waiter", task).await.unwrap()
+    };
+    let shared = fail_with_waiter(sharing(&two), &two).await;
+    assert!(
+        matches!(shared, Err(Error::ComputationFailed)),
+        "{shared:?}"
+    );
+    let three = backend.client().await;
+    let own = fail_with_waiter(three.value_mutex("v").json(), &three).await;
+    assert_eq!(own.unwrap(), Err("own"));
+    for result in [Err(()), Err(()), Ok(7)] {
+        assert_eq!(
+            sharing(&two)
+                .get_or_compute(async |_| result)
+                .await
+                .unwrap(),
+            result
+        );
+    }
+}
+
+pub(super) async fn a_refresh_learns_what_it_replaces(kind: Kind) {
+    let backend = Backend::start(kind).await;
+    let bytes = backend.client().await.value_mutex("v");
+    let mutex = bytes.clone().json::<u32>();
+    let refresh = async || {
+        let compute = async |old, _| match old {
+            OldValue::Missing => Ok(1),
+            OldValue::Stale(number) => Ok(number + 1),
+            OldValue::Undecodable(error) => Err(error),
+        };
+        mutex
+            .get_or_refresh(|number| *number >= 2, compute)
+            .await
+            .unwrap()
+    };
+    for expected in [1, 2, 2] {
+        assert_eq!(refresh().await.unwrap(), expected);
+    }
+    bytes
+        .lock()
+        .await
+        .unwrap()
+        .commit("newer".into())
+        .await
+        .unwrap();
+    assert!(matches!(refresh().await, Err(Error::Protocol(_))));
+    assert_eq!(bytes.get().await.unwrap().unwrap(), b"newer");
+    let replaced = mutex
+        .get_or_refresh(|_| true, async |_, _| Ok::<_, ()>(9))
+        .await;
+    assert_eq!(
+        (replaced.unwrap(), mutex.get().await.unwrap()),
+        (Ok(9), Some(9))
+    );
+}
+
+pub(super) async fn waiters_accept_a_result_that_is_stale_at_once(kind: Kind) {
+    let backend = Backend::start(kind).await;
+    let (one, two) = backend.clients().await;
+    let mut guard = one.value_mutex("v").json().lock().await.unwrap();
+    guard.store(1).await.unwrap();
+    let mutex = two.value_mutex("v").json();
+    let waiter = step(
+        "the waiter",
+        mutex.get_or_refresh(|_| false, async |_, _| Err(())),
+    );
+    let (result, ()) = tokio::join!(waiter, async {
+        guard.while_held(waiters_parked(&two)).await.unwrap();
+        // The same bytes are still a new result.
+        guard.commit(1).await.unwrap();
+    });
+    assert_eq!(result.unwrap(), Ok(1));
 }
