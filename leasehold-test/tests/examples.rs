@@ -306,6 +306,16 @@ async fn nightly_job_finishes_and_records_its_run_before_it_exits() {
 }
 
 #[tokio::test]
+async fn oauth_refresh_sends_its_token_once() {
+    for output in run_on_both_stores("oauth_refresh").await {
+        assert_eq!(
+            output,
+            format!("sending refresh-1\n{}", "got access-2\n".repeat(10))
+        );
+    }
+}
+
+#[tokio::test]
 async fn resumable_job_continues_from_its_checkpoint() {
     let server = Server::start().await;
     let mut command = command("resumable_job", Some(&server.url()));

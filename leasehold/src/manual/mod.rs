@@ -41,6 +41,7 @@ pub mod cookbook {
         leader_election,
         leader_shutdown,
         nightly_job,
+        oauth_refresh,
         partitions,
         redlock,
         resumable_job,
