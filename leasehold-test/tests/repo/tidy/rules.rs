@@ -263,7 +263,7 @@ pub(crate) fn foreign_types(code: &str, foreign: &BTreeSet<String>) -> Vec<Strin
 }
 
 /// Methods without an equivalent in `blocking`, each with its reason.
-pub(crate) const ASYNC_ONLY: [(&str, &str, &str); 4] = [
+pub(crate) const ASYNC_ONLY: [(&str, &str, &str); 5] = [
     (
         "LeaderGuard",
         "while_held",
@@ -276,6 +276,11 @@ pub(crate) const ASYNC_ONLY: [(&str, &str, &str); 4] = [
     ),
     (
         "Guard",
+        "while_held",
+        "a thread cannot be cancelled, so it polls is_held",
+    ),
+    (
+        "ValueGuard",
         "while_held",
         "a thread cannot be cancelled, so it polls is_held",
     ),
