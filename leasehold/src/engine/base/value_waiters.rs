@@ -1,7 +1,7 @@
 //! Groups a client's callers that wait for one value, so that they cost the store as much as one.
 //!
 //! A task reads the value and the lock for the whole group. If the lock is free, the first caller
-//! that sees this gets the *turn* to acquire it, so none depends on another one being polled.
+//! that sees this makes the one *attempt* to acquire it, so none depends on another one being polled.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -26,7 +26,7 @@ pub(in crate::engine) struct Reading {
     pub(in crate::engine) result: Result<Current>,
 }
 
-/// Each group, with the number of its members.
+/// Each group, with the number of its waiters.
 #[derive(Default)]
 pub(crate) struct ValueWaiters(Mutex<HashMap<Name, (Arc<Group>, usize)>>);
 
@@ -45,15 +45,15 @@ struct State {
     sent: u64,
     /// When to read again, if no notification comes first.
     read_at: Option<Timestamp>,
-    /// The shortest outage timeout of the members that wait for the next reading.
+    /// The shortest outage timeout of the waiters that wait for the next reading.
     patience: Option<Duration>,
     /// The last reply has shown a holder.
     is_held: bool,
     held_until: Option<Timestamp>,
-    /// When the current turn ends, even if its caller is no longer polled.
-    turn_ends: Option<Timestamp>,
+    /// When the current attempt ends, even if its caller is no longer polled.
+    attempt_ends: Option<Timestamp>,
     /// Earlier readings precede the reply to the last acquire.
-    first_for_turn: u64,
+    first_for_attempt: u64,
 }
 
 impl ValueWaiters {
@@ -63,15 +63,15 @@ impl ValueWaiters {
         name: &Name,
     ) -> (Arc<Group>, watch::Receiver<Option<Reading>>) {
         let mut all = self.0.lock();
-        let (group, members) = all.entry(name.clone()).or_default();
-        *members += 1;
+        let (group, waiters) = all.entry(name.clone()).or_default();
+        *waiters += 1;
         (Arc::clone(group), group.latest.subscribe())
     }
 
     pub(in crate::engine) fn leave(&self, name: &Name) {
         let mut all = self.0.lock();
         match all.get_mut(name) {
-            Some((_, members @ 2..)) => *members -= 1,
+            Some((_, waiters @ 2..)) => *waiters -= 1,
             _ => drop(all.remove(name)),
         }
     }
@@ -134,24 +134,24 @@ impl Group {
     }
 
     /// Returns `true` if the caller may acquire the lock, which reading `number` has found free.
-    /// The group's first turn needs no reading, and has the number 0.
-    pub(in crate::engine) fn begin_turn(
+    /// The group's first attempt needs no reading, and has the number 0.
+    pub(in crate::engine) fn begin_attempt(
         &self,
         number: u64,
         now: Timestamp,
         end: Timestamp,
     ) -> bool {
         let mut state = self.state.lock();
-        let is_free = number >= state.first_for_turn && state.turn_ends <= Some(now);
+        let is_free = number >= state.first_for_attempt && state.attempt_ends <= Some(now);
         if is_free {
-            state.turn_ends = Some(end);
+            state.attempt_ends = Some(end);
         }
         is_free
     }
 
-    pub(in crate::engine) fn end_turn(&self) {
+    pub(in crate::engine) fn end_attempt(&self) {
         let mut state = self.state.lock();
-        state.turn_ends = None;
-        state.first_for_turn = state.sent + 1;
+        state.attempt_ends = None;
+        state.first_for_attempt = state.sent + 1;
     }
 }

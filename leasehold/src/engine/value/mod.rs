@@ -1,9 +1,9 @@
 //! A mutex with a value that only its holder can write.
 
 mod hold;
-mod member;
 mod read;
 mod single_flight;
+mod waiter;
 mod write;
 
 pub(crate) use hold::ValueHold;

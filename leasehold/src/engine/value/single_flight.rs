@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::hold::ValueHold;
-use super::member::Member;
 use super::read::read;
+use super::waiter::Waiter;
 use crate::engine::acquire::attempt::is_transient;
 use crate::engine::base::request::AcquireRequest;
 use crate::engine::base::retry::Retry;
@@ -88,25 +88,25 @@ impl<T, F: Fn(Vec<u8>, Written) -> Result<Option<T>>> Caller<'_, F> {
         let known = read(shared, &self.request.name, ReadMode::Value, deadline)
             .await?
             .stored;
-        if let Some(value) = self.judge(progress, &known)? {
+        if let Some(value) = self.result_of(progress, &known)? {
             return Ok(Flight::Accepted(value));
         }
-        let mut member = Member::join(self.engine, &self.request, known);
+        let mut waiter = Waiter::join(self.engine, &self.request, known);
         let mut free_in = Some(0);
         loop {
             if let Some(number) = free_in
-                && let Some((hold, found)) = member.try_acquire(number).await?
+                && let Some((hold, found)) = waiter.try_acquire(number).await?
             {
-                return Ok(match self.judge(progress, &found.stored)? {
+                return Ok(match self.result_of(progress, &found.stored)? {
                     Some(value) => Flight::Accepted(value),
                     None => Flight::Locked(hold, found.stored.into_value()),
                 });
             }
-            let reading = member.next(self.outage).await;
+            let reading = waiter.next(self.outage).await;
             // The time in which the lock had a holder was no outage.
             progress.trying_since = progress.trying_since.max(reading.held_until);
             let current = reading.result?;
-            if let Some(value) = self.judge(progress, &current.stored)? {
+            if let Some(value) = self.result_of(progress, &current.stored)? {
                 return Ok(Flight::Accepted(value));
             }
             free_in = current.busy_for.is_none().then_some(reading.number);
@@ -114,7 +114,7 @@ impl<T, F: Fn(Vec<u8>, Written) -> Result<Option<T>>> Caller<'_, F> {
     }
 
     /// Returns the result of the call if `stored` has one.
-    fn judge(&self, progress: &mut Progress, stored: &Stored) -> Result<Option<T>> {
+    fn result_of(&self, progress: &mut Progress, stored: &Stored) -> Result<Option<T>> {
         let accept = |written| match &stored.value {
             Some(value) => (self.accept)(value.to_vec(), written),
             None => Ok(None),

@@ -21,7 +21,7 @@ use crate::model::{Name, Timestamp};
 use crate::op::value::{Current, Found, ReadMode, Stored};
 use crate::telemetry::WakeCause;
 
-pub(super) struct Member<'a> {
+pub(super) struct Waiter<'a> {
     engine: &'a Arc<Engine>,
     request: &'a AcquireRequest,
     group: Arc<Group>,
@@ -32,7 +32,7 @@ pub(super) struct Member<'a> {
     joined_after: u64,
 }
 
-impl<'a> Member<'a> {
+impl<'a> Waiter<'a> {
     pub(super) fn join(
         engine: &'a Arc<Engine>,
         request: &'a AcquireRequest,
@@ -51,14 +51,14 @@ impl<'a> Member<'a> {
         }
     }
 
-    /// Acquires the lock, unless it is busy or another member has acted on reading `number`.
+    /// Acquires the lock, unless it is busy or another waiter has acted on reading `number`.
     pub(super) async fn try_acquire(&self, number: u64) -> Result<Option<(ValueHold, Found)>> {
         let (shared, group) = (&self.engine.shared, &*self.group);
         let sent_at = shared.clock.now();
-        if !group.begin_turn(number, sent_at, shared.call_deadline()) {
+        if !group.begin_attempt(number, sent_at, shared.call_deadline()) {
             return Ok(None);
         }
-        let mut turn = Turn {
+        let mut attempt = Attempt {
             group,
             read_at: sent_at,
         };
@@ -66,9 +66,9 @@ impl<'a> Member<'a> {
         match &result {
             Ok(Some((hold, _))) => {
                 group.mark_held();
-                turn.read_at = hold.owned.hold().deadline();
+                attempt.read_at = hold.owned.hold().deadline();
             }
-            // Otherwise the members would find out about the outage one after another.
+            // Otherwise the waiters would find out about the outage one after another.
             Err(error) if is_transient(error) => {
                 group.publish(group.begin_read(sent_at).0, None, Err(error.clone()));
             }
@@ -121,27 +121,27 @@ impl<'a> Member<'a> {
     }
 }
 
-impl Drop for Member<'_> {
+impl Drop for Waiter<'_> {
     fn drop(&mut self) {
         self.engine.shared.value_waiters.leave(&self.request.name);
     }
 }
 
-/// Ends a turn, also if its caller is canceled.
-struct Turn<'a> {
+/// Ends an attempt, also if its caller is canceled.
+struct Attempt<'a> {
     group: &'a Group,
-    /// When the other members need to know the state of the lock.
+    /// When the other waiters need to know the state of the lock.
     read_at: Timestamp,
 }
 
-impl Drop for Turn<'_> {
+impl Drop for Attempt<'_> {
     fn drop(&mut self) {
-        self.group.end_turn();
+        self.group.end_attempt();
         self.group.read_by(self.read_at);
     }
 }
 
-/// Reads the value and its lock whenever they may have changed, until the last member has left.
+/// Reads the value and its lock whenever they may have changed, until the last waiter has left.
 async fn serve(shared: Arc<Shared>, name: Name, group: Arc<Group>, mut subscription: Subscription) {
     let reads = async {
         let mut expiry = Timestamp::NEVER;
