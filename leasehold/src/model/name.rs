@@ -125,6 +125,11 @@ impl Name {
         self.record_key(HOLDER_SUFFIX)
     }
 
+    /// Returns that key as a name, which has the lock's hash tag.
+    pub(crate) fn holder_record(&self) -> Self {
+        Self(self.holder_key().into())
+    }
+
     /// Unlike the older keys, the result differs for `x` and `{x}`.
     fn record_key(&self, suffix: &str) -> String {
         let mark = if self.0.contains('{') { "tagged_" } else { "" };

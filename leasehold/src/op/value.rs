@@ -113,12 +113,12 @@ fn record_ttl(lease: Ttl, value_ttl: Ttl) -> Ttl {
 }
 
 /// Returns the renewal of an expiring holder record, whose marker has the form of a hold count.
-pub(crate) fn record_renewal(lock: &Name, lease: Ttl, value_ttl: Ttl) -> Option<Renewal> {
-    Some(Renewal {
-        name: Name::new(&lock.holder_key()).ok()?,
+pub(crate) fn record_renewal(lock: &Name, lease: Ttl, value_ttl: Ttl) -> Renewal {
+    Renewal {
+        name: lock.holder_record(),
         hold: HoldId::found("expires"),
         ttl: Some(record_ttl(lease, value_ttl)),
-    })
+    }
 }
 
 impl Reply for (Acquired, Found) {
@@ -301,9 +301,9 @@ impl Operation for Release {
             return Ok(Released::Gone);
         }
         if let (Some(ttl), Ok(fields)) = (self.failure_ttl, state.record(value)) {
-            let is_new = fields.is_empty();
+            let has_nothing_else = fields.keys().all(|field| field == "failed");
             state.set_field(value, "failed", hold)?;
-            if is_new {
+            if has_nothing_else {
                 state.set_ttl(value, ttl.as_millis(), now.mono_ms);
             }
         }

@@ -12,6 +12,7 @@ use crate::engine::base::request::{AcquireRequest, WaitLimit};
 use crate::engine::base::shared::Shared;
 use crate::engine::base::spec::HoldSpec;
 use crate::engine::hold::Hold;
+use crate::engine::hold::holder_records;
 use crate::engine::release::owned_hold::OwnedHold;
 use crate::engine::state::Engine;
 use crate::error::{Error, Result};
@@ -100,17 +101,15 @@ pub(crate) fn extend(
         hold.raise_max_ttl(ttl);
         let sent_at = shared.clock.now();
         let deadline = shared.call_deadline().min(hold.deadline());
-        if let Some(record) = dispatch::record_renewals([(&hold.spec, Some(ttl))]) {
-            let submit = |store: &Store, options| store.submit(record.clone(), options);
-            // The next request reports an outage.
-            let _ = shared.execute_until(deadline, Purpose::Call, submit).await;
-        }
         let submit =
             |store: &Store, options| dispatch::renew(store, &hold.spec, Some(ttl), options);
         let renewal = pin!(shared.execute_until(deadline, Purpose::Call, submit));
         let result = shared.call(renewal).await;
         match result {
-            Ok(true) => hold.confirm(sent_at, Some(ttl)),
+            Ok(true) => {
+                hold.confirm(sent_at, Some(ttl));
+                holder_records::renew(shared, [(&*hold, ttl)]);
+            }
             Ok(false) => hold.mark_lost(LossReason::NotInStore),
             Err(_) => hold.mark_uncertain(Duration::ZERO),
         }

@@ -236,19 +236,6 @@ pub(crate) fn renew_all(
     }
 }
 
-/// Returns the request that renews the expiring holder records of these leases, if there are any.
-///
-/// It is separate from that of the locks, because two keys cannot be renewed while their slot
-/// migrates.
-pub(crate) fn record_renewals<'a>(
-    leases: impl IntoIterator<Item = (&'a HoldSpec, Option<Ttl>)>,
-) -> Option<renew::Batch> {
-    let renewals = Vec::from_iter(leases.into_iter().filter_map(|(spec, lease)| {
-        value::record_renewal(&spec.name, lease?, spec.value.as_ref()?.value_ttl?)
-    }));
-    (!renewals.is_empty()).then_some(renew::Batch(renewals))
-}
-
 /// Checks that the store still has the hold, and raises its TTL to `ttl` if there is one.
 pub(crate) fn renew(
     store: &Store,

@@ -22,7 +22,7 @@ pub(crate) struct ValueSettings {
 }
 
 pub(crate) struct ValueState {
-    pub(super) value_ttl: Option<Ttl>,
+    pub(in crate::engine) value_ttl: Option<Ttl>,
     /// The reply to the last acquire request.
     pub(in crate::engine) found: Mutex<Found>,
     pub(in crate::engine) ending: Mutex<Ending>,

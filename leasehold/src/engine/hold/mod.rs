@@ -3,6 +3,7 @@
 pub(super) mod client_record;
 pub(super) mod disconnect;
 mod granted;
+pub(super) mod holder_records;
 pub(super) mod lease_set;
 pub(super) mod reentrancy;
 mod schedule;

@@ -17,6 +17,7 @@ use tokio::sync::watch;
 
 use super::client_record::RecordRefresher;
 use super::granted::Hold;
+use super::holder_records;
 use super::schedule::{MAX_EARLY_RENEWAL, Schedule};
 use crate::engine::base::dispatch;
 use crate::engine::base::kind::Kind;
@@ -394,16 +395,13 @@ impl Watchdog {
             .map(|(hold, ttl)| renewal(hold, *ttl))
             .collect();
         let response = dispatch::renew_all(&shared.store, kind, renewals, options);
-        let specs = holds.iter().map(|hold| &hold.spec);
-        if let Some(records) = dispatch::record_renewals(specs.zip(ttls.iter().copied())) {
-            // No lease depends on the reply, and the next renewal makes up for a failure.
-            let response = shared
-                .store
-                .submit(records, shared.renewal_options(deadline));
-            shared.spawn_renewal(async move { drop(response.await) });
-        }
         let (error, rejected) = match response.await {
             Outcome::Done(held) if held.len() == holds.len() => {
+                let leases = holds
+                    .iter()
+                    .zip(&ttls)
+                    .filter_map(|(hold, ttl)| Some((&**hold, (*ttl)?)));
+                holder_records::renew(shared, leases);
                 let mut renewed = vec![];
                 for ((hold, held), ttl) in holds.iter().zip(held).zip(ttls) {
                     if !held {

@@ -6,7 +6,7 @@
 -- ARGV[2]  1 if a lock that was abandoned before this hold stays so
 -- ARGV[3]  channel
 -- ARGV[4]  PUBLISH or SPUBLISH
--- ARGV[5]  with KEYS[3]: its TTL in ms, if it does not exist
+-- ARGV[5]  with KEYS[3]: its TTL in ms, if it has nothing else
 -- reply    2 + subscribers: released | 1: released, but the ACL denied the publish
 --          | -3: no such hold
 local lock, holder_key = KEYS[1], KEYS[2]
@@ -31,8 +31,8 @@ if recorded == hold and not (is_undo and redis.call('hget', holder_key, 'abandon
 end
 redis.call('del', lock)
 -- If the failure cannot be recorded, a waiter computes.
-local size = KEYS[3] and record_size(KEYS[3])
-if size and not is_error(redis.pcall('hset', KEYS[3], 'failed', hold)) and size == 0 then
+if KEYS[3] and record_size(KEYS[3]) and not is_error(redis.pcall('hset', KEYS[3], 'failed', hold))
+    and record_size(KEYS[3]) == 1 then
     redis.pcall('pexpire', KEYS[3], ARGV[5])
 end
 return publish(publish_command, channel, '0')
