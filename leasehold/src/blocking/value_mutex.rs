@@ -265,7 +265,8 @@ impl<T> ValueMutex<T> {
         match lease.scope(|| compute(old, lease.clone())) {
             Ok(value) => self.driver.call(computation.commit(value)).map(Ok),
             Err(error) => {
-                computation.fail();
+                // An unconfirmed release continues in the background.
+                let _ = self.driver.call(computation.fail());
                 Ok(Err(error))
             }
         }

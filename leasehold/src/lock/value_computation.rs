@@ -79,7 +79,8 @@ impl<T> Computation<T> {
         let value = match self.lease().while_held(work).await? {
             Ok(value) => value,
             Err(error) => {
-                self.fail();
+                // An unconfirmed release continues in the background.
+                let _ = self.fail().await;
                 return Ok(Err(error));
             }
         };
@@ -96,10 +97,12 @@ impl<T> Computation<T> {
         Ok(value)
     }
 
-    /// Releases the lock in the background, after the computation has returned an error.
-    pub(crate) fn fail(mut self) {
-        if self.shares_failures {
-            self.hold.ending = Ending::Failed;
+    /// Releases the lock after the computation has returned an error.
+    pub(crate) async fn fail(self) -> Result<()> {
+        if !self.shares_failures {
+            return Ok(());
         }
+        // Without the wait, a call that starts after this one could share its failure.
+        self.hold.release(Ending::Failed).await
     }
 }

@@ -139,7 +139,7 @@ impl<T> ValueGuard<T> {
     /// Returns the same errors as [`MutexGuard::release`](crate::MutexGuard::release).
     #[doc(alias = "unlock")]
     pub async fn release(self) -> Result<()> {
-        self.hold.release().await
+        self.hold.release(Ending::Orderly).await
     }
 
     /// Runs `work`, canceling it if the lock is lost first.

@@ -200,12 +200,13 @@ impl<T> ValueMutex<T> {
     /// # Errors
     ///
     /// Returns the same errors as [`lock`](Self::lock) and [`ValueGuard::commit`]. If the lock is
-    /// lost, cancels `compute` and returns [`Error::Lost`].
+    /// lost, cancels `compute` and returns [`Error::Lost`]. A shared failure is
+    /// [`Error::ComputationFailed`].
     ///
     /// # Cancel safety
     ///
     /// Dropping the future cancels `compute` and releases the lock, so another caller takes over.
-    /// A result that `compute` has already returned is still stored.
+    /// If `compute` has already returned, the commit continues in the background.
     #[doc(
         alias = "get_or_try_init",
         alias = "get_or_insert_with",
@@ -227,8 +228,9 @@ impl<T> ValueMutex<T> {
     /// rejects, or that cannot be decoded.
     ///
     /// `compute` receives what the store has while the lock is held, so it needs no check of its
-    /// own. If it returns an error, the old value stays. `is_fresh` applies only to the value that
-    /// the call finds first: a caller accepts any result that it has waited for.
+    /// own. If it returns an error, the old value stays. A caller accepts any value that is
+    /// written while it waits, without `is_fresh`, unless its client has reconnected meanwhile. If
+    /// the writer keeps the lock, the caller may see that value only at its next poll.
     ///
     /// # Errors
     ///

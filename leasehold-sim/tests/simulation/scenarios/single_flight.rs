@@ -11,6 +11,7 @@ use leasehold_sim::sim::time::{sleep, timeout};
 use leasehold_sim::{Client, Error, OldValue};
 
 use super::support::{App, millis, secs};
+use crate::world::link::Effect;
 use crate::world::runner::simulate;
 use crate::world::server::Server;
 use crate::world::wire;
@@ -81,8 +82,11 @@ fn a_token_is_sent_again_only_after_its_sender_was_killed() {
             let apps = join_all((0..3).map(|_| App::connect(Client::builder(), &url))).await;
             let mut calls = vec![];
             for app in apps.iter().cycle().take(9) {
-                let (mutex, sent, host) =
-                    (app.client.value_mutex("v"), Arc::clone(&sent), app.host);
+                let (mutex, sent, host) = (
+                    app.client.value_mutex("v").share_failures(),
+                    Arc::clone(&sent),
+                    app.host,
+                );
                 let refresh = async move |old: OldValue<Vec<u8>>, _| {
                     let token = if let OldValue::Stale(old) = old {
                         old[0]
@@ -170,5 +174,70 @@ fn a_thousand_flights_leave_no_key_however_they_end() {
         living.client.close().await;
         sleep(secs(120)).await;
         assert_eq!(server.query::<Vec<String>>(&["KEYS", "*"]).await, [""; 0]);
+    });
+}
+
+#[test]
+fn a_holder_record_outlasts_a_renewed_lease() {
+    simulate(async {
+        let server = Server::start("").await;
+        let url = server.url();
+        let connect = || App::connect(Client::builder().ttl(secs(3)), &url);
+        let (holder, next) = (connect().await, connect().await);
+        let _guard = holder
+            .client
+            .value_mutex("v")
+            .value_ttl(secs(1))
+            .lock()
+            .await
+            .unwrap();
+        sleep(millis(20_500)).await;
+        wire::kill(holder.host);
+        assert!(
+            next.client
+                .value_mutex("v")
+                .lock()
+                .await
+                .unwrap()
+                .was_abandoned()
+        );
+    });
+}
+
+#[test]
+fn a_waiter_does_not_accept_an_older_value_that_a_restart_brings_back() {
+    simulate(async {
+        let server = Server::start("").await;
+        let app = App::connect(Client::builder().ttl(secs(3)), &server.url()).await;
+        let mutex = app.client.value_mutex("v");
+        mutex.lock().await.unwrap().commit(vec![1]).await.unwrap();
+        let () = server.query(&["SAVE"]).await;
+        let mut guard = mutex.lock().await.unwrap();
+        guard.store(vec![2]).await.unwrap();
+        let refresh = async |_, _| Ok::<_, ()>(vec![3]);
+        let waiter = app
+            .host
+            .spawn(async move { mutex.get_or_refresh(|it| it[0] > 2, refresh).await });
+        sleep(secs(1)).await;
+        server.kill();
+        server.launch(&[]);
+        assert_eq!(waiter.await.unwrap().unwrap(), Ok(vec![3]));
+    });
+}
+
+#[test]
+fn a_waiter_that_stalls_in_its_acquire_delays_the_others_for_a_limited_time() {
+    simulate(async {
+        let server = Server::start("").await;
+        let app = App::connect(Client::builder().ttl(secs(3)), &server.url()).await;
+        let _link = app.impair(Effect::Delay(millis(100)));
+        let mutex = app.client.value_mutex("v");
+        let call = |byte| mutex.get_or_compute(async move |_| Ok::<_, ()>(vec![byte]));
+        let mut stalled = Box::pin(call(1));
+        let _ = timeout(millis(150), &mut stalled).await;
+        assert_eq!(
+            timeout(secs(8), call(2)).await.unwrap().unwrap(),
+            Ok(vec![2])
+        );
     });
 }

@@ -1,9 +1,11 @@
 //! Groups a client's callers that wait for one value, so that they cost the store as much as one.
 //!
 //! A task reads the value and the lock for the whole group. If the lock is free, the first caller
-//! that sees this makes the one *attempt* to acquire it, so none depends on another one being polled.
+//! that sees this makes the one *attempt* to acquire it. A caller that is no longer polled
+//! delays the others only if it has begun that attempt, and then until the first poll after the
+//! call timeout.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -26,9 +28,8 @@ pub(in crate::engine) struct Reading {
     pub(in crate::engine) result: Result<Current>,
 }
 
-/// Each group, with the number of its waiters.
 #[derive(Default)]
-pub(crate) struct ValueWaiters(Mutex<HashMap<Name, (Arc<Group>, usize)>>);
+pub(crate) struct ValueWaiters(Mutex<HashMap<Name, Arc<Group>>>);
 
 #[derive(Default)]
 pub(in crate::engine) struct Group {
@@ -45,8 +46,8 @@ struct State {
     sent: u64,
     /// When to read again, if no notification comes first.
     read_at: Option<Timestamp>,
-    /// The shortest outage timeout of the waiters that wait for the next reading.
-    patience: Option<Duration>,
+    /// The number of waiters with each outage timeout.
+    waiters: BTreeMap<Duration, usize>,
     /// The last reply has shown a holder.
     is_held: bool,
     held_until: Option<Timestamp>,
@@ -61,18 +62,23 @@ impl ValueWaiters {
     pub(in crate::engine) fn join(
         &self,
         name: &Name,
+        outage: Duration,
     ) -> (Arc<Group>, watch::Receiver<Option<Reading>>) {
         let mut all = self.0.lock();
-        let (group, waiters) = all.entry(name.clone()).or_default();
-        *waiters += 1;
+        let group = all.entry(name.clone()).or_default();
+        *group.state.lock().waiters.entry(outage).or_default() += 1;
         (Arc::clone(group), group.latest.subscribe())
     }
 
-    pub(in crate::engine) fn leave(&self, name: &Name) {
+    pub(in crate::engine) fn leave(&self, name: &Name, group: &Group, outage: Duration) {
         let mut all = self.0.lock();
-        match all.get_mut(name) {
-            Some((_, waiters @ 2..)) => *waiters -= 1,
-            _ => drop(all.remove(name)),
+        let waiters = &mut group.state.lock().waiters;
+        match waiters.get_mut(&outage) {
+            Some(count @ 2..) => *count -= 1,
+            _ => drop(waiters.remove(&outage)),
+        }
+        if waiters.is_empty() {
+            all.remove(name);
         }
     }
 }
@@ -82,11 +88,19 @@ impl Group {
         self.state.lock().sent
     }
 
-    /// Registers a wait. Returns `true` if the caller must start the task.
-    pub(in crate::engine) fn begin_wait(&self, outage: Duration) -> bool {
-        let mut state = self.state.lock();
-        state.patience = Some(state.patience.unwrap_or(Duration::MAX).min(outage));
-        !std::mem::replace(&mut state.has_task, true)
+    /// Returns `true` for the one caller that must start the task.
+    pub(in crate::engine) fn claim_task(&self) -> bool {
+        !std::mem::replace(&mut self.state.lock().has_task, true)
+    }
+
+    pub(in crate::engine) fn shortest_outage(&self) -> Duration {
+        self.state
+            .lock()
+            .waiters
+            .keys()
+            .next()
+            .copied()
+            .unwrap_or(Duration::MAX)
     }
 
     pub(in crate::engine) fn read_at(&self) -> Timestamp {
@@ -103,15 +117,15 @@ impl Group {
         }
     }
 
-    /// Returns the number and the timeout of the next read.
-    pub(in crate::engine) fn begin_read(&self, now: Timestamp) -> (u64, Duration) {
+    /// Returns the number of the next read.
+    pub(in crate::engine) fn begin_read(&self, now: Timestamp) -> u64 {
         let mut state = self.state.lock();
         state.sent += 1;
         state.read_at = None;
         if std::mem::take(&mut state.is_held) {
             state.held_until = Some(now);
         }
-        (state.sent, state.patience.take().unwrap_or(Duration::MAX))
+        state.sent
     }
 
     pub(in crate::engine) fn mark_held(&self) {
@@ -149,9 +163,10 @@ impl Group {
         is_free
     }
 
-    pub(in crate::engine) fn end_attempt(&self) {
+    pub(in crate::engine) fn end_attempt(&self, end: Timestamp) {
         let mut state = self.state.lock();
-        state.attempt_ends = None;
+        // Another attempt may have replaced this one.
+        state.attempt_ends.take_if(|current| *current == end);
         state.first_for_attempt = state.sent + 1;
     }
 }

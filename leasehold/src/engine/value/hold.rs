@@ -4,12 +4,9 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::sync::oneshot;
-use tracing::Instrument;
-
-use super::read::GRACE;
 use super::write;
 use crate::engine::acquire::acquisition::acquire;
+use crate::engine::base::reaper::InFlightGuard;
 use crate::engine::base::request::{AcquireRequest, WaitLimit, WaitTimer};
 use crate::engine::base::value_state::Ending;
 use crate::engine::release::hand_off::HandOff;
@@ -19,9 +16,9 @@ use crate::engine::state::Engine;
 use crate::error::{Error, Result};
 use crate::model::Timestamp;
 use crate::model::lease::LossReason;
-use crate::op::value::{Found, Update};
+use crate::op::value::{Found, Update, Write};
 use crate::store::Purpose;
-use crate::telemetry::in_span;
+use crate::telemetry::{in_span, log};
 
 /// Dropping it releases the lock.
 pub(crate) struct ValueHold {
@@ -82,60 +79,85 @@ impl ValueHold {
         let op = write::new(engine, hold.name(), hold.id(), update);
         let options = hold.spec.options(engine.shared.call_deadline());
         let on_lost = || hold.mark_lost(LossReason::NotInStore);
-        write::send(engine, &op, Some(&hold.spec), options, || (), on_lost)
-            .await
-            .map(drop)
+        write::store(engine, &op, Some(&hold.spec), options, on_lost).await
     }
 
     /// Stores the value and releases the lock in one request. Unless that succeeds, or if there is
     /// no valid `update`, the lock is released as abandoned.
     pub(crate) async fn commit(self, update: Result<Update>) -> Result<()> {
-        // A closed client must not disconnect before `Drop` has started the release.
-        let _in_flight = self.owned.engine.shared.reaper.in_flight();
-        let deadline = self.owned.engine.shared.call_deadline();
-        self.send_commit(update, deadline).await
+        let mut commit = Commit::new(self, update, Duration::ZERO)?;
+        commit.hold.owned.hold().check_not_lost()?;
+        commit.hold.owned.engine.shared.shutdown.check()?;
+        commit.send().await
     }
 
     /// Commits a result that may be impossible to compute again. The retries continue for `outage`
-    /// within the lease, even if the caller is canceled.
+    /// within the lease, even if the caller is canceled or the client is closed.
     pub(crate) async fn commit_computed(
-        mut self,
+        self,
         update: Result<Update>,
         outage: Duration,
     ) -> Result<()> {
-        self.ending = Ending::Abandoned;
-        let shared = Arc::clone(&self.owned.engine.shared);
-        let patience = outage
-            .min(self.owned.hold().remaining())
-            .max(shared.call_timeout);
-        let deadline = shared.clock.now().after(patience);
-        let (in_flight, (sender, result)) = (shared.reaper.in_flight(), oneshot::channel());
-        let commit = async move {
-            let _ = sender.send(self.send_commit(update, deadline).await);
-            drop(in_flight);
-        };
-        shared.reaper.spawn(commit.in_current_span());
-        // The task does not run while the client's runtime is blocked.
-        match shared.clock.timeout_at(deadline.after(GRACE), result).await {
-            Some(Ok(result)) => result,
-            Some(Err(_)) | None => Err(shared.diagnose(Error::Timeout(patience)).await),
-        }
+        let mut unfinished = Unfinished(None);
+        let result = unfinished
+            .0
+            .insert(Commit::new(self, update, outage)?)
+            .send()
+            .await;
+        unfinished.0.take();
+        result
     }
 
-    async fn send_commit(mut self, update: Result<Update>, deadline: Timestamp) -> Result<()> {
-        self.ending = Ending::Abandoned;
-        let (engine, hold) = (&*self.owned.engine, self.owned.hold());
+    pub(crate) async fn release(mut self, ending: Ending) -> Result<()> {
+        self.ending = ending;
+        self.finish();
+        self.owned.take().release().await
+    }
+}
+
+impl Drop for ValueHold {
+    fn drop(&mut self) {
+        self.finish();
+    }
+}
+
+struct Commit {
+    hold: ValueHold,
+    op: Write,
+    deadline: Timestamp,
+    /// A closed client must not disconnect before the drop of `hold` has started the release.
+    _in_flight: InFlightGuard,
+}
+
+impl Commit {
+    fn new(mut hold: ValueHold, update: Result<Update>, outage: Duration) -> Result<Self> {
+        hold.ending = Ending::Abandoned;
+        let (engine, granted) = (&hold.owned.engine, hold.owned.hold());
+        let mut op = write::new(engine, granted.name(), granted.id(), update?);
+        op.releases = true;
+        let timeout = outage
+            .min(granted.remaining())
+            .max(engine.shared.call_timeout);
+        Ok(Self {
+            op,
+            deadline: engine.shared.clock.now().after(timeout),
+            _in_flight: engine.shared.reaper.in_flight(),
+            hold,
+        })
+    }
+
+    async fn send(&mut self) -> Result<()> {
+        let (engine, hold) = (&*self.hold.owned.engine, self.hold.owned.hold());
         let (shared, spec) = (&*engine.shared, &hold.spec);
-        let mut op = write::new(engine, &spec.name, &spec.id, update?);
-        let mut options = spec.options(deadline);
-        (op.releases, options.purpose) = (true, Purpose::Release);
+        let mut options = spec.options(self.deadline);
+        options.purpose = Purpose::Release;
         if let Some(loss) = stop_renewal(engine, hold) {
             return Err(loss.into());
         }
         let span = shared.telemetry.release_span(&spec.name, &spec.id);
         let hand_off = HandOff::begin(engine, spec, shared.clock.now());
         let wake_waiters = || hand_off.iter().for_each(HandOff::on_submitted);
-        let requests = write::send(engine, &op, Some(spec), options, wake_waiters, || ());
+        let requests = write::send(engine, &self.op, Some(spec), options, wake_waiters, || ());
         let result = in_span(&span, pin!(requests)).await;
         if let Err(Error::Lost(_)) = result {
             shared
@@ -145,19 +167,30 @@ impl ValueHold {
         report_release(shared, &span, spec, result.as_ref().err());
         on_release_reply(shared, spec, hand_off, result?);
         spec.unregister();
-        self.owned.disarm();
+        self.hold.owned.disarm();
         Ok(())
-    }
-
-    pub(crate) async fn release(mut self) -> Result<()> {
-        self.ending = Ending::Orderly;
-        self.finish();
-        self.owned.take().release().await
     }
 }
 
-impl Drop for ValueHold {
+/// Sends a commit again, in the background, if its caller is canceled. The store applies it once.
+struct Unfinished(Option<Commit>);
+
+impl Drop for Unfinished {
     fn drop(&mut self) {
-        self.finish();
+        if let Some(mut commit) = self.0.take() {
+            let reaper = Arc::clone(&commit.hold.owned.engine.shared.reaper);
+            reaper.spawn(async move {
+                if let Err(error) = commit.send().await {
+                    let lock = commit.hold.owned.name();
+                    log!(
+                        warn,
+                        commit_failed,
+                        "cannot store the computed value",
+                        lock,
+                        error
+                    );
+                }
+            });
+        }
     }
 }

@@ -4,6 +4,8 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use tokio::sync::watch;
+
 use super::hold::ValueHold;
 use super::read::read;
 use super::waiter::Waiter;
@@ -25,6 +27,7 @@ pub(crate) enum Flight<T> {
 /// When a value was written.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Written {
+    /// Also if that is not known.
     BeforeCall,
     DuringCall,
 }
@@ -41,8 +44,8 @@ pub(crate) struct Caller<'a, F> {
 }
 
 /// What a call remembers across errors.
-#[derive(Default)]
 struct Progress {
+    reconnects: watch::Receiver<()>,
     /// The reply to its first request.
     first: Option<Stored>,
     /// When the call started, or last stopped waiting for a holder.
@@ -53,7 +56,12 @@ impl<T, F: Fn(Vec<u8>, Written) -> Result<Option<T>>> Caller<'_, F> {
     pub(crate) async fn get_or_acquire(self) -> Result<Flight<T>> {
         let shared = &self.engine.shared;
         let wait = Box::pin(async move {
-            let (mut progress, mut retry) = (Progress::default(), Retry::default());
+            let mut progress = Progress {
+                reconnects: self.engine.subscriptions.reconnects(),
+                first: None,
+                trying_since: None,
+            };
+            let mut retry = Retry::default();
             loop {
                 let error = match self.wait(&mut progress).await {
                     Err(error) if is_transient(&error) => error,
@@ -75,23 +83,13 @@ impl<T, F: Fn(Vec<u8>, Written) -> Result<Option<T>>> Caller<'_, F> {
     async fn wait(&self, progress: &mut Progress) -> Result<Flight<T>> {
         let shared = &self.engine.shared;
         let deadline = self.deadline(progress).min(shared.call_deadline());
-        let (delayed, names) = (&shared.reaper.delayed, || self.request.names());
-        // A caller that tries again at once must not wait for its own failure.
-        if self.shares_failures
-            && let Some(last) = delayed.last_if_any(names())
-        {
-            shared
-                .clock
-                .timeout_at(deadline, delayed.finished(names(), last))
-                .await;
-        }
         let known = read(shared, &self.request.name, ReadMode::Value, deadline)
             .await?
             .stored;
         if let Some(value) = self.result_of(progress, &known)? {
             return Ok(Flight::Accepted(value));
         }
-        let mut waiter = Waiter::join(self.engine, &self.request, known);
+        let mut waiter = Waiter::join(self.engine, &self.request, self.outage, known);
         let mut free_in = Some(0);
         loop {
             if let Some(number) = free_in
@@ -102,7 +100,11 @@ impl<T, F: Fn(Vec<u8>, Written) -> Result<Option<T>>> Caller<'_, F> {
                     None => Flight::Locked(hold, found.stored.into_value()),
                 });
             }
-            let reading = waiter.next(self.outage).await;
+            let Some(reading) = waiter.next().await else {
+                // The process may only have been paused, so the caller's own read decides.
+                progress.trying_since = None;
+                return Err(Error::Timeout(self.outage));
+            };
             // The time in which the lock had a holder was no outage.
             progress.trying_since = progress.trying_since.max(reading.held_until);
             let current = reading.result?;
@@ -120,11 +122,17 @@ impl<T, F: Fn(Vec<u8>, Written) -> Result<Option<T>>> Caller<'_, F> {
             None => Ok(None),
         };
         let Some(first) = &progress.first else {
+            progress.reconnects.mark_unchanged();
             progress.first = Some(stored.clone());
             return accept(Written::BeforeCall);
         };
+        // A failover or a restart can bring back an older value.
+        let written = match progress.reconnects.has_changed() {
+            Ok(false) => Written::DuringCall,
+            Ok(true) | Err(_) => Written::BeforeCall,
+        };
         if (stored.write != first.write || stored.value != first.value)
-            && let Some(value) = accept(Written::DuringCall)?
+            && let Some(value) = accept(written)?
         {
             return Ok(Some(value));
         }

@@ -21,9 +21,13 @@ use crate::model::{Name, Timestamp};
 use crate::op::value::{Current, Found, ReadMode, Stored};
 use crate::telemetry::WakeCause;
 
+/// Exceeds the longest interval of the slow poll.
+const POLL_OVERDUE: Duration = Duration::from_secs(3);
+
 pub(super) struct Waiter<'a> {
     engine: &'a Arc<Engine>,
     request: &'a AcquireRequest,
+    outage: Duration,
     group: Arc<Group>,
     readings: watch::Receiver<Option<Reading>>,
     /// What the caller had read before it joined.
@@ -36,14 +40,16 @@ impl<'a> Waiter<'a> {
     pub(super) fn join(
         engine: &'a Arc<Engine>,
         request: &'a AcquireRequest,
+        outage: Duration,
         known: Stored,
     ) -> Self {
-        let (group, mut readings) = engine.shared.value_waiters.join(&request.name);
+        let (group, mut readings) = engine.shared.value_waiters.join(&request.name, outage);
         readings.mark_changed();
         let joined_after = group.sent();
         Self {
             engine,
             request,
+            outage,
             group,
             readings,
             known,
@@ -55,11 +61,13 @@ impl<'a> Waiter<'a> {
     pub(super) async fn try_acquire(&self, number: u64) -> Result<Option<(ValueHold, Found)>> {
         let (shared, group) = (&self.engine.shared, &*self.group);
         let sent_at = shared.clock.now();
-        if !group.begin_attempt(number, sent_at, shared.call_deadline()) {
+        let end = shared.call_deadline();
+        if !group.begin_attempt(number, sent_at, end) {
             return Ok(None);
         }
         let mut attempt = Attempt {
             group,
+            end,
             read_at: sent_at,
         };
         let result = ValueHold::acquire(self.engine, self.request, WaitLimit::NO_WAIT).await;
@@ -70,7 +78,7 @@ impl<'a> Waiter<'a> {
             }
             // Otherwise the waiters would find out about the outage one after another.
             Err(error) if is_transient(error) => {
-                group.publish(group.begin_read(sent_at).0, None, Err(error.clone()));
+                group.publish(group.begin_read(sent_at), None, Err(error.clone()));
             }
             Ok(None) => group.mark_held(),
             Err(_) => {}
@@ -78,20 +86,34 @@ impl<'a> Waiter<'a> {
         result
     }
 
-    /// Waits for a reading that is new to the caller.
-    pub(super) async fn next(&mut self, outage: Duration) -> Reading {
+    /// Waits for a reading that is new to the caller. Returns `None` if even the poll is overdue,
+    /// as it is while the client's runtime is blocked.
+    pub(super) async fn next(&mut self) -> Option<Reading> {
         let (shared, name) = (&self.engine.shared, &self.request.name);
         check_self_deadlock(self.engine, self.request, name);
-        if self.group.begin_wait(outage) {
+        if self.group.claim_task() {
             let subscription = self
                 .engine
                 .subscribe(name, name.mutex_channel(), Poller::Itself);
             let (client, group) = (Arc::clone(shared), Arc::clone(&self.group));
-            // There, a read times out even if the client's runtime is blocked.
-            shared.spawn_renewal(serve(client, name.clone(), group, subscription));
+            shared
+                .reaper
+                .spawn(serve(client, name.clone(), group, subscription));
         }
-        let reading = shared.telemetry.waiting(name, pin!(self.receive())).await;
-        if let Some(cause) = reading.cause {
+        let timeout = self
+            .outage
+            .min(shared.call_timeout)
+            .saturating_add(POLL_OVERDUE);
+        let reading = pin!(
+            shared
+                .clock
+                .timeout_at(shared.clock.now().after(timeout), self.receive())
+        );
+        let reading = shared.telemetry.waiting(name, reading).await;
+        if let Some(cause) = reading
+            .as_ref()
+            .map_or(Some(WakeCause::Poll), |reading| reading.cause)
+        {
             shared.stats.count_wakeup(cause);
             shared.telemetry.woken(name, cause);
         }
@@ -123,20 +145,24 @@ impl<'a> Waiter<'a> {
 
 impl Drop for Waiter<'_> {
     fn drop(&mut self) {
-        self.engine.shared.value_waiters.leave(&self.request.name);
+        self.engine
+            .shared
+            .value_waiters
+            .leave(&self.request.name, &self.group, self.outage);
     }
 }
 
 /// Ends an attempt, also if its caller is canceled.
 struct Attempt<'a> {
     group: &'a Group,
+    end: Timestamp,
     /// When the other waiters need to know the state of the lock.
     read_at: Timestamp,
 }
 
 impl Drop for Attempt<'_> {
     fn drop(&mut self) {
-        self.group.end_attempt();
+        self.group.end_attempt(self.end);
         self.group.read_by(self.read_at);
     }
 }
@@ -158,8 +184,8 @@ async fn serve(shared: Arc<Shared>, name: Name, group: Arc<Group>, mut subscript
             subscription.mark_seen();
             subscription.postpone_poll();
             let sent_at = shared.clock.now();
-            let (number, patience) = group.begin_read(sent_at);
-            let deadline = sent_at.after(patience.min(shared.call_timeout));
+            let number = group.begin_read(sent_at);
+            let deadline = sent_at.after(group.shortest_outage().min(shared.call_timeout));
             let result = read(&shared, &name, ReadMode::ValueAndLock, deadline).await;
             expiry = Timestamp::NEVER;
             if let Ok(Current {

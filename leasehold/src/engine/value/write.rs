@@ -23,27 +23,38 @@ pub(crate) async fn store_as(
     hold: &HoldId,
     update: Update,
 ) -> Result<()> {
-    let (op, deadline) = (
-        new(engine, name, hold, update),
-        engine.shared.call_deadline(),
-    );
-    send(
+    let options = RequestOptions::new(engine.shared.call_deadline());
+    store(
         engine,
-        &op,
+        &new(engine, name, hold, update),
         None,
-        RequestOptions::new(deadline),
-        || (),
+        options,
         || (),
     )
     .await
-    .map(drop)
+}
+
+/// Sends a write that keeps the lock. Closing the client waits for it, so that its outcome is
+/// known.
+pub(super) async fn store(
+    engine: &Engine,
+    op: &Write,
+    own_hold: Option<&HoldSpec>,
+    options: RequestOptions,
+    on_lost: impl FnOnce(),
+) -> Result<()> {
+    let _in_flight = engine.shared.reaper.in_flight();
+    engine.shared.shutdown.check()?;
+    send(engine, op, own_hold, options, || (), on_lost)
+        .await
+        .map(drop)
 }
 
 pub(super) fn new(engine: &Engine, name: &Name, hold: &HoldId, update: Update) -> Write {
     Write::new(name, hold, engine.new_request_id(), update)
 }
 
-/// Retries `op` until the deadline. Closing the client waits for it, so that its outcome is known.
+/// Retries `op` until the deadline.
 pub(super) async fn send(
     engine: &Engine,
     op: &Write,
@@ -53,8 +64,6 @@ pub(super) async fn send(
     on_lost: impl FnOnce(),
 ) -> Result<Released> {
     let shared = &*engine.shared;
-    let _in_flight = shared.reaper.in_flight();
-    shared.shutdown.check()?;
     options.is_irrevocable = true;
     let may_have_written = AtomicBool::new(false);
     let attempt = || async {

@@ -132,7 +132,7 @@ async fn random_callers_wait_only_for_computations_and_share_only_their_errors()
                     SECOND
                 };
                 match timeout(limit, mutex.get_or_refresh(|_| false, compute)).await {
-                    Ok(Ok(Ok(number))) => assert!(number >= latest_before),
+                    Ok(Ok(Ok(number))) => assert!(number > latest_before),
                     Ok(Err(error)) => {
                         assert!(matches!(error, Error::ComputationFailed), "{error}");
                         assert!(shares && errors.get() > errors_before);
@@ -147,4 +147,17 @@ async fn random_callers_wait_only_for_computations_and_share_only_their_errors()
             "a caller has missed a release"
         );
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_result_is_stored_although_the_client_was_closed_meanwhile() {
+    let memory = Memory::new();
+    let client = Client::builder().memory(&memory);
+    let mutex = client.value_mutex("v").json();
+    let compute = async |_| {
+        client.close().await;
+        Ok::<_, ()>(1)
+    };
+    assert_eq!(mutex.get_or_compute(compute).await.unwrap(), Ok(1));
+    assert_eq!(value_of(&memory).get().await.unwrap(), Some(1));
 }
