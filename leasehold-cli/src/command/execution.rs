@@ -80,7 +80,6 @@ pub(super) async fn execute(
     let (supervised, ()) = tokio::join!(execution.supervise(), explain_loss);
     let (outcome, mut helpers) = supervised?;
     cleanup.signalled = outcome.stop_requested;
-    cleanup.hurries_after_signal &= !outcome.stop_requests.are_all_hangups();
     // Even an expired timer waits for the next tick.
     if !outcome.lost && !outcome.stop_requested && !task.min_hold.is_zero() {
         // `--min-hold` may keep this process alive for hours, so do not let orphans become zombies.
@@ -98,9 +97,14 @@ pub(super) async fn execute(
         && let Some(run) = run.take()
     {
         let ending = ending_of(&outcome, spec);
-        cleanup.signalled |= ending == RunOutcome::Interrupted;
+        // How the command ended shows whether a signal was a request to stop.
+        if ending == RunOutcome::Interrupted {
+            cleanup.signalled = true;
+        } else if ending.is_success() && outcome.stop_requests.are_all_hangups() {
+            cleanup.signalled = false;
+        }
         // Another host would repeat a success that is not recorded.
-        cleanup.hurries_after_signal &= !ending.is_success() || run.attempt() >= spec.attempts;
+        cleanup.hurries_after_signal = !ending.is_success() || run.attempt() >= spec.attempts;
         let record = cleanup.run(signals, run.finish(ending));
         warn_unless_recorded(reap_during(record, std::mem::take(&mut helpers)).await);
     }

@@ -34,9 +34,9 @@ impl StopRequests {
         (self.received.iter()).any(|(_, sender, _)| !self.own.contains(sender))
     }
 
-    /// Returns `true` if signals have arrived, and all of them may be requests to reload.
+    /// Returns `true` if every signal may have been a request to reload.
     pub(super) fn are_all_hangups(&self) -> bool {
-        !self.received.is_empty() && self.received.iter().all(|(number, ..)| *number == SIGHUP)
+        self.received.iter().all(|(number, ..)| *number == SIGHUP)
     }
 
     pub(super) fn any(&self, exit: Exit, lost: bool) -> bool {
