@@ -1,6 +1,7 @@
 # Prometheus alerts for the metrics of Leasehold. Add this file to `rule_files`.
 #
-# A process that is not running exports nothing, so monitor the processes too.
+# A process that is not running exports nothing, and `increase` misses what it has counted before
+# its first scrape, so monitor the processes too.
 groups:
   - name: leasehold
     rules:
@@ -27,17 +28,16 @@ groups:
         annotations:
           summary: Calls to acquire a lock fail.
 
-      # The second term is for a new process that has counted a run before its first scrape.
+      # While a replica waits for the job, this fires until five minutes after the next run starts.
       - alert: LeaseholdJobFailed
         expr: |
-          max by (lock, outcome) (
+          max by (lock) (
             increase(leasehold_job_runs_total{outcome=~"failed|lost|abandoned"}[5m]) > 0
             or
-            leasehold_job_runs_total{outcome=~"failed|lost|abandoned"} > 0
-              unless last_over_time(leasehold_job_runs_total[1h] offset 5m)
+            leasehold_job_failure_seen_timestamp_seconds > time() - 300
           )
         annotations:
-          summary: A run of the job {{ $labels.lock }} has the outcome {{ $labels.outcome }}.
+          summary: A run of the job {{ $labels.lock }} has failed or crashed.
 
       # This also detects a run that hangs. Raise `for` if a run may take longer than its period.
       - alert: LeaseholdJobOverdue

@@ -144,7 +144,8 @@ async fn a_killed_runner_fires_an_alert_on_a_waiting_replica() {
         assert_alerts(&healthy, &crashed, &["JobFailed"]);
         // The replica has only just started.
         assert_alerts(&Scrape::new(), &crashed, &["JobFailed"]);
-        assert_alerts(&crashed, &crashed, &[]);
+        // It was restarted, and its predecessor had counted a crash too.
+        assert_alerts(&crashed, &crashed, &["JobFailed"]);
     })
     .await;
 }
@@ -157,6 +158,9 @@ async fn a_job_is_overdue_after_a_period_without_a_success() {
         memory.set_time(std::time::UNIX_EPOCH);
         let job = Client::builder().memory(&memory).job("x", minute * 5);
         // The last success is in minute 0, and then in minute 15.
+        // A failure before them no longer counts.
+        let job = job.attempts(2);
+        drop(job.try_start().await.unwrap());
         for (minutes, alerts) in [(4, &["JobOverdue"][..]), (12, &[])] {
             job.run_until(sleep(minute * minutes), async |_, _| ())
                 .await

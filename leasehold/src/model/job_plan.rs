@@ -166,7 +166,7 @@ impl<'a> Planner<'a> {
         }
     }
 
-    fn plan_first_run(&self) -> Plan {
+    pub(crate) fn plan_first_run(&self) -> Plan {
         let (Progress { now, claimed_until }, period) = (self.progress, self.period);
         if claimed_until == period.end {
             return Plan::Done;

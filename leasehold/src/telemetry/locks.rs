@@ -12,7 +12,7 @@ use tracing::{Span, debug_span};
 use super::labels::{
     AcquireOutcome, CONFIG_TARGET, LossLabel, ReleaseOutcome, ReleasedBy, TARGET, WakeCause, event,
 };
-use super::metrics::{Metrics, Presence, VoteCounters, count_job_runs, set_job_success};
+use super::metrics::{Metrics, Presence, VoteCounters, count_job_runs, set_job_times};
 use super::relay::{emit, relay};
 use crate::error::Error;
 use crate::model::job_status::RunOutcome;
@@ -179,13 +179,13 @@ impl Telemetry {
         relay(move || count_job_runs(store, &label, outcome, 1));
     }
 
-    /// Exports when a job last succeeded, and by when it should succeed again, both in Unix ms.
-    pub(crate) fn job_succeeded(&self, name: &Name, ended: u64, deadline: u64) {
+    /// Exports when a job last succeeded, when it is overdue, and when it was seen to have failed,
+    /// in Unix ms. `None` leaves a time unchanged.
+    pub(crate) fn job_health(&self, name: &Name, times: [Option<u64>; 3]) {
         // Unlike counts, the times of several jobs cannot share a label.
         let label = self.label(name);
         if !label.is_empty() {
-            let [ended, deadline] = [ended, deadline].map(Duration::from_millis);
-            set_job_success(self.store, label, ended, deadline);
+            set_job_times(self.store, label, times);
         }
     }
 

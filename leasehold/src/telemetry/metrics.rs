@@ -22,6 +22,7 @@ const LEADER: &str = "leasehold_leader";
 const JOB_RUNS: &str = "leasehold_job_runs_total";
 const JOB_SUCCESS: &str = "leasehold_job_last_success_timestamp_seconds";
 const JOB_OVERDUE: &str = "leasehold_job_overdue_timestamp_seconds";
+const JOB_FAILURE: &str = "leasehold_job_failure_seen_timestamp_seconds";
 const HOLD_TIME: &str = "leasehold_hold_seconds";
 
 /// One client's metrics, registered once so that recording needs no lookup.
@@ -97,14 +98,16 @@ pub(super) fn count_job_runs(store: &'static str, lock: &str, outcome: &'static 
     counter!(JOB_RUNS, "store" => store, "lock" => lock, "outcome" => outcome).increment(runs);
 }
 
-pub(super) fn set_job_success(
-    store: &'static str,
-    lock: &str,
-    ended: Duration,
-    deadline: Duration,
-) {
-    gauge!(JOB_SUCCESS, "store" => store, "lock" => lock.to_owned()).set(ended);
-    gauge!(JOB_OVERDUE, "store" => store, "lock" => lock.to_owned()).set(deadline);
+pub(super) fn set_job_times(store: &'static str, lock: &str, times: [Option<u64>; 3]) {
+    for (name, time) in [JOB_SUCCESS, JOB_OVERDUE, JOB_FAILURE]
+        .into_iter()
+        .zip(times)
+    {
+        let gauge = gauge!(name, "store" => store, "lock" => lock.to_owned());
+        if let Some(time) = time {
+            gauge.set(Duration::from_millis(time));
+        }
+    }
 }
 
 /// Adds one to a gauge while it is set. Several clients can share the gauge.
@@ -212,6 +215,11 @@ fn describe() {
         JOB_OVERDUE,
         Unit::Seconds,
         "Unix time at which a whole period has passed without a success"
+    );
+    metrics::describe_gauge!(
+        JOB_FAILURE,
+        Unit::Seconds,
+        "Unix time at which a job's latest run was last seen to have failed"
     );
     metrics::describe_histogram!(HOLD_TIME, Unit::Seconds, "Time for which locks were held");
     metrics::describe_counter!(RECONNECTS, Unit::Count, "Reconnections, by connection type");

@@ -45,7 +45,7 @@ impl VoteCounters {
 
 pub(super) fn count_job_runs(_: &'static str, _: &str, _: &'static str, _: u64) {}
 
-pub(super) fn set_job_success(_: &'static str, _: &str, _: Duration, _: Duration) {}
+pub(super) fn set_job_times(_: &'static str, _: &str, _: [Option<u64>; 3]) {}
 
 pub(crate) struct Presence;
 

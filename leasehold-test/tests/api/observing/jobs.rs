@@ -144,3 +144,35 @@ async fn every_waiter_reports_a_crash_although_only_one_repeats_the_run() {
     })
     .await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_standby_warns_if_the_run_of_another_schedule_covers_its_period() {
+    isolated_async(async {
+        let (capture, memory) = Capture::run(async |_| Memory::new()).await;
+        memory.set_time(UNIX_EPOCH + HOUR);
+        let client = Client::builder().memory(&memory);
+        let _running = client
+            .job("x", HOUR * 24)
+            .try_start()
+            .await
+            .unwrap()
+            .unwrap();
+        assert!(
+            client
+                .job("x", HOUR)
+                .stand_by()
+                .try_start()
+                .await
+                .unwrap()
+                .is_err()
+        );
+        assert!(
+            capture
+                .traces
+                .warnings()
+                .concat()
+                .contains("is not due for")
+        );
+    })
+    .await;
+}

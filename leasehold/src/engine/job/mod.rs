@@ -72,6 +72,8 @@ pub(crate) struct Started {
 pub(crate) struct Skipped {
     /// [`Plan::Run`] or [`Plan::Repeat`] if the mutex was busy.
     pub(crate) plan: Plan,
+    /// The plan for the current period alone, whatever the caller does about an earlier run.
+    first_run: Plan,
     pub(crate) next: Period,
     pub(crate) starts_in: Duration,
 }
@@ -103,6 +105,7 @@ impl Skipped {
         let (plan, (next, starts_in)) = (planner.plan(), planner.next());
         Self {
             plan,
+            first_run: planner.plan_first_run(),
             next,
             starts_in,
         }
@@ -134,7 +137,7 @@ impl Job<'_> {
                     continue;
                 }
                 Ok(Err(skipped)) => {
-                    self.report().skip(skipped.plan, skipped.starts_in);
+                    self.report().skip(skipped.first_run, skipped.starts_in);
                     return Ok(Err(skipped));
                 }
                 Err(error) => Err(error),
@@ -201,7 +204,7 @@ impl Job<'_> {
                 Ok(Err(skipped)) => {
                     let state = Some((skipped.plan, skipped.next));
                     if std::mem::replace(&mut reported, state) != state {
-                        self.report().skip(skipped.plan, skipped.starts_in);
+                        self.report().skip(skipped.first_run, skipped.starts_in);
                     }
                     let delay = match skipped.plan {
                         Plan::RetryIn(delay) => delay,
@@ -270,7 +273,8 @@ impl Job<'_> {
         let passed = wanted.filter(|wanted| *wanted != planner.period);
         if passed.is_some_and(|passed| passed.end != planner.progress.claimed_until) {
             config_warning(&format!(
-                "the period of job {:?} ended during the wait, and may have had no run",
+                "the period of job {:?} ended during the wait, or the clock stepped back, so it \
+                 may have had no run",
                 self.name()
             ));
         }
@@ -294,7 +298,7 @@ impl Job<'_> {
             reply => reply?,
         };
         if is_waiting {
-            self.report().last_success(&record, progress.now);
+            self.report().health(&record, progress.now);
         }
         let planner = plan(progress, record);
         self.report().zone_data(&planner);

@@ -10,11 +10,15 @@ use crate::model::job_plan::{Plan, Planner, Rules};
 use crate::model::job_status::{JobRun, RunOutcome, RunRecord};
 use crate::telemetry::{config_warning, job_abandoned, log};
 
-/// The start of the last run for which a job's handle has made each report.
+/// What a job's handle has reported.
 #[derive(Default)]
 pub(crate) struct Reported {
+    /// The start of the last run that was abandoned.
     abandoned: AtomicU64,
+    /// The start of the last run whose host had other time zone data.
     zone_data: AtomicU64,
+    /// When the handle first waited for the job, or 0, or the last success that it has seen.
+    healthy_at: AtomicU64,
 }
 
 fn is_new(reported: &AtomicU64, run: &JobRun) -> bool {
@@ -61,14 +65,23 @@ impl Reporter<'_> {
         self.abandoned_run(record.last.as_ref());
     }
 
-    pub(super) fn last_success(&self, record: &RunRecord, now: u64) {
-        let ended = record.success.as_ref().and_then(|run| run.ended);
-        // The first run may hang too.
-        let started = record.last.as_ref().map_or(now, |run| run.started);
+    pub(super) fn health(&self, record: &RunRecord, now: u64) {
+        let succeeded = record.success.as_ref().and_then(|run| run.ended);
+        let healthy_at = match (succeeded, self.reported.healthy_at.load(Ordering::Relaxed)) {
+            (None, 0) => now,
+            (Some(time), _) | (None, time) => time,
+        };
+        self.reported
+            .healthy_at
+            .store(healthy_at, Ordering::Relaxed);
         let schedule = &self.rules.schedule;
-        let next = schedule.period_at(schedule.period_at(ended.unwrap_or(started)).end);
-        let telemetry = &self.engine.shared.telemetry;
-        telemetry.job_succeeded(self.key, ended.unwrap_or(0), next.end);
+        let overdue = schedule.period_at(schedule.period_at(healthy_at).end).end;
+        let has_failed = matches!(
+            record.last.as_ref().and_then(|run| run.outcome.as_ref()),
+            Some(RunOutcome::Failed { .. } | RunOutcome::Lost | RunOutcome::Abandoned)
+        );
+        let times = [succeeded, Some(overdue), has_failed.then_some(now)];
+        self.engine.shared.telemetry.job_health(self.key, times);
     }
 
     pub(super) fn zone_data(&self, planner: &Planner<'_>) {
