@@ -82,80 +82,6 @@ pub struct Mutex<O: Order = Unfair> {
     order: PhantomData<fn() -> O>,
 }
 
-impl Mutex {
-    pub(crate) fn new(engine: Arc<Engine>, name: &str) -> Self {
-        let (kind, fenced) = engine.mutex_defaults();
-        let mut options = LockOptions::new(engine, name);
-        options.fenced = fenced;
-        Self::with_kind(options, kind)
-    }
-
-    /// Sets the key format, which determines the other libraries that can share this lock.
-    ///
-    /// Defaults to Redisson's hash format. All clients of a lock must use the same format.
-    ///
-    /// # Examples
-    ///
-    /// ```
-    /// # #[tokio::main(flavor = "current_thread")]
-    /// # async fn main() -> leasehold::Result<()> {
-    /// use leasehold::{Client, Wire};
-    ///
-    /// let client = Client::memory();
-    /// // SET lock:orders:42 TOKEN NX PX 30000
-    /// let guard = client.mutex("lock:orders:42").wire(Wire::Plain).lock().await?;
-    /// guard.release().await?;
-    /// # Ok(())
-    /// # }
-    /// ```
-    #[doc(alias = "key_format")]
-    #[doc(alias = "SETNX")]
-    #[must_use]
-    pub fn wire(mut self, wire: Wire) -> Self {
-        self.kind = Kind::of_mutex(wire);
-        self
-    }
-
-    /// Keeps the lock busy for at least `shortest` after each acquisition.
-    ///
-    /// An earlier release returns at once, and the store keeps the key for the remaining time, so
-    /// the process may exit. The minimum also applies if the process crashes. See
-    /// [`manual::jobs`](crate::manual::jobs#minimum-hold-time).
-    ///
-    /// Defaults to zero, and must be at most 100 years. It cannot be combined with
-    /// [`owner`](Self::owner), [`adopt`](Self::adopt) or a [`MultiLock`](crate::MultiLock).
-    ///
-    /// Waiters acquire the lock when the minimum ends, including those of other libraries. The lock
-    /// is freed at once if the acquire is canceled before it returns a guard, if the lock is
-    /// force-unlocked, or if a client that adopted it releases it. On the local store, a reboot
-    /// frees it.
-    ///
-    /// The minimum does not extend the lease: a guard with a shorter `fixed_lease` still loses the
-    /// lock when that ends. After an early release, the lock's status shows the hold ID with a
-    /// negative number, such as `UUID:-7`.
-    ///
-    /// # Examples
-    ///
-    /// ```
-    /// # #[tokio::main(flavor = "current_thread")]
-    /// # async fn main() -> leasehold::Result<()> {
-    /// use std::time::Duration;
-    ///
-    /// let client = leasehold::Client::memory();
-    /// let mutex = client.mutex("lock:report").min_hold(Duration::from_secs(60));
-    /// mutex.lock().await?.release().await?;
-    /// assert!(mutex.try_lock().await?.is_none());
-    /// # Ok(())
-    /// # }
-    /// ```
-    #[doc(alias = "lockAtLeastFor")]
-    #[must_use]
-    pub fn min_hold(mut self, shortest: Duration) -> Self {
-        self.options.min_hold = shortest;
-        self
-    }
-}
-
 impl<O: Order> Mutex<O> {
     pub(super) fn with_kind(options: LockOptions, kind: Kind) -> Self {
         let order = PhantomData;
@@ -164,145 +90,6 @@ impl<O: Order> Mutex<O> {
             kind,
             order,
         }
-    }
-
-    /// Returns the name of the lock, without the client's prefix.
-    #[doc(alias = "getName")]
-    #[must_use]
-    pub fn name(&self) -> &str {
-        &self.options.name
-    }
-
-    setters! {
-        /// Sets a fixed lease that is not renewed automatically, like Redisson's `leaseTime`.
-        ///
-        /// `lease` must be between 10 ms and 100 years. Overrides an earlier [`ttl`](Self::ttl).
-        #[doc(alias = "leaseTime")]
-        pub fn fixed_lease(..);
-
-        /// Sets the TTL of an automatically renewed lease.
-        ///
-        /// The client renews the lease every third of the TTL. If the holder crashes, other clients
-        /// wait up to one TTL for the lock.
-        ///
-        /// Defaults to the [client's TTL](crate::ClientBuilder::ttl), normally 30 seconds, and must
-        /// be between 150 ms and 100 years. Overrides an earlier
-        /// [`fixed_lease`](Self::fixed_lease).
-        #[doc(alias = "lockWatchdogTimeout")]
-        #[doc(alias = "watchdog")]
-        #[doc(alias = "auto_renew")]
-        pub fn ttl(..);
-
-        /// Stops renewal once the lock has been held for `longest`.
-        ///
-        /// The lock is then lost within one TTL. By default there is no limit. `longest` must be
-        /// greater than zero, and cannot be combined with [`fixed_lease`](Self::fixed_lease) or
-        /// [`owner`](Self::owner).
-        pub fn max_hold(..);
-
-        /// Sets the outage timeout: how long [`lock`](Self::lock) retries while the store is
-        /// unavailable.
-        ///
-        /// Defaults to 30 seconds, and must be greater than zero. It does not limit the wait for a
-        /// busy lock; use [`try_lock_for`](Self::try_lock_for) for that.
-        #[doc(alias = "outage_timeout")]
-        pub fn outage(..);
-
-        /// Sets whether waiters subscribe to release notifications (the default) or poll.
-        #[doc(alias = "getSpinLock")]
-        #[doc(alias = "RedissonSpinLock")]
-        #[doc(alias = "spin_lock")]
-        pub fn wait(..);
-
-        /// Makes the lock reentrant for `owner`.
-        ///
-        /// If `owner` already holds the lock, acquiring it again succeeds without waiting. Each
-        /// acquisition increments the hold count in the store and returns its own guard. The lock
-        /// becomes free when the last guard is released.
-        ///
-        /// All of these guards share one lease, so they lose the lock together. Re-entering never
-        /// shortens the lease. Renewal starts with the first acquisition that has no
-        /// [`fixed_lease`](Self::fixed_lease), and continues until the last release.
-        ///
-        /// Acquiring fails with [`Error::Config`] if `owner` belongs to another client, or if the
-        /// handle uses [`max_hold`](Self::max_hold) or [`Wire::Plain`].
-        ///
-        /// Nested acquisitions share one hold ID, and each outermost acquisition generates a new
-        /// one. After a loss, the owner's next `lock()` acquires the lock anew. Until the store has
-        /// processed the last release, that call waits like any other caller.
-        ///
-        /// The client sends one increment or decrement at a time, in the background for a dropped
-        /// guard. After a lost reply, it checks the count before the next update.
-        ///
-        /// # Examples
-        ///
-        /// ```
-        /// # #[tokio::main(flavor = "current_thread")]
-        /// # async fn main() -> leasehold::Result<()> {
-        /// let client = leasehold::Client::memory();
-        /// let owner = client.owner();
-        /// let mutex = client.mutex("lock:orders:42").owner(&owner);
-        /// let outer = mutex.lock().await?;
-        /// let inner = mutex.lock().await?; // same owner, so this does not wait
-        /// assert_eq!(mutex.hold_count(&owner).await?, 2);
-        /// inner.release().await?;
-        /// assert!(mutex.is_held_by(&owner).await?);
-        /// outer.release().await?;
-        /// assert!(!mutex.is_locked().await?);
-        /// # Ok(())
-        /// # }
-        /// ```
-        #[doc(alias = "reentrant")]
-        #[doc(alias = "threadId")]
-        pub fn owner(..);
-
-        /// Requests a fencing token with each acquisition.
-        ///
-        /// [`MutexGuard::token`] returns the [`Token`](crate::Token), which is greater than all
-        /// earlier tokens of this lock. Enable fencing in every program that uses the lock: other
-        /// holders get no token, so their writes cannot be fenced.
-        ///
-        /// Tokens keep increasing even after the server loses data, unless its clock is also set
-        /// back to before the lost tokens were issued. See
-        /// [`manual::fencing`](crate::manual::fencing).
-        #[doc(alias = "RFencedLock")]
-        #[doc(alias = "getFencedLock")]
-        #[doc(alias = "lockAndGetToken")]
-        #[doc(alias = "tryLockAndGetToken")]
-        pub fn fenced(..);
-
-        /// Makes the fencing token counter expire `ttl` after it last issued a token.
-        ///
-        /// By default the counter is permanent, so a lock per order or user leaves one key each.
-        /// After it has expired, the next token comes from the store's clock.
-        ///
-        /// Requires [`fenced`](Self::fenced). `ttl` must be between 1 s and 100 years, and may be
-        /// shorter than the time for which the lock is held.
-        ///
-        /// A holder keeps its token, also when it reenters the lock. If a token is ahead of the
-        /// store's clock, the TTL starts only when the clock has passed it. A `MultiLock` uses the
-        /// setting of each member.
-        ///
-        /// - **The TTL is the clock error that you tolerate.** Once the counter has expired, tokens
-        ///   decrease if the clock is set back by more than the TTL, or a new master's clock is
-        ///   that far behind. Prefer hours to seconds.
-        /// - **Do not share such a lock with Redisson's `RFencedLock`.** It restarts an expired
-        ///   counter at 1, so the resource rejects its tokens until a Leasehold client acquires the
-        ///   lock again.
-        /// - **Use the setting in every Leasehold client of the lock.** A client without it makes
-        ///   the counter permanent again, unless it is ahead of the clock, until the next
-        ///   acquisition with the setting. Of different TTLs, the one that ends last applies.
-        ///   Tokens keep increasing in both cases.
-        /// - **An expiring counter can be lost early.** A `volatile-*` eviction policy can evict
-        ///   it, and the local store drops it at a reboot. That counts as
-        ///   [data loss](crate::manual::fencing#limitations). The local store's default cleanup
-        ///   does not depend on the clock, so prefer it there.
-        pub fn token_ttl(..);
-    }
-
-    pub(crate) fn configure(mut self, set: impl Fn(&mut LockOptions)) -> Self {
-        set(&mut self.options);
-        self
     }
 
     /// Acquires the lock, waiting until it is available.
@@ -437,6 +224,145 @@ impl<O: Order> Mutex<O> {
         with:
         pub async fn try_with = try_lock;
         pub async fn try_with_for = try_lock_for;
+    }
+
+    setters! {
+        /// Sets a fixed lease that is not renewed automatically, like Redisson's `leaseTime`.
+        ///
+        /// `lease` must be between 10 ms and 100 years. Overrides an earlier [`ttl`](Self::ttl).
+        #[doc(alias = "leaseTime")]
+        pub fn fixed_lease(..);
+
+        /// Sets the TTL of an automatically renewed lease.
+        ///
+        /// The client renews the lease every third of the TTL. If the holder crashes, other clients
+        /// wait up to one TTL for the lock.
+        ///
+        /// Defaults to the [client's TTL](crate::ClientBuilder::ttl), normally 30 seconds, and must
+        /// be between 150 ms and 100 years. Overrides an earlier
+        /// [`fixed_lease`](Self::fixed_lease).
+        #[doc(alias = "lockWatchdogTimeout")]
+        #[doc(alias = "watchdog")]
+        #[doc(alias = "auto_renew")]
+        pub fn ttl(..);
+
+        /// Stops renewal once the lock has been held for `longest`.
+        ///
+        /// The lock is then lost within one TTL. By default there is no limit. `longest` must be
+        /// greater than zero, and cannot be combined with [`fixed_lease`](Self::fixed_lease) or
+        /// [`owner`](Self::owner).
+        pub fn max_hold(..);
+
+        /// Sets the outage timeout: how long [`lock`](Self::lock) retries while the store is
+        /// unavailable.
+        ///
+        /// Defaults to 30 seconds, and must be greater than zero. It does not limit the wait for a
+        /// busy lock; use [`try_lock_for`](Self::try_lock_for) for that.
+        #[doc(alias = "outage_timeout")]
+        pub fn outage(..);
+
+        /// Sets whether waiters subscribe to release notifications (the default) or poll.
+        #[doc(alias = "getSpinLock")]
+        #[doc(alias = "RedissonSpinLock")]
+        #[doc(alias = "spin_lock")]
+        pub fn wait(..);
+
+        /// Makes the lock reentrant for `owner`.
+        ///
+        /// If `owner` already holds the lock, acquiring it again succeeds without waiting. Each
+        /// acquisition increments the hold count in the store and returns its own guard. The lock
+        /// becomes free when the last guard is released.
+        ///
+        /// All of these guards share one lease, so they lose the lock together. Re-entering never
+        /// shortens the lease. Renewal starts with the first acquisition that has no
+        /// [`fixed_lease`](Self::fixed_lease), and continues until the last release.
+        ///
+        /// Acquiring fails with [`Error::Config`] if `owner` belongs to another client, or if the
+        /// handle uses [`max_hold`](Self::max_hold) or [`Wire::Plain`].
+        ///
+        /// Nested acquisitions share one hold ID, and each outermost acquisition generates a new
+        /// one. After a loss, the owner's next `lock()` acquires the lock anew. Until the store has
+        /// processed the last release, that call waits like any other caller.
+        ///
+        /// The client sends one increment or decrement at a time, in the background for a dropped
+        /// guard. After a lost reply, it checks the count before the next update.
+        ///
+        /// # Examples
+        ///
+        /// ```
+        /// # #[tokio::main(flavor = "current_thread")]
+        /// # async fn main() -> leasehold::Result<()> {
+        /// let client = leasehold::Client::memory();
+        /// let owner = client.owner();
+        /// let mutex = client.mutex("lock:orders:42").owner(&owner);
+        /// let outer = mutex.lock().await?;
+        /// let inner = mutex.lock().await?; // same owner, so this does not wait
+        /// assert_eq!(mutex.hold_count(&owner).await?, 2);
+        /// inner.release().await?;
+        /// assert!(mutex.is_held_by(&owner).await?);
+        /// outer.release().await?;
+        /// assert!(!mutex.is_locked().await?);
+        /// # Ok(())
+        /// # }
+        /// ```
+        #[doc(alias = "reentrant")]
+        #[doc(alias = "threadId")]
+        pub fn owner(..);
+
+        /// Requests a fencing token with each acquisition.
+        ///
+        /// [`MutexGuard::token`] returns the [`Token`](crate::Token), which is greater than all
+        /// earlier tokens of this lock. Enable fencing in every program that uses the lock: other
+        /// holders get no token, so their writes cannot be fenced.
+        ///
+        /// Tokens keep increasing even after the server loses data, unless its clock is also set
+        /// back to before the lost tokens were issued. See
+        /// [`manual::fencing`](crate::manual::fencing).
+        #[doc(alias = "RFencedLock")]
+        #[doc(alias = "getFencedLock")]
+        #[doc(alias = "lockAndGetToken")]
+        #[doc(alias = "tryLockAndGetToken")]
+        pub fn fenced(..);
+
+        /// Makes the fencing token counter expire `ttl` after it last issued a token.
+        ///
+        /// By default the counter is permanent, so a lock per order or user leaves one key each.
+        /// After it has expired, the next token comes from the store's clock.
+        ///
+        /// Requires [`fenced`](Self::fenced). `ttl` must be between 1 s and 100 years, and may be
+        /// shorter than the time for which the lock is held.
+        ///
+        /// A holder keeps its token, also when it reenters the lock. If a token is ahead of the
+        /// store's clock, the TTL starts only when the clock has passed it. A `MultiLock` uses the
+        /// setting of each member.
+        ///
+        /// - **The TTL is the clock error that you tolerate.** Once the counter has expired, tokens
+        ///   decrease if the clock is set back by more than the TTL, or a new master's clock is
+        ///   that far behind. Prefer hours to seconds.
+        /// - **Do not share such a lock with Redisson's `RFencedLock`.** It restarts an expired
+        ///   counter at 1, so the resource rejects its tokens until a Leasehold client acquires the
+        ///   lock again.
+        /// - **Use the setting in every Leasehold client of the lock.** A client without it makes
+        ///   the counter permanent again, unless it is ahead of the clock, until the next
+        ///   acquisition with the setting. Of different TTLs, the one that ends last applies.
+        ///   Tokens keep increasing in both cases.
+        /// - **An expiring counter can be lost early.** A `volatile-*` eviction policy can evict
+        ///   it, and the local store drops it at a reboot. That counts as
+        ///   [data loss](crate::manual::fencing#limitations). The local store's default cleanup
+        ///   does not depend on the clock, so prefer it there.
+        pub fn token_ttl(..);
+    }
+
+    pub(crate) fn configure(mut self, set: impl Fn(&mut LockOptions)) -> Self {
+        set(&mut self.options);
+        self
+    }
+
+    /// Returns the name of the lock, without the client's prefix.
+    #[doc(alias = "getName")]
+    #[must_use]
+    pub fn name(&self) -> &str {
+        &self.options.name
     }
 
     /// Releases the lock regardless of its holder, and returns `true` if it was held.
@@ -634,6 +560,80 @@ impl<O: Order> Mutex<O> {
             ));
         }
         self.options.request(self.kind)
+    }
+}
+
+impl Mutex {
+    pub(crate) fn new(engine: Arc<Engine>, name: &str) -> Self {
+        let (kind, fenced) = engine.mutex_defaults();
+        let mut options = LockOptions::new(engine, name);
+        options.fenced = fenced;
+        Self::with_kind(options, kind)
+    }
+
+    /// Sets the key format, which determines the other libraries that can share this lock.
+    ///
+    /// Defaults to Redisson's hash format. All clients of a lock must use the same format.
+    ///
+    /// # Examples
+    ///
+    /// ```
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> leasehold::Result<()> {
+    /// use leasehold::{Client, Wire};
+    ///
+    /// let client = Client::memory();
+    /// // SET lock:orders:42 TOKEN NX PX 30000
+    /// let guard = client.mutex("lock:orders:42").wire(Wire::Plain).lock().await?;
+    /// guard.release().await?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    #[doc(alias = "key_format")]
+    #[doc(alias = "SETNX")]
+    #[must_use]
+    pub fn wire(mut self, wire: Wire) -> Self {
+        self.kind = Kind::of_mutex(wire);
+        self
+    }
+
+    /// Keeps the lock busy for at least `shortest` after each acquisition.
+    ///
+    /// An earlier release returns at once, and the store keeps the key for the remaining time, so
+    /// the process may exit. The minimum also applies if the process crashes. See
+    /// [`manual::jobs`](crate::manual::jobs#minimum-hold-time).
+    ///
+    /// Defaults to zero, and must be at most 100 years. It cannot be combined with
+    /// [`owner`](Self::owner), [`adopt`](Self::adopt) or a [`MultiLock`](crate::MultiLock).
+    ///
+    /// Waiters acquire the lock when the minimum ends, including those of other libraries. The lock
+    /// is freed at once if the acquire is canceled before it returns a guard, if the lock is
+    /// force-unlocked, or if a client that adopted it releases it. On the local store, a reboot
+    /// frees it.
+    ///
+    /// The minimum does not extend the lease: a guard with a shorter `fixed_lease` still loses the
+    /// lock when that ends. After an early release, the lock's status shows the hold ID with a
+    /// negative number, such as `UUID:-7`.
+    ///
+    /// # Examples
+    ///
+    /// ```
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> leasehold::Result<()> {
+    /// use std::time::Duration;
+    ///
+    /// let client = leasehold::Client::memory();
+    /// let mutex = client.mutex("lock:report").min_hold(Duration::from_secs(60));
+    /// mutex.lock().await?.release().await?;
+    /// assert!(mutex.try_lock().await?.is_none());
+    /// # Ok(())
+    /// # }
+    /// ```
+    #[doc(alias = "lockAtLeastFor")]
+    #[must_use]
+    pub fn min_hold(mut self, shortest: Duration) -> Self {
+        self.options.min_hold = shortest;
+        self
     }
 }
 
