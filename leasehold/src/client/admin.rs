@@ -109,7 +109,7 @@ impl Client {
         Scan::new(self.engine(), pattern)
     }
 
-    /// Checks that the store can serve requests now, as for a readiness probe.
+    /// Checks that the store can serve requests now.
     ///
     /// On Redis, this pings every master and verifies its role. Unlike other calls it does not
     /// retry: while the client cannot connect, it fails at once with the reason. It only waits for
