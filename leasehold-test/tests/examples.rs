@@ -269,11 +269,12 @@ async fn partitions_are_divided_evenly_among_the_running_workers() {
             let workers: Vec<Vec<u8>> = serde_json::from_str(line).unwrap();
             let mut all = workers.concat();
             all.sort_unstable();
-            assert!(all.into_iter().eq(0..12), "{output}");
-            workers.iter().map(Vec::len).collect()
+            assert!(all.into_iter().eq(0..16), "{output}");
+            let sizes = || workers.iter().map(Vec::len);
+            (sizes().min().unwrap(), sizes().max().unwrap())
         });
-        let shares: Vec<Vec<_>> = shares.collect();
-        assert_eq!(shares, [vec![4, 4, 4], vec![6, 6], vec![12]]);
+        let shares: Vec<_> = shares.collect();
+        assert_eq!(shares, [(3, 4), (4, 4), (5, 6), (8, 8), (16, 16)]);
     }
 }
 

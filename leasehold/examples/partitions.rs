@@ -1,4 +1,4 @@
-//! Divides 12 partitions among three workers, and again when one of them stops.
+//! Gives five workers a slot number each, and divides 16 partitions among those that are running.
 //!
 //! ```sh
 //! cargo run -p leasehold --example partitions
@@ -12,15 +12,17 @@ use std::collections::BTreeMap;
 use std::error::Error;
 use std::time::Duration;
 
-use leasehold::{Client, MutexGuard, PermitSemaphore};
+use leasehold::{Client, Mutex, MutexGuard};
 use tokio::sync::watch;
 
-const PARTITIONS: usize = 12;
-/// Each round can send a request per partition, so a real service waits for seconds.
+const PARTITIONS: usize = 16;
+/// Further workers wait for a slot.
+const SLOTS: usize = 8;
+/// Each round can send a request per slot and partition, so a real service waits for seconds.
 const REBALANCE_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The partitions of each worker. Only this example's output needs them in one place.
-type Assignment = [Vec<usize>; 3];
+type Assignment = [Vec<usize>; 5];
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn Error>> {
@@ -31,13 +33,20 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let (report, mut assignment) = watch::channel(Assignment::default());
 
     // In a real deployment, each worker is a process.
-    let workers = [0, 1, 2].map(|id| tokio::spawn(run(client.clone(), id, report.clone())));
+    let workers = [0, 1, 2, 3, 4].map(|id| tokio::spawn(run(client.clone(), id, report.clone())));
     drop(report);
 
     // Wait until the shares are even, and then stop a worker. Its guards release its locks.
     for (first, worker) in workers.into_iter().enumerate() {
-        let share = PARTITIONS / (3 - first);
-        let is_even = |all: &Assignment| all[first..].iter().all(|own| own.len() == share);
+        let share = PARTITIONS / (5 - first);
+        let is_even = |all: &Assignment| {
+            let mut owned = all[first..].concat();
+            owned.sort_unstable();
+            owned.into_iter().eq(0..PARTITIONS)
+                && all[first..]
+                    .iter()
+                    .all(|own| (share..=share + 1).contains(&own.len()))
+        };
         println!("{:?}", &assignment.wait_for(is_even).await?[first..]);
         worker.abort();
     }
@@ -45,45 +54,73 @@ async fn main() -> Result<(), Box<dyn Error>> {
 }
 
 async fn run(client: Client, id: usize, report: watch::Sender<Assignment>) {
-    // Each worker holds one permit, so that the others can count it. A crashed worker's permit and
-    // partitions become free after their TTL.
-    let members = client.permit_semaphore("lock:workers").size(1000);
+    // A crashed worker's slot and partitions become free after their TTL.
+    let mut worker = Worker {
+        client,
+        slot: Owned::new(),
+        partitions: Owned::new(),
+    };
     loop {
-        let result = members.with(async |_lease| consume(&client, &members, id, &report).await);
-        if let Err(error) | Ok(Err(error)) = result.await {
-            eprintln!("worker {id} gave up its partitions, and will join again: {error}");
-            tokio::time::sleep(Duration::from_secs(1)).await;
+        // The guards outlive an error, so a short outage moves no partition.
+        if let Err(error) = worker.rebalance().await {
+            eprintln!("worker {id} cannot rebalance: {error}");
         }
+        // Process a batch of each partition here, inside its guard's `while_held`.
+        report.send_modify(|all| all[id] = worker.partitions.keys().copied().collect());
+        tokio::time::sleep(REBALANCE_INTERVAL).await;
     }
 }
 
-async fn consume(
-    client: &Client,
-    members: &PermitSemaphore,
-    id: usize,
-    report: &watch::Sender<Assignment>,
-) -> leasehold::Result<()> {
-    let mut owned = BTreeMap::<usize, MutexGuard>::new();
-    loop {
-        let workers = usize::try_from(members.acquired_permits().await?).unwrap_or(PARTITIONS);
-        // Rounding up leaves no partition without a worker, but can leave one with fewer or none.
-        let share = PARTITIONS.div_ceil(workers.max(1));
+/// The guards of numbered locks.
+type Owned = BTreeMap<usize, MutexGuard>;
 
-        owned.retain(|_, guard| guard.is_held());
-        while owned.len() > share {
-            owned.pop_last();
-        }
-        for partition in 0..PARTITIONS {
-            if owned.len() < share && !owned.contains_key(&partition) {
-                let mutex = client.mutex(&format!("lock:partitions:{partition}"));
-                if let Some(guard) = mutex.try_lock().await? {
-                    owned.insert(partition, guard);
-                }
+struct Worker {
+    client: Client,
+    /// Has one entry, unless every slot is taken.
+    slot: Owned,
+    partitions: Owned,
+}
+
+impl Worker {
+    async fn rebalance(&mut self) -> leasehold::Result<()> {
+        self.slot.retain(|_, guard| guard.is_held());
+        self.partitions.retain(|_, guard| guard.is_held());
+
+        let slots = numbered(&self.client, "slots", SLOTS);
+        hold_up_to(1, &slots, &mut self.slot).await?;
+        let mut workers = vec![];
+        for (number, slot) in slots.iter().enumerate() {
+            if slot.is_locked().await? {
+                workers.push(number);
             }
         }
+        // The workers with the lowest slots take the remainder.
+        let rank = workers.iter().position(|slot| self.slot.contains_key(slot));
+        let share = rank.map_or(0, |rank| (rank..PARTITIONS).step_by(workers.len()).count());
 
-        // Process a batch of each partition here, inside its guard's `while_held`.
-        report.send_modify(|all| all[id] = owned.keys().copied().collect());
-        tokio::time::sleep(REBALANCE_INTERVAL).await;
+        let partitions = numbered(&self.client, "partitions", PARTITIONS);
+        hold_up_to(share, &partitions, &mut self.partitions).await
     }
+}
+
+fn numbered(client: &Client, kind: &str, count: usize) -> Vec<Mutex> {
+    (0..count)
+        .map(|number| client.mutex(&format!("lock:{kind}:{number}")))
+        .collect()
+}
+
+/// Releases locks, or acquires free ones, until `owned` has `count` of them.
+async fn hold_up_to(count: usize, locks: &[Mutex], owned: &mut Owned) -> leasehold::Result<()> {
+    while owned.len() > count {
+        owned.pop_last();
+    }
+    for (number, lock) in locks.iter().enumerate() {
+        if owned.len() < count
+            && !owned.contains_key(&number)
+            && let Some(guard) = lock.try_lock().await?
+        {
+            owned.insert(number, guard);
+        }
+    }
+    Ok(())
 }

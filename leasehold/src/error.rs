@@ -184,8 +184,8 @@ pub enum Refusal {
 impl Error {
     /// Returns `true` if a retry may succeed without changes to configuration or permissions.
     ///
-    /// That is the case for `Timeout`, `Unavailable`, the refusals `ReadOnly` and `OutOfMemory`, and
-    /// `NoQuorum` unless at least half of the servers have failed permanently.
+    /// That is the case for `Timeout`, `Unavailable`, the refusals `ReadOnly` and `OutOfMemory`,
+    /// and `NoQuorum` unless at least half of the servers have failed permanently.
     ///
     /// Before retrying an operation that is not idempotent, such as incrementing a counter, check
     /// [`outcome_is_unknown`](Self::outcome_is_unknown).
