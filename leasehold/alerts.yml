@@ -29,12 +29,16 @@ groups:
           summary: Calls to acquire a lock fail.
 
       # While a replica waits for the job, this fires until five minutes after the next run starts.
+      # The last term is for a new process that only calls the `try_` methods.
       - alert: LeaseholdJobFailed
         expr: |
           max by (lock) (
             increase(leasehold_job_runs_total{outcome=~"failed|lost|abandoned"}[5m]) > 0
             or
             leasehold_job_failure_seen_timestamp_seconds > time() - 300
+            or
+            leasehold_job_runs_total{outcome=~"failed|lost|abandoned"} > 0
+              unless last_over_time(leasehold_job_runs_total[1h] offset 5m)
           )
         annotations:
           summary: A run of the job {{ $labels.lock }} has failed or crashed.

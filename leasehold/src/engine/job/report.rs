@@ -17,7 +17,7 @@ pub(crate) struct Reported {
     abandoned: AtomicU64,
     /// The start of the last run whose host had other time zone data.
     zone_data: AtomicU64,
-    /// When the handle first waited for the job, or 0, or the last success that it has seen.
+    /// The last success or, without one, the earliest time at which the job was known. Starts at 0.
     healthy_at: AtomicU64,
 }
 
@@ -68,7 +68,7 @@ impl Reporter<'_> {
     pub(super) fn health(&self, record: &RunRecord, now: u64) {
         let succeeded = record.success.as_ref().and_then(|run| run.ended);
         let healthy_at = match (succeeded, self.reported.healthy_at.load(Ordering::Relaxed)) {
-            (None, 0) => now,
+            (None, 0) => record.last.as_ref().map_or(now, |run| run.started),
             (Some(time), _) | (None, time) => time,
         };
         self.reported
