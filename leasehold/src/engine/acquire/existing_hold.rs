@@ -106,16 +106,17 @@ pub(crate) fn extend(
         let renewal = pin!(shared.execute_until(deadline, Purpose::Call, submit));
         let result = shared.call(renewal).await;
         match result {
-            Ok(true) => {
-                hold.confirm(sent_at, Some(ttl));
-                holder_records::renew(shared, [(&*hold, ttl)]);
-            }
+            Ok(true) => hold.confirm(sent_at, Some(ttl)),
             Ok(false) => hold.mark_lost(LossReason::NotInStore),
             Err(_) => hold.mark_uncertain(Duration::ZERO),
         }
         engine.watchdog.reschedule(&hold);
         hold.check_not_lost()?;
-        result.map(drop)
+        result?;
+        if let Some(record) = holder_records::renewal(shared, &mut std::iter::once((&*hold, ttl))) {
+            Box::pin(record).await;
+        }
+        Ok(())
     }
 }
 

@@ -397,11 +397,12 @@ impl Watchdog {
         let response = dispatch::renew_all(&shared.store, kind, renewals, options);
         let (error, rejected) = match response.await {
             Outcome::Done(held) if held.len() == holds.len() => {
-                let leases = holds
-                    .iter()
-                    .zip(&ttls)
-                    .filter_map(|(hold, ttl)| Some((&**hold, (*ttl)?)));
-                holder_records::renew(shared, leases);
+                let mut leases = (holds.iter().zip(&ttls).zip(&held))
+                    .filter(|(_, is_held)| **is_held)
+                    .filter_map(|((hold, ttl), _)| Some((&**hold, (*ttl)?)));
+                if let Some(records) = holder_records::renewal(shared, &mut leases) {
+                    shared.spawn_renewal(records);
+                }
                 let mut renewed = vec![];
                 for ((hold, held), ttl) in holds.iter().zip(held).zip(ttls) {
                     if !held {
