@@ -4,6 +4,8 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::FutureExt;
+
 use super::driver::Driver;
 use super::{Interrupt, Lease, ValueGuard};
 use crate::error::Result;
@@ -265,8 +267,8 @@ impl<T> ValueMutex<T> {
         match lease.scope(|| compute(old, lease.clone())) {
             Ok(value) => self.driver.call(computation.commit(value)).map(Ok),
             Err(error) => {
-                // An unconfirmed release continues in the background.
-                let _ = self.driver.call(computation.fail());
+                // This fails only if the client is closed.
+                let _ = self.driver.call(computation.fail().map(Ok));
                 Ok(Err(error))
             }
         }

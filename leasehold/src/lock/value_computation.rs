@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use super::lease::Lease;
 use super::value_codec::Codec;
-use crate::engine::Ending;
 use crate::engine::value::{ValueHold, Written};
 use crate::error::{Error, Result};
 
@@ -79,8 +78,7 @@ impl<T> Computation<T> {
         let value = match self.lease().while_held(work).await? {
             Ok(value) => value,
             Err(error) => {
-                // An unconfirmed release continues in the background.
-                let _ = self.fail().await;
+                self.fail().await;
                 return Ok(Err(error));
             }
         };
@@ -98,11 +96,9 @@ impl<T> Computation<T> {
     }
 
     /// Releases the lock after the computation has returned an error.
-    pub(crate) async fn fail(self) -> Result<()> {
-        if !self.shares_failures {
-            return Ok(());
+    pub(crate) async fn fail(self) {
+        if self.shares_failures {
+            self.hold.share_failure(self.outage).await;
         }
-        // Without the wait, a call that starts after this one could share its failure.
-        self.hold.release(Ending::Failed).await
     }
 }

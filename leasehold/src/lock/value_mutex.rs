@@ -229,7 +229,7 @@ impl<T> ValueMutex<T> {
     ///
     /// `compute` receives what the store has while the lock is held, so it needs no check of its
     /// own. If it returns an error, the old value stays. A caller accepts any value that is
-    /// written while it waits, without `is_fresh`, unless its client has reconnected meanwhile. If
+    /// written while it waits, without `is_fresh`, except during a reconnect of its client. If
     /// the writer keeps the lock, the caller may see that value only at its next poll.
     ///
     /// # Errors

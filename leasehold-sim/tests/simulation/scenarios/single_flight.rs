@@ -130,7 +130,7 @@ async fn fly(client: Client, index: u32) {
         .value_mutex(&name)
         .value_ttl(secs(5))
         .max_hold(secs(4));
-    if index % 2 == 0 {
+    if index.is_multiple_of(2) {
         mutex = mutex.share_failures();
     }
     let compute = async move |_| match index % 7 {
@@ -239,5 +239,24 @@ fn a_waiter_that_stalls_in_its_acquire_delays_the_others_for_a_limited_time() {
             timeout(secs(8), call(2)).await.unwrap().unwrap(),
             Ok(vec![2])
         );
+    });
+}
+
+#[test]
+fn waiters_accept_a_stale_result_that_follows_a_reconnect() {
+    simulate(async {
+        let server = Server::start("").await;
+        let app = App::connect(Client::builder(), &server.url()).await;
+        let mutex = app.client.value_mutex("v");
+        let guard = mutex.lock().await.unwrap();
+        let refresh = async |_, _| Err(());
+        let waiter = app
+            .host
+            .spawn(async move { mutex.get_or_refresh(|_| false, refresh).await });
+        sleep(secs(1)).await;
+        let _: u32 = server.query(&["CLIENT", "KILL", "TYPE", "normal"]).await;
+        sleep(secs(3)).await;
+        guard.commit(vec![1]).await.unwrap();
+        assert_eq!(waiter.await.unwrap().unwrap(), Ok(vec![1]));
     });
 }

@@ -4,10 +4,15 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use tokio::sync::oneshot;
+use tracing::Instrument;
+
+use super::read::GRACE;
 use super::write;
 use crate::engine::acquire::acquisition::acquire;
 use crate::engine::base::reaper::InFlightGuard;
 use crate::engine::base::request::{AcquireRequest, WaitLimit, WaitTimer};
+use crate::engine::base::shutdown::ShutdownReason;
 use crate::engine::base::value_state::Ending;
 use crate::engine::release::hand_off::HandOff;
 use crate::engine::release::owned_hold::OwnedHold;
@@ -98,14 +103,38 @@ impl ValueHold {
         update: Result<Update>,
         outage: Duration,
     ) -> Result<()> {
-        let mut unfinished = Unfinished(None);
-        let result = unfinished
-            .0
-            .insert(Commit::new(self, update, outage)?)
-            .send()
+        let shared = Arc::clone(&self.owned.engine.shared);
+        let mut commit = Commit::new(self, update, outage)?;
+        let deadline = commit.deadline.after(GRACE);
+        let (sender, result) = oneshot::channel();
+        let task = async move {
+            if let Err(Err(error)) = sender.send(commit.send().await) {
+                let lock = commit.hold.owned.name();
+                log!(
+                    warn,
+                    commit_failed,
+                    "cannot store the computed value",
+                    lock,
+                    error
+                );
+            }
+        };
+        shared.reaper.spawn(task.in_current_span());
+        // The task does not run if the client's runtime is blocked or has shut down.
+        match shared.clock.timeout_at(deadline, result).await {
+            Some(Ok(result)) => result,
+            Some(Err(_)) => Err(ShutdownReason::RuntimeShutDown.into()),
+            None => Err(shared.diagnose(Error::Timeout(outage)).await),
+        }
+    }
+
+    /// Tells the waiters that the computation has failed. Waits up to `outage` for that, so that a
+    /// later call does not share the failure, and then leaves it to the background.
+    pub(crate) async fn share_failure(self, outage: Duration) {
+        let clock = self.owned.engine.shared.clock;
+        clock
+            .timeout_at(clock.now().after(outage), self.release(Ending::Failed))
             .await;
-        unfinished.0.take();
-        result
     }
 
     pub(crate) async fn release(mut self, ending: Ending) -> Result<()> {
@@ -169,28 +198,5 @@ impl Commit {
         spec.unregister();
         self.hold.owned.disarm();
         Ok(())
-    }
-}
-
-/// Sends a commit again, in the background, if its caller is canceled. The store applies it once.
-struct Unfinished(Option<Commit>);
-
-impl Drop for Unfinished {
-    fn drop(&mut self) {
-        if let Some(mut commit) = self.0.take() {
-            let reaper = Arc::clone(&commit.hold.owned.engine.shared.reaper);
-            reaper.spawn(async move {
-                if let Err(error) = commit.send().await {
-                    let lock = commit.hold.owned.name();
-                    log!(
-                        warn,
-                        commit_failed,
-                        "cannot store the computed value",
-                        lock,
-                        error
-                    );
-                }
-            });
-        }
     }
 }

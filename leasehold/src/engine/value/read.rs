@@ -15,7 +15,7 @@ use crate::op::value::{Current, Keys, Read, ReadMode};
 use crate::store::{Outcome, RequestOptions};
 
 /// How long a caller waits past its deadline, so that it gets the request's own error.
-const GRACE: Duration = Duration::from_millis(100);
+pub(super) const GRACE: Duration = Duration::from_millis(100);
 
 /// Reads the value, with retries until the call timeout or for `outage`, whichever is shorter.
 pub(crate) async fn get(engine: &Engine, name: &Name, outage: Duration) -> Result<Option<Vec<u8>>> {

@@ -46,7 +46,7 @@ pub(crate) struct Caller<'a, F> {
 /// What a call remembers across errors.
 struct Progress {
     reconnects: watch::Receiver<()>,
-    /// The reply to its first request.
+    /// Its first reply since the last reconnect.
     first: Option<Stored>,
     /// When the call started, or last stopped waiting for a holder.
     trying_since: Option<Timestamp>,
@@ -121,18 +121,16 @@ impl<T, F: Fn(Vec<u8>, Written) -> Result<Option<T>>> Caller<'_, F> {
             Some(value) => (self.accept)(value.to_vec(), written),
             None => Ok(None),
         };
+        // A failover or a restart can bring back an older value or failure.
+        if progress.reconnects.borrow_and_update().has_changed() {
+            progress.first = None;
+        }
         let Some(first) = &progress.first else {
-            progress.reconnects.mark_unchanged();
             progress.first = Some(stored.clone());
             return accept(Written::BeforeCall);
         };
-        // A failover or a restart can bring back an older value.
-        let written = match progress.reconnects.has_changed() {
-            Ok(false) => Written::DuringCall,
-            Ok(true) | Err(_) => Written::BeforeCall,
-        };
         if (stored.write != first.write || stored.value != first.value)
-            && let Some(value) = accept(written)?
+            && let Some(value) = accept(Written::DuringCall)?
         {
             return Ok(Some(value));
         }
