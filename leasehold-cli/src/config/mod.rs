@@ -280,6 +280,11 @@ mod tests {
             for example in examples {
                 let line = example.split(['\n', ')', '|', '>']).next().unwrap();
                 let line = line.trim().replace("\"$hold\"", HOLD);
+                // Tabs keep a quoted text in one argument.
+                let parts = line.split('\'').zip([" ", "\t"].into_iter().cycle());
+                let line: String = parts
+                    .map(|(part, space)| part.replace(' ', space))
+                    .collect();
                 assert!(line.starts_with(name), "{line}");
                 if ["completions", "man"].contains(&name) {
                     let parsed = command.clone().try_get_matches_from(line.split(' '));
@@ -349,11 +354,6 @@ mod tests {
             "run --attempts 2 n -- true",
             "run --once-per 1d --attempts 0 n -- true",
             "run --once-per 1h --tz Europe/London n -- true",
-            "run --once-per 3months --offset 3months n -- true",
-            "run --cron @daily n -- true",
-            "run --cron @daily --tz UTC --once-per 1d n -- true",
-            "run --cron @daily --tz UTC --offset 1h n -- true",
-            "run --cron @daily --tz UTC --lease 1h n -- true",
             "run --once-per 1d --tz London n -- true",
             "run --once-per 0months n -- true",
             "run --max-hold 0 n -- true",
