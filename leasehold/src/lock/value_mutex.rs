@@ -101,8 +101,8 @@ impl<T> ValueMutex<T> {
     /// computing one after another.
     ///
     /// They get [`Error::ComputationFailed`], in any process. The error itself is not stored, and a
-    /// later call computes again. So does a waiting caller after a panic, a cancellation or a
-    /// crash. Both the computing and the waiting handle need this setting.
+    /// later call computes again. So does a waiting caller after a panic, a reconnect, a
+    /// cancellation or a crash. Both the computing and the waiting handle need this setting.
     #[must_use]
     pub fn share_failures(mut self) -> Self {
         self.shares_failures = true;

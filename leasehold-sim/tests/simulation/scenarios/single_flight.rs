@@ -260,3 +260,23 @@ fn waiters_accept_a_stale_result_that_follows_a_reconnect() {
         assert_eq!(waiter.await.unwrap().unwrap(), Ok(vec![1]));
     });
 }
+
+#[test]
+fn a_reply_from_before_a_restart_does_not_make_an_older_value_look_new() {
+    simulate(async {
+        let server = Server::start("").await;
+        let app = App::connect(Client::builder(), &server.url()).await;
+        let mutex = app.client.value_mutex("v");
+        mutex.lock().await.unwrap().commit(vec![1]).await.unwrap();
+        let () = server.query(&["SAVE"]).await;
+        mutex.lock().await.unwrap().commit(vec![2]).await.unwrap();
+        let _link = app.impair(Effect::Delay(millis(100)));
+        let mut call = Box::pin(mutex.get_or_refresh(|it| it[0] > 2, async |_, _| Err(())));
+        let _ = timeout(millis(50), &mut call).await;
+        sleep(secs(1)).await;
+        server.kill();
+        server.launch(&[]);
+        sleep(secs(3)).await;
+        assert_eq!(call.await.unwrap(), Err(()));
+    });
+}

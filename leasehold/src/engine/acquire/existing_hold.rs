@@ -114,9 +114,9 @@ pub(crate) fn extend(
         hold.check_not_lost()?;
         result?;
         if let Some(record) = holder_records::renewal(shared, &mut std::iter::once((&*hold, ttl))) {
-            Box::pin(record).await;
+            Box::pin(shared.clock.timeout_at(hold.deadline(), record)).await;
         }
-        Ok(())
+        hold.check_not_lost()
     }
 }
 

@@ -12,7 +12,6 @@ use super::write;
 use crate::engine::acquire::acquisition::acquire;
 use crate::engine::base::reaper::InFlightGuard;
 use crate::engine::base::request::{AcquireRequest, WaitLimit, WaitTimer};
-use crate::engine::base::shutdown::ShutdownReason;
 use crate::engine::base::value_state::Ending;
 use crate::engine::release::hand_off::HandOff;
 use crate::engine::release::owned_hold::OwnedHold;
@@ -106,6 +105,7 @@ impl ValueHold {
         let shared = Arc::clone(&self.owned.engine.shared);
         let mut commit = Commit::new(self, update, outage)?;
         let deadline = commit.deadline.after(GRACE);
+        let timeout = commit.deadline.since(shared.clock.now());
         let (sender, result) = oneshot::channel();
         let task = async move {
             if let Err(Err(error)) = sender.send(commit.send().await) {
@@ -120,11 +120,11 @@ impl ValueHold {
             }
         };
         shared.reaper.spawn(task.in_current_span());
-        // The task does not run if the client's runtime is blocked or has shut down.
+        // The task does not run if the client's runtime is blocked or has shut down. The outcome is
+        // then unknown.
         match shared.clock.timeout_at(deadline, result).await {
             Some(Ok(result)) => result,
-            Some(Err(_)) => Err(ShutdownReason::RuntimeShutDown.into()),
-            None => Err(shared.diagnose(Error::Timeout(outage)).await),
+            Some(Err(_)) | None => Err(shared.diagnose(Error::Timeout(timeout)).await),
         }
     }
 

@@ -52,6 +52,12 @@ struct Progress {
     trying_since: Option<Timestamp>,
 }
 
+impl Progress {
+    fn has_reconnected(&self) -> bool {
+        self.reconnects.borrow().has_changed()
+    }
+}
+
 impl<T, F: Fn(Vec<u8>, Written) -> Result<Option<T>>> Caller<'_, F> {
     pub(crate) async fn get_or_acquire(self) -> Result<Flight<T>> {
         let shared = &self.engine.shared;
@@ -65,7 +71,9 @@ impl<T, F: Fn(Vec<u8>, Written) -> Result<Option<T>>> Caller<'_, F> {
             loop {
                 let error = match self.wait(&mut progress).await {
                     Err(error) if is_transient(&error) => error,
-                    result => return result,
+                    Err(error) => return Err(error),
+                    Ok(Some(flight)) => return Ok(flight),
+                    Ok(None) => continue,
                 };
                 retry
                     .back_off(shared.clock, self.deadline(&mut progress), error)?
@@ -80,14 +88,19 @@ impl<T, F: Fn(Vec<u8>, Written) -> Result<Option<T>>> Caller<'_, F> {
         progress.trying_since.get_or_insert(now).after(self.outage)
     }
 
-    async fn wait(&self, progress: &mut Progress) -> Result<Flight<T>> {
+    /// Returns `None` if the caller must start again with a read of its own.
+    async fn wait(&self, progress: &mut Progress) -> Result<Option<Flight<T>>> {
         let shared = &self.engine.shared;
         let deadline = self.deadline(progress).min(shared.call_deadline());
+        // A failover or a restart can bring back an older value or failure.
+        if progress.reconnects.borrow_and_update().has_changed() {
+            progress.first = None;
+        }
         let known = read(shared, &self.request.name, ReadMode::Value, deadline)
             .await?
             .stored;
         if let Some(value) = self.result_of(progress, &known)? {
-            return Ok(Flight::Accepted(value));
+            return Ok(Some(Flight::Accepted(value)));
         }
         let mut waiter = Waiter::join(self.engine, &self.request, self.outage, known);
         let mut free_in = Some(0);
@@ -95,21 +108,24 @@ impl<T, F: Fn(Vec<u8>, Written) -> Result<Option<T>>> Caller<'_, F> {
             if let Some(number) = free_in
                 && let Some((hold, found)) = waiter.try_acquire(number).await?
             {
-                return Ok(match self.result_of(progress, &found.stored)? {
+                return Ok(Some(match self.result_of(progress, &found.stored)? {
                     Some(value) => Flight::Accepted(value),
                     None => Flight::Locked(hold, found.stored.into_value()),
-                });
+                }));
+            }
+            if progress.has_reconnected() {
+                return Ok(None);
             }
             let Some(reading) = waiter.next().await else {
                 // The process may only have been paused, so the caller's own read decides.
                 progress.trying_since = None;
-                return Err(Error::Timeout(self.outage));
+                return Ok(None);
             };
             // The time in which the lock had a holder was no outage.
             progress.trying_since = progress.trying_since.max(reading.held_until);
             let current = reading.result?;
             if let Some(value) = self.result_of(progress, &current.stored)? {
-                return Ok(Flight::Accepted(value));
+                return Ok(Some(Flight::Accepted(value)));
             }
             free_in = current.busy_for.is_none().then_some(reading.number);
         }
@@ -121,9 +137,8 @@ impl<T, F: Fn(Vec<u8>, Written) -> Result<Option<T>>> Caller<'_, F> {
             Some(value) => (self.accept)(value.to_vec(), written),
             None => Ok(None),
         };
-        // A failover or a restart can bring back an older value or failure.
-        if progress.reconnects.borrow_and_update().has_changed() {
-            progress.first = None;
+        if progress.has_reconnected() {
+            return accept(Written::BeforeCall);
         }
         let Some(first) = &progress.first else {
             progress.first = Some(stored.clone());

@@ -116,7 +116,8 @@ async fn random_callers_wait_only_for_computations_and_share_only_their_errors()
             };
             async move {
                 sleep(TICK * arrival).await;
-                let (errors_before, latest_before) = (errors.get(), latest.get());
+                let latest_before = mutex.get().await.unwrap().unwrap_or(0);
+                let errors_before = errors.get();
                 let compute = async |_, _| {
                     sleep(TICK * work).await;
                     if choice < 4 {
