@@ -29,7 +29,7 @@ groups:
           summary: Calls to acquire a lock fail.
 
       # While a replica waits for the job, this fires until five minutes after the next run starts.
-      # The last term is for a new process that only calls the `try_` methods.
+      # The last term is for a process with new labels that only calls the `try_` methods.
       - alert: LeaseholdJobFailed
         expr: |
           max by (lock) (

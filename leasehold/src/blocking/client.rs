@@ -385,7 +385,7 @@ impl Client {
         Scan::new(self.driver.client.scan(pattern), &self.driver)
     }
 
-    /// Checks that the store can serve requests now, as for a readiness probe.
+    /// Checks that the store can serve requests now.
     ///
     /// See the async [`check_health`](crate::Client::check_health).
     ///
