@@ -327,6 +327,8 @@ async fn hold(worker: &Worker, lock: Lock, call: &Call, held: Held) {
     };
     if !is_fixed {
         watch_lease(worker.plan(), call, &lease, work).await;
+    } else if worker.is_over() {
+        // A queue of callers that each outlast a lease would look like a hang.
     } else if one_in(2) {
         timeout(time, lease.lost()).await;
     } else {
