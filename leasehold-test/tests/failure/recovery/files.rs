@@ -222,7 +222,7 @@ async fn a_rejected_reentry_with_a_fixed_lease_leaves_the_hold_listed() {
     let allow = async |rule| {
         host.server
             .query::<()>(&["ACL", "SETUSER", "default", rule])
-            .await
+            .await;
     };
     allow("resetkeys").await;
     mutex.fixed_lease(LONG).lock().await.unwrap_err();
