@@ -73,12 +73,16 @@ pub(super) async fn claim(client: &Client, task: &Run, spec: &JobSpec) -> Result
             );
             Ok(AnyGuard::Job(guard, Some(run)))
         }
-        Err(JobOutcome::AlreadyClaimed { starts_in, .. }) => {
+        Err(JobOutcome::AlreadyClaimed {
+            next, starts_in, ..
+        }) => {
             warn_near_start(spec, starts_in);
             Err(format!(
                 "job {name:?} is already claimed; the next period starts in {}{}",
                 format_duration(starts_in),
-                describe_failure(&job, spec).await.unwrap_or_default()
+                describe_failure(&job, spec, next.start())
+                    .await
+                    .unwrap_or_default()
             ))
         }
         Err(outcome) => {
@@ -93,12 +97,13 @@ pub(super) async fn claim(client: &Client, task: &Run, spec: &JobSpec) -> Result
 }
 
 /// Returns the end of a message that names the period's failed run, and says how to repeat it.
-async fn describe_failure(job: &Job, spec: &JobSpec) -> Option<String> {
+async fn describe_failure(job: &Job, spec: &JobSpec, end: SystemTime) -> Option<String> {
     if notice::is_quiet() {
         return None;
     }
     let status = job.status().await.ok()?;
-    let run = claiming_run(&status)?;
+    // The run of another schedule cannot be repeated.
+    let run = claiming_run(&status).filter(|run| run.period.end() == end)?;
     if run.outcome.as_ref()?.is_success() {
         return None;
     }

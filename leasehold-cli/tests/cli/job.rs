@@ -231,6 +231,8 @@ fn a_failed_run_is_repeated_until_one_succeeds(fixture: &Fixture) {
 
 fn a_claimed_period_names_its_failed_run_and_how_to_repeat_it(fixture: &Fixture) {
     assert_run(fixture, ONCE, "exit 3", 3);
+    let other = assert_run(fixture, &["--once-per", "36001d"], "true", 75);
+    assert!(!other.stderr.contains("--attempts"), "{other:?}");
     let delayed = [TWICE, &["--retry-delay", "1h", "--wait", "10m"]].concat();
     for (options, fix) in [
         (ONCE, "with --attempts 2"),
