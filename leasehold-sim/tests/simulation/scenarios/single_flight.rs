@@ -280,3 +280,20 @@ fn a_reply_from_before_a_restart_does_not_make_an_older_value_look_new() {
         assert_eq!(call.await.unwrap(), Err(()));
     });
 }
+
+#[test]
+fn a_reconnect_during_a_long_wait_is_no_outage() {
+    simulate(async {
+        let server = Server::start("").await;
+        let app = App::connect(Client::builder(), &server.url()).await;
+        let mutex = app.client.value_mutex("v").outage(secs(1));
+        let _guard = mutex.lock().await.unwrap();
+        let _link = app.impair(Effect::Delay(millis(100)));
+        let mut call = Box::pin(mutex.get_or_compute(async |_| Err(())));
+        let _ = timeout(millis(50), &mut call).await;
+        sleep(secs(1)).await;
+        let _: u32 = server.query(&["CLIENT", "KILL", "TYPE", "normal"]).await;
+        sleep(secs(3)).await;
+        assert!(timeout(secs(3), call).await.is_none());
+    });
+}

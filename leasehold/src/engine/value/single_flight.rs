@@ -113,11 +113,13 @@ impl<T, F: Fn(Vec<u8>, Written) -> Result<Option<T>>> Caller<'_, F> {
                     None => Flight::Locked(hold, found.stored.into_value()),
                 }));
             }
-            if progress.has_reconnected() {
-                return Ok(None);
-            }
-            let Some(reading) = waiter.next().await else {
-                // The process may only have been paused, so the caller's own read decides.
+            let reading = if progress.has_reconnected() {
+                None
+            } else {
+                waiter.next().await
+            };
+            let Some(reading) = reading else {
+                // The caller's last request has succeeded, so only its next one can show an outage.
                 progress.trying_since = None;
                 return Ok(None);
             };
