@@ -116,7 +116,7 @@ async fn describe_failure(job: &Job, spec: &JobSpec, end: SystemTime) -> Option<
     let changes = Vec::from_iter(changes.into_iter().flatten()).join(" and");
     let run = run_text(run);
     (!changes.is_empty())
-        .then(|| format!("; last run: {run}; to repeat it now, run this command{changes}"))
+        .then(|| format!("; last run: {run}; to repeat it now, run its command{changes}"))
 }
 
 /// Warns unless the holder of the job's busy lock claims the period that ends at `end`. That is
