@@ -206,10 +206,7 @@ impl Backend {
                 };
                 names.filter(is_record).count()
             }
-            Self::Redis(server) => {
-                let keys: Vec<String> = server.query(&["KEYS", "leasehold:client:*"]).await;
-                keys.len()
-            }
+            Self::Redis(server) => server.client_records().await.len(),
         }
     }
 

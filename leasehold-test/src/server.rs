@@ -257,11 +257,18 @@ impl Server {
         .await;
     }
 
-    /// Returns all keys except client records, sorted.
+    /// Returns all keys except client records and clients' temporary keys, sorted.
     pub async fn keys(&self) -> Vec<String> {
         let mut keys: Vec<String> = self.query(&["KEYS", "*"]).await;
         keys.retain(|key| !key.starts_with("leasehold:client:"));
         keys.sort();
+        keys
+    }
+
+    /// Returns the keys of the client records. A temporary key has their prefix, but is no hash.
+    pub async fn client_records(&self) -> Vec<String> {
+        let scan = "SCAN 0 MATCH leasehold:client:* TYPE hash COUNT 1000000";
+        let (_, keys): (u64, _) = self.query(&Vec::from_iter(scan.split(' '))).await;
         keys
     }
 

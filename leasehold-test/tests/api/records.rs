@@ -13,7 +13,7 @@ const HOLDER_BIN: &str = env!("CARGO_BIN_EXE_holder");
 
 /// Returns the key of the server's only record, if there is one.
 async fn record(server: &Server) -> Option<String> {
-    let keys: Vec<String> = server.query(&["KEYS", "leasehold:client:*"]).await;
+    let keys = server.client_records().await;
     assert!(keys.len() < 2, "{keys:?}");
     keys.into_iter().next()
 }

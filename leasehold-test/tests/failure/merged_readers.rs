@@ -40,7 +40,7 @@ async fn ttl_of(server: &Server, key: &str) -> u128 {
 }
 
 async fn assert_no_keys(server: &Server) {
-    let keys: Vec<String> = server.query(&["KEYS", "*x*"]).await;
+    let keys = server.keys().await;
     assert!(keys.is_empty(), "{keys:?}");
 }
 

@@ -68,8 +68,8 @@ impl Case<'_> {
             first,
             phase,
         } = self.migration;
-        let pattern = format!("*{}*", self.name);
-        let mut keys: Vec<String> = cluster.servers[*source].query(&["KEYS", &pattern]).await;
+        let mut keys = cluster.servers[*source].keys().await;
+        keys.retain(|key| key.contains(&self.name));
         assert_eq!(keys.len(), self.keys, "{keys:?}");
         // Hold ids end in a serial number, so this order is the same in every case.
         keys.sort_by_key(|key| (key.len(), key.clone()));
