@@ -5,6 +5,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/personality.h>
 #include <sys/random.h>
 #include <unistd.h>
 
@@ -47,4 +48,11 @@ FILE *fopen(const char *path, const char *mode) {
 // maximum, so a signal to it reaches no process.
 pid_t getpid(void) {
     return 5000000;
+}
+
+// Gives child processes the same addresses in every run. A server orders the clients whose `WAIT`
+// times out in the same millisecond by their addresses. If a sandbox denies this call, a seed with
+// such a tie has several traces.
+__attribute__((constructor)) static void disable_address_randomization(void) {
+    personality(ADDR_NO_RANDOMIZE);
 }
