@@ -137,7 +137,7 @@ impl<'a> Planner<'a> {
     pub(crate) fn imminent_period(&self) -> Option<Period> {
         let (Period { start, end }, schedule) = (self.period, &self.rules.schedule);
         let is_close = end.saturating_sub(self.progress.now) <= MAX_LEAD.min((end - start) / 4);
-        (is_close && schedule.calendar()?.is_started_by_cron()).then(|| schedule.period_at(end))
+        (is_close && schedule.is_started_by_cron()).then(|| schedule.period_at(end))
     }
 
     /// Returns how long ago a cron expression fired, if that is long and the user has set no limit.

@@ -102,6 +102,10 @@ impl Schedule {
         }
     }
 
+    pub(crate) fn is_started_by_cron(&self) -> bool {
+        self.calendar().is_some_and(Calendar::is_started_by_cron)
+    }
+
     /// Returns `true` if the periods are multiples of one length since the epoch.
     pub(crate) fn is_aligned(&self) -> bool {
         matches!(self.periods, Periods::Fixed(_)) && self.offset == 0

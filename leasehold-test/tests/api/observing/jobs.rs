@@ -105,6 +105,29 @@ async fn a_waiting_replica_reports_an_abandoned_run_once_and_exports_the_last_su
 }
 
 #[tokio::test(start_paused = true)]
+async fn an_early_call_warns_if_the_clock_steps_back_from_its_firing() {
+    isolated_async(async {
+        let (capture, memory) = Capture::run(async |_| Memory::new()).await;
+        let calendar = Calendar::started_by_cron("@hourly", "UTC").unwrap();
+        let job = Client::builder()
+            .memory(&memory)
+            .calendar_job("x", calendar);
+        memory.set_time(UNIX_EPOCH + HOUR);
+        job.run_next(async |_, _| ()).await.unwrap();
+        memory.set_time(UNIX_EPOCH + HOUR * 2 - Duration::from_secs(9));
+        let step_back = async {
+            sleep(Duration::from_secs(1)).await;
+            memory.set_time(UNIX_EPOCH + HOUR * 3 / 2);
+        };
+        let (started, ()) = tokio::join!(job.try_start(), step_back);
+        assert!(started.unwrap().is_none());
+        let warnings = capture.traces.warnings().concat();
+        assert!(warnings.contains("the clock stepped back"), "{warnings}");
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_firing_that_stays_unfinished_or_is_passed_over_causes_a_warning() {
     isolated_async(async {
         let (capture, memory) = Capture::run(async |_| Memory::new()).await;

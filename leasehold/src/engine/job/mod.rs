@@ -15,7 +15,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 pub(crate) use self::report::Reported;
-use self::report::Reporter;
+use self::report::{CancelWarning, Reporter};
 use super::acquire::acquisition::acquire;
 use super::base::repeats::warn_once;
 use super::base::request::{AcquireRequest, WaitLimit};
@@ -32,7 +32,6 @@ use crate::model::lease::LossReason;
 use crate::model::period::Period;
 use crate::op::job;
 use crate::op::job_record::{Inspect, Keys, Update};
-use crate::telemetry::config_warning;
 
 /// The longest sleep between two readings of the store's clock, which may drift or step.
 const MAX_SLEEP: Duration = Duration::from_secs(60);
@@ -86,20 +85,6 @@ struct Due {
     is_first: bool,
 }
 
-/// Reports, when it is dropped, that the named job may have a claim without a run.
-struct CancelWarning<'a>(Option<&'a str>);
-
-impl Drop for CancelWarning<'_> {
-    fn drop(&mut self) {
-        if let Some(name) = self.0 {
-            config_warning(&format!(
-                "job {name:?} was canceled while it claimed its period, which may now count as an \
-                 abandoned run; a reset clears the claim"
-            ));
-        }
-    }
-}
-
 impl Skipped {
     fn new(planner: &Planner<'_>) -> Self {
         let (plan, (next, starts_in)) = (planner.plan(), planner.next());
@@ -117,12 +102,15 @@ impl Job<'_> {
     pub(crate) async fn try_start(&self, wait: Duration) -> Result<Result<Started, Skipped>> {
         self.engine.shared.telemetry.job_scheduled(&self.mutex.name);
         let clock = self.engine.shared.clock;
-        let (deadline, mut wanted) = (clock.now().after(wait), None);
+        let deadline = clock.now().after(wait);
+        let mut wanted = None;
+        // A call that cannot wait serves whichever period is current when it has the mutex.
+        let may_wait = !wait.is_zero() || self.rules.schedule.is_started_by_cron();
         loop {
             let limit = || limit_of(deadline.since(clock.now()));
             let due = async {
                 let planner = self.choose_period(&mut wanted, limit()).await?;
-                let wanted = wanted.filter(|_| !wait.is_zero());
+                let wanted = if may_wait { wanted } else { None };
                 self.acquire_if_due(&planner, limit(), wanted).await
             };
             let first_limit = limit();
@@ -202,7 +190,7 @@ impl Job<'_> {
             match due.await {
                 Ok(Ok(due)) => return Ok(due),
                 Ok(Err(skipped)) => {
-                    let state = Some((skipped.plan, skipped.next));
+                    let state = Some((skipped.first_run, skipped.next));
                     if std::mem::replace(&mut reported, state) != state {
                         self.report().skip(skipped.first_run, skipped.starts_in);
                     }
@@ -272,11 +260,7 @@ impl Job<'_> {
     fn has_passed(&self, wanted: Option<Period>, planner: &Planner<'_>) -> bool {
         let passed = wanted.filter(|wanted| *wanted != planner.period);
         if passed.is_some_and(|passed| passed.end != planner.progress.claimed_until) {
-            config_warning(&format!(
-                "the period of job {:?} ended during the wait, or the clock stepped back, so it \
-                 may have had no run",
-                self.name()
-            ));
+            self.report().passed_period();
         }
         passed.is_some()
     }
@@ -311,9 +295,9 @@ impl Job<'_> {
 
     /// Claims the period, and warns if the caller is canceled meanwhile.
     async fn start(&self, due: Due, limit: WaitLimit) -> Result<Started> {
-        let mut warning = CancelWarning(Some(self.name()));
+        let warning = CancelWarning::new(self.report());
         let result = self.claim(due, limit).await;
-        warning.0.take();
+        warning.disarm();
         result
     }
 
@@ -368,10 +352,6 @@ impl Job<'_> {
             rules: &self.rules,
             reported: self.reported,
         }
-    }
-
-    fn name(&self) -> &str {
-        self.engine.strip_prefix(&self.mutex.name)
     }
 
     /// Logs `error` and sleeps, or returns it if a later attempt cannot succeed.

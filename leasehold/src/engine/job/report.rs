@@ -108,6 +108,14 @@ impl Reporter<'_> {
         }
     }
 
+    pub(super) fn passed_period(&self) {
+        config_warning(&format!(
+            "the period of job {:?} ended during the wait, or the clock stepped back, so it \
+             may have had no run",
+            self.name()
+        ));
+    }
+
     /// Warns of what is unusual about the time of a period's first run.
     pub(super) fn first_run(&self, planner: &Planner<'_>) {
         if planner.has_missed_period() {
@@ -186,5 +194,30 @@ impl Reporter<'_> {
         config_warning(&format!(
             "job {name:?} is not due for {seconds}s, because {cause}"
         ));
+    }
+}
+
+/// Reports, when it is dropped, that the job may have a claim without a run.
+pub(super) struct CancelWarning<'a>(Option<Reporter<'a>>);
+
+impl<'a> CancelWarning<'a> {
+    pub(super) fn new(reporter: Reporter<'a>) -> Self {
+        Self(Some(reporter))
+    }
+
+    pub(super) fn disarm(mut self) {
+        self.0 = None;
+    }
+}
+
+impl Drop for CancelWarning<'_> {
+    fn drop(&mut self) {
+        if let Some(reporter) = &self.0 {
+            config_warning(&format!(
+                "job {:?} was canceled while it claimed its period, which may now count as an \
+                 abandoned run; a reset clears the claim",
+                reporter.name()
+            ));
+        }
     }
 }
