@@ -44,8 +44,13 @@ groups:
           summary: A run of the job {{ $labels.lock }} has failed or crashed.
 
       # This also detects a run that hangs. Raise `for` if a run may take longer than its period.
+      # The newest success counts. Before the first one, the replica that has waited longest does.
       - alert: LeaseholdJobOverdue
-        expr: max by (lock) (leasehold_job_overdue_timestamp_seconds) < time()
+        expr: |
+          max by (lock) (leasehold_job_overdue_timestamp_seconds) < time()
+          or
+          min by (lock) (leasehold_job_overdue_timestamp_seconds) < time()
+            unless on (lock) leasehold_job_last_success_timestamp_seconds > 0
         for: 5m
         annotations:
           summary: A whole period has passed without a success of the job {{ $labels.lock }}.

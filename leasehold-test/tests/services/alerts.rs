@@ -170,3 +170,22 @@ async fn a_job_is_overdue_after_a_period_without_a_success() {
     })
     .await;
 }
+
+#[test]
+fn only_a_success_on_another_replica_postpones_an_overdue_job() {
+    let series = |name: &str, replica: &str, time: f64| {
+        let labels = format!(r#"lock="x",instance="{replica}""#);
+        (
+            format!("leasehold_job_{name}_timestamp_seconds{{{labels}}}"),
+            time,
+        )
+    };
+    let mut scrape = Scrape::from([
+        series("overdue", "old", 600.0),
+        series("overdue", "new", 1500.0),
+    ]);
+    scrape.extend(["old", "new"].map(|replica| series("last_success", replica, 0.0)));
+    assert_alerts(&scrape, &scrape, &["JobOverdue"]);
+    scrape.extend([series("last_success", "new", 900.0)]);
+    assert_alerts(&scrape, &scrape, &[]);
+}
