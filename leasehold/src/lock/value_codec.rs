@@ -9,14 +9,14 @@ use crate::op::value::{MAX_LEN, Update};
 /// The type and the TTL of a value. No error contains the value, which may be a secret.
 pub(super) struct Codec<T> {
     encode: fn(&T) -> Result<Vec<u8>, String>,
-    decode: fn(Vec<u8>) -> Result<T, String>,
+    decode: fn(&[u8]) -> Result<T, String>,
     pub(super) ttl: Option<Duration>,
 }
 
 impl Codec<Vec<u8>> {
     pub(super) const BYTES: Self = Self {
         encode: |bytes| Ok(bytes.clone()),
-        decode: Ok,
+        decode: |bytes| Ok(bytes.to_vec()),
         ttl: None,
     };
 }
@@ -24,8 +24,8 @@ impl Codec<Vec<u8>> {
 #[cfg(feature = "serde")]
 impl<T: serde::Serialize + serde::de::DeserializeOwned> Codec<T> {
     pub(super) fn json(ttl: Option<Duration>) -> Self {
-        let decode = |bytes: Vec<u8>| {
-            serde_json::from_slice(&bytes).map_err(|error| {
+        let decode = |bytes: &[u8]| {
+            serde_json::from_slice(bytes).map_err(|error| {
                 let (name, line, column) =
                     (std::any::type_name::<T>(), error.line(), error.column());
                 format!("it is not JSON for {name} (line {line}, column {column})")
@@ -59,18 +59,18 @@ impl<T> Codec<T> {
             value: bytes.as_deref().map(Into::into),
             ttl: self.checked_ttl()?,
         };
-        let decoded = bytes.map(|bytes| self.parse(bytes)).transpose();
+        let decoded = bytes.map(|bytes| self.parse(&bytes)).transpose();
         Ok((update, decoded.map_err(refuse)?))
     }
 
-    pub(super) fn decode(&self, lock: &Name, bytes: Vec<u8>) -> Result<T> {
+    pub(super) fn decode(&self, lock: &Name, bytes: &[u8]) -> Result<T> {
         self.parse(bytes).map_err(|cause| {
             let key = lock.value_key();
             Error::protocol(format!("cannot read the value in the key {key:?}: {cause}"))
         })
     }
 
-    fn parse(&self, bytes: Vec<u8>) -> Result<T, String> {
+    fn parse(&self, bytes: &[u8]) -> Result<T, String> {
         if bytes.len() > MAX_LEN {
             return Err(format!("it has more than {MAX_LEN} bytes"));
         }

@@ -58,6 +58,28 @@ pub(crate) enum Awaited<T> {
     Lock(Computation<T>, OldValue<T>),
 }
 
+impl<T> Awaited<T> {
+    /// Returns the value, after computing and storing it if the caller has the lock.
+    pub(super) async fn complete<E, F: Future<Output = Result<T, E>>>(
+        self,
+        compute: impl FnOnce(OldValue<T>, Lease) -> F,
+    ) -> Result<Result<T, E>> {
+        let (computation, old) = match self {
+            Self::Value(value) => return Ok(Ok(value)),
+            Self::Lock(computation, old) => (computation, old),
+        };
+        let lease = computation.lease();
+        let value = match lease.while_held(compute(old, lease.clone())).await? {
+            Ok(value) => value,
+            Err(error) => {
+                computation.fail().await;
+                return Ok(Err(error));
+            }
+        };
+        computation.commit(value).await.map(Ok)
+    }
+}
+
 /// Dropping it releases the lock, so that another caller computes.
 pub(crate) struct Computation<T> {
     pub(super) hold: ValueHold,
@@ -69,20 +91,6 @@ pub(crate) struct Computation<T> {
 impl<T> Computation<T> {
     pub(crate) fn lease(&self) -> Lease {
         Lease::new(self.hold.owned.hold())
-    }
-
-    pub(super) async fn run<E>(
-        self,
-        work: impl Future<Output = Result<T, E>>,
-    ) -> Result<Result<T, E>> {
-        let value = match self.lease().while_held(work).await? {
-            Ok(value) => value,
-            Err(error) => {
-                self.fail().await;
-                return Ok(Err(error));
-            }
-        };
-        self.commit(value).await.map(Ok)
     }
 
     pub(crate) async fn commit(self, value: T) -> Result<T> {

@@ -30,7 +30,7 @@ pub struct ValueGuard<T = Vec<u8>> {
 
 impl<T> ValueGuard<T> {
     pub(super) fn new(hold: ValueHold, found: Found, codec: Codec<T>) -> Result<Self> {
-        let decode = |bytes| codec.decode(hold.owned.hold().name(), bytes);
+        let decode = |bytes: Vec<u8>| codec.decode(hold.owned.hold().name(), &bytes);
         let value = found.stored.into_value().map(decode).transpose()?;
         Ok(Self {
             hold,

@@ -186,7 +186,7 @@ impl<T> ValueMutex<T> {
         let bytes =
             value::get(&self.options.engine, &name, outage.unwrap_or(Duration::MAX)).await?;
         bytes
-            .map(|bytes| self.codec.decode(&name, bytes))
+            .map(|bytes| self.codec.decode(&name, &bytes))
             .transpose()
     }
 
@@ -216,12 +216,8 @@ impl<T> ValueMutex<T> {
         &self,
         compute: impl AsyncFnOnce(Lease) -> Result<T, E>,
     ) -> Result<Result<T, E>> {
-        let computation = match self.get_or_lock(any_value).await? {
-            Awaited::Value(value) => return Ok(Ok(value)),
-            Awaited::Lock(computation, _) => computation,
-        };
-        let work = compute(computation.lease());
-        computation.run(work).await
+        let awaited = self.get_or_lock(any_value).await?;
+        awaited.complete(|_, lease| compute(lease)).await
     }
 
     /// Like [`get_or_compute`](Self::get_or_compute), but also replaces a value that `is_fresh`
@@ -264,12 +260,8 @@ impl<T> ValueMutex<T> {
         is_fresh: impl Fn(&T) -> bool,
         compute: impl AsyncFnOnce(OldValue<T>, Lease) -> Result<T, E>,
     ) -> Result<Result<T, E>> {
-        let (computation, old) = match self.get_or_lock(fresh_value(is_fresh)).await? {
-            Awaited::Value(value) => return Ok(Ok(value)),
-            Awaited::Lock(computation, old) => (computation, old),
-        };
-        let work = compute(old, computation.lease());
-        computation.run(work).await
+        let awaited = self.get_or_lock(fresh_value(is_fresh)).await?;
+        awaited.complete(|old, lease| compute(old, lease)).await
     }
 
     /// Returns a value that `accept` takes, or else the lock under which the caller must compute
@@ -286,13 +278,13 @@ impl<T> ValueMutex<T> {
             request,
             outage,
             shares_failures,
-            accept: |bytes, written| accept(codec.decode(&name, bytes), written),
+            accept: |bytes: &[u8], written| accept(codec.decode(&name, bytes), written),
         };
         let (hold, bytes) = match caller.get_or_acquire().await? {
             Flight::Accepted(value) => return Ok(Awaited::Value(value)),
             Flight::Locked(hold, bytes) => (hold, bytes),
         };
-        let old = match bytes.map(|bytes| codec.decode(&name, bytes)) {
+        let old = match bytes.map(|bytes| codec.decode(&name, &bytes)) {
             None => OldValue::Missing,
             Some(Ok(value)) => OldValue::Stale(value),
             Some(Err(error)) => OldValue::Undecodable(error),

@@ -103,17 +103,21 @@ impl ValueHold {
         outage: Duration,
     ) -> Result<()> {
         let shared = Arc::clone(&self.owned.engine.shared);
+        let name = self.owned.hold().name().clone();
         let mut commit = Commit::new(self, update, outage)?;
         let deadline = commit.deadline.after(GRACE);
         let timeout = commit.deadline.since(shared.clock.now());
         let (sender, result) = oneshot::channel();
         let task = async move {
-            if let Err(Err(error)) = sender.send(commit.send().await) {
-                let lock = commit.hold.owned.name();
+            let result = commit.send().await;
+            // The release after a failure must precede the caller's next acquire.
+            drop(commit.hold);
+            if let Err(Err(error)) = sender.send(result) {
+                let lock = name.as_str();
                 log!(
                     warn,
                     commit_failed,
-                    "cannot store the computed value",
+                    "the store has not confirmed the computed value",
                     lock,
                     error
                 );

@@ -50,15 +50,23 @@ struct Progress {
     first: Option<Stored>,
     /// When the call started, or last stopped waiting for a holder.
     trying_since: Option<Timestamp>,
+    /// The errors since then.
+    retry: Retry,
 }
 
 impl Progress {
     fn has_reconnected(&self) -> bool {
         self.reconnects.borrow().has_changed()
     }
+
+    /// Starts the outage timeout and the backoff again, at `time` or with the next request.
+    fn restart_outage(&mut self, time: Option<Timestamp>) {
+        self.trying_since = time;
+        self.retry = Retry::default();
+    }
 }
 
-impl<T, F: Fn(Vec<u8>, Written) -> Result<Option<T>>> Caller<'_, F> {
+impl<T, F: Fn(&[u8], Written) -> Result<Option<T>>> Caller<'_, F> {
     pub(crate) async fn get_or_acquire(self) -> Result<Flight<T>> {
         let shared = &self.engine.shared;
         let wait = Box::pin(async move {
@@ -66,8 +74,8 @@ impl<T, F: Fn(Vec<u8>, Written) -> Result<Option<T>>> Caller<'_, F> {
                 reconnects: self.engine.subscriptions.reconnects(),
                 first: None,
                 trying_since: None,
+                retry: Retry::default(),
             };
-            let mut retry = Retry::default();
             loop {
                 let error = match self.wait(&mut progress).await {
                     Err(error) if is_transient(&error) => error,
@@ -75,8 +83,10 @@ impl<T, F: Fn(Vec<u8>, Written) -> Result<Option<T>>> Caller<'_, F> {
                     Ok(Some(flight)) => return Ok(flight),
                     Ok(None) => continue,
                 };
-                retry
-                    .back_off(shared.clock, self.deadline(&mut progress), error)?
+                let deadline = self.deadline(&mut progress);
+                progress
+                    .retry
+                    .back_off(shared.clock, deadline, error)?
                     .await;
             }
         });
@@ -120,11 +130,13 @@ impl<T, F: Fn(Vec<u8>, Written) -> Result<Option<T>>> Caller<'_, F> {
             };
             let Some(reading) = reading else {
                 // The caller's last request has succeeded, so only its next one can show an outage.
-                progress.trying_since = None;
+                progress.restart_outage(None);
                 return Ok(None);
             };
             // The time in which the lock had a holder was no outage.
-            progress.trying_since = progress.trying_since.max(reading.held_until);
+            if reading.held_until > progress.trying_since {
+                progress.restart_outage(reading.held_until);
+            }
             let current = reading.result?;
             if let Some(value) = self.result_of(progress, &current.stored)? {
                 return Ok(Some(Flight::Accepted(value)));
@@ -136,7 +148,7 @@ impl<T, F: Fn(Vec<u8>, Written) -> Result<Option<T>>> Caller<'_, F> {
     /// Returns the result of the call if `stored` has one.
     fn result_of(&self, progress: &mut Progress, stored: &Stored) -> Result<Option<T>> {
         let accept = |written| match &stored.value {
-            Some(value) => (self.accept)(value.to_vec(), written),
+            Some(value) => (self.accept)(value, written),
             None => Ok(None),
         };
         if progress.has_reconnected() {
