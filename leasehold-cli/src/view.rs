@@ -17,6 +17,13 @@ pub(crate) fn text(status: &Status) -> String {
         escaped(&status.name),
         state(status, describe_holder)
     );
+    text += &waiting_clients(status);
+    // A hold with a file ends with its process, so its renewals do not matter.
+    let is_unknown =
+        |holder: &Holder| holder.stopped_renewing.is_none() && holder.hold_file.is_none();
+    if status.holders.iter().any(is_unknown) {
+        text += "; renewal unknown";
+    }
     if status.holders.len() > 1 || status.kind == LockKind::Permits {
         for holder in &status.holders {
             text += &format!(
@@ -38,11 +45,20 @@ pub(crate) fn text(status: &Status) -> String {
     text
 }
 
+fn waiting_clients(status: &Status) -> String {
+    match (status.kind, status.waiting_clients) {
+        (LockKind::Fair | LockKind::Number, _) | (_, Some(0)) => String::new(),
+        (_, Some(1)) => "; 1 client waiting".to_owned(),
+        (_, Some(count)) => format!("; {count} clients waiting"),
+        (_, None) => "; waiters unknown".to_owned(),
+    }
+}
+
 /// Formats a one-line summary for the progress display.
 pub(crate) fn summary(status: &Status) -> String {
     let describe = |holder: &Holder| {
         let hold = || escaped(holder.hold.as_str());
-        client_info(holder).unwrap_or_else(hold) + &held_for(holder)
+        client_info(holder).unwrap_or_else(hold) + &history(holder)
     };
     state(status, describe)
 }
@@ -97,9 +113,14 @@ pub(crate) fn remaining(status: &Status) -> Option<Duration> {
     (status.remaining).filter(|_| !status.holders.iter().any(may_be_inherited))
 }
 
-fn held_for(holder: &Holder) -> String {
+/// Formats the age of a hold, and whether its client has stopped renewing it.
+fn history(holder: &Holder) -> String {
     let age = holder.held_for.map(format_duration);
-    age.map(|age| format!(" for {age}")).unwrap_or_default()
+    let mut text = age.map(|age| format!(" for {age}")).unwrap_or_default();
+    if holder.stopped_renewing == Some(true) {
+        text += " (stopped renewing)";
+    }
+    text
 }
 
 fn state(status: &Status, describe: impl Fn(&Holder) -> String) -> String {
@@ -146,10 +167,11 @@ pub(crate) fn mode(status: &Status, holder: &Holder) -> &'static str {
 
 /// Formats the hold ID, followed by the client's metadata and the hold's age if they are known.
 pub(crate) fn describe_holder(holder: &Holder) -> String {
-    let (hold, age) = (escaped(holder.hold.as_str()), held_for(holder));
+    let hold = escaped(holder.hold.as_str());
+    let history = history(holder);
     match client_info(holder) {
-        Some(client_info) => format!("{hold} ({client_info}){age}"),
-        None => hold + &age,
+        Some(client_info) => format!("{hold} ({client_info}){history}"),
+        None => hold + &history,
     }
 }
 
@@ -185,6 +207,7 @@ pub(crate) fn json(status: &Status) -> Value {
         "waiting": status.waiting,
         "waiters": to_array(&status.waiters),
         "number": status.number,
+        "waiting_clients": status.waiting_clients,
     })
 }
 
@@ -203,6 +226,7 @@ fn holder_json(holder: &Holder) -> Value {
         "since_ms": since.map(millis),
         "held_for_ms": holder.held_for.map(millis),
         "hold_file": holder.hold_file.as_ref().map(|path| path.to_string_lossy()),
+        "stopped_renewing": holder.stopped_renewing,
     })
 }
 

@@ -323,7 +323,14 @@ pub(crate) enum Command {
     /// Show the holders and waiters of a lock
     ///
     /// Exits with 0 if the lock is held and with 1 if it is free. An existing semaphore, latch or
-    /// counter counts as held. The store records waiters only for a fair mutex.
+    /// counter counts as held.
+    ///
+    /// It lists the waiters of a fair mutex. For another lock, it counts the clients that listen
+    /// for the release, if the ACL allows PUBSUB NUMSUB.
+    ///
+    /// A holder that has "stopped renewing" is dead, paused or disconnected. That shows within half
+    /// of its TTL. The renewal is unknown for a new hold, for the library's minimum hold, and for a
+    /// holder that uses another library or a release before 0.1.2.
     ///
     /// A local lock that a descendant of CMD has inherited from `run` does not expire. `status`
     /// names its hold file, and `fuser FILE` lists the processes that have it open.
@@ -546,9 +553,10 @@ pub(crate) struct Status {
     /// Print a JSON object
     ///
     /// Fields: name, held and, if the lock exists, kind, remaining_ms, holding (the number of
-    /// holders), holders, waiting, waiters, number. Each holder and waiter has hold, count,
-    /// exclusive, remaining_ms, host, pid, program, label, since_ms (when the client connected),
-    /// held_for_ms, hold_file. Unknown values are null.
+    /// holders), holders, waiting and waiters (of a fair mutex), waiting_clients (of other kinds),
+    /// number. Each holder and waiter has hold, count, exclusive, remaining_ms, host, pid, program,
+    /// label, since_ms (when the client connected), held_for_ms, hold_file, stopped_renewing.
+    /// Unknown values are null.
     ///
     /// For a RedLock, held is null if the result is unknown. The other fields of a held lock come
     /// from the server whose expiry would end the majority. The array servers has one object per

@@ -195,3 +195,24 @@ fn a_read_write_lock_without_holders_is_polled_slowly() {
     let calls: u32 = calls.split(',').next().unwrap().parse().unwrap();
     assert!(calls < 100, "{calls}");
 }
+
+#[test]
+fn status_and_ls_show_a_waiter_and_a_holder_that_has_stopped_renewing() {
+    let fixture = &Fixture::redis();
+    let _holder = fixture.run(&["--ttl=10h"], "echo > started; exec sleep 60");
+    fixture.wait_for_file("started");
+    let _waiter = fixture.run(&[], "true");
+    let text = |line| expect(fixture, line, 0).stdout;
+    eventually("the waiter and the holder's record", || {
+        text("status job").ends_with("; 1 client waiting\n")
+    });
+    assert!(!text("ls").contains("stopped"));
+    fixture.server().command("ACL SETUSER default -pubsub");
+    // Without this, the holder would notice the change below and renew at once.
+    fixture.server().command("ACL SETUSER default -pexpire");
+    fixture.server().command("EXPIRE job 3600");
+    for text in [text("status job"), text("ls")] {
+        assert!(text.contains("(stopped renewing)"), "{text}");
+        assert!(text.contains("; waiters unknown"), "{text}");
+    }
+}

@@ -28,6 +28,7 @@ mod memory_failures;
 mod memory_url;
 mod multi_waits;
 mod observing;
+mod on_call;
 mod owners;
 mod polling;
 mod recipes;

@@ -45,6 +45,8 @@ struct StatusFields {
     waiting: u64,
     waiters: Vec<Holder>,
     number: Option<String>,
+    #[serde(default)]
+    waiting_clients: Option<u64>,
 }
 
 impl Serialize for Status {
@@ -57,6 +59,7 @@ impl Serialize for Status {
             holding: self.holding,
             holders: self.holders.clone(),
             waiting: self.waiting,
+            waiting_clients: self.waiting_clients,
             waiters: self.waiters.clone(),
             number: self.number.clone(),
         };
@@ -75,6 +78,7 @@ impl<'de> Deserialize<'de> for Status {
             remaining: fields.remaining_ms.map(Duration::from_millis),
             waiters: fields.waiters,
             waiting: fields.waiting,
+            waiting_clients: fields.waiting_clients,
             number: fields.number,
         })
     }
@@ -95,6 +99,8 @@ struct HolderFields {
     since_ms: Option<u64>,
     held_for_ms: Option<u64>,
     hold_file: Option<String>,
+    #[serde(default)]
+    stopped_renewing: Option<bool>,
 }
 
 impl Serialize for Holder {
@@ -103,6 +109,7 @@ impl Serialize for Holder {
             hold: self.hold.to_string(),
             count: self.count,
             exclusive: self.exclusive,
+            stopped_renewing: self.stopped_renewing,
             remaining_ms: self.remaining.map(millis),
             host: self.host.clone(),
             pid: self.pid,
@@ -124,6 +131,7 @@ impl<'de> Deserialize<'de> for Holder {
             hold: HoldId::found(&fields.hold),
             count: fields.count,
             exclusive: fields.exclusive,
+            stopped_renewing: fields.stopped_renewing,
             remaining: fields.remaining_ms.map(Duration::from_millis),
             host: fields.host,
             pid: fields.pid,

@@ -31,6 +31,14 @@ pub struct Status {
     pub waiters: Vec<Holder>,
     /// The total number of waiters of a fair mutex, including any omitted from `waiters`.
     pub waiting: u64,
+    /// The number of clients that listen for the release of the lock, or `None` if the store cannot
+    /// tell. A fair mutex has [`waiting`](Self::waiting) instead.
+    ///
+    /// A client counts once, however many of its tasks wait, and so does one that only observes an
+    /// election. A waiter that polls does not count. On the local store, a killed waiter counts
+    /// until the next release. Redis needs the permission for `PUBSUB NUMSUB`, and a cluster node
+    /// counts only its own subscribers.
+    pub waiting_clients: Option<u64>,
     /// A semaphore's available permits, a latch's remaining count, or a counter's value. It is a
     /// string to preserve precision.
     #[doc(alias = "value")]
@@ -83,31 +91,36 @@ impl Status {
         name: &str,
         lock: Option<Inspected>,
     ) -> Result<Option<Self>> {
+        let Some(lock) = lock else {
+            return Ok(None);
+        };
         let mut records = Records::default();
-        records
-            .load(engine, lock.iter().flat_map(Inspected::clients).collect())
-            .await?;
-        Ok(lock.map(|lock| Self::new(name.to_owned(), lock, engine, &records)))
+        let mut locks = [(name.to_owned(), lock)];
+        admin::read_clients(engine, &mut locks, &mut records).await?;
+        let [(name, lock)] = locks;
+        Ok(Some(Self::new(name, lock, engine, &records)))
     }
 
     pub(super) fn new(name: String, lock: Inspected, engine: &Engine, records: &Records) -> Self {
         let waiter = |hold| Holder::new(hold, records);
-        let holder = |entry: HolderEntry| Holder {
+        let holder = |entry: &HolderEntry| Holder {
             count: entry.count,
             exclusive: entry.exclusive,
             remaining: entry.remaining,
             held_for: records.age(engine, &entry.id),
             hold_file: admin::sustaining_file(engine, &entry.id),
-            ..waiter(entry.id)
+            stopped_renewing: records.has_stopped_renewing(&lock, entry),
+            ..waiter(entry.id.clone())
         };
         Self {
             name,
             kind: lock.kind,
-            holders: lock.holds.into_iter().map(holder).collect(),
+            holders: lock.holds.iter().map(holder).collect(),
             holding: lock.holder_count,
             remaining: lock.remaining,
             waiters: lock.waiters.into_iter().map(waiter).collect(),
             waiting: lock.waiter_count,
+            waiting_clients: lock.waiting_clients,
             number: lock.number,
         }
     }
@@ -153,6 +166,17 @@ pub struct Holder {
     /// age is usually unknown.
     #[doc(alias = "age")]
     pub held_for: Option<Duration>,
+    /// Whether the client has missed a renewal, or `None` if that is unknown.
+    ///
+    /// Such a client is dead, paused or disconnected, or has reached its maximum hold time. It may
+    /// still be working, so this does not make it safe to force-unlock.
+    ///
+    /// A renewal is due every third of the TTL, and counts as missed a sixth of the TTL or 10 s
+    /// later, whichever is less. Until then, this is `false` for a dead holder too. It is always
+    /// `false` for a fixed lease. It is unknown for a lock with a minimum hold time, for a client
+    /// older than 0.1.2, and whenever [`held_for`](Self::held_for) is.
+    #[doc(alias = "is_dead")]
+    pub stopped_renewing: Option<bool>,
     /// On the local store, the file of a hold that does not expire while any process has that file
     /// open. This may be a process that has [inherited](crate::MutexGuard::hold_file) it.
     pub hold_file: Option<PathBuf>,
@@ -175,6 +199,7 @@ impl Holder {
             label: client.label.clone(),
             since: client.since.and_then(to_time),
             held_for: None,
+            stopped_renewing: None,
             hold_file: None,
         }
     }

@@ -116,6 +116,7 @@ impl Snapshot {
             holder_count,
             waiters: self.line.iter().map(|hold| HoldId::found(hold)).collect(),
             waiter_count: self.waiting,
+            waiting_clients: None,
             number,
         }))
     }

@@ -19,6 +19,8 @@ pub(crate) struct Inspected {
     pub(crate) waiters: Vec<HoldId>,
     /// The total number of waiters.
     pub(crate) waiter_count: u64,
+    /// The subscribers of the release, which a request of its own counts.
+    pub(crate) waiting_clients: Option<u64>,
     /// The value of a number, as a string so that no digit is lost.
     pub(crate) number: Option<String>,
 }
@@ -33,6 +35,7 @@ impl Inspected {
             holds,
             waiters: vec![],
             waiter_count: 0,
+            waiting_clients: None,
             number: None,
         }
     }

@@ -343,9 +343,14 @@ impl Keyspace {
         channel: String,
         payload: impl Into<Cow<'static, str>>,
     ) -> u32 {
-        let (payload, subscribers) = (payload.into(), self.subscribers.get(&channel).copied());
+        let payload = payload.into();
+        let subscribers = self.subscribers(&channel);
         self.outbox.push(Notification { channel, payload });
-        subscribers.unwrap_or(0)
+        subscribers
+    }
+
+    pub(super) fn subscribers(&self, channel: &str) -> u32 {
+        self.subscribers.get(channel).copied().unwrap_or(0)
     }
 
     pub(crate) fn set_subscribers(&mut self, channel: &str, count: usize) {

@@ -31,6 +31,7 @@ pub(crate) mod reply;
 pub(crate) mod rw;
 mod scripts;
 pub(crate) mod semaphore;
+pub(crate) mod subscribers;
 pub(crate) mod value;
 
 pub(crate) use check::wrong_type;

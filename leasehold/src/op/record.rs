@@ -24,6 +24,17 @@ pub(crate) struct ClientInfo {
     pub(crate) label: String,
 }
 
+/// What a client records about one of its holds.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct RecordedHold {
+    pub(crate) id: HoldId,
+    /// How long ago it was acquired.
+    pub(crate) age: Duration,
+    /// The TTL that each renewal sets, or zero for a fixed lease. `None` if the remaining TTL says
+    /// nothing about the client.
+    pub(crate) renewal_ttl: Option<Duration>,
+}
+
 /// Writes the record and extends its TTL.
 #[derive(Clone, Debug)]
 pub(crate) struct WriteRecord {
@@ -32,8 +43,8 @@ pub(crate) struct WriteRecord {
     /// The client's start time in Unix ms, once the store has reported it.
     pub(crate) since: Option<u64>,
     pub(crate) ttl: Ttl,
-    /// How long ago each hold was acquired. If this is empty, the stored ages are kept.
-    pub(crate) ages: Vec<(HoldId, Duration)>,
+    /// If this is empty, the stored holds are kept.
+    pub(crate) holds: Vec<RecordedHold>,
 }
 
 impl WriteRecord {
@@ -43,13 +54,21 @@ impl WriteRecord {
             info: Arc::new(info),
             since: None,
             ttl,
-            ages: vec![],
+            holds: vec![],
         }
     }
 
-    fn ages_field(&self) -> Option<String> {
-        let entry = |(hold, age): &(HoldId, Duration)| format!("{hold}={}", age.as_millis());
-        (!self.ages.is_empty()).then(|| Vec::from_iter(self.ages.iter().map(entry)).join(" "))
+    /// Returns the fields `ages` and `ttls`.
+    fn hold_fields(&self) -> Option<[String; 2]> {
+        if self.holds.is_empty() {
+            return None;
+        }
+        let age = |hold: &RecordedHold| format!("{}={}", hold.id, hold.age.as_millis());
+        let ttl = |hold: &RecordedHold| match hold.renewal_ttl {
+            Some(ttl) => ttl.as_millis().to_string(),
+            None => "-".to_owned(),
+        };
+        Some([age, ttl].map(|entry| Vec::from_iter(self.holds.iter().map(entry)).join(" ")))
     }
 
     fn values(&self, since: &str) -> [String; 5] {
@@ -84,8 +103,8 @@ impl Operation for WriteRecord {
         out.number(self.ttl.as_millis());
         let [host, pid, program, label, _] = self.values("");
         out.text(host).text(pid).text(program).text(label);
-        if let Some(ages) = self.ages_field() {
-            out.text(ages);
+        if let Some([ages, ttls]) = self.hold_fields() {
+            out.text(ages).text(ttls);
         }
     }
 
@@ -100,8 +119,9 @@ impl Operation for WriteRecord {
         for (field, value) in FIELDS.iter().zip(self.values(&since.to_string())) {
             state.set_field(&self.key, field, value)?;
         }
-        if let Some(ages) = self.ages_field() {
+        if let Some([ages, ttls]) = self.hold_fields() {
             state.set_field(&self.key, "ages", ages)?;
+            state.set_field(&self.key, "ttls", ttls)?;
             state.set_field(&self.key, "ages_at", now.epoch_ms.to_string())?;
         }
         state.extend_ttl(&self.key, self.ttl.as_millis(), now.mono_ms);
@@ -155,26 +175,35 @@ pub(crate) struct Record {
     pub(crate) label: Option<String>,
     /// The client's start time in Unix ms, by the store's clock.
     pub(crate) since: Option<u64>,
-    /// How long each hold had lasted when the record was read.
-    pub(crate) ages: Vec<(HoldId, Duration)>,
+    /// Their ages are those at the time of the read.
+    holds: Vec<RecordedHold>,
 }
 
-/// Parses the stored ages, their time and the current time. Skips what is malformed.
-fn current_ages(mut fields: impl Iterator<Item = String>) -> Option<Vec<(HoldId, Duration)>> {
-    let (ages, written, now) = (fields.next()?, fields.next()?, fields.next()?);
-    let elapsed = now
-        .parse::<u64>()
-        .ok()?
-        .saturating_sub(written.parse().ok()?);
+/// Parses the stored ages, the TTLs, their time and the current time. Skips what is malformed.
+fn parse_holds(mut fields: impl Iterator<Item = String>) -> Option<Vec<RecordedHold>> {
+    let ages = fields.next()?;
+    let ttls = fields.next()?;
+    let written: u64 = fields.next()?.parse().ok()?;
+    let now: u64 = fields.next()?.parse().ok()?;
+    let mut ttls = ttls.split(' ').map(|ttl| ttl.parse().ok());
     let parse = |entry: &str| {
+        let ttl = ttls.next().flatten();
         let (hold, age) = entry.split_once('=')?;
-        let age = elapsed.checked_add(age.parse().ok()?)?;
-        Some((HoldId::found(hold), Duration::from_millis(age)))
+        let age = now.saturating_sub(written).checked_add(age.parse().ok()?)?;
+        Some(RecordedHold {
+            id: HoldId::found(hold),
+            age: Duration::from_millis(age),
+            renewal_ttl: ttl.map(Duration::from_millis),
+        })
     };
     Some(ages.split(' ').take(MAX_AGES).filter_map(parse).collect())
 }
 
 impl Record {
+    pub(crate) fn hold(&self, id: &HoldId) -> Option<&RecordedHold> {
+        self.holds.iter().find(|hold| hold.id == *id)
+    }
+
     fn of(fields: impl IntoIterator<Item = String>) -> Self {
         let bounded = |text: String| text.chars().take(MAX_FIELD_LEN).collect::<String>();
         let mut fields = fields.into_iter();
@@ -185,7 +214,7 @@ impl Record {
             program: next(),
             label: next(),
             since: next().and_then(|since| since.parse().ok()),
-            ages: current_ages(fields).unwrap_or_default(),
+            holds: parse_holds(fields).unwrap_or_default(),
         }
     }
 }
@@ -208,7 +237,7 @@ impl Operation for ReadRecord {
 
     fn apply(&self, state: &mut Keyspace, now: Now) -> Result<Record> {
         let hash = state.hash(&self.0)?;
-        let fields = FIELDS.into_iter().chain(["ages", "ages_at"]);
+        let fields = FIELDS.into_iter().chain(["ages", "ttls", "ages_at"]);
         let values = fields.map(|field| hash.get(field).cloned().unwrap_or_default());
         Ok(Record::of(values.chain([now.epoch_ms.to_string()])))
     }

@@ -4,7 +4,6 @@ use std::cmp::Reverse;
 use std::rc::Rc;
 use std::time::Duration;
 
-use leasehold::LockKind;
 use tokio::time::Instant;
 
 use super::lock::{Lock, short_duration, short_name};
@@ -49,16 +48,16 @@ impl Column {
     }
 
     pub(super) fn text(self, lock: &Lock) -> String {
-        let status = &lock.status;
         match self {
-            Self::Name => short_name(&status.name),
+            Self::Name => short_name(&lock.status.name),
             Self::Kind => lock.kind().to_owned(),
             Self::Holder => lock.holder(),
             Self::Label => lock.label(),
+            Self::Ttl if lock.has_stopped_holder() => "stopped".to_owned(),
             Self::Ttl => lock.countdown(lock.ttl()),
-            Self::Waiters if status.kind == LockKind::Fair => status.waiting.to_string(),
-            // The store does not record the waiters of other kinds.
-            Self::Waiters => "-".to_owned(),
+            Self::Waiters => lock
+                .waiting()
+                .map_or_else(|| "?".to_owned(), |count| count.to_string()),
             Self::Held => {
                 (lock.held_for(Instant::now())).map_or_else(|| "-".to_owned(), short_duration)
             }
@@ -81,7 +80,7 @@ impl Column {
                 (text.is_empty(), text)
             }),
             Self::Ttl => locks.sort_by_cached_key(|lock| left(lock)),
-            Self::Waiters => locks.sort_by_key(|lock| Reverse(lock.status.waiting)),
+            Self::Waiters => locks.sort_by_key(|lock| Reverse(lock.waiting())),
             Self::Held => locks.sort_by_cached_key(|lock| Reverse(lock.held_for(now))),
         }
     }

@@ -66,6 +66,19 @@ impl Lock {
         }
     }
 
+    /// Returns the length of a fair lock's queue, or else the number of waiting clients.
+    pub(super) fn waiting(&self) -> Option<u64> {
+        match self.status.kind {
+            LockKind::Fair => Some(self.status.waiting),
+            _ => self.status.waiting_clients,
+        }
+    }
+
+    pub(super) fn has_stopped_holder(&self) -> bool {
+        let has_stopped = |holder: &Holder| holder.stopped_renewing == Some(true);
+        self.status.holders.iter().any(has_stopped)
+    }
+
     pub(super) fn kind(&self) -> &'static str {
         kind(&self.status, &self.purpose)
     }

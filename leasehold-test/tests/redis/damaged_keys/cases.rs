@@ -458,7 +458,10 @@ pub(super) fn records() -> Cases {
         keys: vec![("record", Format::Record)],
         states: vec!["HSET record host h pid 1 since 1 ages a=1 ages_at 1".to_owned()],
         requests: vec![
-            Request::Eval("record_write", "1 record 0 3600000 h 1 p l a=1".to_owned()),
+            Request::Eval(
+                "record_write",
+                "1 record 0 3600000 h 1 p l a=1 0".to_owned(),
+            ),
             Request::Eval("record_read", "1 record".to_owned()),
             Request::Eval("record_delete", "1 record".to_owned()),
         ],

@@ -6,10 +6,13 @@ pub(crate) mod live_check;
 mod records;
 mod scan;
 mod wait;
+mod waiting;
 
 use std::path::PathBuf;
 use std::pin::pin;
 use std::sync::Arc;
+
+use futures_util::future::try_join;
 
 use crate::engine::base::dispatch;
 use crate::engine::base::kind::Kind;
@@ -51,7 +54,17 @@ async fn omit_expired_readers(engine: &Engine, name: &Name, lock: &mut Inspected
     }
     lock.holder_count = live.len() as u64;
     lock.holds = live;
-    lock.holds.iter_mut().for_each(|hold| hold.remaining = None);
+    Ok(())
+}
+
+/// Loads the records of the named locks' clients, and counts the waiting ones, in one round trip.
+pub(crate) async fn read_clients(
+    engine: &Engine,
+    locks: &mut [(String, Inspected)],
+    records: &mut Records,
+) -> Result<()> {
+    let clients = locks.iter().flat_map(|(_, lock)| lock.clients()).collect();
+    try_join(records.load(engine, clients), waiting::count(engine, locks)).await?;
     Ok(())
 }
 

@@ -10,10 +10,13 @@ use crate::engine::state::Engine;
 use crate::error::Result;
 use crate::model::{ClientId, HoldId, Timestamp};
 use crate::op::record::{ReadRecord, Record};
+use crate::op::{HolderEntry, Inspected};
 use crate::store::{PAGE_SIZE, RequestOptions};
 
 /// A larger cache drops the records that the next call does not need.
 const MAX_CACHED: usize = 10_000;
+/// A renewal that is this late counts as missed, however long the TTL is.
+const MAX_RENEWAL_DELAY: Duration = Duration::from_secs(10);
 
 /// The client records that have been read so far, each with the time of its reply.
 #[derive(Debug, Default)]
@@ -28,12 +31,26 @@ impl Records {
     /// Returns how long ago `hold` was acquired, if its client has recorded that.
     pub(crate) fn age(&self, engine: &Engine, hold: &HoldId) -> Option<Duration> {
         let (record, read_at) = self.0.get(&ClientId::of(hold)?)?;
-        let (_, age) = record.ages.iter().find(|(id, _)| id == hold)?;
-        Some(*age + engine.shared.clock.now().since(*read_at))
+        Some(record.hold(hold)?.age + engine.shared.clock.now().since(*read_at))
+    }
+
+    /// Returns whether the client of `holder` has missed a renewal, if that is known.
+    pub(crate) fn has_stopped_renewing(
+        &self,
+        lock: &Inspected,
+        holder: &HolderEntry,
+    ) -> Option<bool> {
+        let ttl = self.get(&holder.id)?.hold(&holder.id)?.renewal_ttl?;
+        // A renewal is due when two thirds of the TTL remain.
+        let least = ttl / 3 * 2 - (ttl / 6).min(MAX_RENEWAL_DELAY);
+        let is_overdue = holder.remaining.or(lock.remaining)? < least;
+        // The TTL of a shared lock is that of its longest lease.
+        let is_own_ttl = holder.remaining.is_some() || lock.holder_count == 1;
+        (is_overdue || is_own_ttl).then_some(is_overdue)
     }
 
     /// Reads the records of those `clients` that are not cached, pipelined and without retries.
-    pub(crate) async fn load(&mut self, engine: &Engine, clients: HashSet<ClientId>) -> Result<()> {
+    pub(super) async fn load(&mut self, engine: &Engine, clients: HashSet<ClientId>) -> Result<()> {
         if self.0.len() > MAX_CACHED {
             self.0.retain(|client, _| clients.contains(client));
         }

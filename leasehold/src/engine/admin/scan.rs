@@ -166,9 +166,8 @@ async fn inspect_all(
     records: &mut Records,
 ) -> Result<Vec<Found>> {
     let locks = try_join_all(names.iter().map(|name| inspect(engine, name))).await?;
-    let locks: Vec<_> = locks.into_iter().flatten().collect();
-    let clients = locks.iter().flat_map(|(_, lock)| lock.clients()).collect();
-    records.load(engine, clients).await?;
+    let mut locks: Vec<_> = locks.into_iter().flatten().collect();
+    super::read_clients(engine, &mut locks, records).await?;
     Ok(locks)
 }
 

@@ -55,7 +55,8 @@ pub(crate) async fn wait_until_free(engine: &Engine, name: &Name, wait: Duration
     shared.call(wait).await
 }
 
-fn channel(kind: LockKind, name: &Name) -> String {
+/// Returns the channel on which the release of a lock is published.
+pub(super) fn channel(kind: LockKind, name: &Name) -> String {
     match kind {
         LockKind::Mutex | LockKind::Fair => name.mutex_channel(),
         LockKind::Plain => name.plain_channel(),

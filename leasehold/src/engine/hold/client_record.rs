@@ -2,14 +2,15 @@
 //!
 //! The record tells operators which process holds a lock. No lock operation depends on it.
 
+use std::cmp::Reverse;
 use std::sync::Arc;
 use std::time::Duration;
 
 use super::granted::Hold;
 use crate::engine::base::request::MIN_REQUEST_TIME;
 use crate::engine::base::shared::Shared;
-use crate::model::{ClientId, HoldId, Timestamp, Ttl};
-use crate::op::record::{ClientInfo, DeleteRecord, MAX_AGES, WriteRecord};
+use crate::model::{ClientId, HoldId, LeaseTerm, Timestamp, Ttl};
+use crate::op::record::{ClientInfo, DeleteRecord, MAX_AGES, RecordedHold, WriteRecord};
 use crate::store::{RequestOptions, SharedClientInfo};
 use crate::sync::Mutex;
 use crate::telemetry::log;
@@ -69,6 +70,17 @@ struct Detached {
     id: HoldId,
     acquired_at: Timestamp,
     expiry: Timestamp,
+    renewal_ttl: Option<Duration>,
+}
+
+/// Returns the [`RecordedHold::renewal_ttl`].
+fn renewal_ttl(hold: &Hold) -> Option<Duration> {
+    match hold.term() {
+        LeaseTerm::Fixed(_) => Some(Duration::ZERO),
+        // These are meant to stay in the store after their last renewal.
+        _ if hold.spec.settings.min_hold.is_some() || hold.is_detached() => None,
+        LeaseTerm::Renewed { ttl, .. } => Some(ttl.as_duration()),
+    }
 }
 
 /// Decides when the record must be written again. The watchdog's task does the writing.
@@ -94,17 +106,26 @@ struct State {
 }
 
 impl State {
-    /// Returns the ages to write, oldest first. A detached hold that this client has adopted again
+    /// Returns the holds to write, oldest first. A detached hold that this client has adopted again
     /// is thus first listed with its full age.
-    fn ages(&mut self, holds: &[Arc<Hold>], now: Timestamp) -> Vec<(HoldId, Duration)> {
+    fn holds(&mut self, holds: &[Arc<Hold>], now: Timestamp) -> Vec<RecordedHold> {
         let is_held = |id: &HoldId| holds.iter().any(|hold| hold.id() == id);
         (self.detached).retain(|hold| now < hold.expiry || is_held(&hold.id));
         self.ages_at = Some(now);
-        let mut all = Vec::from_iter(holds.iter().map(|hold| (hold.created_at, hold.id())));
-        all.extend((self.detached.iter()).map(|hold| (hold.acquired_at, &hold.id)));
-        all.sort_unstable();
-        let oldest = all.into_iter().take(MAX_AGES);
-        oldest.map(|(at, id)| (id.clone(), now.since(at))).collect()
+        let held = holds.iter().map(|hold| RecordedHold {
+            id: hold.id().clone(),
+            age: now.since(hold.created_at),
+            renewal_ttl: renewal_ttl(hold),
+        });
+        let detached = self.detached.iter().map(|hold| RecordedHold {
+            id: hold.id.clone(),
+            age: now.since(hold.acquired_at),
+            renewal_ttl: hold.renewal_ttl,
+        });
+        let mut all = Vec::from_iter(held.chain(detached));
+        all.sort_by_key(|hold| Reverse(hold.age));
+        all.truncate(MAX_AGES);
+        all
     }
 }
 
@@ -161,6 +182,7 @@ impl RecordRefresher {
                 id: hold.id().clone(),
                 acquired_at: hold.created_at,
                 expiry,
+                renewal_ttl: renewal_ttl(hold),
             });
         }
     }
@@ -169,18 +191,18 @@ impl RecordRefresher {
     /// before the next refresh.
     pub(crate) async fn refresh(&self, HoldSummary { max_ttl, oldest }: HoldSummary) {
         let now = self.shared.clock.now();
-        let ages = {
+        let holds = {
             let mut state = self.state.lock();
             state.ttl = record_ttl(max_ttl.as_duration().max(state.needed_until.since(now)));
             state.next_refresh = now.after(state.ttl.period());
             self.info.set_ttl(state.ttl);
-            state.ages(&oldest, now)
+            state.holds(&oldest, now)
         };
         drop(oldest);
         let Some(mut record) = self.info.record() else {
             return;
         };
-        record.ages = ages;
+        record.holds = holds;
         let mut options = self.shared.renewal_options(self.shared.call_deadline());
         options.track = false;
         match self
@@ -220,7 +242,7 @@ impl RecordRefresher {
             store.submit(DeleteRecord::of(&record), options).await;
         } else {
             record.ttl = record_ttl(needed);
-            record.ages = self.state.lock().ages(&[], now);
+            record.holds = self.state.lock().holds(&[], now);
             store.submit(record, options).await;
         }
     }

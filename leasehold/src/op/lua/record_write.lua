@@ -7,10 +7,11 @@
 -- ARGV[5]  program
 -- ARGV[6]  label, or empty
 -- ARGV[7]  optional: the ages of holds, which are stored with the current time
+-- ARGV[8]  with the ages: the TTLs of the same holds
 -- reply    a string: the start time, empty if the ACL denies TIME
 local record = KEYS[1]
 local since, ttl, host, pid, program, label = ARGV[1], ARGV[2], ARGV[3], ARGV[4], ARGV[5], ARGV[6]
-local ages = ARGV[7]
+local ages, ttls = ARGV[7], ARGV[8]
 
 local failure = probe_hash(record)
 if failure then
@@ -36,6 +37,7 @@ if is_error(extended) then
 end
 local now = ages and redis.pcall('time')
 if now and not is_error(now) then
-    redis.pcall('hset', record, 'ages', ages, 'ages_at', format_integer(to_millis(now)))
+    redis.pcall('hset', record, 'ages', ages, 'ttls', ttls,
+        'ages_at', format_integer(to_millis(now)))
 end
 return since

@@ -58,10 +58,7 @@ impl Page {
         let is_permits = status.kind == LockKind::Permits;
         let holding = if is_permits { "Acquired" } else { "Holders" };
         self.field(holding, Some(number(status.holding)));
-        let waiters = match status.kind {
-            LockKind::Fair => number(status.waiting),
-            _ => "not recorded; only a fair lock has a queue".to_owned(),
-        };
+        let waiters = lock.waiting().map_or_else(|| "unknown".to_owned(), number);
         self.field("Waiters", Some(waiters));
         for (holder, position) in status.holders.iter().zip(1..) {
             self.heading(&format!("Holder {position}"));
@@ -70,6 +67,12 @@ impl Page {
                 "Held for",
                 lock.age(holder, Instant::now()).map(short_duration),
             );
+            let renewal = match holder.stopped_renewing {
+                Some(true) => "stopped; the client is dead, paused or disconnected",
+                Some(false) => "none missed",
+                None => "unknown",
+            };
+            self.field("Renewals", Some(renewal));
             self.field("Hold file", view::inheritance(holder));
             let is_rw = status.kind == LockKind::ReadWrite;
             self.field("Mode", is_rw.then(|| view::mode(status, holder)));

@@ -67,10 +67,11 @@ fn title(column: Column, table: &Table) -> (String, Style) {
 
 fn style(column: Column, lock: &Lock) -> Style {
     match column {
-        Column::Waiters if lock.status.waiting > 0 => BUSY,
+        Column::Waiters if lock.waiting() > Some(0) => BUSY,
         Column::Waiters | Column::Kind => DIM,
         // Such a lock stays held if its holder crashes.
         Column::Ttl if lock.ttl().is_none() => BUSY,
+        Column::Ttl | Column::Holder if lock.has_stopped_holder() => BUSY,
         _ => PLAIN,
     }
 }

@@ -1,0 +1,92 @@
+//! What a status tells an operator about waiting clients and holders that have stopped renewing.
+
+use std::time::Duration;
+
+use leasehold::{Client, Memory, Status};
+use leasehold_test::{Backend, Kind, Server, eventually};
+use tokio::time::sleep;
+
+const MINUTE: Duration = Duration::from_secs(60);
+
+async fn status(client: &Client, name: &str) -> Status {
+    client.status(name).await.unwrap().unwrap()
+}
+
+async fn stopped(client: &Client, name: &str) -> Vec<Option<bool>> {
+    let holders = status(client, name).await.holders;
+    let mut stopped = Vec::from_iter(holders.iter().map(|holder| holder.stopped_renewing));
+    stopped.sort();
+    stopped
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_a_holder_that_misses_a_renewal_has_stopped() {
+    let memory = Memory::new();
+    let client = Client::builder().ttl(10 * MINUTE).memory(&memory);
+    let _live = client.mutex("live").lock().await.unwrap();
+    let _dead = client.mutex("dead").max_hold(MINUTE).lock().await.unwrap();
+    let fixed = client.mutex("fixed").fixed_lease(10 * MINUTE);
+    let _fixed = fixed.lock().await.unwrap();
+    let minimum = client.mutex("minimum").min_hold(10 * MINUTE);
+    let minimum = minimum.lock().await.unwrap();
+    let _reader = client.rw_lock("rw").read().await.unwrap();
+    let _dead_reader = client.rw_lock("rw").max_hold(MINUTE).read().await.unwrap();
+    assert_eq!(stopped(&client, "dead").await, [None]);
+    sleep(MINUTE).await;
+    minimum.release().await.unwrap();
+    for minute in 1..10 {
+        let is_missed = Some(minute > 3);
+        assert_eq!(stopped(&client, "live").await, [Some(false)]);
+        assert_eq!(stopped(&client, "dead").await, [is_missed]);
+        assert_eq!(stopped(&client, "fixed").await, [Some(false)]);
+        assert_eq!(stopped(&client, "minimum").await, [None]);
+        assert_eq!(stopped(&client, "rw").await, [Some(false), is_missed]);
+        sleep(MINUTE).await;
+    }
+}
+
+#[tokio::test]
+async fn each_waiting_client_counts_once_while_it_waits() {
+    for kind in [Kind::Memory, Kind::Local, Kind::Redis] {
+        let store = Backend::start(kind).await;
+        let holder = store.client().await;
+        let _mutex = holder.mutex("a").lock().await.unwrap();
+        let _writer = holder.rw_lock("b").write().await.unwrap();
+        let _permit = holder
+            .permit_semaphore("c")
+            .size(1)
+            .acquire()
+            .await
+            .unwrap();
+        let _uncontended = holder.mutex("d").lock().await.unwrap();
+        let [one, two] = [store.client().await, store.client().await];
+        let mut waiters = tokio::task::JoinSet::new();
+        for client in [&one, &one, &two] {
+            let mutex = client.mutex("a");
+            let rw_lock = client.rw_lock("b");
+            let semaphore = client.permit_semaphore("c");
+            waiters.spawn(async move {
+                tokio::join!(mutex.lock(), rw_lock.read(), semaphore.acquire())
+            });
+        }
+        let counts = async || {
+            let locks = holder.list("*").await.unwrap();
+            Vec::from_iter(locks.iter().map(|lock| lock.waiting_clients.unwrap()))
+        };
+        eventually("the waiters", async || counts().await == [2, 2, 2, 0]).await;
+        assert_eq!(status(&holder, "a").await.waiting_clients, Some(2));
+        waiters.shutdown().await;
+        eventually("no waiters", async || counts().await == [0; 4]).await;
+    }
+}
+
+#[tokio::test]
+async fn the_waiting_clients_are_unknown_without_the_permission() {
+    let server = Server::start().await;
+    let () = server
+        .query(&["ACL", "SETUSER", "default", "-pubsub"])
+        .await;
+    let client = Client::connect(&server.url()).await.unwrap();
+    let _guard = client.mutex("x").lock().await.unwrap();
+    assert_eq!(status(&client, "x").await.waiting_clients, None);
+}

@@ -1,0 +1,15 @@
+-- Counts the subscribers of channels on this server. Its one key is a lock in the channels' slot,
+-- and only routes the request.
+-- ARGV[1]  PUBLISH or SPUBLISH
+-- ARGV[i]  a channel, from i = 2
+-- reply    an array: one count per channel, or none if the server refuses to count
+local subcommand = ARGV[1] == 'SPUBLISH' and 'shardnumsub' or 'numsub'
+
+local reply = redis.pcall('pubsub', subcommand, unpack(ARGV, 2))
+local counts = {}
+if not is_error(reply) then
+    for i = 2, #reply, 2 do
+        counts[i / 2] = reply[i]
+    end
+end
+return counts
