@@ -13,17 +13,14 @@ use crate::bug_cases::on_stores;
 
 on_stores! {
     memory: Memory [
-        futures_in_one_task_do_not_share_ownership,
         a_cancelled_task_still_releases_its_lock,
     ]
     local: Local [
-        futures_in_one_task_do_not_share_ownership,
         a_cancelled_task_still_releases_its_lock,
     ]
     redis: Redis [
         a_dropped_acquire_is_rolled_back,
         a_dropped_release_completes_in_the_background,
-        futures_in_one_task_do_not_share_ownership,
         a_cancelled_task_still_releases_its_lock,
         the_wait_timeout_applies_when_the_server_hangs,
         the_wait_timeout_applies_when_the_server_is_down,
@@ -86,39 +83,6 @@ async fn a_dropped_release_completes_in_the_background(mut backend: Backend) {
         .await
         .expect("the release completed");
     next.unwrap().release().await.unwrap();
-}
-
-/// Report: <https://github.com/NoneGG/aredis/issues/119>
-async fn futures_in_one_task_do_not_share_ownership(backend: Backend) {
-    let client = backend.client().await;
-    let mutex = client.mutex("x");
-    let inside = AtomicU32::new(0);
-    let branch = async || {
-        let guard = mutex.lock().await.unwrap();
-        assert_eq!(
-            inside.fetch_add(1, Ordering::SeqCst),
-            0,
-            "both branches entered"
-        );
-        tokio::task::yield_now().await;
-        inside.fetch_sub(1, Ordering::SeqCst);
-        assert!(
-            mutex.try_lock().await.unwrap().is_none(),
-            "a second acquire in the same task succeeded"
-        );
-        guard.release().await.unwrap();
-    };
-    tokio::join!(branch(), branch());
-    let migrating = mutex.clone();
-    tokio::spawn(async move {
-        let guard = migrating.lock().await.unwrap();
-        for _ in 0..100 {
-            tokio::task::yield_now().await;
-        }
-        guard.release().await.unwrap();
-    })
-    .await
-    .unwrap();
 }
 
 /// Report: <https://github.com/spring-projects/spring-integration/issues/11049>

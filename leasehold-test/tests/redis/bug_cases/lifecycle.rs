@@ -10,15 +10,12 @@ use crate::bug_cases::{kind_of, on_stores};
 on_stores! {
     memory: Memory [
         close_stops_renewals_and_waiters,
-        close_and_release_releases_every_hold,
     ]
     local: Local [
         close_stops_renewals_and_waiters,
-        close_and_release_releases_every_hold,
     ]
     redis: Redis [
         close_stops_renewals_and_waiters,
-        close_and_release_releases_every_hold,
     ]
 }
 
@@ -79,40 +76,5 @@ async fn close_stops_renewals_and_waiters(backend: Backend) {
     );
     for guard in &guards {
         assert_eq!(guard.lease().state(), leasehold::LeaseState::Lost);
-    }
-}
-
-/// Derived from pull request 73 of the underway project.
-async fn close_and_release_releases_every_hold(backend: Backend) {
-    let (a, b) = backend.clients().await;
-    let mut guards = Vec::new();
-    for number in 0..10 {
-        let mutex = a.mutex(&format!("l{number}")).owner(&a.owner());
-        let guard = mutex.lock().await.unwrap();
-        guards.push(guard.reenter());
-        guards.push(mutex.lock().await.unwrap());
-        guards.push(guard);
-    }
-    let report = a.close_and_release().await;
-    assert_eq!(
-        (report.released, report.unreleased, report.outstanding),
-        (10, 0, 0)
-    );
-    for guard in &guards {
-        assert_eq!(
-            guard.lease().state(),
-            leasehold::LeaseState::Lost,
-            "the guard does not report the loss"
-        );
-    }
-    for number in 0..10 {
-        let free = b.mutex(&format!("l{number}")).try_lock().await.unwrap();
-        free.expect("the lock is free immediately")
-            .release()
-            .await
-            .unwrap();
-    }
-    for guard in guards {
-        assert!(!matches!(guard.release().await, Err(Error::Timeout(_))));
     }
 }

@@ -14,17 +14,14 @@ on_stores! {
     memory: Memory [
         a_second_release_finds_no_hold,
         constantly_expiring_leases_never_overlap,
-        the_hold_count_is_exact_under_deep_nesting,
     ]
     local: Local [
         a_second_release_finds_no_hold,
         constantly_expiring_leases_never_overlap,
-        the_hold_count_is_exact_under_deep_nesting,
     ]
     redis: Redis [
         a_second_release_finds_no_hold,
         constantly_expiring_leases_never_overlap,
-        the_hold_count_is_exact_under_deep_nesting,
     ]
 }
 
@@ -62,6 +59,12 @@ async fn a_second_release_finds_no_hold(backend: Backend) {
     );
     assert_eq!(call(&client, &release(0)).await.unwrap().text, "Gone");
     assert!(!client.mutex("x").is_locked().await.unwrap());
+
+    // A repeated release does not affect the next holder either.
+    let other = backend.client().await;
+    let next = other.mutex("x").lock().await.unwrap();
+    assert_eq!(call(&client, &release(0)).await.unwrap().text, "Gone");
+    next.release().await.unwrap();
 }
 
 /// Report: <https://github.com/redisson/redisson/issues/84>
@@ -109,49 +112,4 @@ async fn constantly_expiring_leases_never_overlap(backend: Backend) {
     for pair in claims.windows(2) {
         assert!(pair[0].1 <= pair[1].0, "two claims overlap: {pair:?}");
     }
-}
-
-/// Report: <https://github.com/redisson/redisson/issues/562>
-async fn the_hold_count_is_exact_under_deep_nesting(backend: Backend) {
-    let (a, b) = backend.clients().await;
-    let outer = a.mutex("y").lock().await.unwrap();
-    let mut inner: Vec<_> = (1..1000).map(|_| outer.reenter()).collect();
-    assert_eq!(b.mutex("y").hold_count(outer.hold_id()).await.unwrap(), 1);
-    drop(outer);
-    let last = inner.pop().unwrap();
-    drop(inner);
-    assert!(b.mutex("y").try_lock().await.unwrap().is_none());
-    last.release().await.unwrap();
-    assert!(b.mutex("y").try_lock().await.unwrap().is_some());
-
-    let owner = a.owner();
-    let mutex = a.mutex("x").owner(&owner);
-    let mut entries = Vec::new();
-    // Deeper than a u8 can count.
-    for depth in 1..=260 {
-        entries.push(mutex.lock().await.unwrap());
-        assert_eq!(mutex.hold_count(&owner).await.unwrap(), depth);
-    }
-    let hold = entries[0].hold_id().clone();
-    for depth in (1..260).rev() {
-        entries.pop().unwrap().release().await.unwrap();
-        assert_eq!(b.mutex("x").hold_count(&hold).await.unwrap(), depth);
-    }
-    assert!(b.mutex("x").try_lock().await.unwrap().is_none());
-    entries.pop().unwrap().release().await.unwrap();
-    let next = b
-        .mutex("x")
-        .try_lock()
-        .await
-        .unwrap()
-        .expect("the lock is free");
-    // A guard cannot be released twice, so send the duplicate release directly.
-    let more = Call::Release {
-        name: "x".into(),
-        hold,
-        leave: 0,
-        ttl: Duration::from_secs(60),
-    };
-    assert_eq!(call(&a, &more).await.unwrap().text, "Gone");
-    next.release().await.unwrap();
 }

@@ -1,11 +1,10 @@
 //! The watchdog renews every held lock and nothing else.
 
-use std::collections::HashMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
-use leasehold::{LeaseState, testing};
+use leasehold::testing;
 use leasehold_test::{Backend, HANG, PAST_TTL, Random, Server, TTL, eventually, long_timeouts};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
@@ -14,17 +13,14 @@ use crate::bug_cases::{on_server, on_stores};
 
 on_stores! {
     memory: Memory [
-        a_lock_acquired_after_a_loss_is_renewed,
         concurrent_holds_neither_leak_nor_skip_renewal,
         nested_releases_do_not_stop_other_renewals,
-        a_corrupt_lock_does_not_stop_other_renewals,
         a_lease_setting_affects_only_its_own_hold,
         a_short_inner_lease_does_not_shorten_the_hold,
         a_renewed_reentry_keeps_renewing_until_the_last_release,
         a_release_that_races_with_a_renewal_reports_no_loss,
     ]
     local: Local [
-        a_lock_acquired_after_a_loss_is_renewed,
         concurrent_holds_neither_leak_nor_skip_renewal,
         nested_releases_do_not_stop_other_renewals,
         a_lease_setting_affects_only_its_own_hold,
@@ -33,10 +29,8 @@ on_stores! {
         a_release_that_races_with_a_renewal_reports_no_loss,
     ]
     redis: Redis [
-        a_lock_acquired_after_a_loss_is_renewed,
         concurrent_holds_neither_leak_nor_skip_renewal,
         nested_releases_do_not_stop_other_renewals,
-        a_corrupt_lock_does_not_stop_other_renewals,
         ten_thousand_holds_are_renewed_in_batches,
         a_lease_setting_affects_only_its_own_hold,
         a_short_inner_lease_does_not_shorten_the_hold,
@@ -46,31 +40,6 @@ on_stores! {
 }
 
 on_server! { a_lock_is_renewed_after_a_reconnect }
-
-/// Report: <https://github.com/redisson/redisson/issues/2515>
-/// Redisson: `RedissonLockExpirationRenewalTest` (`testLockAfterTimeout`).
-async fn a_lock_acquired_after_a_loss_is_renewed(backend: Backend) {
-    let client = backend.client().await;
-    let mutex = client.mutex("x").ttl(TTL);
-    for release_first in [true, false] {
-        let lost = mutex.lock().await.unwrap();
-        backend.remove("x").await;
-        let kept = if release_first {
-            let _ = lost.release().await;
-            None
-        } else {
-            Some(lost)
-        };
-        let held = mutex.lock().await.unwrap();
-        sleep(PAST_TTL).await;
-        assert!(held.is_held());
-        assert_eq!(mutex.hold_count(held.hold_id()).await.unwrap(), 1);
-        assert_eq!(testing::stats(&client).watched, 1, "one renewal stream");
-        held.release().await.unwrap();
-        drop(kept);
-        assert!(!mutex.is_locked().await.unwrap());
-    }
-}
 
 /// Report: <https://github.com/redisson/redisson/issues/7272>
 /// Redisson: `RedissonLockTest` (`testConcurrencyTryLockUnLock`).
@@ -155,36 +124,6 @@ async fn nested_releases_do_not_stop_other_renewals(backend: Backend) {
             1
         );
         guard.release().await.unwrap();
-    }
-}
-
-/// Report: <https://github.com/redisson/redisson/issues/6483>
-async fn a_corrupt_lock_does_not_stop_other_renewals(backend: Backend) {
-    let client = backend.client().await;
-    let mut guards = HashMap::new();
-    for number in 0..50 {
-        let name = format!("l{number}");
-        guards.insert(
-            name.clone(),
-            client.mutex(&name).ttl(TTL).lock().await.unwrap(),
-        );
-    }
-    backend.remove("l7").await;
-    backend.set_string("l7", "a string").await;
-    backend.remove("l8").await;
-    let busy = client.mutex("busy").ttl(TTL);
-    let end = Instant::now() + PAST_TTL;
-    while Instant::now() < end {
-        busy.lock().await.unwrap().release().await.unwrap();
-        sleep(Duration::from_millis(10)).await;
-    }
-    for (name, guard) in guards {
-        if name == "l7" || name == "l8" {
-            assert_eq!(guard.lease().state(), LeaseState::Lost, "{name}");
-        } else {
-            assert!(guard.is_held(), "{name}");
-            guard.release().await.unwrap();
-        }
     }
 }
 

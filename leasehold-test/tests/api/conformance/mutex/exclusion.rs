@@ -226,6 +226,7 @@ pub(super) async fn names_with_hash_tags_work_like_other_names(kind: Kind) {
     }
 }
 
+/// Report: <https://github.com/NoneGG/aredis/issues/119>
 /// Redisson: `RedissonNonReentrantLockTest` (`testSameThreadReacquireThrows`,
 /// `testCrossInstanceSameThreadReentryThrows`).
 pub(super) async fn joined_futures_of_one_task_exclude_each_other(kind: Kind) {
@@ -238,6 +239,7 @@ pub(super) async fn joined_futures_of_one_task_exclude_each_other(kind: Kind) {
         assert_eq!(inside.fetch_add(1, Ordering::SeqCst), 0);
         tokio::task::yield_now().await;
         inside.fetch_sub(1, Ordering::SeqCst);
+        assert!(mutex.try_lock().await.unwrap().is_none());
         guard.release().await.unwrap();
     };
     tokio::join!(branch(), branch(), branch());

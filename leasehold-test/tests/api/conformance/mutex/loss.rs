@@ -154,9 +154,18 @@ pub(super) async fn one_lost_lock_does_not_stop_the_renewal_of_others(kind: Kind
     }
 }
 
+/// Report: <https://github.com/redisson/redisson/issues/2515>
+/// Redisson: `RedissonLockExpirationRenewalTest` (`testLockAfterTimeout`).
 pub(super) async fn a_lock_can_be_reacquired_after_a_loss(kind: Kind) {
     let store = Backend::start(kind).await;
     let client = store.client().await;
+    // The client releases the lost hold of "n" before it acquires again, and that of "m" after.
+    let other = client.mutex("n").ttl(TTL);
+    let lost = other.lock().await.unwrap();
+    store.remove("n").await;
+    let _ = lost.release().await;
+    let other_next = other.lock().await.unwrap();
+
     let mutex = client.mutex("m").ttl(TTL);
     let lost = mutex.lock().await.unwrap();
     store.remove("m").await;
@@ -165,9 +174,13 @@ pub(super) async fn a_lock_can_be_reacquired_after_a_loss(kind: Kind) {
     // Releasing the lost hold neither releases the new one nor stops its renewal.
     assert!(matches!(lost.release().await, Err(Error::Lost(_))));
     tokio::time::sleep(PAST_TTL).await;
-    assert_held(kind, next.lease()).await;
-    assert_eq!(mutex.hold_count(next.hold_id()).await.unwrap(), 1);
-    next.release().await.unwrap();
+    assert_eq!(stats(&client).watched, 2);
+    for (mutex, next) in [(mutex, next), (other, other_next)] {
+        assert_held(kind, next.lease()).await;
+        assert_eq!(mutex.hold_count(next.hold_id()).await.unwrap(), 1);
+        next.release().await.unwrap();
+        assert!(!mutex.is_locked().await.unwrap());
+    }
 }
 
 /// Redisson: `RedissonLockTest` (`testForceUnlock`).

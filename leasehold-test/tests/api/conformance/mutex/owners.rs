@@ -184,6 +184,7 @@ pub(super) async fn an_owners_waiter_reenters_when_the_owner_acquires_elsewhere(
     assert!(!mutex.is_locked().await.unwrap());
 }
 
+/// Report: <https://github.com/redisson/redisson/issues/562>
 pub(super) async fn the_hold_count_is_exact_through_a_thousand_reentries(kind: Kind) {
     let store = Backend::start(kind).await;
     let (client, other) = store.clients().await;
@@ -448,6 +449,7 @@ pub(super) async fn forgetting_one_guard_forgets_the_whole_hold(kind: Kind) {
     mutex.lock().await.unwrap().release().await.unwrap();
 }
 
+/// Derived from pull request 73 of the underway project.
 pub(super) async fn close_and_release_unlocks_reentered_holds(kind: Kind) {
     let store = Backend::start(kind).await;
     let (one, two) = store.clients().await;
@@ -456,13 +458,17 @@ pub(super) async fn close_and_release_unlocks_reentered_holds(kind: Kind) {
         let mutex = one.mutex(&format!("m:{number}")).owner(&one.owner());
         guards.extend(lock_times(&mutex, number + 1).await);
     }
+    let nested = guards[0].reenter();
     let report = one.close_and_release().await;
     assert_eq!(
         (report.released, report.unreleased, report.outstanding),
         (5, 0, 0)
     );
     assert_eq!(two.list("*").await.unwrap(), []);
+    assert_eq!(nested.lease().state(), LeaseState::Lost);
+    nested.release().await.unwrap();
     for guard in guards {
+        assert_eq!(guard.lease().state(), LeaseState::Lost);
         assert!(matches!(guard.release().await, Err(Error::Lost(_))));
     }
 }

@@ -109,6 +109,7 @@ pub(super) async fn list_skips_non_lock_keys(kind: Kind) {
     guard.release().await.unwrap();
 }
 
+/// Report: <https://github.com/redisson/redisson/issues/6483>
 pub(super) async fn a_key_overwritten_with_another_type_is_a_loss(kind: Kind) {
     let store = Backend::start(kind).await;
     let client = store.client().await;
