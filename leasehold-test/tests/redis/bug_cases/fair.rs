@@ -21,14 +21,12 @@ const SCORES: &str = "redisson_lock_timeout:{x}";
 const FOREIGN_HOLD: &str = "0a0f2f5c-93c1-4c53-8a5e-5a4b7a1f6c02:1";
 
 on_server! {
-    a_timed_out_waiter_leaves_the_queue,
     each_waiter_times_out_at_its_own_deadline,
     a_deleted_lock_goes_to_the_first_waiter,
     a_mismatch_between_queue_and_scores_does_not_block_the_lock,
     a_lost_reply_leaves_no_stale_queue_entry,
     a_dead_first_waiter_causes_no_busy_polling,
     a_grant_that_races_with_a_timeout_is_released,
-    acquisition_is_fifo_except_for_reentry,
     hundreds_of_waiters_do_not_stall_the_queue,
     force_unlock_skips_dead_waiters: current_thread,
     a_java_client_with_clock_skew_blocks_no_waiter,
@@ -87,22 +85,6 @@ async fn wait_for_no_lock_keys(server: &Server) {
         keys.iter().all(|key| key.starts_with("leasehold:client:"))
     })
     .await;
-}
-
-/// Report: <https://github.com/redisson/redisson/issues/757>
-async fn a_timed_out_waiter_leaves_the_queue(server: Server) {
-    let [a, b, c] = clients(&server).await;
-    let held = a.fair_mutex("x").lock().await.unwrap();
-    let tried = without_timers(&b).try_lock_for(WAIT).await.unwrap();
-    assert!(tried.is_none());
-    // After a slow reply, the client finishes dequeuing in the background.
-    eventually("B has dequeued", async || testing::stats(&b).owed == 0).await;
-    assert_eq!(server.query::<u64>(&["EXISTS", QUEUE, SCORES]).await, 0);
-    let next = spawn_queued_waiter(&server, without_timers(&c)).await;
-    held.release().await.unwrap();
-    let next = timeout(HANG, next).await.expect("C acquires immediately");
-    next.unwrap().release().await.unwrap();
-    wait_for_no_lock_keys(&server).await;
 }
 
 /// Report: <https://github.com/redisson/redisson/issues/2883>
@@ -223,39 +205,6 @@ async fn a_grant_that_races_with_a_timeout_is_released(server: Server) {
         let next = next.unwrap_or_else(|_| panic!("round {round}: C waits behind a stale entry"));
         next.unwrap().release().await.unwrap();
         tried.await.unwrap();
-    }
-    wait_for_no_lock_keys(&server).await;
-}
-
-/// Derived from Redisson's tests of the fair lock.
-async fn acquisition_is_fifo_except_for_reentry(server: Server) {
-    let clients: [Client; 3] = clients(&server).await;
-    let owner = clients[0].owner();
-    let mutex = clients[0].fair_mutex("x").owner(&owner);
-    let held = [mutex.lock().await.unwrap(), mutex.lock().await.unwrap()];
-    let next = Arc::new(AtomicU64::new(0));
-    let mut waiters = vec![];
-    for number in 0..12 {
-        let client = &clients[usize::try_from(number).unwrap() * 2 % 3];
-        let owner = client.owner();
-        let mutex = client.fair_mutex("x").owner(&owner);
-        let waiting = spawn_queued_waiter(&server, mutex.clone()).await;
-        let next = Arc::clone(&next);
-        waiters.push(tokio::spawn(async move {
-            let outer = waiting.await.unwrap();
-            let inner = mutex.lock().await.unwrap();
-            let turn = next.fetch_add(1, Ordering::SeqCst);
-            inner.release().await.unwrap();
-            outer.release().await.unwrap();
-            assert_eq!(turn, number);
-        }));
-    }
-    for guard in held {
-        assert_eq!(next.load(Ordering::SeqCst), 0);
-        guard.release().await.unwrap();
-    }
-    for waiter in waiters {
-        waiter.await.unwrap();
     }
     wait_for_no_lock_keys(&server).await;
 }

@@ -4,31 +4,25 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
-use leasehold::{Client, MultiLock, testing};
-use leasehold_test::{Backend, HANG, LONG, Random, TTL, eventually, limit};
+use leasehold::{Client, MultiLock};
+use leasehold_test::{Backend, LONG, Random, TTL, eventually, limit};
 use tokio::task::JoinSet;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep};
 
 use crate::bug_cases::{kind_of, on_stores};
 
 on_stores! {
     memory: Memory [
-        a_cancelled_multi_lock_acquire_holds_no_member,
-        opposite_lock_orders_do_not_deadlock,
         contending_multi_locks_make_progress,
         a_fixed_lease_without_a_wait_timeout_is_exclusive,
         all_members_are_held_when_the_acquire_returns,
     ]
     local: Local [
-        a_cancelled_multi_lock_acquire_holds_no_member,
-        opposite_lock_orders_do_not_deadlock,
         contending_multi_locks_make_progress,
         a_fixed_lease_without_a_wait_timeout_is_exclusive,
         all_members_are_held_when_the_acquire_returns,
     ]
     redis: Redis [
-        a_cancelled_multi_lock_acquire_holds_no_member,
-        opposite_lock_orders_do_not_deadlock,
         contending_multi_locks_make_progress,
         a_fixed_lease_without_a_wait_timeout_is_exclusive,
         all_members_are_held_when_the_acquire_returns,
@@ -48,56 +42,6 @@ async fn join_tasks(mut tasks: JoinSet<()>) {
     while let Some(ended) = tasks.join_next().await {
         ended.unwrap();
     }
-}
-
-/// Report: <https://github.com/redisson/redisson/issues/4456>
-/// Redisson: `RedissonFasterMultiLockTest` (`testLockIsNotRenewedAfterInterruptedTryLock`).
-async fn a_cancelled_multi_lock_acquire_holds_no_member(backend: Backend) {
-    let (a, b) = backend.clients().await;
-    let c = backend.client().await;
-    let _busy = a.mutex(NAMES[2]).lock().await.unwrap();
-    let mut random = Random::seeded("canceled multi-lock");
-    for locks in variants(&b, NAMES) {
-        for round in 0..25 {
-            let cancel = random.up_to(Duration::from_millis(10));
-            assert!(timeout(cancel, locks.lock()).await.is_err());
-            for name in &NAMES[..2] {
-                let guard = c.mutex(name).try_lock_for(HANG).await.unwrap();
-                guard.expect("the member is free").release().await.unwrap();
-            }
-            assert_eq!(
-                testing::stats(&b).watched,
-                0,
-                "{round}: a member is still renewed"
-            );
-        }
-    }
-}
-
-/// Report: <https://github.com/redisson/redisson/issues/467>
-async fn opposite_lock_orders_do_not_deadlock(backend: Backend) {
-    let inside = Arc::new(AtomicU32::new(0));
-    let mut tasks = JoinSet::new();
-    let [one, two, three] = NAMES;
-    for names in [NAMES, [three, two, one]] {
-        let client = backend.client().await;
-        for number in 0..10 {
-            let locks = variants(&client, names)[number % 2].clone();
-            let inside = Arc::clone(&inside);
-            tasks.spawn(async move {
-                for _ in 0..4 {
-                    let guard = locks.lock().await.unwrap();
-                    assert_eq!(inside.fetch_add(1, Ordering::SeqCst), 0);
-                    sleep(Duration::from_millis(1)).await;
-                    inside.fetch_sub(1, Ordering::SeqCst);
-                    guard.release().await.unwrap();
-                }
-            });
-        }
-    }
-    join_tasks(tasks).await;
-    let left = backend.client().await.list("{t}:*").await;
-    assert_eq!(left.unwrap(), []);
 }
 
 /// Report: <https://github.com/redisson/redisson/issues/4050>

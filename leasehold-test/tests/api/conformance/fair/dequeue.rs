@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use leasehold::testing::stats;
 use leasehold::{Backoff, Error, Wait};
-use leasehold_test::{Backend, HANG, Kind, Random, eventually, limit};
+use leasehold_test::{Backend, HANG, Kind, LONG, Random, eventually, limit};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::{assert_no_leaks, settle, waiter};
@@ -13,18 +13,26 @@ use crate::timing::{at_once, busy_timeout, settles};
 /// The shortest waiter TTL that is reliable on a busy machine.
 const WAITER_TTL: Duration = Duration::from_secs(2);
 
+/// Report: <https://github.com/redisson/redisson/issues/757>
 /// Redisson: `RedissonFairLockTest` (`testTryLockNonDelayed`).
 pub(super) async fn a_timed_out_waiter_is_dequeued(kind: Kind) {
     let store = Backend::start(kind).await;
     let (one, two) = store.clients().await;
     let guard = one.fair_mutex("m").lock().await.unwrap();
     let wait = busy_timeout(kind);
-    let got = two.fair_mutex("m").try_lock_for(wait).await.unwrap();
+    // The queue entry cannot expire during the test, so the waiter has to remove it.
+    let mutex = two.fair_mutex("m").keep_place(LONG);
+    let got = mutex.try_lock_for(wait).await.unwrap();
     assert!(got.is_none());
     settles(kind, "the queue entry is removed", || {
         stats(&two).left() == 0
     })
     .await;
+    if let Backend::Redis(server) = &store {
+        let mut queue_keys = server.keys().await;
+        queue_keys.retain(|key| key.starts_with("redisson_lock_"));
+        assert_eq!(queue_keys, Vec::<String>::new());
+    }
     guard.release().await.unwrap();
     let guard = one.fair_mutex("m").try_lock().await.unwrap();
     guard.expect("the queue is empty").release().await.unwrap();

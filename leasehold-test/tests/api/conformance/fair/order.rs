@@ -23,10 +23,19 @@ pub(super) async fn waiters_of_several_clients_acquire_in_fifo_order(kind: Kind)
     let mut waiters = vec![];
     for number in 0..WAITERS {
         let client = &clients[number * 5 % 3];
-        let waiting = waiter(client, &client.fair_mutex("m")).await;
+        // Every second waiter has an owner, which re-enters ahead of the queue.
+        let reenters = number % 2 == 1;
+        let mut mutex = client.fair_mutex("m");
+        if reenters {
+            mutex = mutex.owner(&client.owner());
+        }
+        let waiting = waiter(client, &mutex).await;
         let order = Arc::clone(&order);
         waiters.push(tokio::spawn(async move {
             let guard = waiting.await.unwrap();
+            if reenters {
+                mutex.lock().await.unwrap().release().await.unwrap();
+            }
             order.lock().unwrap().push(number);
             guard.release().await.unwrap();
         }));

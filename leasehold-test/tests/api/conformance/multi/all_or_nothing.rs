@@ -108,12 +108,14 @@ pub(super) async fn try_lock_for_times_out_and_leaks_nothing(kind: Kind) {
     eventually("no state remains", async || stats(&two).left() == 0).await;
 }
 
+/// Report: <https://github.com/redisson/redisson/issues/4456>
+/// Redisson: `RedissonFasterMultiLockTest` (`testLockIsNotRenewedAfterInterruptedTryLock`).
 pub(super) async fn a_dropped_wait_leaks_nothing(kind: Kind) {
     let store = Backend::start(kind).await;
     let (one, two) = store.clients().await;
     let _busy = one.mutex(NAMES[2]).lock().await.unwrap();
     for locks in variants(&two) {
-        for millis in [0, 1, 2, 5, 20] {
+        for millis in (0..=10).chain([20]) {
             let wait = Duration::from_millis(millis);
             assert!(tokio::time::timeout(wait, locks.lock()).await.is_err());
         }

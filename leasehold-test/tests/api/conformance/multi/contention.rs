@@ -74,6 +74,7 @@ async fn finish(mut tasks: JoinSet<()>) {
     }
 }
 
+/// Report: <https://github.com/redisson/redisson/issues/467>
 /// Redisson: `RedissonFasterMultiLockTest` (`testConcurrency_SingleInstance`,
 /// `testConcurrencyLoop_MultiInstance`, `testConcurrency_MultiInstance`).
 pub(super) async fn opposite_lock_orders_do_not_deadlock(kind: Kind) {
