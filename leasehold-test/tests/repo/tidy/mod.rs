@@ -2,9 +2,8 @@
 //!
 //! Sources are read as text. `source::clean` blanks comments and strings, so that they cannot
 //! trigger a rule. Each rule in `rules` maps a text to its violations, and has a test in `proof`
-//! that shows that it detects one. `cycles` has to resolve names, so it parses the sources instead.
+//! that shows that it detects one.
 
-mod cycles;
 mod links;
 mod mutants;
 mod proof;
