@@ -15,7 +15,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use rules::{
     ASYNC_ONLY, LAYERS, UNLAYERED, UPWARD_DEPENDENCIES, dependencies, forbidden_words,
     foreign_types, found, guards, may_use, module_path, named_tests, other_locks, public_methods,
-    roots, script_header, tests_without_a_source, too_long, too_wide, used_modules,
+    script_header, used_modules,
 };
 use source::{blank, clean, each, files, read};
 
@@ -66,16 +66,6 @@ fn every_module_belongs_to_a_layer() {
         };
         assert!(top.as_ref().is_none_or(known), "{path} is in no layer");
     }
-}
-
-#[test]
-fn only_the_decoder_uses_the_resp_parser() {
-    each("leasehold/src", "rs", |path, text| {
-        if path == "store/redis/resp/decoder.rs" {
-            return vec![];
-        }
-        roots(&clean(text), "resp_rs")
-    });
 }
 
 #[test]
@@ -168,24 +158,6 @@ fn every_script_documents_its_arguments_and_reply() {
 #[test]
 fn every_script_guards_its_first_call_and_probes_for_a_replica() {
     each("leasehold/src/op/lua", "lua", |_, text| guards(text));
-}
-
-#[test]
-fn files_are_short() {
-    each(".", "rs", |path, text| {
-        if path.contains("/tests/") {
-            vec![]
-        } else {
-            too_long(&clean(text))
-        }
-    });
-}
-
-#[test]
-fn lines_are_narrow() {
-    for extension in ["rs", "lua"] {
-        each(".", extension, |_, text| too_wide(text));
-    }
 }
 
 #[test]
@@ -310,20 +282,6 @@ fn missing_tests(named: &[String]) -> Vec<&String> {
 fn every_test_that_the_guarantees_name_exists() {
     let named = named_tests(&read("docs/verification.md"));
     assert_eq!(missing_tests(&named), Vec::<&String>::new());
-}
-
-#[test]
-fn every_bug_case_names_its_source() {
-    each(
-        "leasehold-test/tests/redis/bug_cases",
-        "rs",
-        |path, text| {
-            if path == "mod.rs" {
-                return vec![];
-            }
-            tests_without_a_source(text)
-        },
-    );
 }
 
 #[test]

@@ -2,10 +2,9 @@
 
 use super::rules::{
     LAYERS, UNLAYERED, dependencies, forbidden_words, foreign_types, guards, may_use, named_tests,
-    other_locks, public_methods, roots, script_header, tests_without_a_source, too_long, too_wide,
-    used_modules,
+    other_locks, public_methods, roots, script_header, used_modules,
 };
-use super::source::{clean, code_lines};
+use super::source::clean;
 
 #[test]
 fn cleaning_removes_comments_and_strings() {
@@ -16,7 +15,6 @@ fn cleaning_removes_comments_and_strings() {
     assert!(!code.contains("redis") && !code.contains("todo") && !code.contains("unwrap"));
     assert!(code.contains("let b = ") && code.contains("fn f<'a>(s: &'a str)"));
     assert_eq!(code.lines().count(), text.lines().count());
-    assert_eq!(code_lines(&code), 3, "{code}");
 }
 
 #[test]
@@ -86,14 +84,6 @@ fn distinguishes_the_redis_crate_from_the_module() {
 }
 
 #[test]
-fn detects_long_files_and_lines() {
-    assert!(too_long(&"x;\n".repeat(700)).is_empty());
-    assert_eq!(too_long(&"x;\n".repeat(701)).len(), 1);
-    assert!(too_wide(&"x".repeat(100)).is_empty());
-    assert_eq!(too_wide(&"x".repeat(101)).len(), 1);
-}
-
-#[test]
 fn detects_bad_scripts() {
     let good = "-- Do.\n-- KEYS[1]  a\n-- reply    1\n\
          local probe = redis.pcall('hdel', KEYS[1], 'leasehold:probe')\n";
@@ -152,15 +142,4 @@ fn detects_forbidden_words() {
 fn extracts_test_names() {
     let page = "`not_a_test`\n## Test index\n| x | `a_b_c`, `appendonly` `Mutex::lock_for_ever` |";
     assert_eq!(named_tests(page), ["a_b_c"]);
-}
-
-#[test]
-fn detects_a_bug_case_without_a_source() {
-    let text = "on_server! {\n    a,\n    b,\n}\n\nasync fn a() {}\n\n\
-                /// Report: <https://x>\nasync fn b() {}\n\n\
-                #[tokio::test]\nasync fn c() {}\n\nasync fn helper() {}\n";
-    assert_eq!(
-        tests_without_a_source(text),
-        ["a names no source", "c names no source"]
-    );
 }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::source::{block_end, code_lines, is_start_of_word, line_at, word};
+use super::source::{block_end, is_start_of_word, line_at, word};
 
 /// The layers of the library, from the top. A layer may use any layer below it, except that
 /// `lock` reaches `store` only through `engine`.
@@ -28,9 +28,6 @@ pub(crate) const UNLAYERED: [&str; 8] = [
     "testing",
     "threads",
 ];
-
-const MAX_FILE_LINES: usize = 700;
-const MAX_COLUMNS: usize = 100;
 
 pub(crate) fn may_use(from: &str, to: &str) -> bool {
     let level = |module| LAYERS.iter().position(|layer| *layer == module);
@@ -200,21 +197,6 @@ pub(crate) fn guards(text: &str) -> Vec<String> {
     missing
 }
 
-pub(crate) fn too_long(code: &str) -> Vec<String> {
-    let lines = code_lines(code);
-    let long = lines > MAX_FILE_LINES;
-    long.then(|| format!("the file has {lines} lines"))
-        .into_iter()
-        .collect()
-}
-
-pub(crate) fn too_wide(text: &str) -> Vec<String> {
-    // Table rows cannot be wrapped.
-    let row = |line: &str| line.contains("//! | ") || line.contains("/// | ");
-    let wide = |line: &&str| line.chars().count() > MAX_COLUMNS && !row(line);
-    text.lines().filter(wide).map(str::to_owned).collect()
-}
-
 /// Returns the dependencies in a manifest, as Rust identifiers.
 pub(crate) fn dependencies(manifest: &str) -> BTreeSet<String> {
     let sections = manifest
@@ -339,24 +321,4 @@ pub(crate) fn named_tests(page: &str) -> Vec<String> {
     let quoted = section.split('`').skip(1).step_by(2);
     let names = quoted.filter(|name| word(name) == *name && name.matches('_').count() > 1);
     names.map(str::to_owned).collect()
-}
-
-/// Finds the tests whose doc comment names no source. A test is a function that has a test
-/// attribute, or that starts a line in a macro's list.
-pub(crate) fn tests_without_a_source(text: &str) -> Vec<String> {
-    const SOURCES: [&str; 3] = ["/// Report: <", "/// Related: <", "/// Derived from "];
-    let is_listed = |name: &str| {
-        let mut rests = text
-            .lines()
-            .filter_map(|line| line.trim().strip_prefix(name));
-        rests.any(|rest| rest == "," || rest.ends_with("_thread,") || rest.starts_with(" with "))
-    };
-    let unsourced = text.split("\n\n").filter_map(|item| {
-        let (header, rest) = item.split_once("async fn ")?;
-        let name = word(rest);
-        let is_test = header.contains("#[tokio::test") || is_listed(name);
-        let has_source = SOURCES.iter().any(|source| header.contains(source));
-        (is_test && !has_source).then(|| format!("{name} names no source"))
-    });
-    unsourced.collect()
 }

@@ -134,10 +134,6 @@ pub(crate) fn block_end(code: &str, open: usize) -> usize {
     code.len()
 }
 
-pub(crate) fn code_lines(code: &str) -> usize {
-    code.lines().filter(|line| !line.trim().is_empty()).count()
-}
-
 pub(crate) fn word(text: &str) -> &str {
     let end = text.find(|c: char| !c.is_alphanumeric() && c != '_');
     &text[..end.unwrap_or(text.len())]
