@@ -1,4 +1,8 @@
 //! Every multi-key operation, with every subset of its lock's keys migrated to another node.
+//!
+//! The keys migrate in two batches, and the operation starts between them. Each scenario runs once
+//! for every way to split its keys. All cases run concurrently in one slot, so that they need only
+//! one cluster and one migration.
 
 use std::cell::RefCell;
 
@@ -38,6 +42,28 @@ const SCENARIOS: &[Scenario] = scenarios! {
     a_latch_is_counted_down: 2,
 };
 
+/// When a key migrates, relative to the start of the operation.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Batch {
+    Before,
+    After,
+}
+
+/// Returns every way to assign `keys` keys to the batches.
+fn splits(keys: usize) -> Vec<Vec<Batch>> {
+    if keys == 0 {
+        return vec![vec![]];
+    }
+    let mut all = vec![];
+    for batch in [Batch::Before, Batch::After] {
+        for mut split in splits(keys - 1) {
+            split.push(batch);
+            all.push(split);
+        }
+    }
+    all
+}
+
 /// One migration, which all cases share.
 struct Migration {
     cluster: Cluster,
@@ -48,15 +74,14 @@ struct Migration {
     phase: Barrier,
 }
 
-/// One scenario with one subset of its keys.
+/// One scenario with one split of its keys.
 struct Case<'a> {
     migration: &'a Migration,
     client: &'a Client,
     rival: &'a Client,
     name: String,
-    keys: usize,
-    /// One bit for each key, set if that key migrates first.
-    subset: usize,
+    /// The batch of each key, from the shortest key to the longest.
+    split: Vec<Batch>,
 }
 
 impl Case<'_> {
@@ -70,14 +95,15 @@ impl Case<'_> {
         } = self.migration;
         let mut keys = cluster.servers[*source].keys().await;
         keys.retain(|key| key.contains(&self.name));
-        assert_eq!(keys.len(), self.keys, "{keys:?}");
+        assert_eq!(keys.len(), self.split.len(), "{keys:?}");
         // Hold ids end in a serial number, so this order is the same in every case.
         keys.sort_by_key(|key| (key.len(), key.clone()));
         let chosen = keys
             .into_iter()
-            .enumerate()
-            .filter(|(bit, _)| self.subset >> bit & 1 == 1);
-        first.borrow_mut().extend(chosen.map(|(_, key)| key));
+            .zip(&self.split)
+            .filter(|(_, batch)| **batch == Batch::Before);
+        first.borrow_mut().extend(chosen.map(|(key, _)| key));
+        // Wait until every case has chosen its keys, and then until those have migrated.
         phase.wait().await;
         phase.wait().await;
         tokio::join!(action, phase.wait()).0
@@ -112,7 +138,10 @@ async fn every_kind_survives_every_order_of_key_migration() {
     let cluster = Cluster::start_with(2, &[]).await;
     let client = &long_timeouts().connect(&cluster.url()).await.unwrap();
     let rival = &long_timeouts().connect(&cluster.url()).await.unwrap();
-    let count: usize = SCENARIOS.iter().map(|(_, keys, _)| 1 << keys).sum();
+    let count: usize = SCENARIOS
+        .iter()
+        .map(|&(_, keys, _)| splits(keys).len())
+        .sum();
     let migration = &Migration {
         source: cluster.master_of("x", None).await,
         cluster,
@@ -120,15 +149,15 @@ async fn every_kind_survives_every_order_of_key_migration() {
         phase: Barrier::new(count + 1),
     };
     let cases = SCENARIOS.iter().flat_map(|&(scenario, keys, run)| {
-        (0..1 << keys).map(move |subset| {
-            let name = format!("{{x}}:{scenario}:{subset:04b}");
+        splits(keys).into_iter().map(move |split| {
+            let batches: Vec<_> = split.iter().map(|batch| format!("{batch:?}")).collect();
+            let name = format!("{{x}}:{scenario}:{}", batches.join("-"));
             run(Case {
                 migration,
                 client,
                 rival,
                 name,
-                keys,
-                subset,
+                split,
             })
         })
     });
