@@ -14,7 +14,7 @@ use super::red_lock::snapshot::Snapshot;
 use super::status_line::StatusLine;
 use crate::cli::Sources;
 use crate::config::{Kind, LockRef, LockSpec, WaitLimit};
-use crate::output::{abbreviated, escaped, format_duration, print_stderr};
+use crate::output::{abbreviated, escaped, format_duration, print_stderr, quoted};
 use crate::view;
 
 /// The time until the first update, and between updates.
@@ -22,6 +22,8 @@ const UPDATE_INTERVAL: Duration = Duration::from_secs(1);
 /// How many updates in a row may find a RedLock free before the wait is announced. A contended lock
 /// is also free between two holders.
 const MAX_FREE_UPDATES: u32 = 5;
+/// How long a nested command may wait before that looks like a deadlock.
+const LONG_WAIT: Duration = Duration::from_secs(60);
 
 /// Warns of a deadlock, then shows progress until dropped.
 pub(super) async fn of_acquisition(
@@ -34,10 +36,33 @@ pub(super) async fn of_acquisition(
     if wait_limit == WaitLimit::Unbounded && !matches!(spec.kind, Kind::Permit(_)) {
         warn_of_deadlock(client, &locks, spec.kind == Kind::Read).await;
     }
-    match lock {
-        AnyLock::RedLock(lock) => of_red_lock(lock, wait_limit).await,
-        _ => show_progress(client, &locks).await,
+    let progress = async {
+        match lock {
+            AnyLock::RedLock(lock) => of_red_lock(lock, wait_limit).await,
+            _ => show_progress(client, &locks).await,
+        }
+    };
+    tokio::select! {
+        never = progress => never,
+        never = warn_of_long_nested_wait(&spec.names) => never,
     }
+}
+
+/// Warns once if the wait for `names` is long while an enclosing `leasehold run` has other locks.
+async fn warn_of_long_nested_wait(names: &[String]) -> Infallible {
+    let inherited = std::env::var("LEASEHOLD_NAME").unwrap_or_default();
+    let mut held = Vec::from_iter(inherited.lines().map(str::to_owned));
+    held.retain(|name| !names.contains(name));
+    if !held.is_empty() {
+        sleep(LONG_WAIT).await;
+        print_stderr(&format!(
+            "warning: waiting for {} for a minute inside a run of {}, which may be a deadlock; \
+             give all names to one `leasehold run`",
+            quoted(names, " and "),
+            quoted(&held, " and ")
+        ));
+    }
+    pending().await
 }
 
 /// Shows the servers that delay a RedLock until dropped, if stderr is a terminal.

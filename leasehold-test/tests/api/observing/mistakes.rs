@@ -162,3 +162,39 @@ async fn _discarded_outcomes(client: Client, run: leasehold::JobRun) -> leasehol
     run.outcome.unwrap();
     Ok(())
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_long_wait_under_another_lock_warns_once_with_both_names() {
+    isolated_async(async {
+        let (capture, client) = Capture::run(async |_| Client::memory()).await;
+        let _busy = client.mutex("b").lock().await.unwrap();
+        let both = leasehold::MultiLock::new([client.mutex("b"), client.mutex("c")]);
+        let value = client.value_mutex("b");
+        let wait = async |way, seconds| {
+            let call = async {
+                match way {
+                    0 => drop(client.mutex("b").lock().await),
+                    1 => drop(both.lock().await),
+                    _ => drop(value.get_or_compute(async |_| Err(())).await),
+                }
+            };
+            let limit = Duration::from_secs(seconds);
+            tokio::time::timeout(limit, call).await.unwrap_err();
+        };
+        let warnings = || capture.traces.named("long_nested_wait");
+        let outer = client.mutex("a");
+        for way in 0..3 {
+            wait(way, 200).await;
+            outer.with(async |_| wait(way, 59).await).await.unwrap();
+            assert_eq!(warnings().len(), way);
+            outer.with(async |_| wait(way, 200).await).await.unwrap();
+            assert_eq!(warnings().len(), way + 1);
+            let message = &warnings()[way]["message"];
+            assert!(
+                message.contains(r#""a""#) && message.contains(r#""b""#),
+                "{message}"
+            );
+        }
+    })
+    .await;
+}

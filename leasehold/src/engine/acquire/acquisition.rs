@@ -21,12 +21,14 @@ use futures_util::future::BoxFuture;
 
 use super::attempt::{Attempt, Grant, is_transient};
 use super::call::{Call, Outage};
+use super::mistakes::watch_nested_wait;
 use super::reentry::Reentry;
 use super::trace::AcquireTrace;
 use super::wait::Wait;
 use crate::engine::base::delayed_releases::ReleaseNumber;
 use crate::engine::base::reaper::InFlightGuard;
 use crate::engine::base::request::{AcquireRequest, WaitLimit};
+use crate::engine::hold::scope::is_in_scope;
 use crate::engine::state::Engine;
 use crate::error::{Error, Result};
 use crate::model::lease::LossReason;
@@ -65,7 +67,7 @@ pub(crate) fn acquire<'a>(
     request: &'a AcquireRequest,
     limit: WaitLimit,
 ) -> BoxFuture<'a, Result<Option<Grant>, AcquireError>> {
-    Box::pin(async move {
+    let call = Box::pin(async move {
         engine.shared.shutdown.check()?;
         let trace = AcquireTrace::start(&engine.shared, &request.name);
         let call = Call {
@@ -89,7 +91,12 @@ pub(crate) fn acquire<'a>(
             }
         };
         Err(diagnosis.await.into())
-    })
+    });
+    // Only a nested call pays for a second allocation.
+    if is_in_scope() {
+        return Box::pin(watch_nested_wait(&engine.shared, &request.name, call));
+    }
+    call
 }
 
 /// A reentrant acquisition shares the token of the first one, which may have none.

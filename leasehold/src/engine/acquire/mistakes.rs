@@ -1,15 +1,19 @@
 //! Warns of mistakes that compile, and that would otherwise show only as a hang or a wrong limit.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use crate::engine::base::kind::Kind;
 use crate::engine::base::request::AcquireRequest;
 use crate::engine::base::shared::Shared;
-use crate::engine::hold::scope::enclosing_holds;
+use crate::engine::hold::scope::{enclosing_holds, enclosing_kinds, is_in_scope};
 use crate::engine::state::Engine;
 use crate::model::Name;
 use crate::op::permit::{Inspect, Keys};
 use crate::store::RequestOptions;
+
+/// How long work may wait for a second lock before that looks like a deadlock.
+const LONG_WAIT: Duration = Duration::from_secs(60);
 
 fn warn(shared: &Shared, event: &'static str, name: &Name, message: &str) {
     if shared.repeats.is_first((event, name)) {
@@ -32,7 +36,7 @@ pub(in crate::engine) fn check_self_deadlock(
     request: &AcquireRequest,
     name: &Name,
 ) {
-    let held = enclosing_holds(&engine.shared, name);
+    let held = enclosing_kinds(&engine.shared, name);
     let message = match (request.kind, held.last()) {
         (_, None) => return,
         (Kind::Permits(_), _) => return check_nested_permits(engine, request, &held),
@@ -50,6 +54,31 @@ pub(in crate::engine) fn check_self_deadlock(
         }
     };
     warn(&engine.shared, "self_deadlock", name, message);
+}
+
+/// Runs `wait`, and warns if it takes long while an enclosing scope holds another lock.
+pub(in crate::engine) async fn watch_nested_wait<T>(
+    shared: &Shared,
+    name: &Name,
+    mut wait: impl Future<Output = T> + Unpin,
+) -> T {
+    if !is_in_scope() {
+        return wait.await;
+    }
+    let deadline = shared.clock.now().after(LONG_WAIT);
+    if let Some(result) = shared.clock.timeout_at(deadline, &mut wait).await {
+        return result;
+    }
+    if let Some(held) = enclosing_holds().iter().find(|hold| hold.name() != name) {
+        let message = format!(
+            "waiting for {:?} for a minute while holding {:?}, which may be a deadlock; acquire \
+             locks in the same order everywhere, or together with a `MultiLock`",
+            name.as_str(),
+            held.name().as_str()
+        );
+        warn(shared, "long_nested_wait", name, &message);
+    }
+    wait.await
 }
 
 fn check_nested_permits(engine: &Engine, request: &AcquireRequest, held: &[Kind]) {

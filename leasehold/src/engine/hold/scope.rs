@@ -52,12 +52,22 @@ impl Holds {
     }
 }
 
-/// Returns the kind of each hold that the enclosing scopes have on a lock of this client.
-pub(in crate::engine) fn enclosing_holds(shared: &Shared, name: &Name) -> Vec<Kind> {
+pub(in crate::engine) fn is_in_scope() -> bool {
+    SCOPE.try_with(|_| ()).is_ok()
+}
+
+/// Returns the live holds of the enclosing scopes, on any client, innermost first.
+pub(in crate::engine) fn enclosing_holds() -> Vec<Arc<Hold>> {
     let innermost = SCOPE.try_with(Scope::clone).ok();
     let scopes = std::iter::successors(innermost.as_ref(), |scope| scope.outer.as_deref());
-    let mut holds: Vec<_> = scopes.flat_map(|scope| scope.holds.to_vec()).collect();
-    holds.retain(|hold| hold.name() == name && hold.belongs_to(shared) && !hold.has_ended());
+    let holds = scopes.flat_map(|scope| scope.holds.to_vec());
+    holds.filter(|hold| !hold.has_ended()).collect()
+}
+
+/// Returns the kind of each hold that the enclosing scopes have on a lock of this client.
+pub(in crate::engine) fn enclosing_kinds(shared: &Shared, name: &Name) -> Vec<Kind> {
+    let mut holds = enclosing_holds();
+    holds.retain(|hold| hold.name() == name && hold.belongs_to(shared));
     // `while_held` can be nested in `with`.
     holds.dedup_by(|a, b| Arc::ptr_eq(a, b));
     holds.iter().map(|hold| hold.spec.kind).collect()

@@ -10,6 +10,7 @@ use super::hold::ValueHold;
 use super::read::read;
 use super::waiter::Waiter;
 use crate::engine::acquire::attempt::is_transient;
+use crate::engine::acquire::mistakes::watch_nested_wait;
 use crate::engine::base::request::AcquireRequest;
 use crate::engine::base::retry::Retry;
 use crate::engine::state::Engine;
@@ -69,6 +70,7 @@ impl Progress {
 impl<T, F: Fn(&[u8], Written) -> Result<Option<T>>> Caller<'_, F> {
     pub(crate) async fn get_or_acquire(self) -> Result<Flight<T>> {
         let shared = &self.engine.shared;
+        let name = self.request.name.clone();
         let wait = Box::pin(async move {
             let mut progress = Progress {
                 reconnects: self.engine.subscriptions.reconnects(),
@@ -90,7 +92,9 @@ impl<T, F: Fn(&[u8], Written) -> Result<Option<T>>> Caller<'_, F> {
                     .await;
             }
         });
-        shared.call(pin!(wait)).await
+        shared
+            .call(pin!(watch_nested_wait(shared, &name, wait)))
+            .await
     }
 
     fn deadline(&self, progress: &mut Progress) -> Timestamp {
