@@ -110,6 +110,17 @@ fn parameters(options: &Options, with_placeholders: bool) -> Vec<String> {
     all.into_iter().filter_map(pair).collect()
 }
 
+impl Target {
+    /// Formats the listed servers as the events of their connections do.
+    pub(crate) fn addresses(&self) -> String {
+        match self {
+            Self::Hosts(hosts) | Self::Sentinels(hosts, _) | Self::Cluster(hosts) => list(hosts),
+            Self::Socket(path) => path.display().to_string(),
+            Self::Local(_) | Self::Memory(_) => String::new(),
+        }
+    }
+}
+
 pub(super) fn list(hosts: &[Host]) -> String {
     let address = |Host { name, port }: &Host| {
         if name.contains(':') {

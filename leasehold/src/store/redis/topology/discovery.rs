@@ -55,8 +55,7 @@ impl Discovery {
                     Ok(topology) => break topology,
                     Err(error) => {
                         if sender.send_replace(Some(Err(error.clone()))).is_none() {
-                            let server = url.without_passwords().display();
-                            ConnectionKind::Commands.unreachable(&server, &error);
+                            ConnectionKind::Commands.unreachable(&url.target.addresses(), &error);
                         }
                     }
                 }
