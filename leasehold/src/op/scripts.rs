@@ -33,10 +33,11 @@ macro_rules! fragments {
     (fencing_token) => {
         function!(
             "fencing_token(key, is_held, ttl)",
-            fragments!(blame, integer, token_expiry),
+            fragments!(blame, integer, token_expiry, read_time),
             lua!("fragments", fencing_token)
         )
     };
+    (time) => { fragments!(read_time, to_millis) };
     (acquire_mutex) => { function!("acquire_mutex(KEYS, ARGV)", lua!("lua", mutex_acquire)) };
     (release_mutex) => { function!("release_mutex(KEYS, ARGV)", lua!("lua", mutex_release)) };
     (force_unlock_mutex) => {
@@ -119,7 +120,7 @@ scripts! {
     MUTEX_INSPECT = mutex_inspect: [damaged, probe_hash, hold_count, hold];
     RENEW = renew: [errors, probe_hash, hold_count, extend];
     MULTI_ACQUIRE = multi_acquire: [errors, damaged, blame, probe_hash, hold_count, hold];
-    TOKEN_RAISE = token_raise: [errors, damaged, blame, integer, token_expiry];
+    TOKEN_RAISE = token_raise: [errors, damaged, blame, integer, token_expiry, read_time];
     PLAIN_ACQUIRE = plain_acquire: [damaged, fencing_token];
     PLAIN_RELEASE = plain_release: [];
     PLAIN_MIN_HOLD = plain_min_hold: [errors, publish];
@@ -141,9 +142,9 @@ scripts! {
     VALUE_RELEASE = value_release: [
         errors, damaged, blame, probe_hash, hold_count, record_size, publish
     ];
-    RECORD_WRITE = record_write: [errors, probe_hash, time, format];
+    RECORD_WRITE = record_write: [errors, probe_hash, to_millis, format];
     RECORD_DELETE = record_delete: [probe_hash];
-    RECORD_READ = record_read: [errors, probe_hash, time, format];
+    RECORD_READ = record_read: [errors, probe_hash, to_millis, format];
     SUBSCRIBERS = subscribers: [errors];
     COUNT_READ = count_read: [damaged, integer, float, number];
     COUNT_PUT = count_put: [errors, damaged, blame, integer, idempotency, count_update, publish];

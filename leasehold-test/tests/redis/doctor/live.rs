@@ -153,3 +153,29 @@ async fn a_failed_connection_attempt_leaves_no_client_record() {
         assert_eq!(all_keys(server).await, [""; 0]);
     }
 }
+
+#[tokio::test]
+async fn a_server_that_refuses_time_only_in_scripts_is_explained() {
+    let server = Server::start_with(&["--rename-command", "TIME", ""]).await;
+    let front = Front::start(&server, |args| match args[0] {
+        "TIME" => reply("*2\r\n$10\r\n1900000000\r\n$1\r\n0\r\n"),
+        _ => None,
+    })
+    .await;
+    let client = Client::connect(&front.url()).await.unwrap();
+    let report = format!("{:?}", client.examine().await.unwrap());
+    assert!(report.contains("does not support TIME"), "{report}");
+    for error in [
+        client.mutex("m").fenced().lock().await.unwrap_err(),
+        client.fair_mutex("f").lock().await.unwrap_err(),
+        client
+            .permit_semaphore("p")
+            .size(1)
+            .acquire()
+            .await
+            .unwrap_err(),
+        client.job("j", WAIT).try_start().await.unwrap_err(),
+    ] {
+        assert!(error.to_string().contains("TIME"), "{error}");
+    }
+}

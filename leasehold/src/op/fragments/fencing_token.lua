@@ -3,7 +3,7 @@
 -- With a `ttl`, a counter that has none was not written for this hold.
 local token = is_held and (not ttl or redis.pcall('pttl', key) ~= -1) and redis.pcall('get', key)
 if not token then
-    local time = redis.pcall('time')
+    local time = read_time()
     if time['err'] then
         return time
     end

@@ -42,7 +42,11 @@ else
     if is_rejection(acquired) then
         return acquired
     elseif type(acquired) == 'number' and not belongs_to_alias(lock, permit_set) then
-        local now = to_millis(redis.call('time'))
+        local time = read_time()
+        if time['err'] then
+            return time
+        end
+        local now = to_millis(time)
         expired = redis.call('zcount', permit_set, '-inf', format_integer(now))
         held = acquired - expired
         permits = redis.call('zrangebyscore', permit_set, string.format('(%.0f', now), '+inf',

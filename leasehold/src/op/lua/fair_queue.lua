@@ -12,7 +12,7 @@ local REDISSON_WAIT = 300000
 local MAX_SCAN = 5000
 
 local initial = {
-    redis.pcall('time'),
+    read_time(),
     redis.pcall('lindex', queue, '0'),
     redis.pcall('zcard', scores_key),
     redis.pcall('zcard', heartbeats_key),

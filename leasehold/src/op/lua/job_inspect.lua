@@ -10,7 +10,11 @@ local claimed_until = read_number(claim, true)
 if is_error(claimed_until) then
     return claimed_until
 end
-local reply = {to_millis(redis.call('time')), claimed_until or '0', 0}
+local time = read_time()
+if time['err'] then
+    return time
+end
+local reply = {to_millis(time), claimed_until or '0', 0}
 for _, field in ipairs({'last', 'previous', 'success', 'observed'}) do
     local value = redis.pcall('hget', record, field)
     if is_error(value) then

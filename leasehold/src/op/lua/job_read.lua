@@ -5,4 +5,8 @@ local claimed_until = read_number(KEYS[1], true)
 if is_error(claimed_until) then
     return claimed_until
 end
-return {to_millis(redis.call('time')), claimed_until or '0'}
+local time = read_time()
+if time['err'] then
+    return time
+end
+return {to_millis(time), claimed_until or '0'}

@@ -14,7 +14,7 @@ local count_key, permit_set = KEYS[1], KEYS[2]
 local ttl, channel, publish_command = tonumber(ARGV[1]), ARGV[2], ARGV[3]
 local size, ids = ARGV[4], {unpack(ARGV, 5)}
 
-local time = redis.pcall('time')
+local time = read_time()
 local stored = redis.pcall('get', count_key)
 local count_ttl = redis.pcall('pttl', count_key)
 local acquired = redis.pcall('zcard', permit_set)

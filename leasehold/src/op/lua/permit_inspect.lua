@@ -13,7 +13,7 @@ if failure then
     return failure
 end
 local stored = redis.pcall('get', count_key)
-local time = redis.pcall('time')
+local time = read_time()
 if is_error(time) then
     return time
 elseif is_error(stored) then

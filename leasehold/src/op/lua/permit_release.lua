@@ -14,7 +14,7 @@ local failure = probe_zset(permit_set)
 if failure then
     return failure
 end
-local time = redis.pcall('time')
+local time = read_time()
 if is_error(time) then
     return time
 end

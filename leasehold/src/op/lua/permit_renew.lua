@@ -4,7 +4,7 @@
 -- reply    an array with, for each hold, 1: all its permits are held | 0: not held, or wrong type
 local permit_sets, args = KEYS, ARGV
 
-local time = redis.pcall('time')
+local time = read_time()
 if is_error(time) then
     return time
 end

@@ -19,7 +19,11 @@ local count = hold_count(redis.call('hget', lock, field))
 if not count then
     return damaged(lock, 'count')
 end
-local now = to_millis(redis.call('time'))
+local time = read_time()
+if time['err'] then
+    return time
+end
+local now = to_millis(time)
 local removed = redis.pcall('zrem', intents, intent)
 if is_error(removed) then
     return blame(intents, removed)

@@ -27,7 +27,11 @@ if type(reply) ~= 'number' then
         redis.pcall('del', intents)
     end
 elseif redis.call('hget', lock, 'mode') == 'read' then
-    local deadline = to_millis(redis.call('time')) + tonumber(intent_ttl)
+    local time = read_time()
+    if time['err'] then
+        return time
+    end
+    local deadline = to_millis(time) + tonumber(intent_ttl)
     local written = redis.pcall('zadd', intents, format_integer(deadline), intent)
     if is_error(written) then
         return written

@@ -18,7 +18,7 @@ if stored and tonumber(stored) >= 0 and (#stored > #token or #stored == #token a
 then
     return 0
 end
-local time = ttl and redis.pcall('time')
+local time = ttl and read_time()
 if is_error(time) then
     return time
 end

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::probe::{command, error_message};
-use super::scripts::try_call;
+use super::scripts::{EMPTY_SCRIPT, TIME_SCRIPT, try_call};
 use crate::error::{Error, Refusal, Result};
 use crate::model::hold::RECORD_PREFIX;
 use crate::model::{Finding, Name, Severity, Topic};
@@ -165,16 +165,22 @@ impl Access {
 
     async fn probe_scripts(&mut self, connection: &ProbeConnection, key: &str) -> Result<()> {
         let is_rejected = |reply: &Value| is_unsupported(reply) || is_command_denied(reply);
-        let replies = try_call(ScriptMode::Hash, connection, key).await?;
+        let replies = try_call(ScriptMode::Hash, EMPTY_SCRIPT, connection, key).await?;
         for (rule, reply) in ["script|load", "evalsha"].iter().zip(&replies) {
             self.record_command(rule, reply);
         }
         self.script_mode = if replies.iter().any(is_rejected) {
-            let replies = try_call(ScriptMode::Text, connection, key).await?;
+            let replies = try_call(ScriptMode::Text, EMPTY_SCRIPT, connection, key).await?;
             (!replies.iter().any(is_rejected)).then_some(ScriptMode::Text)
         } else {
             Some(ScriptMode::Hash)
         };
+        // A server may accept `TIME` from a client, but not from a script.
+        if let Some(mode) = self.script_mode
+            && let Some(reply) = try_call(mode, TIME_SCRIPT, connection, key).await?.last()
+        {
+            self.record_command("time", reply);
+        }
         Ok(())
     }
 

@@ -8,7 +8,8 @@ use crate::store::redis::connect::probe::ProbeConnection;
 use crate::store::redis::resp::{Commands, Value};
 use crate::store::redis::script::{self, ScriptMode, Source};
 
-const EMPTY_SCRIPT: &str = "return 1";
+pub(super) const EMPTY_SCRIPT: &str = "return 1";
+pub(super) const TIME_SCRIPT: &str = "return redis.pcall('time')";
 const RACE_SCRIPT: &str = include_str!("race.lua");
 /// The number of connections that race, and of the calls that each one pipelines.
 const RACE_CONNECTIONS: usize = 3;
@@ -33,13 +34,14 @@ fn calls(mode: ScriptMode, text: &str, key: &str, arg: usize, count: usize) -> C
     pipeline
 }
 
-/// Calls a script that does nothing, and returns the reply to each command.
+/// Calls a script, and returns the reply to each command.
 pub(super) async fn try_call(
     mode: ScriptMode,
+    script: &str,
     connection: &ProbeConnection,
     key: &str,
 ) -> Result<Vec<Value>> {
-    let pipeline = calls(mode, EMPTY_SCRIPT, key, 0, 1);
+    let pipeline = calls(mode, script, key, 0, 1);
     connection.send_pipeline(&pipeline).await
 }
 
