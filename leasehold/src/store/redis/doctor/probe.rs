@@ -137,8 +137,16 @@ impl ServerInfo {
             Role::Unknown if self.is_sentinel() => "sentinel",
             Role::Unknown => "unknown role",
         };
-        let describe = |(field, product)| Some(format!("{role}, {product} {}", self.field(field)?));
-        (PRODUCTS.into_iter().find_map(describe)).unwrap_or_else(|| role.to_owned())
+        match self.product() {
+            Some((product, version)) => format!("{role}, {product} {version}"),
+            None => role.to_owned(),
+        }
+    }
+
+    /// Returns the name and the version of the server's software.
+    pub(super) fn product(&self) -> Option<(&'static str, &str)> {
+        let mut products = PRODUCTS.into_iter();
+        products.find_map(|(field, product)| Some((product, self.field(field)?)))
     }
 
     pub(super) fn is_sentinel(&self) -> bool {

@@ -143,31 +143,38 @@ fn check_master(
     } else {
         ""
     };
-    let finding = match min_replicas {
-        Some("0") => Finding::new(
-            Severity::Warning,
-            Topic::Failover,
-            seen,
-            "a master that is partitioned from its replicas keeps granting locks while a promoted \
-             replica grants the same ones; a failover also loses locks not yet replicated",
-        )
-        .with_fix(settings_fix(server, &[("min-replicas-to-write", "1")])),
-        _ => Finding::new(
-            Severity::Note,
-            Topic::Failover,
-            seen,
-            "replication is asynchronous, so a failover can lose recently acquired locks unless \
-             clients wait for every replica",
-        )
-        .with_fix(format!(
-            "{precondition}set `replicas` to {replicas} if you accept that locks are \
-             unavailable while any replica is down"
-        )),
+    let wait_for_replicas = format!(
+        "{precondition}set `replicas` to {replicas} if you accept that locks are unavailable while \
+         any replica is down"
+    );
+    let split_brain = "a master that is partitioned from its replicas keeps granting locks while a \
+                       promoted replica grants the same ones; a failover also loses locks not yet \
+                       replicated";
+    let finding = if scripts_ignore_min_replicas(server) {
+        let seen = format!("{seen}; before Redis 6.2.7, scripts ignore min-replicas-to-write");
+        Finding::new(Severity::Warning, Topic::Failover, seen, split_brain)
+            .with_fix(format!("upgrade the server, or {wait_for_replicas}"))
+    } else if min_replicas == Some("0") {
+        Finding::new(Severity::Warning, Topic::Failover, seen, split_brain)
+            .with_fix(settings_fix(server, &[("min-replicas-to-write", "1")]))
+    } else {
+        let why = "replication is asynchronous, so a failover can lose recently acquired locks \
+                   unless clients wait for every replica";
+        Finding::new(Severity::Note, Topic::Failover, seen, why).with_fix(wait_for_replicas)
     };
     let mut findings = vec![finding];
     let entries = server.replica_entries();
     findings.extend(entries.filter_map(|entry| check_lag(entry, lag_secs(server, entry))));
     findings
+}
+
+/// Only the version tells, because a probe would have to disconnect the replicas.
+fn scripts_ignore_min_replicas(server: &ServerInfo) -> bool {
+    let Some(("Redis", version)) = server.product() else {
+        return false;
+    };
+    let numbers: Result<Vec<u32>, _> = version.split('.').map(str::parse).collect();
+    numbers.is_ok_and(|numbers| numbers < vec![6, 2, 7])
 }
 
 /// Returns the value of `min-replicas-to-write`.
