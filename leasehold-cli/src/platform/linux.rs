@@ -7,11 +7,11 @@ use std::io::Read;
 use std::sync::OnceLock;
 use std::{fs, io};
 
+use nix::time::ClockId;
 use rustix::process::{
     DumpableBehavior, Pid, Signal, getpid, set_child_subreaper, set_dumpable_behavior,
     set_parent_process_death_signal,
 };
-use rustix::time::ClockId;
 
 use super::portable::Platform;
 use super::process::{Process, subtrees};
@@ -26,7 +26,7 @@ pub(super) struct Linux;
 
 impl Platform for Linux {
     fn clock(&self) -> ClockId {
-        ClockId::Boottime
+        ClockId::CLOCK_BOOTTIME
     }
 
     fn check_process_table(&self) -> Result<(), String> {

@@ -5,15 +5,16 @@ use std::io::{self, Read};
 use std::os::unix::process::CommandExt;
 use std::process::{Command, Stdio};
 
+use nix::time::ClockId;
 use rustix::process::{Pid, Resource, Rlimit, setrlimit};
-use rustix::time::ClockId;
 
 use super::process::Process;
 
 pub(crate) trait Platform {
     /// Returns a clock that processes share, and that advances during system suspend.
     fn clock(&self) -> ClockId {
-        ClockId::Monotonic
+        // On macOS, `CLOCK_MONOTONIC` can step back.
+        ClockId::from_raw(libc::CLOCK_MONOTONIC_RAW)
     }
 
     /// Checks that [`Self::processes`] can work, and otherwise says what is missing.

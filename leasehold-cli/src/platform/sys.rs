@@ -93,9 +93,18 @@ pub(crate) struct Received {
 impl Received {
     /// A pid has at most 22 bits.
     pub(crate) fn decode([number, a, b, c]: [u8; 4]) -> Self {
+        let number = number.into();
+        // macOS names a sender for the keys of a terminal too.
+        let may_be_key =
+            cfg!(target_vendor = "apple") && matches!(number, libc::SIGINT | libc::SIGQUIT);
+        let sender = if may_be_key {
+            0
+        } else {
+            i32::from_le_bytes([a, b, c, 0])
+        };
         Self {
-            number: number.into(),
-            sender: Pid::from_raw(i32::from_le_bytes([a, b, c, 0])),
+            number,
+            sender: Pid::from_raw(sender),
         }
     }
 }

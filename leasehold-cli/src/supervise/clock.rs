@@ -3,16 +3,15 @@
 
 use std::time::Duration;
 
-use rustix::time::clock_gettime;
-
 use crate::platform::platform;
 
 /// Returns the milliseconds since boot.
 pub(super) fn now() -> u64 {
-    let time = clock_gettime(platform().clock());
-    let seconds = u64::try_from(time.tv_sec).unwrap_or(0);
-    let millis = u64::try_from(time.tv_nsec / 1_000_000).unwrap_or(0);
-    seconds * 1000 + millis
+    let time = platform()
+        .clock()
+        .now()
+        .expect("every supported system has its clock");
+    millis(time.into())
 }
 
 /// Converts a duration to milliseconds, rounding down.

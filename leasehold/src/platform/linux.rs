@@ -71,3 +71,5 @@ mod tests {
         assert_eq!(network_type(0xEF53), None, "ext4");
     }
 }
+
+pub(crate) use monotonic_time as local_store_time;

@@ -14,8 +14,19 @@ pub(crate) const SOCKET_PATH_LEN: usize = 104;
 
 /// Returns the time since boot.
 ///
-/// On macOS, `CLOCK_MONOTONIC` counts sleep. `CLOCK_UPTIME_RAW`, which `Instant` reads, does not.
+/// `CLOCK_UPTIME_RAW`, which `Instant` reads, does not count sleep. `CLOCK_MONOTONIC` is derived
+/// from the wall clock, and can step back.
 pub(crate) fn monotonic_time() -> Duration {
+    let clock = nix::time::ClockId::from_raw(libc::CLOCK_MONOTONIC_RAW);
+    clock
+        .now()
+        .expect("macOS has this clock since 10.12")
+        .into()
+}
+
+/// Returns the time on the clock that released clients use for the expiries in the local store.
+/// A step back only delays those.
+pub(crate) fn local_store_time() -> Duration {
     read_clock(ClockId::Monotonic)
 }
 

@@ -9,7 +9,7 @@
 //! | `Socket` | Moves a socket between runtimes. |
 //! | `socket_path`, `connect_unix` | For `unix:` URLs. |
 //! | `THREADS_OUTLIVE_MAIN` | Whether other threads still run while the main thread's destructors do. |
-//! | `boot_id`, `files`, `SOCKET_PATH_LEN` | For the local store and recovery files, on Unix only. |
+//! | `boot_id`, `files`, `local_store_time`, `SOCKET_PATH_LEN` | For the local store and recovery files, on Unix only. |
 //!
 //! `leasehold-sim` replaces the clocks, the host name and the TCP socket.
 

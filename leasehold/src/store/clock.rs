@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::model::{Now, Timestamp};
+use crate::model::Timestamp;
 use crate::platform;
 use crate::sync::time::{self, Instant};
 
@@ -30,11 +30,6 @@ impl Clock {
             Self::Tokio(origin) => Timestamp::from_origin(origin.elapsed()),
             Self::Boot => Timestamp::from_origin(platform::monotonic_time()),
         }
-    }
-
-    /// Returns the current monotonic and wall-clock time.
-    pub(crate) fn wall_and_monotonic(self) -> Now {
-        Now::new(self.now(), unix_time())
     }
 
     /// Returns `true` if `deadline` is in the future. Does not read the clock for
@@ -87,4 +82,11 @@ impl Clock {
 /// Returns the time since the Unix epoch.
 pub(crate) fn unix_time() -> Duration {
     platform::unix_time()
+}
+
+/// Returns the monotonic and wall-clock time that all clients of the local store share.
+#[cfg(unix)]
+pub(super) fn local_store_now() -> crate::model::Now {
+    let since_boot = Timestamp::from_origin(platform::local_store_time());
+    crate::model::Now::new(since_boot, unix_time())
 }

@@ -45,6 +45,7 @@ use super::{Clock, Cursor, EventHandler, InFlight, KeyPage, Outcome, PAGE_SIZE, 
 use crate::error::{Error, Result};
 use crate::model::{HoldId, LeaseTerm, Name, Timestamp};
 use crate::op::{Keyspace, Operation};
+use crate::store::clock::local_store_now;
 use crate::telemetry::log;
 
 pub(crate) use hold::HoldFile;
@@ -254,7 +255,7 @@ impl LocalStore {
                     continue;
                 }
             };
-            let now = Clock::Boot.wall_and_monotonic();
+            let now = local_store_now();
             self.shared.holds.reclaim(&mut state, now)?;
             let names = state.names().filter(|name| super::glob(pattern, name));
             found.extend(names.map(str::to_owned));
@@ -289,7 +290,7 @@ impl LocalStore {
         locked: LockedFile,
         batch: &mut [Box<dyn Request>],
     ) -> Result<(), CommitError> {
-        let (shared, now) = (&self.shared, Clock::Boot.wall_and_monotonic());
+        let (shared, now) = (&self.shared, local_store_now());
         let record = locked.read_record(&shared.boot_id);
         let mut record = record.map_err(CommitError::NotWritten)?;
         let state = &mut record.state;

@@ -22,6 +22,7 @@ use crate::error::{Error, Result};
 use crate::model::{HoldId, Name};
 use crate::op::keyspace::Notification;
 use crate::platform;
+use crate::store::clock::local_store_now;
 use crate::store::{Clock, Event, EventHandler};
 use crate::sync::Mutex;
 use crate::telemetry::log;
@@ -243,7 +244,7 @@ impl Shared {
     /// Releases dead holds, syncs the file's waiter list, and reports new subscriptions and missed
     /// notifications to the event handler.
     fn poll(&self, file: &str, locked: LockedFile, periodic: bool) {
-        let now = Clock::Boot.wall_and_monotonic();
+        let now = local_store_now();
         let read = locked.read_record(&self.boot_id).and_then(|mut record| {
             let dead = self.holds.reclaim(&mut record.state, now)?;
             Ok((record, dead))

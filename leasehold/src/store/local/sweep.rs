@@ -20,6 +20,7 @@ use crate::model::{HoldId, Name, Now};
 use crate::op::Keyspace;
 use crate::op::queue::{Keys, Queue};
 use crate::store::Clock;
+use crate::store::clock::local_store_now;
 use crate::telemetry::log;
 
 /// The number of lock files that a step visits, and of hold files that a pass checks.
@@ -226,7 +227,7 @@ impl Sweeper {
 
     /// Removes expired keys, dead holders and waiters, and surplus tokens from `record`.
     fn prune(&self, record: &mut Record, drop_tokens: bool) -> Result<Pruned> {
-        let now = Clock::Boot.wall_and_monotonic();
+        let now = local_store_now();
         let dead = self.shared.holds.reclaim(&mut record.state, now)?;
         record.remove_sockets(|socket| !self.shared.sender.socket_exists(socket));
         remove_abandoned_queues(&mut record.state, now);
@@ -385,7 +386,7 @@ mod tests {
         for (waiter_ttl_ms, expected) in [(0, Visit::Removed), (600_000, Visit::Kept)] {
             let (_dir, sweeper, path) = sweeper_with(|record| {
                 let keys = Keys::new(&Name::new("x").unwrap());
-                let now = Clock::Boot.wall_and_monotonic();
+                let now = local_store_now();
                 let mut queue = Queue::take(&mut record.state, &keys, now).unwrap();
                 queue.enqueue(&ClientId::random().hold(1), waiter_ttl_ms);
                 queue.put_back(&mut record.state);
