@@ -10,6 +10,8 @@ use leasehold::HoldId;
 use super::lock::parse_hold_id;
 use crate::cli::{self, ValueAction};
 use crate::error::UsageError;
+use crate::output::print_stderr;
+use crate::platform::sys;
 
 /// More than the library accepts, so that it refuses a longer input.
 const MAX_INPUT: u64 = 2 << 20;
@@ -34,7 +36,12 @@ impl TryFrom<cli::Value> for Value {
             )
         };
         let write = match (args.action, args.value) {
-            (ValueAction::Set, Some(value)) => Some((hold()?, Some(value.into_vec()))),
+            (ValueAction::Set, Some(value)) => {
+                if value == "-" {
+                    print_stderr("warning: the value is \"-\"; to read it from stdin, use --stdin");
+                }
+                Some((hold()?, Some(value.into_vec())))
+            }
             (ValueAction::Set, None) if args.stdin => Some((hold()?, Some(read_stdin()?))),
             (ValueAction::Set, None) => return Err("`set` needs a VALUE or --stdin".into()),
             (_, value) if value.is_some() || args.stdin || args.value_ttl.is_some() => {
@@ -73,6 +80,9 @@ fn inherited_hold(name: &str) -> Result<String, UsageError> {
 }
 
 fn read_stdin() -> Result<Vec<u8>, UsageError> {
+    if sys::is_stdin_closed() {
+        return Err("--stdin has no value to read, because stdin is closed".into());
+    }
     let mut bytes = vec![];
     let read = io::stdin().take(MAX_INPUT).read_to_end(&mut bytes);
     read.map_err(|error| format!("cannot read stdin: {error}"))?;

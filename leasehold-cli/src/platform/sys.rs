@@ -50,6 +50,11 @@ extern "C" fn preserve_inherited_state() {
     }
 }
 
+/// Returns `true` if stdin is only the placeholder for a closed stream.
+pub(crate) fn is_stdin_closed() -> bool {
+    descriptor_flags(libc::STDIN_FILENO).is_none_or(|flags| flags & libc::FD_CLOEXEC != 0)
+}
+
 fn descriptor_flags(descriptor: RawFd) -> Option<c_int> {
     // SAFETY: The call changes nothing, and accepts any number.
     Errno::result(unsafe { libc::fcntl(descriptor, libc::F_GETFD) }).ok()

@@ -65,3 +65,15 @@ fn only_a_current_exclusive_hold_changes_the_value(fixture: &Fixture) {
     }
     assert_eq!(fixture.exec(&["value", "job"]).stdout, "first");
 }
+
+#[test]
+fn a_dash_warns_and_a_closed_stdin_stores_nothing() {
+    let fixture = Fixture::local();
+    let script = "echo 42 | $LEASEHOLD value job set -; $LEASEHOLD value job set --stdin <&-";
+    let result = fixture.run(&[], script).wait();
+    assert_eq!(result.code, 64, "{result:?}");
+    for message in ["use --stdin", "stdin is closed"] {
+        assert!(result.stderr.contains(message), "{result:?}");
+    }
+    assert_eq!(fixture.exec(&["value", "job"]).stdout, "-");
+}
