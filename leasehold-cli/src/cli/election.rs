@@ -58,6 +58,12 @@ pub(crate) struct Leader {
     #[arg(long)]
     pub(crate) watch: bool,
 
+    /// Print the time of each line, by this host's clock
+    ///
+    /// A line starts with the time in UTC. A JSON object gets the field time_ms.
+    #[arg(long)]
+    pub(crate) timestamps: bool,
+
     /// Print one JSON object per line
     ///
     /// Fields: name, and leader, which is null or has value, term (a string) and hold.

@@ -89,8 +89,8 @@ pub(super) const LEADER: &str = "Examples:
   # Show the current leader
   leasehold leader lock:scheduler
 
-  # Print each change as JSON
-  leasehold leader lock:scheduler --watch --json";
+  # Print each change with its time
+  leasehold leader lock:scheduler --watch --timestamps";
 
 pub(super) const JOB: &str = "Examples:
   # Show whether last night's run succeeded

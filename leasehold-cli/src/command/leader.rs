@@ -2,7 +2,7 @@
 
 use std::convert::Infallible;
 use std::io;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use leasehold::{Election, Leader};
 use serde_json::json;
@@ -10,6 +10,7 @@ use tokio::time::sleep;
 
 use super::client::{connect, dry_run_client};
 use super::hints::{self, Expected};
+use super::job::unix_millis;
 use crate::cli;
 use crate::config::StoreConfig;
 use crate::error::CommandError;
@@ -74,12 +75,22 @@ async fn report_outages(election: &Election, store: &StoreConfig) -> Infallible 
 }
 
 fn print(leader: Option<&Leader>, args: &cli::Leader) -> io::Result<()> {
+    #[expect(clippy::disallowed_methods, reason = "no lock depends on this time")]
+    let now = SystemTime::now();
     if args.json {
-        return print_line(&json_text(&json!({ "name": args.name, "leader": leader })));
+        let mut object = json!({ "name": args.name, "leader": leader });
+        if args.timestamps {
+            object["time_ms"] = unix_millis(now).into();
+        }
+        return print_line(&json_text(&object));
     }
     let name = escaped(&args.name);
-    print_line(&match leader {
+    let mut line = match leader {
         Some(leader) => format!("{name}: leader {:?}, term {}", leader.value, leader.term),
         None => format!("{name}: no leader"),
-    })
+    };
+    if args.timestamps {
+        line = format!("{} {line}", humantime::format_rfc3339_millis(now));
+    }
+    print_line(&line)
 }

@@ -216,3 +216,15 @@ fn status_and_ls_show_a_waiter_and_a_holder_that_has_stopped_renewing() {
         assert!(text.contains("; waiters unknown"), "{text}");
     }
 }
+
+#[test]
+fn leader_prints_the_time_on_request() {
+    let fixture = &Fixture::local();
+    let line = expect(fixture, "leader e --timestamps", 1).stdout;
+    let time = line.strip_suffix(" e: no leader\n").unwrap();
+    let time: jiff::Timestamp = time.parse().unwrap();
+    let json = expect(fixture, "leader e --timestamps --json", 1).stdout;
+    let json: Value = serde_json::from_str(&json).unwrap();
+    let elapsed = json["time_ms"].as_i64().unwrap() - time.as_millisecond();
+    assert!(elapsed.abs() < 600_000, "{line} {json}");
+}
