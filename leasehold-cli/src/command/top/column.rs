@@ -51,7 +51,7 @@ impl Column {
         match self {
             Self::Name => short_name(&lock.status.name),
             Self::Kind => lock.kind().to_owned(),
-            Self::Holder => lock.holder(),
+            Self::Holder => lock.holder(usize::MAX),
             Self::Label => lock.label(),
             Self::Ttl if lock.has_stopped_holder() => "stopped".to_owned(),
             Self::Ttl => lock.countdown(lock.ttl()),

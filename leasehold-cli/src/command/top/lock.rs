@@ -6,6 +6,7 @@ use leasehold::{Holder, LockKind, Status};
 use tokio::time::Instant;
 
 use super::purpose::Purpose;
+use super::width::width;
 use crate::output::escaped;
 use crate::view;
 
@@ -54,15 +55,21 @@ impl Lock {
         size_of::<Self>() + text + clients.sum::<usize>()
     }
 
-    /// Identifies the first holder, and counts the others.
-    pub(super) fn holder(&self) -> String {
-        match self.status.holders.as_slice() {
-            [] => "-".to_owned(),
-            [only] => identify(only),
-            [first, others @ ..] => {
-                let omitted = view::omitted(&self.status).unwrap_or(0);
-                format!("{} +{}", identify(first), others.len() as u64 + omitted)
+    /// Identifies the first holder, and counts the others. Omits the pid if `columns` are too few.
+    pub(super) fn holder(&self, columns: usize) -> String {
+        let Some((first, others)) = self.status.holders.split_first() else {
+            return "-".to_owned();
+        };
+        let others = match others.len() as u64 {
+            0 => String::new(),
+            listed => format!(" +{}", listed + view::omitted(&self.status).unwrap_or(0)),
+        };
+        let text = identify(first) + &others;
+        match &first.host {
+            Some(host) if width(&text) > columns && !view::may_be_inherited(first) => {
+                escaped(host) + &others
             }
+            _ => text,
         }
     }
 

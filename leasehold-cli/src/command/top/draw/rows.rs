@@ -25,7 +25,7 @@ pub(super) fn draw(
     snapshot: &Snapshot,
 ) {
     let layout = layout(snapshot, usize::from(body.width));
-    let titles = line(&layout, |column| title(column, table));
+    let titles = line(&layout, |column, _| title(column, table));
     draw_lines(frame, header, [titles]);
     if table.rows.is_empty() {
         let text = match snapshot.as_of {
@@ -47,7 +47,10 @@ pub(super) fn draw(
             false => is_stale.then_some(DIM),
         };
         let style = |column| row_style.unwrap_or_else(|| style(column, lock));
-        line(&layout, |column| (column.text(lock), style(column)))
+        line(&layout, |column, columns| match column {
+            Column::Holder => (lock.holder(columns), style(column)),
+            _ => (column.text(lock), style(column)),
+        })
     });
     draw_lines(frame, body, lines);
     if let Some(row) = body.rows().nth(table.selected - table.offset) {
@@ -112,9 +115,12 @@ fn layout(snapshot: &Snapshot, available: usize) -> Vec<(Column, usize)> {
     layout
 }
 
-fn line(layout: &[(Column, usize)], cell: impl Fn(Column) -> (String, Style)) -> Line<'static> {
+fn line(
+    layout: &[(Column, usize)],
+    cell: impl Fn(Column, usize) -> (String, Style),
+) -> Line<'static> {
     let spans = layout.iter().flat_map(|&(column, columns)| {
-        let (text, style) = cell(column);
+        let (text, style) = cell(column, columns);
         let text = clip(&text, columns);
         let padding = Span::raw(" ".repeat(columns.saturating_sub(width(&text))));
         match column {
