@@ -262,11 +262,17 @@ fn the_caller_gets_the_terminal_back_from_a_killed_shell() {
     let fixture = Fixture::redis();
     let options = SHORT_TTL.join(" ");
     let run = format!("HISTFILE= $LEASEHOLD run {options} job -- bash --norc -i");
-    let mut terminal = Terminal::open(&fixture, &format!("{run}; echo $? > code; head -1 > line"));
-    terminal.send_keys("sh -c 'trap \"\" TERM; echo > busy; sleep 60'\n");
+    let caller =
+        format!("stty -g > before; {run}; echo $? > code; stty -g > after; head -1 > line");
+    let mut terminal = Terminal::open(&fixture, &caller);
+    terminal.send_keys("stty -echo; sh -c 'trap \"\" TERM; echo > busy; sleep 60'\n");
     fixture.wait_for_file("busy");
     fixture.server().command("DEL job");
     assert_eq!(fixture.wait_for_file("code"), "76");
+    assert_eq!(
+        fixture.wait_for_file("after"),
+        fixture.wait_for_file("before")
+    );
     terminal.send_keys("hello\n");
     assert_eq!(fixture.wait_for_file("line"), "hello");
 }
