@@ -79,9 +79,9 @@ pub(super) async fn execute(
     };
     let (supervised, ()) = tokio::join!(execution.supervise(), explain_loss);
     let (outcome, mut helpers) = supervised?;
-    cleanup.signalled = outcome.stop_requested;
+    cleanup.signalled = outcome.stop_requests.any(outcome.exit, outcome.lost);
     // Even an expired timer waits for the next tick.
-    if !outcome.lost && !outcome.stop_requested && !task.min_hold.is_zero() {
+    if !outcome.lost && !cleanup.signalled && !task.min_hold.is_zero() {
         // `--min-hold` may keep this process alive for hours, so do not let orphans become zombies.
         drop(std::mem::take(&mut helpers));
         cleanup.signalled = wait_for_min_hold(min_hold, &lease, signals).await;
@@ -223,7 +223,6 @@ struct Execution<'a> {
 struct Outcome {
     exit: Exit,
     lost: bool,
-    stop_requested: bool,
     stop_requests: StopRequests,
     terminated: bool,
     timed_out: bool,
@@ -259,7 +258,6 @@ impl Execution<'_> {
         let outcome = Outcome {
             exit,
             lost: self.lost,
-            stop_requested: self.stop_requests.any(exit, self.lost),
             stop_requests: self.stop_requests,
             terminated: self.terminated && !self.has_exited,
             timed_out: self.timed_out,
@@ -336,6 +334,10 @@ impl Execution<'_> {
             Report::AnonymousSignal(pid) => _ = self.stop_requests.anonymous.insert(pid),
             Report::Closed => {}
             Report::Orphaned => self.has_exited = true,
+            Report::OrphanTerminated(pid) => print_stderr(&format!(
+                "the command's exit status means that a signal ended it; terminating the processes \
+                 that it left, including pid {pid}"
+            )),
             Report::Draining(pid) => self.report_drain(pid),
             Report::Expiring => {
                 self.terminated = true;

@@ -3,6 +3,7 @@
 use std::collections::HashMap;
 
 use libc::SIGCONT;
+use rustix::process::Pid;
 
 use super::clock;
 use super::deliveries::MIN_AGE_MS;
@@ -23,6 +24,8 @@ pub(super) struct Drain {
     signalled: HashMap<Group, u64>,
     started_at: Option<u64>,
     notice_at: Option<u64>,
+    /// Whether [`Report::OrphanTerminated`] has been sent.
+    has_explained: bool,
 }
 
 impl Drain {
@@ -59,12 +62,19 @@ impl Drain {
             signalled_at.is_some_and(|&at| at < orphan.started + MIN_AGE_MS)
                 && clock::now() < orphan.started.min(started_at) + CLEANUP_TIME_MS
         };
-        if let Some(orphan) = descendants.terminate_missed(may_be_cleanup).first()
+        let orphans = descendants.terminate_missed(may_be_cleanup);
+        let number = |pid: Pid| pid.as_raw_pid().unsigned_abs().into();
+        // Without a signal, the exit status is the only evidence that the job should end.
+        if let Some(pid) = orphans.terminated
+            && !self.has_signals()
+            && !std::mem::replace(&mut self.has_explained, true)
+        {
+            context.report(Report::OrphanTerminated(number(pid)));
+        }
+        if let Some(pid) = orphans.any
             && self.notice_at.take_if(|at| clock::now() >= *at).is_some()
         {
-            context.report(Report::Draining(
-                orphan.pid.as_raw_pid().unsigned_abs().into(),
-            ));
+            context.report(Report::Draining(number(pid)));
         }
         false
     }

@@ -45,6 +45,13 @@ pub(super) struct Descendants {
     deliveries: Deliveries,
 }
 
+/// Examples of the command's orphans, for a message.
+pub(super) struct Orphans {
+    pub(super) any: Option<Pid>,
+    /// One that has just been sent `SIGTERM`.
+    pub(super) terminated: Option<Pid>,
+}
+
 impl Descendants {
     pub(super) fn new(state: &State) -> Self {
         let next_scan = (!platform().adopts_orphans() && !state.own_group).then_some(0);
@@ -152,14 +159,11 @@ impl Descendants {
     }
 
     /// Sends `SIGTERM` to the orphans that no signal has asked to exit, and to such descendants of
-    /// theirs in the same groups. Returns all orphans.
+    /// theirs in the same groups.
     ///
     /// Many programs abort their cleanup on a second signal, and a process whose parent has
     /// received one may be a part of that cleanup.
-    pub(super) fn terminate_missed(
-        &mut self,
-        is_spared: impl Fn(&Process) -> bool,
-    ) -> Vec<Process> {
+    pub(super) fn terminate_missed(&mut self, is_spared: impl Fn(&Process) -> bool) -> Orphans {
         let all = self.scan();
         let orphans = roots(&all);
         let missed = orphans
@@ -171,7 +175,10 @@ impl Descendants {
         self.deliver(targets, &[SIGTERM, SIGCONT], |process, deliveries| {
             groups.contains(&process.group) && deliveries.missed(process)
         });
-        orphans
+        Orphans {
+            any: orphans.first().map(|orphan| orphan.pid),
+            terminated: pids.into_iter().next(),
+        }
     }
 
     /// Signals the `selected` processes among `found` and the children that the scan has missed.

@@ -75,6 +75,8 @@ pub(crate) enum Report {
     Orphaned,
     /// The command has exited, and the supervisor is waiting for descendants such as this one.
     Draining(u64),
+    /// This descendant was sent `SIGTERM` only because of the command's exit status.
+    OrphanTerminated(u64),
     Exited(i32),
     Signaled(i32),
     /// The supervisor has died, so the command is being terminated.
@@ -110,6 +112,7 @@ impl Report {
             Self::AnonymousSignal(pid) => send(socket, 11, 0, pid),
             Self::Closed => send(socket, 12, 0, 0),
             Self::Survived(pid) => send(socket, 13, 0, pid),
+            Self::OrphanTerminated(pid) => send(socket, 14, 0, pid),
         }
     }
 
@@ -129,7 +132,8 @@ impl Report {
             10 => Self::OwnSignal(large),
             11 => Self::AnonymousSignal(large),
             12 => Self::Closed,
-            _ => Self::Survived(large),
+            13 => Self::Survived(large),
+            _ => Self::OrphanTerminated(large),
         }
     }
 }
