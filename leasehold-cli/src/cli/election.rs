@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use clap::Args;
 
-use super::locks::Label;
+use super::locks::{Label, SignalArgs};
 use super::recovery::RecoveryArgs;
 use super::values::duration;
 
@@ -38,6 +38,9 @@ pub(crate) struct Elect {
     /// Must be less than half of --ttl. Defaults to a third of it, up to 5s.
     #[arg(long, value_name = "TIME", value_parser = duration)]
     pub(crate) grace: Option<Duration>,
+
+    #[command(flatten)]
+    pub(crate) signals: SignalArgs,
 
     #[command(flatten)]
     pub(crate) recovery: RecoveryArgs,

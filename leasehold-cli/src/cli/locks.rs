@@ -83,6 +83,9 @@ pub(crate) struct Run {
     pub(crate) grace: Option<Duration>,
 
     #[command(flatten)]
+    pub(crate) signals: SignalArgs,
+
+    #[command(flatten)]
     pub(crate) recovery: RecoveryArgs,
 
     #[command(flatten)]
@@ -90,6 +93,16 @@ pub(crate) struct Run {
 
     #[command(flatten)]
     pub(crate) lock_args: LockArgs,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct SignalArgs {
+    /// Forward signals to CMD, not to its descendants
+    ///
+    /// Use this for a service that reloads and stops its own workers. A lost lock still terminates
+    /// all of them, and so does an exit of CMD after a termination signal.
+    #[arg(long, hide_short_help = true)]
+    pub(crate) signal_cmd_only: bool,
 }
 
 // The options of flock(1), apart from those that limit the wait.

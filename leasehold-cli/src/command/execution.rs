@@ -238,6 +238,7 @@ impl Execution<'_> {
             lease: &lease,
             grace: self.task.grace,
             max_hold: self.task.max_hold,
+            signals_command_only: self.task.signals_command_only,
             hold_files: self.guard.hold_files()?,
             inherit_hold_files: self.task.inherit,
             recovery: self.held_locks.as_ref().map(|locks| locks as _),

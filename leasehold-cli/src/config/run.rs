@@ -36,6 +36,7 @@ pub(crate) struct Run {
     pub(crate) label: String,
     /// Whether the command's processes keep a local lock held for as long as they run.
     pub(crate) inherit: bool,
+    pub(crate) signals_command_only: bool,
     pub(crate) verbose: bool,
 }
 
@@ -103,6 +104,7 @@ impl TryFrom<cli::Run> for Run {
             locks: LockSpec::new(run.names, &run.lock_args)?,
             busy: busy_exit(run.wait_args.conflict_exit_code),
             inherit: !run.flock.close,
+            signals_command_only: run.signals.signal_cmd_only,
             verbose: run.flock.verbose,
             mode,
             command,
@@ -132,6 +134,7 @@ impl TryFrom<cli::Elect> for Run {
             grace: grace(elect.grace, lease)?,
             label: label.unwrap_or_else(|| default_label(&command)),
             inherit: false,
+            signals_command_only: elect.signals.signal_cmd_only,
             verbose: false,
             command,
             lease,

@@ -32,6 +32,7 @@ pub(crate) struct Job<'a> {
     pub(crate) lease: &'a Lease,
     pub(crate) grace: Duration,
     pub(crate) max_hold: Option<Duration>,
+    pub(crate) signals_command_only: bool,
     pub(crate) hold_files: Vec<File>,
     /// Whether the command gets copies of the hold files. The supervisor always has them.
     pub(crate) inherit_hold_files: bool,
@@ -105,6 +106,7 @@ impl SupervisorHandle {
             names: job.names,
             state: &state,
             timeout_at: clock::now().saturating_add(job.max_hold.map_or(u64::MAX, clock::millis)),
+            signals_command_only: job.signals_command_only,
             hold_files: job.hold_files.into(),
             recovery: job.recovery,
             reports: report_writer,

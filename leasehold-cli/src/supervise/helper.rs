@@ -31,6 +31,8 @@ pub(super) struct Context<'a> {
     pub(super) state: &'a State,
     /// When `--max-hold` ends, in milliseconds since boot.
     pub(super) timeout_at: u64,
+    /// While the command runs, its descendants get no forwarded signal.
+    pub(super) signals_command_only: bool,
     pub(super) hold_files: RefCell<Vec<File>>,
     pub(super) recovery: Option<&'a dyn Recovery>,
     /// `run` never writes to this socket. It becomes readable when `run` dies, or has received

@@ -158,6 +158,16 @@ impl Descendants {
         });
     }
 
+    /// Sends the signal to the command alone, if its group is `selected`.
+    pub(super) fn signal_command(&mut self, number: i32, selected: impl Fn(Group) -> bool) {
+        // The scan also remembers the descendants that the command's exit would hide.
+        let all = self.scan();
+        let command = self.command;
+        self.deliver(all, &[number], |process, _| {
+            Some(process.pid) == command && selected(process.group)
+        });
+    }
+
     /// Sends `SIGTERM` to the orphans that no signal has asked to exit, and to such descendants of
     /// theirs in the same groups.
     ///

@@ -203,8 +203,12 @@ impl Supervisor<'_> {
             }
             groups.retain(|&group| !signal.reached_group || group != self.home);
             if !groups.is_empty() && !signal.reached_all {
-                self.descendants
-                    .signal(&[signal.number], |group| groups.contains(&group));
+                let selected = |group| groups.contains(&group);
+                if self.context.signals_command_only && self.descendants.command.is_some() {
+                    self.descendants.signal_command(signal.number, selected);
+                } else {
+                    self.descendants.signal(&[signal.number], selected);
+                }
             }
             for group in groups {
                 self.drain.record(group, signal.number);

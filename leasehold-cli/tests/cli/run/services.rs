@@ -17,3 +17,29 @@ fn run_says_which_process_it_terminates_because_of_an_exit_code() {
     );
     eventually("the service's exit", || !alive(&service));
 }
+
+#[test]
+fn a_signal_for_the_command_only_spares_its_workers_until_it_exits() {
+    let script = "trap 'echo > HUP' HUP; trap 'echo > USR1' USR1; trap 'kill -0 $!; exit $?' TERM
+        sleep 600 & echo $! > worker
+        while kill -0 $!; do wait; done; exit 9";
+    for fixture in [Fixture::redis(), Fixture::redis().portable()] {
+        let mut elect = fixture.start(&[
+            "elect",
+            "--signal-cmd-only",
+            "job",
+            "--",
+            "sh",
+            "-c",
+            script,
+        ]);
+        let worker = fixture.wait_for_file("worker");
+        for signal in ["USR1", "HUP"] {
+            elect.signal(signal);
+            fixture.wait_for_file(signal);
+        }
+        elect.signal("TERM");
+        assert_eq!(elect.wait().code, 0);
+        assert!(!alive(&worker) && fixture.is_free("job"));
+    }
+}
