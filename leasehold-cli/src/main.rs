@@ -38,6 +38,11 @@ fn main() -> ExitCode {
 
 /// Prints a usage error, or the help or version text, which clap also returns as an error.
 fn report_parse_error(error: clap::Error) -> Exit {
+    if error.kind() == ErrorKind::DisplayHelp
+        && let Some(summary) = cli::summary(&Vec::from_iter(std::env::args_os()))
+    {
+        return error::exit_after_print(output::print(summary.to_string().as_bytes()));
+    }
     let error = with_hint(error);
     if error.use_stderr() && !io::stderr().is_terminal() {
         // When clap removes the colors, it writes each piece separately.

@@ -1,11 +1,18 @@
-//! The examples at the end of each subcommand's help and man page.
+//! The examples in each subcommand's help and man page.
 
 use clap::Command;
 
 /// Appends the first example of `--help` to `-h`.
 pub(super) fn add_to_short_help(command: Command) -> Command {
-    let examples = command.get_after_long_help().map(ToString::to_string);
-    command.after_help(first(&examples.unwrap_or_default()))
+    let example = first(&all(&command));
+    command.after_help(example)
+}
+
+/// Returns the section of examples with which the full help of `command` ends.
+pub(super) fn all(command: &Command) -> String {
+    let help = command.get_after_long_help().map(ToString::to_string);
+    let mut help = help.unwrap_or_default();
+    help.split_off(help.rfind("Examples:\n").unwrap_or(0))
 }
 
 /// Returns a section with the first command line of the examples in `help`.

@@ -38,12 +38,7 @@ pub(crate) struct JobArgs {
     ///
     /// ZONE is an IANA name, such as Europe/London or UTC. In a zone other than UTC, PERIOD must be
     /// whole days, weeks, months or years. They start at local midnight, and weeks start on Monday.
-    #[arg(
-        long,
-        value_name = "ZONE",
-        requires = "schedule",
-        hide_short_help = true
-    )]
+    #[arg(long, value_name = "ZONE", requires = "schedule")]
     pub(crate) tz: Option<String>,
 
     /// Start each period of --once-per later by TIME

@@ -73,7 +73,7 @@ pub(crate) struct Run {
     /// CMD receives SIGTERM, and SIGKILL after the grace period. leasehold then releases the lock
     /// and exits with 76, so that later runs can start. If a process cannot be killed,
     /// as under sudo, leasehold warns and keeps the lock until that process exits.
-    #[arg(long, value_name = "TIME", value_parser = duration, hide_short_help = true)]
+    #[arg(long, value_name = "TIME", value_parser = duration)]
     pub(crate) max_hold: Option<Duration>,
 
     /// Time between SIGTERM and SIGKILL for CMD
@@ -117,7 +117,7 @@ pub(crate) struct FlockArgs {
         overrides_with = "exclusive",
         conflicts_with_all = ["kind", "permits", "plain", "fenced"]
     )]
-    #[arg(overrides_with = "shared")]
+    #[arg(overrides_with = "shared", hide_short_help = true)]
     pub(crate) shared: bool,
 
     /// Acquire an exclusive lock (the default)
@@ -142,7 +142,8 @@ pub(crate) struct FlockArgs {
         short = 'c',
         long = "command",
         value_name = "STRING",
-        conflicts_with = "command"
+        conflicts_with = "command",
+        hide_short_help = true
     )]
     pub(crate) script: Option<OsString>,
 
@@ -202,7 +203,7 @@ pub(crate) struct WaitArgs {
     /// TIME is a duration such as 500ms, 10s or 1h30m, or a number of seconds. It includes retries
     /// of the initial connection. Without --wait, leasehold fails immediately if it cannot connect,
     /// and after 30s if the server becomes unreachable later. With it, leasehold exits with 69 a
-    /// few seconds after TIME if the server does not reply. See Timeouts in `leasehold --help`.
+    /// few seconds after TIME if the server does not reply. See Timeouts in `leasehold help`.
     ///
     /// As in flock(1), --timeout is an alias.
     #[arg(short, long, alias = "timeout", value_name = "TIME", value_parser = duration)]

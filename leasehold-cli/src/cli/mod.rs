@@ -1,6 +1,6 @@
 //! The command-line syntax. Doc comments in this module are the help text.
 //!
-//! The files in `help/` are the sections that follow the options in `--help` and the man pages.
+//! The files in `help/` are the sections that follow the options in `help` and the man pages.
 
 #[cfg(test)]
 mod compat;
@@ -14,6 +14,7 @@ mod parse;
 mod recovery;
 mod redact;
 mod sources;
+mod summary;
 mod top;
 mod value;
 mod values;
@@ -31,6 +32,7 @@ pub(crate) use locks::{Acquire, FlockArgs, Format, Kind, LockArgs, RUN_USAGE, Ru
 pub(crate) use recovery::Recover;
 pub(crate) use redact::{may_contain_password, redacted};
 pub(crate) use sources::Sources;
+pub(crate) use summary::summary;
 pub(crate) use top::Top;
 pub(crate) use value::{Value, ValueAction};
 use values::{address_mapping, cleaned_text, duration, log_level};
@@ -41,7 +43,7 @@ const HELP_TEMPLATE: &str = "\
 
 Usage: {usage}
 
-Commands:
+{before-help}Commands:
   run                        Run a command while holding a lock
   acquire, renew, release    Hold a lock across several commands
   status, ls, top            Show one lock, all locks, or a live view
@@ -99,7 +101,7 @@ pub(crate) struct Global {
     /// leasehold warns if it has a password and is world-readable. LEASEHOLD_URL_FILE takes
     /// precedence over LEASEHOLD_URL, with a warning if they name different stores.
     ///
-    /// The credentials can rotate. `leasehold --help` describes that and the file's format.
+    /// The credentials can rotate. `leasehold help` describes that and the file's format.
     #[arg(long, global = true, value_name = "FILE", conflicts_with = "url")]
     pub(crate) url_file: Option<PathBuf>,
 
@@ -580,7 +582,7 @@ pub(crate) struct Wait {
     /// TIME is a duration such as 500ms, 10s or 1h30m, or a number of seconds. It includes retries
     /// of the initial connection. Without --wait, leasehold fails immediately if it cannot connect,
     /// and after 30s if the server becomes unreachable later. With it, leasehold exits with 69 a
-    /// few seconds after TIME if the server does not reply. See Timeouts in `leasehold --help`.
+    /// few seconds after TIME if the server does not reply. See Timeouts in `leasehold help`.
     ///
     /// As in flock(1), --timeout is an alias.
     #[arg(short, long, alias = "timeout", value_name = "TIME", value_parser = duration)]

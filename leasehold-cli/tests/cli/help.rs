@@ -79,6 +79,25 @@ fn short_help_fits_a_screen_and_has_an_example() {
 }
 
 #[test]
+fn long_help_has_the_examples_and_then_every_option_in_about_120_lines() {
+    for name in subcommands() {
+        let summary = output(&[&name, "--help"]);
+        let details = output(&["help", &name]);
+        assert!(summary.lines().count() <= 130, "{summary}");
+        assert!(
+            summary.find("Examples:") < summary.find("Options:"),
+            "{summary}"
+        );
+        for heading in ["Options:", "Connection options:"] {
+            assert!(
+                flags(&summary, heading).eq(flags(&details, heading)),
+                "{summary}"
+            );
+        }
+    }
+}
+
+#[test]
 fn the_top_level_help_lists_every_subcommand() {
     let help = output(&["-h"]);
     let groups = entries(&help, "Commands:").map(|line| line.trim().split("  ").next().unwrap());
@@ -132,7 +151,7 @@ fn the_sections_after_the_options_are_in_the_long_help_and_the_man_page() {
         (&["run"], "Signals"),
         (&["top"], "Keys"),
     ] {
-        let help = output(&[name, &["--help"]].concat());
+        let help = output(&[&["help"], name].concat());
         let page = output(&[&["man"], name].concat());
         let first_line = section(&help, &format!("{heading}:"))[0].trim();
         let expected = format!(".SH {}\n{first_line}\n", heading.to_uppercase());
