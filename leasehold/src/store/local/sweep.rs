@@ -19,7 +19,6 @@ use crate::error::{Error, Result};
 use crate::model::{HoldId, Name, Now};
 use crate::op::Keyspace;
 use crate::op::queue::{Keys, Queue};
-use crate::store::Clock;
 use crate::store::clock::local_store_now;
 use crate::telemetry::log;
 
@@ -285,6 +284,7 @@ mod tests {
     use crate::op::fence::TokenKey;
     use crate::op::mutex::Acquire;
     use crate::op::reply::Acquired;
+    use crate::store::Clock;
     use crate::store::local::shared::NoopHandler;
 
     const TOKEN_KEY: &str = "redisson_lock_token:{x}";
