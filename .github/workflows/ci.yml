@@ -63,7 +63,7 @@ jobs:
     runs-on: ${{ matrix.os }}
     timeout-minutes: 30
     env:
-      LEASEHOLD_URL: redis://127.0.0.1:6379/
+      LEASEHOLD_URL: redis://localhost:6379/
     steps:
       - uses: actions/checkout@v7
         with:

@@ -30,6 +30,9 @@ fn main() -> ExitCode {
         platform::platform().set_process_name(supervise::RELEASER);
         return command::release_orphaned_locks().finish();
     }
+    if let Some(code) = supervise::run_if_monitor() {
+        return code;
+    }
     signals::emulate_defaults_if_init();
     Cli::try_parse()
         .map_or_else(report_parse_error, run)

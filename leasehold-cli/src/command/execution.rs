@@ -25,7 +25,8 @@ use crate::output::{print_stderr, quoted};
 use crate::signals::{Signals, is_forwarded};
 use crate::stderr::NonBlocking;
 use crate::supervise::{
-    Helpers, Job, Recovery, Report, SupervisorHandle, describe_failure, reap_orphans,
+    Helpers, Job, Recovery, Report, SupervisorHandle, describe_failure, erase_for_survivor,
+    reap_orphans,
 };
 
 /// How often `run` checks for a new lease deadline to send to the supervisor.
@@ -311,7 +312,7 @@ impl Execution<'_> {
     fn on_report(&mut self, report: Report, supervisor: &SupervisorHandle) {
         // Without its helpers, this process finds the survivors itself.
         if let Some(held_locks) = &self.held_locks {
-            held_locks.on_report(report);
+            erase_for_survivor(held_locks.files(), report);
         }
         match report {
             Report::SetupFailed(errno) => {

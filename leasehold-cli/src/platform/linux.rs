@@ -29,6 +29,10 @@ impl Platform for Linux {
         ClockId::CLOCK_BOOTTIME
     }
 
+    fn can_fork_after_connecting(&self) -> bool {
+        true
+    }
+
     fn check_process_table(&self) -> Result<(), String> {
         let describe = |error| format!("cannot read /proc/self: {error}; mount /proc");
         fs::read_link("/proc/self").map(drop).map_err(describe)

@@ -17,6 +17,12 @@ pub(crate) trait Platform {
         ClockId::from_raw(libc::CLOCK_MONOTONIC_RAW)
     }
 
+    /// Returns `true` if a process may fork after it has resolved a host name. On macOS, that loads
+    /// a framework whose fork handler can crash the child.
+    fn can_fork_after_connecting(&self) -> bool {
+        false
+    }
+
     /// Checks that [`Self::processes`] can work, and otherwise says what is missing.
     fn check_process_table(&self) -> Result<(), String> {
         Ok(())

@@ -1,13 +1,14 @@
 //! The only `unsafe` code: system calls for which no crate has a safe interface, a hook that runs
 //! before `main`, and a write to the memory of `argv`.
 //!
-//! The fork functions have preconditions that the compiler cannot check. They are not marked
-//! `unsafe` only so that the keyword stays in this file.
+//! The fork functions and `take_descriptor` have preconditions that the compiler cannot check. They
+//! are not marked `unsafe` only so that the keyword stays in this file.
 #![expect(unsafe_code, reason = "see the module's description")]
 
 use std::ffi::{CStr, c_char, c_int, c_void};
+use std::fs::File;
 use std::ops::Deref;
-use std::os::fd::{IntoRawFd, RawFd};
+use std::os::fd::{AsRawFd, FromRawFd, IntoRawFd, OwnedFd, RawFd};
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::net::UnixStream;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -16,6 +17,7 @@ use std::sync::atomic::{AtomicI32, AtomicU64, Ordering::SeqCst};
 use std::{io, mem, ptr};
 
 use nix::errno::Errno;
+use nix::sys::signal::SigSet;
 use rustix::fs::{Mode, OFlags};
 use rustix::process::Pid;
 
@@ -60,6 +62,13 @@ fn descriptor_flags(descriptor: RawFd) -> Option<c_int> {
     Errno::result(unsafe { libc::fcntl(descriptor, libc::F_GETFD) }).ok()
 }
 
+/// Takes a descriptor that the parent has passed. Nothing else in this process may own it.
+pub(crate) fn take_descriptor(descriptor: RawFd) -> io::Result<OwnedFd> {
+    descriptor_flags(descriptor).ok_or(Errno::EBADF)?;
+    // SAFETY: The descriptor is open, and has no other owner.
+    Ok(unsafe { OwnedFd::from_raw_fd(descriptor) })
+}
+
 /// Returns the signals that a process can catch.
 pub(crate) fn signal_numbers() -> impl Iterator<Item = i32> {
     let numbers = 1..32;
@@ -73,9 +82,35 @@ pub(crate) fn ignored_at_start(number: i32) -> bool {
     IGNORED_AT_START.load(SeqCst) & (1 << (number - 1)) != 0
 }
 
+/// Makes [`ignored_at_start`] describe the start of the parent.
+pub(crate) fn set_ignored_at_start(numbers: &[i32]) {
+    let bits = numbers.iter().map(|number| 1 << (number - 1));
+    IGNORED_AT_START.store(bits.sum(), SeqCst);
+}
+
 /// Returns `true` if [`Action::Report`] has ever handled the signal.
 pub(crate) fn was_reported(number: i32) -> bool {
     REPORTED.load(SeqCst) & (1 << (number - 1)) != 0
+}
+
+/// Returns the signals that this thread blocks, including real-time signals.
+pub(crate) fn blocked_signals() -> io::Result<Vec<i32>> {
+    let mask = SigSet::thread_get_mask()?;
+    // SAFETY: The set is initialized.
+    let is_blocked = |number: &i32| unsafe { libc::sigismember(mask.as_ref(), *number) == 1 };
+    Ok(signal_numbers().filter(is_blocked).collect())
+}
+
+pub(crate) fn block_only(numbers: &[i32]) -> io::Result<()> {
+    let mut mask = *SigSet::empty().as_ref();
+    // SAFETY: The set is initialized, and the call rejects an invalid number.
+    let mask = unsafe {
+        for number in numbers {
+            libc::sigaddset(&raw mut mask, *number);
+        }
+        SigSet::from_sigset_t_unchecked(mask)
+    };
+    Ok(mask.thread_set_mask()?)
 }
 
 /// What a process does when it receives a signal.
@@ -216,7 +251,7 @@ pub(crate) fn fork_keeping(
 fn possible_descriptors() -> io::Result<impl Iterator<Item = RawFd>> {
     // Listing `/proc/self/fd` would be slower, because the kernel creates an inode per entry.
     let mut status = [0; 512];
-    let length = rustix::io::read(std::fs::File::open("/proc/self/status")?, &mut status)?;
+    let length = rustix::io::read(File::open("/proc/self/status")?, &mut status)?;
     let mut lines = status[..length].split(|&byte| byte == b'\n');
     let size = lines.find_map(|line| {
         str::from_utf8(line.strip_prefix(b"FDSize:\t")?)
@@ -286,10 +321,22 @@ impl<const N: usize> SharedMemory<N> {
     const SIZE: usize = size_of::<[AtomicU64; N]>();
 
     pub(crate) fn new() -> io::Result<Self> {
+        Self::map(libc::MAP_SHARED | libc::MAP_ANON, -1)
+    }
+
+    /// Also shares the numbers with other processes that map `file`.
+    pub(crate) fn in_file(mut file: &File) -> io::Result<Self> {
+        // A hole would need space later, and a full disk would then kill the process.
+        if file.metadata()?.len() < Self::SIZE as u64 {
+            io::Write::write_all(&mut file, &vec![0; Self::SIZE])?;
+        }
+        Self::map(libc::MAP_SHARED, file.as_raw_fd())
+    }
+
+    fn map(flags: c_int, file: RawFd) -> io::Result<Self> {
         let access = libc::PROT_READ | libc::PROT_WRITE;
-        let flags = libc::MAP_SHARED | libc::MAP_ANON;
         // SAFETY: The kernel chooses an unused address.
-        let address = unsafe { libc::mmap(ptr::null_mut(), Self::SIZE, access, flags, -1, 0) };
+        let address = unsafe { libc::mmap(ptr::null_mut(), Self::SIZE, access, flags, file, 0) };
         Ok(Self(Errno::result(address)?.cast()))
     }
 }

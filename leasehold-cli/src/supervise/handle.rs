@@ -20,7 +20,7 @@ use super::processes::{Descendants, reap_helper, resume_if_stopped};
 use super::protocol::{Frame, Instruction, Report, Role, State};
 use super::recovery::Recovery;
 use super::termination::Termination;
-use super::{clock, monitor};
+use super::{clock, monitor, spawn};
 use crate::platform::{open_terminal, platform, sys};
 
 /// The command to supervise, and its lease.
@@ -71,7 +71,11 @@ impl SupervisorHandle {
         // A process counts toward the limit until it is reaped.
         let mut children = Helpers::default();
         for _ in 0..3 {
-            children.0.push(without_signals(|| sys::fork(None, || {}))?);
+            children.0.push(if platform().can_fork_after_connecting() {
+                without_signals(|| sys::fork(None, || {}))?
+            } else {
+                Pid::from_child(&std::process::Command::new("/usr/bin/true").spawn()?)
+            });
         }
         Ok(())
     }
@@ -81,7 +85,10 @@ impl SupervisorHandle {
         platform().adopt_orphans()?;
         // A group identifies orphans where they cannot be adopted, but cannot share a terminal.
         let own_group = !platform().adopts_orphans() && open_terminal().is_err();
-        let state = State::new(clock::millis(job.grace).max(1), own_group)?;
+        let must_spawn = !platform().can_fork_after_connecting();
+        let state_file = must_spawn.then(tempfile::tempfile).transpose()?;
+        let grace = clock::millis(job.grace).max(1);
+        let state = State::new(grace, own_group, state_file.as_ref())?;
         state.extend_deadline(deadline(job.lease));
         let (reports, report_writer) = UnixStream::pair()?;
         let (instruction_reader, instructions) = UnixStream::pair()?;
@@ -97,17 +104,18 @@ impl SupervisorHandle {
             fcntl_setfd(hold_file, flags)?;
             keep.push(hold_file.as_raw_fd());
         }
-        for file in job.recovery.map(Recovery::files).unwrap_or_default() {
+        let recovery_files = job.recovery.map(Recovery::files).unwrap_or_default();
+        for file in recovery_files {
             fcntl_setfd(file, FdFlags::empty())?;
         }
-        let signal_mask = SigSet::thread_get_mask()?;
         let context = Context {
-            program: Program::new(job.command, job.environment, signal_mask)?,
+            program: Program::new(job.command, job.environment)?,
             names: job.names,
             state: &state,
             timeout_at: clock::now().saturating_add(job.max_hold.map_or(u64::MAX, clock::millis)),
             signals_command_only: job.signals_command_only,
             hold_files: job.hold_files.into(),
+            recovery_files,
             recovery: job.recovery,
             reports: report_writer,
             instruction_reader,
@@ -116,6 +124,9 @@ impl SupervisorHandle {
         // The command can start, and this process be stopped, before the fork returns.
         let started = clock::now();
         let monitor = without_signals(|| {
+            if let Some(state_file) = &state_file {
+                return spawn::monitor(&context, state_file);
+            }
             sys::fork_keeping(MONITOR, &keep, |closed| {
                 let result = closed.and_then(|()| monitor::main(&context));
                 result.unwrap_or_else(|error| context.report_failure(&error));

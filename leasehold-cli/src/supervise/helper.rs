@@ -12,7 +12,7 @@ use nix::sys::signal::SigSet;
 
 use super::launcher::Program;
 use super::protocol::{Report, State};
-use super::recovery::{Recovery, release_if_orphaned};
+use super::recovery::{Recovery, erase_for_survivor, release_if_orphaned};
 use crate::platform::platform;
 use crate::platform::sys::{self, Received};
 
@@ -34,6 +34,7 @@ pub(super) struct Context<'a> {
     /// While the command runs, its descendants get no forwarded signal.
     pub(super) signals_command_only: bool,
     pub(super) hold_files: RefCell<Vec<File>>,
+    pub(super) recovery_files: &'a [File],
     pub(super) recovery: Option<&'a dyn Recovery>,
     /// `run` never writes to this socket. It becomes readable when `run` dies, or has received
     /// [`Report::Finished`].
@@ -44,9 +45,7 @@ pub(super) struct Context<'a> {
 
 impl Context<'_> {
     pub(super) fn report(&self, report: Report) {
-        if let Some(recovery) = self.recovery {
-            recovery.on_report(report);
-        }
+        erase_for_survivor(self.recovery_files, report);
         report.send(&self.reports);
     }
 

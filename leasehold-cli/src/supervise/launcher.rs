@@ -10,9 +10,9 @@ use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 
 use nix::errno::Errno;
-use nix::sys::signal::SigSet;
 use nix::unistd::execve;
 use rustix::process::{Pid, getpid, getppid};
+use serde::{Deserialize, Serialize};
 
 use super::protocol::{Report, Role, State};
 use crate::platform::platform;
@@ -24,20 +24,20 @@ const TEXT_PROBE_BYTES: u64 = 512;
 const DEFAULT_PATH: &str = "/bin:/usr/bin";
 
 /// What the command starts with.
+#[derive(Clone, Deserialize, Serialize)]
 pub(super) struct Program {
     /// The files to try, in order.
-    paths: Vec<PathBuf>,
+    paths: Vec<OsString>,
     argv: Vec<CString>,
     environment: Vec<CString>,
-    signal_mask: SigSet,
+    blocked_signals: Vec<i32>,
 }
 
 impl Program {
-    /// The command gets the environment of this process with `changes`.
+    /// The command gets the signal mask of this thread, and the environment with `changes`.
     pub(super) fn new(
         argv: &[OsString],
         changes: Vec<(&str, Option<OsString>)>,
-        signal_mask: SigSet,
     ) -> io::Result<Self> {
         let mut variables = Vec::from_iter(env::vars_os());
         for (name, value) in changes {
@@ -50,10 +50,10 @@ impl Program {
         let paths = candidates(argv.first().ok_or(Errno::EINVAL)?);
         let argv = argv.iter().map(|arg| CString::new(arg.as_bytes()));
         Ok(Self {
-            paths,
+            paths: paths.into_iter().map(OsString::from).collect(),
             argv: argv.collect::<Result<_, _>>()?,
             environment: variables.into_iter().map(pair).collect::<Result<_, _>>()?,
-            signal_mask,
+            blocked_signals: sys::blocked_signals()?,
         })
     }
 }
@@ -106,7 +106,7 @@ fn launch(program: &Program, supervisor: Pid, gate: &mut Gate) -> io::Result<Inf
     if getppid() != Some(supervisor) {
         sys::kill(getpid().as_raw_pid(), libc::SIGKILL);
     }
-    program.signal_mask.thread_set_mask()?;
+    sys::block_only(&program.blocked_signals)?;
     exec(program)
 }
 
@@ -118,7 +118,7 @@ fn exec(program: &Program) -> io::Result<Infallible> {
         let file = CString::new(path.as_os_str().as_bytes())?;
         let Err(errno) = execve(&file, argv, environment);
         match errno {
-            Errno::ENOEXEC if is_text(path) => {
+            Errno::ENOEXEC if is_text(path.as_ref()) => {
                 let shell = [c"/bin/sh".into(), c"--".into(), file];
                 return Ok(execve(
                     c"/bin/sh",

@@ -1,5 +1,6 @@
 //! The messages and the state that `run`, the monitor and the supervisor share.
 
+use std::fs::File;
 use std::io::{self, Read, Write};
 use std::os::unix::net::UnixStream;
 use std::sync::atomic::Ordering::SeqCst;
@@ -156,12 +157,14 @@ pub(super) struct State {
 }
 
 impl State {
-    pub(super) fn new(grace: u64, own_group: bool) -> io::Result<Self> {
-        SharedMemory::new().map(|memory| Self {
-            memory,
-            grace,
-            own_group,
-        })
+    /// Without a `file`, only forks share the state.
+    pub(super) fn new(grace: u64, own_group: bool, file: Option<&File>) -> io::Result<Self> {
+        file.map_or_else(SharedMemory::new, SharedMemory::in_file)
+            .map(|memory| Self {
+                memory,
+                grace,
+                own_group,
+            })
     }
 
     /// Returns when the lease expires, in milliseconds since boot.

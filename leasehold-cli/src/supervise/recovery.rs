@@ -22,20 +22,20 @@ use crate::platform::platform;
 /// The name and command line of the process that releases the locks.
 pub(crate) const RELEASER: &CStr = c"hold-recovery";
 
+/// Erases the recovery `files` if `report` tells of a survivor, which may have closed them.
+pub(crate) fn erase_for_survivor(files: &[File], report: Report) {
+    if matches!(report, Report::Survived(_) | Report::Finished(1..)) {
+        for file in files {
+            let _ = file.set_len(0);
+        }
+    }
+}
+
 /// The locks of `run`. A fork calls these methods, so they must use no lock of another thread.
 pub(crate) trait Recovery: Debug {
     /// Returns the recovery files. Every process of the job keeps them open, so that no other
     /// process releases the locks while it runs.
     fn files(&self) -> &[File];
-
-    /// Erases the files if `report` tells of a survivor, which may have closed its descriptors.
-    fn on_report(&self, report: Report) {
-        if matches!(report, Report::Survived(_) | Report::Finished(1..)) {
-            for file in self.files() {
-                let _ = file.set_len(0);
-            }
-        }
-    }
 
     /// Writes the releaser's input. The locks expire after `remaining`.
     fn write_input(&self, pipe: &mut dyn Write, remaining: Duration) -> io::Result<()>;
