@@ -41,6 +41,20 @@ jobs:
         run: sudo sysctl -w kernel.apparmor_restrict_unprivileged_userns=0
       - run: .ci/run
 
+  advisories:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 10
+    steps:
+      - uses: actions/checkout@v7
+        with:
+          persist-credentials: false
+      - uses: mamba-org/setup-micromamba@v3
+        with:
+          init-shell: none
+      - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal
+      - run: ./check deny
+      - run: target/tools/cargo-deny-*/bin/cargo-deny --locked check advisories
+
   minimum-rust:
     runs-on: ubuntu-24.04
     timeout-minutes: 20
@@ -93,7 +107,7 @@ jobs:
 
   draft-release:
     if: github.ref_type == 'tag'
-    needs: [linux, minimum-rust, smoke]
+    needs: [linux, advisories, minimum-rust, smoke]
     runs-on: ubuntu-24.04
     timeout-minutes: 10
     permissions:
