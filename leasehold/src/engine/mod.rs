@@ -4,12 +4,8 @@
 //! A grant becomes a [`Hold`], which the watchdog renews and an [`OwnedHold`] releases.
 //! [`base::dispatch`] maps a lock [`Kind`] to the store's operations.
 //!
-//! Each module uses only those to its right:
-//!
-//! ```text
-//! admin → election, job, multi, redlock, value → acquire → release → state
-//!       → hold → recovery → wait → base
-//! ```
+//! Each directory has one concept, with both its algorithms and its state. [`Engine`] owns that
+//! state for one client, and [`base::shared`] has the part that background tasks need.
 
 mod acquire;
 pub(crate) mod admin;
@@ -19,6 +15,7 @@ mod hold;
 #[cfg(feature = "test-util")]
 pub(crate) mod introspect;
 pub(crate) mod job;
+mod lifecycle;
 pub(crate) mod multi;
 mod recovery;
 pub(crate) mod redlock;
@@ -35,20 +32,20 @@ pub(crate) use acquire::upgrade::try_upgrade;
 pub(crate) use admin::live_check;
 pub(crate) use base::kind::Kind;
 pub(crate) use base::request::{AcquireRequest, MIN_REQUEST_TIME, WaitLimit};
-pub(crate) use base::stop::Stop;
-pub(crate) use base::value_state::{Ending, ValueSettings};
 pub(crate) use base::warnings::report_failure;
 pub(crate) use election::observer::Observer;
+pub(crate) use election::succession;
 pub(crate) use hold::client_record::client_info;
 pub(crate) use hold::lease_set::LeaseSet;
 pub(crate) use hold::scope::Holds;
-pub(crate) use hold::succession;
 pub(crate) use hold::{Hold, Until};
+pub(crate) use job::recorder::Recorder;
 #[cfg(feature = "blocking")]
-pub(crate) use release::close::flush_releases;
-pub(crate) use release::close::{LiveHolds, close};
+pub(crate) use lifecycle::close::flush_releases;
+pub(crate) use lifecycle::close::{LiveHolds, close};
+pub(crate) use lifecycle::stop::Stop;
 pub(crate) use release::hand_off::add_permits;
-pub(crate) use release::job_run::Recorder;
 pub(crate) use release::owned_hold::OwnedHold;
 pub(crate) use state::{Engine, EngineConfig};
+pub(crate) use value::state::{Ending, ValueSettings};
 pub(crate) use wait::subscriptions::Subscriptions;

@@ -1,7 +1,7 @@
 //! The acquire loop of every lock kind.
 //!
 //! 1. Wait until the client's local queue for the lock admits the call.
-//! 2. If the client's [turn](crate::engine::base::turns) is over, let the other clients go first.
+//! 2. If the client's [turn](crate::engine::wait::turns) is over, let the other clients go first.
 //! 3. Send an acquire request, and return if the store grants it.
 //! 4. Subscribe to the lock's channel and, once the subscription is active, go back to step 2: the
 //!    holder may have released the lock in between.
@@ -25,10 +25,10 @@ use super::mistakes::watch_nested_wait;
 use super::reentry::Reentry;
 use super::trace::AcquireTrace;
 use super::wait::Wait;
-use crate::engine::base::delayed_releases::ReleaseNumber;
-use crate::engine::base::reaper::InFlightGuard;
 use crate::engine::base::request::{AcquireRequest, WaitLimit};
 use crate::engine::hold::scope::is_in_scope;
+use crate::engine::lifecycle::reaper::InFlightGuard;
+use crate::engine::release::delayed::ReleaseNumber;
 use crate::engine::state::Engine;
 use crate::error::{Error, Result};
 use crate::model::lease::LossReason;

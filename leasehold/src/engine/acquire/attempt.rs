@@ -6,14 +6,14 @@ use std::sync::Arc;
 use futures_util::FutureExt;
 
 use crate::engine::base::dispatch::{self, AcquireArgs};
-use crate::engine::base::reaper::InFlightGuard;
 use crate::engine::base::request::{AcquireRequest, MIN_ROLLBACK_TIME};
 use crate::engine::base::spec::HoldSpec;
-use crate::engine::base::value_state::ValueState;
 use crate::engine::hold::Hold;
+use crate::engine::lifecycle::reaper::InFlightGuard;
 use crate::engine::release::background::roll_back;
 use crate::engine::release::owned_hold::OwnedHold;
 use crate::engine::state::Engine;
+use crate::engine::value::state::ValueState;
 use crate::engine::wait::heartbeat::QueueEntry;
 use crate::error::{Error, Refusal, Result};
 use crate::model::lease::Tracker;

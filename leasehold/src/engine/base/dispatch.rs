@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use super::kind::Kind;
 use super::spec::HoldSpec;
-use super::value_state::Ending;
+use crate::engine::value::state::Ending;
 use crate::model::{HoldId, Name, Ttl, WaiterTtl};
 use crate::op::count::RequestKeys;
 use crate::op::fence::TokenKey;

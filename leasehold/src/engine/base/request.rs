@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::kind::Kind;
 use super::spec::HoldSettings;
-use super::value_state::ValueSettings;
+use crate::engine::value::state::ValueSettings;
 use crate::model::{Backoff, HoldId, LeaseTerm, Name, Owner, Timestamp, WaiterTtl};
 use crate::store::Clock;
 

@@ -6,13 +6,13 @@ use std::time::Duration;
 
 use tokio::sync::watch;
 
+use super::succession::{Ending, TermEnd};
 use crate::engine::acquire::acquisition::acquire;
 use crate::engine::base::repeats::warn_once;
 use crate::engine::base::replaced::is_replaced;
 use crate::engine::base::request::{AcquireRequest, WaitLimit, WaitTimer};
 use crate::engine::base::retry::{Retry, retry};
 use crate::engine::base::shared::Shared;
-use crate::engine::hold::succession::{Ending, TermEnd};
 use crate::engine::hold::{Hold, Until};
 use crate::engine::release::owned_hold::OwnedHold;
 use crate::engine::state::Engine;

@@ -8,7 +8,7 @@ use tokio::sync::Notify;
 
 use crate::engine::base::shared::Shared;
 use crate::engine::base::spec::HoldSpec;
-use crate::engine::base::stop::Stop;
+use crate::engine::lifecycle::stop::Stop;
 use crate::error::{Error, Result};
 use crate::model::lease::{End, LeaseState, LossReason, Tracker};
 use crate::model::{HoldId, LeaseTerm, Name, Timestamp, Token, Ttl};

@@ -8,20 +8,21 @@
 //! Step 1 keeps a caller with nothing to run from making the mutex busy for one that has. A caller
 //! that is told to stop tries to finish step 4, because the claim would otherwise have no run.
 
+pub(super) mod recorder;
 mod report;
 
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use self::recorder::Recorder;
 pub(crate) use self::report::Reported;
 use self::report::{CancelWarning, Reporter};
 use super::acquire::acquisition::acquire;
 use super::base::repeats::warn_once;
 use super::base::request::{AcquireRequest, WaitLimit};
-use super::base::stop::Stop;
 use super::hold::client_record::host_name;
-use super::release::job_run::Recorder;
+use super::lifecycle::stop::Stop;
 use super::release::owned_hold::OwnedHold;
 use super::state::Engine;
 use crate::error::{Error, Refusal, Result};

@@ -4,10 +4,10 @@ use std::fs::File;
 use std::sync::Arc;
 
 use super::background::{reconcile_in_background, release_after};
-use super::job_run::Recorder;
 use super::send::{release, stop_renewal};
 use crate::engine::hold::Hold;
 use crate::engine::hold::reentrancy::ReentrantHold;
+use crate::engine::job::recorder::Recorder;
 use crate::engine::state::Engine;
 use crate::error::Result;
 use crate::model::Owner;

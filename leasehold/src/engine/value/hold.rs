@@ -8,11 +8,11 @@ use tokio::sync::oneshot;
 use tracing::Instrument;
 
 use super::read::GRACE;
+use super::state::Ending;
 use super::write;
 use crate::engine::acquire::acquisition::acquire;
-use crate::engine::base::reaper::InFlightGuard;
 use crate::engine::base::request::{AcquireRequest, WaitLimit, WaitTimer};
-use crate::engine::base::value_state::Ending;
+use crate::engine::lifecycle::reaper::InFlightGuard;
 use crate::engine::release::hand_off::HandOff;
 use crate::engine::release::owned_hold::OwnedHold;
 use crate::engine::release::send::{on_release_reply, report_release, stop_renewal};

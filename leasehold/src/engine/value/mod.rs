@@ -1,8 +1,12 @@
 //! A mutex with a value that only its holder can write.
 
+pub(super) mod group;
 mod hold;
+pub(super) mod holder_records;
 mod read;
+pub(super) mod shared_reads;
 mod single_flight;
+pub(super) mod state;
 mod waiter;
 mod write;
 

@@ -1,4 +1,4 @@
-//! Reads a value in a [shared request](crate::engine::base::value_reads).
+//! Reads a value in a [shared request](crate::engine::value::shared_reads).
 
 use std::pin::pin;
 use std::sync::Arc;

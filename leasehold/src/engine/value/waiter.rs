@@ -1,4 +1,4 @@
-//! One caller in a [group of waiters](crate::engine::base::value_waiters), and the group's task.
+//! One caller in a [group of waiters](crate::engine::value::group), and the group's task.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -6,13 +6,13 @@ use std::time::Duration;
 
 use tokio::sync::watch;
 
+use super::group::{Group, Reading};
 use super::hold::ValueHold;
 use super::read::read;
 use crate::engine::acquire::attempt::is_transient;
 use crate::engine::acquire::mistakes::check_self_deadlock;
 use crate::engine::base::request::{AcquireRequest, WaitLimit};
 use crate::engine::base::shared::Shared;
-use crate::engine::base::value_waiters::{Group, Reading};
 use crate::engine::state::Engine;
 use crate::engine::wait::slow_poll::Observation;
 use crate::engine::wait::subscriptions::{Poller, Subscription, TTL_RESOLUTION};

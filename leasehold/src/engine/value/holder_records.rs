@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use super::granted::Hold;
 use crate::engine::base::shared::Shared;
+use crate::engine::hold::Hold;
 use crate::model::Ttl;
 use crate::op::{renew, value};
 use crate::store::{Purpose, Store};

@@ -49,7 +49,7 @@ pub(crate) enum Awaited {
 }
 
 impl ExitFlush {
-    pub(super) fn new(runtime: Runtime) -> Arc<Self> {
+    pub(in crate::engine) fn new(runtime: Runtime) -> Arc<Self> {
         let state = Mutex::new(State {
             moved: Some(vec![]),
             flushed_at: None,
@@ -60,11 +60,11 @@ impl ExitFlush {
     }
 
     /// Limits the wait of an exit or a `close` that starts before `until`, to `rest`.
-    pub(super) fn shorten(&self, rest: Duration, until: Timestamp) {
+    pub(in crate::engine) fn shorten(&self, rest: Duration, until: Timestamp) {
         self.state.lock().rest = Some((rest, until));
     }
 
-    pub(super) fn shortened_wait(&self, now: Timestamp) -> Option<Duration> {
+    pub(in crate::engine) fn shortened_wait(&self, now: Timestamp) -> Option<Duration> {
         let (rest, until) = self.state.lock().rest?;
         (now < until).then_some(rest)
     }

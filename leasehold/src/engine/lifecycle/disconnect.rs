@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use tokio::sync::oneshot;
 
-use super::granted::{Hold, Until};
 use crate::engine::base::shared::Shared;
+use crate::engine::hold::{Hold, Until};
 
 /// Disconnects once the returned sender is dropped, `holds` have ended or been forgotten, and no
 /// release is pending.

@@ -33,7 +33,7 @@ impl Invalidations {
         self.added.notify_one();
     }
 
-    pub(super) fn add_all(&self) {
+    pub(in crate::engine) fn add_all(&self) {
         *self.pending.lock() = Some(Invalidated::All);
         self.added.notify_one();
     }

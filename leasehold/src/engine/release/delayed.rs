@@ -34,14 +34,14 @@ impl State {
 }
 
 impl DelayedReleases {
-    pub(super) fn add(&self, name: &Name) -> ReleaseNumber {
+    pub(in crate::engine) fn add(&self, name: &Name) -> ReleaseNumber {
         let state = &mut *self.state.lock();
         state.last += 1;
         state.releases.insert((name.clone(), state.last));
         state.last
     }
 
-    pub(super) fn remove(&self, name: &Name, number: ReleaseNumber) {
+    pub(in crate::engine) fn remove(&self, name: &Name, number: ReleaseNumber) {
         self.state.lock().releases.remove(&(name.clone(), number));
         self.removed.notify_waiters();
     }

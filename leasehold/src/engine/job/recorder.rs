@@ -7,11 +7,11 @@ use std::sync::Arc;
 use futures_util::future::BoxFuture;
 use tokio::sync::{oneshot, watch};
 
-use crate::engine::base::overdue::{Failure, LeaseRequest};
-use crate::engine::base::reaper::{Cleanup, Work};
 use crate::engine::base::retry::Retry;
 use crate::engine::base::shared::Shared;
 use crate::engine::hold::Hold;
+use crate::engine::hold::overdue::{Failure, LeaseRequest};
+use crate::engine::lifecycle::reaper::{Cleanup, Work};
 use crate::engine::state::Engine;
 use crate::error::{Error, Result};
 use crate::model::job_status::{JobRun, RunOutcome};
@@ -78,13 +78,13 @@ impl Recorder {
     }
 
     /// Returns `true` if the outcome decides whether another caller runs the period again.
-    pub(super) fn may_be_repeated(&self) -> bool {
+    pub(in crate::engine) fn may_be_repeated(&self) -> bool {
         self.is_stored
             && (self.has_attempts_left || self.pending_outcome() == Some(RunOutcome::Interrupted))
     }
 
     /// Returns `true` if another caller repeats the run unless it learns of its success.
-    pub(super) fn may_repeat_success(&self) -> bool {
+    pub(in crate::engine) fn may_repeat_success(&self) -> bool {
         self.may_be_repeated()
             && self
                 .pending_outcome()
@@ -95,7 +95,7 @@ impl Recorder {
         !matches!(*self.state.lock(), State::Running(_))
     }
 
-    pub(super) fn is_settled(&self) -> bool {
+    pub(in crate::engine) fn is_settled(&self) -> bool {
         matches!(*self.state.lock(), State::Settled)
     }
 
@@ -115,7 +115,10 @@ impl Recorder {
     }
 
     /// Ends the run, and writes its outcome in the background for up to one TTL.
-    pub(super) fn record_in_background(self: &Arc<Self>, engine: &Engine) -> OutcomeWrite {
+    pub(in crate::engine) fn record_in_background(
+        self: &Arc<Self>,
+        engine: &Engine,
+    ) -> OutcomeWrite {
         let (shared, now) = (&engine.shared, engine.shared.clock.now());
         let wait = shared.call_timeout.max(self.hold.max_ttl().as_duration());
         let (sender, ended) = watch::channel(());
@@ -136,7 +139,7 @@ impl Recorder {
         OutcomeWrite(ended)
     }
 
-    pub(super) fn warn(&self, error: &Error) {
+    pub(in crate::engine) fn warn(&self, error: &Error) {
         let lock = self.hold.name().as_str();
         log!(
             warn,
@@ -290,11 +293,11 @@ fn on_renewal_thread(shared: &Shared, write: Write) -> Write {
 }
 
 /// Observes the background write of an outcome.
-pub(super) struct OutcomeWrite(watch::Receiver<()>);
+pub(in crate::engine) struct OutcomeWrite(watch::Receiver<()>);
 
 impl OutcomeWrite {
     /// Waits until the write has succeeded or has been given up.
-    pub(super) async fn ended(&self) {
+    pub(in crate::engine) async fn ended(&self) {
         let _ = self.0.clone().changed().await;
     }
 }

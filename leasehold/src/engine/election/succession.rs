@@ -7,8 +7,8 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::granted::Hold;
 use crate::engine::base::shared::Shared;
+use crate::engine::hold::Hold;
 use crate::model::{HoldId, Name, Timestamp};
 use crate::op::election::{Keys, Read};
 use crate::store::Store;
