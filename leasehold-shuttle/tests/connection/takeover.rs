@@ -5,15 +5,15 @@ use std::sync::Arc;
 use futures_util::poll;
 use shuttle::future::{JoinHandle, spawn, yield_now};
 
-use crate::driver::{Driver, OWNER_TIMEOUT, Owner};
+use crate::driver::{IoDriver, OWNER_TIMEOUT, Owner};
 use crate::echo::Echo;
 use crate::explore;
 use crate::sync::{Runtime, time};
 
 /// Runs `application` with the owner while two tasks renew, and then stops the connection.
-async fn renew_during<T>(application: impl AsyncFnOnce(Owner, &Arc<Driver>, &Echo) -> T) {
+async fn renew_during<T>(application: impl AsyncFnOnce(Owner, &Arc<IoDriver>, &Echo) -> T) {
     let echo = Echo::new();
-    let driver = Driver::new(echo.clone().task(usize::MAX));
+    let driver = IoDriver::new(echo.clone().task(usize::MAX));
     let owner = driver.new_owner(Runtime::Other);
     let renewals = [10, 20].map(|first| spawn(renew(Arc::clone(&driver), echo.clone(), first)));
     let clock = spawn(run_clock_until(move || {
@@ -29,7 +29,7 @@ async fn renew_during<T>(application: impl AsyncFnOnce(Owner, &Arc<Driver>, &Ech
 }
 
 /// The standby task can end between two renewals.
-async fn renew(driver: Arc<Driver>, echo: Echo, first: usize) {
+async fn renew(driver: Arc<IoDriver>, echo: Echo, first: usize) {
     for request in first..first + 3 {
         let _standby = driver.stand_by();
         echo.round_trip(request).await;

@@ -93,7 +93,7 @@ impl Telemetry {
 
     /// Runs `wait`, and reports the caller as a waiter unless it completes at once.
     pub(crate) async fn waiting<F: Future>(&self, name: &Name, mut wait: Pin<&mut F>) -> F::Output {
-        let mut waiter: Option<Waiter<'_>> = None;
+        let mut waiter: Option<WaitSpan<'_>> = None;
         poll_fn(|context| {
             let entered = waiter.as_ref().map(|waiter| waiter.span.enter());
             let poll = wait.as_mut().poll(context);
@@ -103,7 +103,7 @@ impl Telemetry {
                 let span =
                     debug_span!(target: TARGET, "wait", lock = name.as_str(), store = self.store);
                 let metrics = &self.metrics;
-                waiter = Some(Waiter { metrics, span });
+                waiter = Some(WaitSpan { metrics, span });
             }
             poll
         })
@@ -339,12 +339,12 @@ impl Drop for RenewSpan {
 }
 
 /// A call that is waiting for a busy lock.
-struct Waiter<'a> {
+struct WaitSpan<'a> {
     metrics: &'a Metrics,
     span: Span,
 }
 
-impl Drop for Waiter<'_> {
+impl Drop for WaitSpan<'_> {
     fn drop(&mut self) {
         self.metrics.add_waiters(-1.0);
     }

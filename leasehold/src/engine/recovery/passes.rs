@@ -39,12 +39,12 @@ pub(crate) struct Recovery {
 struct Passes {
     shared: Arc<Shared>,
     dir: RecoveryDir,
-    in_progress: Mutex<HashMap<PathBuf, Progress>>,
+    in_progress: Mutex<HashMap<PathBuf, FileRecovery>>,
     recovered: AtomicU64,
 }
 
 /// The recovery of one file.
-struct Progress {
+struct FileRecovery {
     delay: Duration,
     /// Sends each error that callers must see. It is dropped when the recovery has ended.
     failures: watch::Sender<Result<()>>,
@@ -135,7 +135,7 @@ impl Passes {
                 && let Some(file) = self.dir.read_if_abandoned(&path)
             {
                 let (delay, failures) = (file.remaining_delay(), watch::Sender::new(Ok(())));
-                in_progress.insert(path.clone(), Progress { delay, failures });
+                in_progress.insert(path.clone(), FileRecovery { delay, failures });
                 self.spawn(|this| async move {
                     this.recover(&path, file).await;
                     let _ = fs::remove_file(&path);

@@ -8,7 +8,7 @@ use tokio::sync::watch;
 
 use super::hold::ValueHold;
 use super::read::read;
-use super::waiter::Waiter;
+use super::waiter::ValueWaiter;
 use crate::engine::acquire::attempt::is_transient;
 use crate::engine::acquire::mistakes::watch_nested_wait;
 use crate::engine::base::request::AcquireRequest;
@@ -45,7 +45,7 @@ pub(crate) struct Caller<'a, F> {
 }
 
 /// What a call remembers across errors.
-struct Progress {
+struct CallState {
     reconnects: watch::Receiver<()>,
     /// Its first reply since the last reconnect.
     first: Option<Stored>,
@@ -55,7 +55,7 @@ struct Progress {
     retry: Retry,
 }
 
-impl Progress {
+impl CallState {
     fn has_reconnected(&self) -> bool {
         self.reconnects.borrow().has_changed()
     }
@@ -72,24 +72,21 @@ impl<T, F: Fn(&[u8], Written) -> Result<Option<T>>> Caller<'_, F> {
         let shared = &self.engine.shared;
         let name = self.request.name.clone();
         let wait = Box::pin(async move {
-            let mut progress = Progress {
+            let mut call = CallState {
                 reconnects: self.engine.subscriptions.reconnects(),
                 first: None,
                 trying_since: None,
                 retry: Retry::default(),
             };
             loop {
-                let error = match self.wait(&mut progress).await {
+                let error = match self.wait(&mut call).await {
                     Err(error) if is_transient(&error) => error,
                     Err(error) => return Err(error),
                     Ok(Some(flight)) => return Ok(flight),
                     Ok(None) => continue,
                 };
-                let deadline = self.deadline(&mut progress);
-                progress
-                    .retry
-                    .back_off(shared.clock, deadline, error)?
-                    .await;
+                let deadline = self.deadline(&mut call);
+                call.retry.back_off(shared.clock, deadline, error)?.await;
             }
         });
         shared
@@ -97,52 +94,52 @@ impl<T, F: Fn(&[u8], Written) -> Result<Option<T>>> Caller<'_, F> {
             .await
     }
 
-    fn deadline(&self, progress: &mut Progress) -> Timestamp {
+    fn deadline(&self, call: &mut CallState) -> Timestamp {
         let now = self.engine.shared.clock.now();
-        progress.trying_since.get_or_insert(now).after(self.outage)
+        call.trying_since.get_or_insert(now).after(self.outage)
     }
 
     /// Returns `None` if the caller must start again with a read of its own.
-    async fn wait(&self, progress: &mut Progress) -> Result<Option<Flight<T>>> {
+    async fn wait(&self, call: &mut CallState) -> Result<Option<Flight<T>>> {
         let shared = &self.engine.shared;
-        let deadline = self.deadline(progress).min(shared.call_deadline());
+        let deadline = self.deadline(call).min(shared.call_deadline());
         // A failover or a restart can bring back an older value or failure.
-        if progress.reconnects.borrow_and_update().has_changed() {
-            progress.first = None;
+        if call.reconnects.borrow_and_update().has_changed() {
+            call.first = None;
         }
         let known = read(shared, &self.request.name, ReadMode::Value, deadline)
             .await?
             .stored;
-        if let Some(value) = self.result_of(progress, &known)? {
+        if let Some(value) = self.result_of(call, &known)? {
             return Ok(Some(Flight::Accepted(value)));
         }
-        let mut waiter = Waiter::join(self.engine, &self.request, self.outage, known);
+        let mut waiter = ValueWaiter::join(self.engine, &self.request, self.outage, known);
         let mut free_in = Some(0);
         loop {
             if let Some(number) = free_in
                 && let Some((hold, found)) = waiter.try_acquire(number).await?
             {
-                return Ok(Some(match self.result_of(progress, &found.stored)? {
+                return Ok(Some(match self.result_of(call, &found.stored)? {
                     Some(value) => Flight::Accepted(value),
                     None => Flight::Locked(hold, found.stored.into_value()),
                 }));
             }
-            let reading = if progress.has_reconnected() {
+            let reading = if call.has_reconnected() {
                 None
             } else {
                 waiter.next().await
             };
             let Some(reading) = reading else {
                 // The caller's last request has succeeded, so only its next one can show an outage.
-                progress.restart_outage(None);
+                call.restart_outage(None);
                 return Ok(None);
             };
             // The time in which the lock had a holder was no outage.
-            if reading.held_until > progress.trying_since {
-                progress.restart_outage(reading.held_until);
+            if reading.held_until > call.trying_since {
+                call.restart_outage(reading.held_until);
             }
             let current = reading.result?;
-            if let Some(value) = self.result_of(progress, &current.stored)? {
+            if let Some(value) = self.result_of(call, &current.stored)? {
                 return Ok(Some(Flight::Accepted(value)));
             }
             free_in = current.busy_for.is_none().then_some(reading.number);
@@ -150,16 +147,16 @@ impl<T, F: Fn(&[u8], Written) -> Result<Option<T>>> Caller<'_, F> {
     }
 
     /// Returns the result of the call if `stored` has one.
-    fn result_of(&self, progress: &mut Progress, stored: &Stored) -> Result<Option<T>> {
+    fn result_of(&self, call: &mut CallState, stored: &Stored) -> Result<Option<T>> {
         let accept = |written| match &stored.value {
             Some(value) => (self.accept)(value, written),
             None => Ok(None),
         };
-        if progress.has_reconnected() {
+        if call.has_reconnected() {
             return accept(Written::BeforeCall);
         }
-        let Some(first) = &progress.first else {
-            progress.first = Some(stored.clone());
+        let Some(first) = &call.first else {
+            call.first = Some(stored.clone());
             return accept(Written::BeforeCall);
         };
         if (stored.write != first.write || stored.value != first.value)

@@ -24,7 +24,7 @@ use crate::telemetry::WakeCause;
 /// Exceeds the longest interval of the slow poll.
 const POLL_OVERDUE: Duration = Duration::from_secs(3);
 
-pub(super) struct Waiter<'a> {
+pub(super) struct ValueWaiter<'a> {
     engine: &'a Arc<Engine>,
     request: &'a AcquireRequest,
     outage: Duration,
@@ -36,7 +36,7 @@ pub(super) struct Waiter<'a> {
     joined_after: u64,
 }
 
-impl<'a> Waiter<'a> {
+impl<'a> ValueWaiter<'a> {
     pub(super) fn join(
         engine: &'a Arc<Engine>,
         request: &'a AcquireRequest,
@@ -65,7 +65,7 @@ impl<'a> Waiter<'a> {
         if !group.begin_attempt(number, sent_at, end) {
             return Ok(None);
         }
-        let mut attempt = Attempt {
+        let mut attempt = GroupAttempt {
             group,
             end,
             read_at: sent_at,
@@ -143,7 +143,7 @@ impl<'a> Waiter<'a> {
     }
 }
 
-impl Drop for Waiter<'_> {
+impl Drop for ValueWaiter<'_> {
     fn drop(&mut self) {
         self.engine
             .shared
@@ -153,14 +153,14 @@ impl Drop for Waiter<'_> {
 }
 
 /// Ends an attempt, also if its caller is canceled.
-struct Attempt<'a> {
+struct GroupAttempt<'a> {
     group: &'a Group,
     end: Timestamp,
     /// When the other waiters need to know the state of the lock.
     read_at: Timestamp,
 }
 
-impl Drop for Attempt<'_> {
+impl Drop for GroupAttempt<'_> {
     fn drop(&mut self) {
         self.group.end_attempt(self.end);
         self.group.read_by(self.read_at);

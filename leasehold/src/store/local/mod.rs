@@ -38,7 +38,7 @@ use tokio::task::AbortHandle;
 use self::batch::{Batches, CONNECTION_ID, Request};
 use self::file::{CommitError, LockedFile};
 use self::results::RequestResults;
-use self::shared::{FILE_LOCK_TIMEOUT, Shared};
+use self::shared::{FILE_LOCK_TIMEOUT, LocalState};
 use self::sweep::Sweeper;
 use self::tracking::Tracker;
 use super::{Clock, Cursor, EventHandler, InFlight, KeyPage, Outcome, PAGE_SIZE, SharedClientInfo};
@@ -52,7 +52,7 @@ pub(crate) use hold::HoldFile;
 
 /// A client's handle to a lock directory. Dropping it stops its background tasks.
 pub(crate) struct LocalStore {
-    shared: Arc<Shared>,
+    shared: Arc<LocalState>,
     batches: Batches,
     results: RequestResults,
     sweeper: Arc<Sweeper>,
@@ -71,7 +71,7 @@ impl Drop for LocalStore {
 impl LocalStore {
     /// Opens `dir`, or the current user's default directory.
     pub(crate) fn open(dir: Option<&Path>, events: Arc<dyn EventHandler>) -> Result<Self> {
-        let (shared, socket) = Shared::open(dir, Arc::clone(&events))?;
+        let (shared, socket) = LocalState::open(dir, Arc::clone(&events))?;
         let sweeper = Arc::new(Sweeper::new(Arc::clone(&shared)));
         let backlog = sweeper.sweep();
         let tasks = [

@@ -34,7 +34,7 @@ const MAX_IMMEDIATE_CHANNELS: usize = 8;
 /// How long a call without a deadline waits for a busy lock file.
 pub(super) const FILE_LOCK_TIMEOUT: Duration = Duration::from_secs(2);
 
-pub(super) struct Shared {
+pub(super) struct LocalState {
     pub(super) dir: Directory,
     pub(super) boot_id: String,
     pub(super) holds: HoldFiles,
@@ -55,7 +55,7 @@ pub(super) struct Shared {
     _reservation: Reservation,
 }
 
-impl Shared {
+impl LocalState {
     /// Opens the directory and creates the socket to pass to [`Self::receive_notifications`].
     pub(super) fn open(
         dir: Option<&Path>,

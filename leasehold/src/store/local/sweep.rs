@@ -12,7 +12,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use super::file::{CommitError, LockAttempt, LockedFile, Record};
-use super::shared::Shared;
+use super::shared::LocalState;
 use super::sys::io_error;
 use super::{hold, reserve, tokens};
 use crate::error::{Error, Result};
@@ -36,7 +36,7 @@ const BACKLOG_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The progress of a store's sweep.
 pub(super) struct Sweeper {
-    shared: Arc<Shared>,
+    shared: Arc<LocalState>,
     pass: Mutex<Pass>,
     growth: AtomicUsize,
 }
@@ -67,7 +67,7 @@ struct Pruned {
 }
 
 impl Sweeper {
-    pub(super) fn new(shared: Arc<Shared>) -> Self {
+    pub(super) fn new(shared: Arc<LocalState>) -> Self {
         Self {
             shared,
             pass: Mutex::default(),
@@ -293,7 +293,7 @@ mod tests {
     fn sweeper_with(fill: impl FnOnce(&mut Record)) -> (tempfile::TempDir, Sweeper, PathBuf) {
         let dir = tempfile::tempdir().unwrap();
         let (shared, _) =
-            Shared::open(Some(&dir.path().join("locks")), Arc::new(NoopHandler)).unwrap();
+            LocalState::open(Some(&dir.path().join("locks")), Arc::new(NoopHandler)).unwrap();
         let path = shared.lock_file_path(&["x"]).unwrap();
         let LockAttempt::Locked(locked) = LockedFile::try_lock(&path, true).unwrap() else {
             panic!("the file is busy");

@@ -25,7 +25,7 @@ use crate::sync::{Mutex, Runtime, time};
 /// How long the owner may take to run after it was woken.
 pub(super) const OWNER_TIMEOUT: Duration = Duration::from_millis(10);
 
-pub(crate) struct Driver {
+pub(crate) struct IoDriver {
     state: Mutex<State>,
     /// The I/O future has the sender, so this is closed once that has ended or been dropped.
     running: watch::Receiver<()>,
@@ -65,14 +65,14 @@ enum StandbyState {
 
 /// Polls the I/O until the connection ends or gets another owner.
 pub(crate) struct Owner {
-    driver: Arc<Driver>,
+    driver: Arc<IoDriver>,
     generation: u64,
 }
 
 /// Makes the renewal thread stand by until it is dropped.
-pub(super) struct Standby(Arc<Driver>);
+pub(super) struct Standby(Arc<IoDriver>);
 
-impl Driver {
+impl IoDriver {
     /// Creates a driver that polls `io` once it has an owner.
     pub(super) fn new(io: impl Future<Output = ()> + Send + 'static) -> Arc<Self> {
         let (sender, running) = watch::channel(());

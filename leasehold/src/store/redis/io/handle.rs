@@ -10,7 +10,7 @@ use tokio::task::yield_now;
 
 use super::codec::{Pushes, Queue, Reply, Request};
 use super::dialect::{self, Dialect, Withheld};
-use super::driver::Driver;
+use super::driver::IoDriver;
 use super::lanes::Priority;
 use super::merge::Mergeable;
 use super::queue::{IoResult, Ticket};
@@ -23,7 +23,7 @@ use crate::threads::is_renewal_thread;
 #[derive(Clone)]
 pub(crate) struct Handle {
     queue: Arc<Queue>,
-    pub(crate) driver: Arc<Driver>,
+    pub(crate) driver: Arc<IoDriver>,
     pub(crate) silence: Arc<Silence>,
     pub(crate) dialect: Dialect,
 }
@@ -35,7 +35,7 @@ impl Handle {
         let silence = Arc::default();
         let monitor = Monitor::new(Arc::clone(&silence));
         Self {
-            driver: Driver::new(Task::new(stream, Arc::clone(&queue), monitor, pushes).run()),
+            driver: IoDriver::new(Task::new(stream, Arc::clone(&queue), monitor, pushes).run()),
             silence,
             queue,
             dialect,

@@ -16,7 +16,7 @@ use super::pubsub_mode::PubSubMode;
 use crate::model::Timestamp;
 use crate::store::{Clock, EventHandler};
 use crate::telemetry::ConnectionKind;
-use session::Session;
+use session::Subscriber;
 use state::{Command, SubscriptionTable};
 
 /// A handle to the pub/sub task. Dropping it closes the connection.
@@ -37,7 +37,7 @@ impl PubSub {
         (kind, slots_stale): (PubSubMode, Arc<Notify>),
     ) -> Self {
         let (sender, commands) = mpsc::unbounded_channel();
-        let supervisor = Supervisor {
+        let supervisor = SubscriberTask {
             server,
             kind,
             slots_stale,
@@ -61,7 +61,7 @@ impl PubSub {
     }
 }
 
-struct Supervisor {
+struct SubscriberTask {
     server: watch::Receiver<Arc<Endpoint>>,
     kind: PubSubMode,
     slots_stale: Arc<Notify>,
@@ -69,7 +69,7 @@ struct Supervisor {
     table: SubscriptionTable,
 }
 
-impl Supervisor {
+impl SubscriberTask {
     /// Runs until the [`PubSub`] handle is dropped.
     async fn run(mut self) {
         let mut backoff = ReconnectBackoff::default();
@@ -106,7 +106,7 @@ impl Supervisor {
         &mut self,
         backoff: &mut ReconnectBackoff,
         is_reconnect: bool,
-    ) -> Option<Session> {
+    ) -> Option<Subscriber> {
         let Self {
             server,
             kind,
@@ -129,7 +129,7 @@ impl Supervisor {
                     }
                     continue;
                 }
-                let open = Session::open(&endpoint, *kind, slots_stale, Arc::clone(&events));
+                let open = Subscriber::open(&endpoint, *kind, slots_stale, Arc::clone(&events));
                 let opened = tokio::select! {
                     opened = open => opened,
                     Ok(()) = server.changed() => continue,
@@ -167,7 +167,7 @@ impl Supervisor {
     }
 
     /// Serves one connection until it fails, or returns `Ok` if the [`PubSub`] handle is dropped.
-    async fn serve(&mut self, session: &mut Session) -> Result<(), String> {
+    async fn serve(&mut self, session: &mut Subscriber) -> Result<(), String> {
         let Self {
             server,
             commands,

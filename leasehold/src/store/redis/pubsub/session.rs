@@ -31,7 +31,7 @@ const MOVED_RETRY_DELAY: Duration = Duration::from_millis(100);
 const REJECTED_RETRY_DELAY: Duration = Duration::from_secs(5);
 
 /// The state of one pub/sub connection. An error from any method means that it must be replaced.
-pub(super) struct Session {
+pub(super) struct Subscriber {
     pub(super) server: Arc<Endpoint>,
     connection: RawConnection,
     pushes: mpsc::UnboundedReceiver<Vec<Value>>,
@@ -79,7 +79,7 @@ impl Frame {
     }
 }
 
-impl Session {
+impl Subscriber {
     pub(super) async fn open(
         server: &Arc<Endpoint>,
         kind: PubSubMode,

@@ -264,7 +264,7 @@ pub(crate) fn temporary_key(tag: Option<&str>) -> (Commands, Commands) {
 }
 
 /// A host that accepts writes, or reports that it is a master.
-struct Master {
+struct WritableHost {
     dialled: Dialled,
     /// The current replication ID, if the user may run `INFO`.
     id: Option<String>,
@@ -284,7 +284,7 @@ async fn select_unique(mut candidates: Vec<Dialled>) -> Result<Dialled> {
     }
     let (mut probe, delete) = temporary_key(None);
     probe.cmd(&["ROLE"]).cmd(&["INFO", "replication"]);
-    let (mut masters, mut undetermined) = (Vec::<Master>::new(), None);
+    let (mut masters, mut undetermined) = (Vec::<WritableHost>::new(), None);
     for dialled in candidates {
         let replies = send_probe(&dialled, &probe).await;
         let Some([set, role, info]) = replies.as_deref() else {
@@ -304,7 +304,7 @@ async fn select_unique(mut candidates: Vec<Dialled>) -> Result<Dialled> {
         let previous_id = info.remove("master_replid2");
         let is_known = id.is_some() && masters.iter().any(|master| master.id == id);
         if is_master && !is_known {
-            masters.push(Master {
+            masters.push(WritableHost {
                 dialled,
                 id,
                 previous_id,
@@ -335,13 +335,14 @@ fn reports_master(role: &Value) -> bool {
     matches!(role, Value::Array(items) if items.first().map(string).as_deref() == Some("master"))
 }
 
-fn several_masters(masters: &[Master]) -> Error {
-    let address = |master: &Master| master.dialled.endpoint.to_string();
+fn several_masters(masters: &[WritableHost]) -> Error {
+    let address = |master: &WritableHost| master.dialled.endpoint.to_string();
     let mut addresses: Vec<_> = masters.iter().map(address).collect();
     addresses.sort();
     let addresses = addresses.join(", ");
-    let was_replaced =
-        |old: &Master| old.id.is_some() && masters.iter().any(|new| new.previous_id == old.id);
+    let was_replaced = |old: &WritableHost| {
+        old.id.is_some() && masters.iter().any(|new| new.previous_id == old.id)
+    };
     if masters.iter().any(was_replaced) {
         return Error::unavailable(format!(
             "the URL lists several masters ({addresses}) because a failover is incomplete; \

@@ -40,11 +40,11 @@ const MERGE_WINDOW: Duration = Duration::from_millis(250);
 
 /// The connections to a cluster. Dropping it closes them.
 pub(crate) struct Cluster {
-    shared: Arc<Shared>,
+    shared: Arc<ClusterState>,
     _refresher: JoinSet<()>,
 }
 
-struct Shared {
+struct ClusterState {
     /// The credentials and TLS settings for every node.
     template: Endpoint,
     /// The hosts of the URL, which may outlast every address that the cluster has announced.
@@ -95,7 +95,7 @@ impl Cluster {
         let template =
             template.ok_or_else(|| Error::config("the URL does not specify a server"))?;
         let (slots, detected) = discover(seeds.clone()).await?;
-        let shared = Arc::new(Shared {
+        let shared = Arc::new(ClusterState {
             template,
             seeds,
             runtimes: Runtimes::new(settings),
@@ -279,7 +279,7 @@ impl Cluster {
     }
 }
 
-impl Shared {
+impl ClusterState {
     fn master_for_channel(&self, channel: &str) -> Option<Arc<Master>> {
         let routes = self.routes.borrow();
         routes.server(slot_of(channel)).cloned()
