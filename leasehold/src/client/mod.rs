@@ -1,12 +1,8 @@
 //! The client, which creates lock handles for one store.
 
 mod builder;
-
-// Declared after `builder`, so that rustdoc lists the constructors first.
-mod admin;
 mod credentials;
 mod examine;
-mod recovery;
 #[cfg(feature = "tls-no-provider")]
 mod tls;
 
@@ -270,6 +266,10 @@ impl Client {
         &self.engine
     }
 }
+
+// Rustdoc lists methods in the order of their declaration, and most users need these last.
+mod admin;
+mod recovery;
 
 /// Prints only the client ID (the prefix of its hold IDs), since the output can appear in traces.
 impl fmt::Debug for Client {
