@@ -130,7 +130,8 @@ struct MultiAcquisition<'a> {
 impl<'a> MultiAcquisition<'a> {
     fn new(mut listed: Vec<Member<'a>>) -> Result<Self> {
         listed.sort_by(|a, b| a.request.name.cmp(&b.request.name));
-        let (mut members, mut steps) = (Vec::<Member<'a>>::new(), Vec::<Member<'a>>::new());
+        let mut members = Vec::<Member<'a>>::new();
+        let mut steps = Vec::<Member<'a>>::new();
         let mut groups = HashMap::new();
         for member in listed {
             let has_same_name = |other: &&Member<'a>| other.request.name == member.request.name;
@@ -169,7 +170,8 @@ impl<'a> MultiAcquisition<'a> {
 
     /// Makes later rounds acquire each lock separately, starting with the member `blocked_on`.
     fn ungroup(&mut self, blocked_on: usize) {
-        (self.steps, self.blocked_on) = (self.members.clone(), blocked_on);
+        self.steps = self.members.clone();
+        self.blocked_on = blocked_on;
     }
 
     /// Returns the limit for a wait of up to `wait` that ends by the caller's deadline.
@@ -196,7 +198,8 @@ impl<'a> MultiAcquisition<'a> {
                 // The grouped locks are never all free at once.
                 None => {
                     self.ungroup(0);
-                    (self.failed_rounds, self.was_busy) = (self.failed_rounds.max(1), true);
+                    self.failed_rounds = self.failed_rounds.max(1);
+                    self.was_busy = true;
                     continue;
                 }
             }
@@ -206,7 +209,8 @@ impl<'a> MultiAcquisition<'a> {
             self.release_all().await;
             let (blocked_on, result) = match failure? {
                 RoundFailure::Busy(index) => {
-                    (expiring_since, self.was_busy) = (None, true);
+                    expiring_since = None;
+                    self.was_busy = true;
                     (index, Ok(false))
                 }
                 // The next round waits for this lock first, and finds out whether its store is
@@ -332,7 +336,8 @@ impl MultiHolds {
             holds: Arc::new(Mutex::new(holds)),
             _task: stop,
         };
-        let (holds, leases) = (Arc::clone(&this.holds), Arc::clone(&this.leases));
+        let holds = Arc::clone(&this.holds);
+        let leases = Arc::clone(&this.leases);
         task::spawn(async move {
             tokio::select! {
                 _ = stopped => {}

@@ -164,7 +164,8 @@ impl Engine {
 
     /// Returns `name` as the user wrote it.
     pub(super) fn strip_prefix<'a>(&self, name: &'a Name) -> &'a str {
-        let (name, prefix) = (name.as_str(), self.prefix().unwrap_or_default());
+        let name = name.as_str();
+        let prefix = self.prefix().unwrap_or_default();
         name.strip_prefix(prefix).unwrap_or(name)
     }
 
@@ -228,7 +229,8 @@ impl Engine {
         let deadline = self.shared.call_deadline();
         let in_flight = self.shared.reaper.in_flight();
         self.shared.shutdown.check()?;
-        let (shared, (sender, receiver)) = (Arc::clone(&self.shared), oneshot::channel());
+        let shared = Arc::clone(&self.shared);
+        let (sender, receiver) = oneshot::channel();
         self.shared.reaper.spawn(async move {
             let deadline = shared.clock.now().after(DETACHED_TIMEOUT);
             let submit = |store: &Store, options| store.submit(op.clone(), options);

@@ -153,7 +153,8 @@ impl<'a> Acquisition<'a> {
     }
 
     async fn run(&mut self) -> Result<Option<Grant>, AcquireError> {
-        let (mut attempt, mut now) = (None, self.call.started);
+        let mut attempt = None;
+        let mut now = self.call.started;
         loop {
             let reentry = self.reentry.as_deref();
             if reentry.is_some_and(|reentry| reentry.slot.is_held()) {
@@ -260,11 +261,13 @@ impl<'a> Acquisition<'a> {
         attempt: &mut Option<Attempt<'a>>,
         began: Timestamp,
     ) -> StepResult {
-        let (call, deadline) = (self.call, self.begin_request(began)?);
+        let call = self.call;
+        let deadline = self.begin_request(began)?;
         let Some(reentry) = &mut self.reentry else {
             unreachable!("the call has an owner");
         };
-        let (slot, clock) = (Arc::clone(&reentry.slot), call.shared().clock);
+        let slot = Arc::clone(&reentry.slot);
+        let clock = call.shared().clock;
         let first_acquire =
             slot.lock_first_acquire(call.shared(), deadline, call.fails_fast(deadline));
         let first_acquire = match first_acquire.await {
@@ -300,7 +303,8 @@ impl<'a> Acquisition<'a> {
         now: Timestamp,
         deadline: Timestamp,
     ) -> StepResult {
-        let (engine, request) = (self.call.engine, self.call.request);
+        let engine = self.call.engine;
+        let request = self.call.request;
         let enqueue = request.waiter_ttl.filter(|_| self.wait.may_wait);
         let first = self.wait.blocked_on;
         let attempt = slot.get_or_insert_with(|| Attempt::new(engine, request, first, enqueue));

@@ -129,7 +129,8 @@ impl<'a> Attempt<'a> {
     fn on_outcome(&mut self, outcome: Outcome<Acquired>) -> Outcome<Acquired> {
         match outcome {
             Outcome::Done(Acquired::Held(_) | Acquired::Gone) => {
-                (self.state, self.queue_entry) = (State::NeedsRollback, None);
+                self.state = State::NeedsRollback;
+                self.queue_entry = None;
             }
             Outcome::Done(Acquired::Busy(_)) if self.spec.records_intent => {
                 self.intent = Some(self.engine.shared.reaper.in_flight());
@@ -153,7 +154,8 @@ impl<'a> Attempt<'a> {
             self.state == State::Open,
             "a granted ID is never sent again"
         );
-        let (store, ttl) = (&self.engine.shared.store, self.spec.initial_ttl());
+        let store = &self.engine.shared.store;
+        let ttl = self.spec.initial_ttl();
         // Later requests follow a busy lock or a lost reply.
         options.optimistic = !std::mem::replace(&mut self.has_sent, true);
         if self.extra.is_empty() {
@@ -172,10 +174,8 @@ impl<'a> Attempt<'a> {
 
     fn start_heartbeats(&mut self, predecessor: Option<u64>) {
         if let (Some(ttl), None) = (self.enqueue, &self.queue_entry) {
-            let (heartbeats, in_flight) = (
-                &self.engine.heartbeats,
-                self.engine.shared.reaper.in_flight(),
-            );
+            let heartbeats = &self.engine.heartbeats;
+            let in_flight = self.engine.shared.reaper.in_flight();
             let entry = heartbeats.register(&self.spec, ttl, predecessor, in_flight);
             self.queue_entry = Some(Box::new(entry));
         }
@@ -187,7 +187,8 @@ impl<'a> Attempt<'a> {
     /// expired before the reply was read.
     pub(crate) fn accept(mut self, sent_at: Timestamp, token: Option<Token>) -> Result<Grant> {
         debug_assert!(self.state == State::NeedsRollback, "there is no grant");
-        let (engine, now) = (self.engine, self.engine.shared.clock.now());
+        let engine = self.engine;
+        let now = engine.shared.clock.now();
         let mut lease = Tracker::granted(self.spec.term, sent_at);
         if lease.end(now).is_some() {
             let message = "the lease expired before the reply arrived; use a longer lease";
@@ -230,7 +231,8 @@ impl<'a> Attempt<'a> {
             .spec
             .options(shared.clock.now().after(MIN_ROLLBACK_TIME));
         if let Outcome::Done(_) = dispatch::release(&shared.store, &self.spec, options).await {
-            (self.queue_entry, self.intent) = (None, None);
+            self.queue_entry = None;
+            self.intent = None;
         }
     }
 

@@ -87,9 +87,11 @@ pub(crate) fn extend(
     owned: &OwnedHold,
     lease: Duration,
 ) -> impl Future<Output = Result<()>> + Send + use<> {
-    let (engine, hold) = (Arc::clone(&owned.engine), Arc::clone(owned.hold()));
+    let engine = Arc::clone(&owned.engine);
+    let hold = Arc::clone(owned.hold());
     async move {
-        let (shared, ttl) = (&engine.shared, Ttl::fixed(lease)?);
+        let shared = &engine.shared;
+        let ttl = Ttl::fixed(lease)?;
         if matches!(hold.term(), LeaseTerm::Renewed { .. }) {
             return Err(Error::config(format!(
                 "cannot extend lock {:?}: its lease is renewed automatically; acquire it with \
@@ -136,7 +138,8 @@ pub(super) fn request_beside(owned: &OwnedHold, kind: Kind) -> AcquireRequest {
 
 /// Acquires a read hold under the write hold `writer`, and then releases this reference to it.
 pub(crate) async fn downgrade(writer: Arc<OwnedHold>) -> Result<OwnedHold> {
-    let (engine, hold) = (&writer.engine, writer.hold());
+    let engine = &writer.engine;
+    let hold = writer.hold();
     hold.check_not_lost()?;
     let mut request = request_beside(&writer, Kind::Read);
     request.downgrades = Some(hold.id().clone());

@@ -128,7 +128,8 @@ fn compare_total(
     {
         return;
     }
-    let (shared, name) = (Arc::clone(&engine.shared), request.name.clone());
+    let shared = Arc::clone(&engine.shared);
+    let name = request.name.clone();
     let keys = Keys::sized(name.clone(), request.settings.size);
     let options = RequestOptions::new(shared.call_deadline());
     let response = shared.store.submit(Inspect { keys, hold: None }, options);

@@ -26,7 +26,8 @@ pub(super) struct Reentry {
 
 impl Reentry {
     pub(super) fn of(call: &Call<'_>) -> Option<Box<Self>> {
-        let (request, owner) = (call.request, call.request.owner.as_ref()?);
+        let request = call.request;
+        let owner = request.owner.as_ref()?;
         let slot = |kind| call.engine.owners.slot(owner, kind, &request.name);
         Some(Box::new(Self {
             entry: None,

@@ -22,7 +22,8 @@ pub(crate) async fn try_upgrade(
     reader: &Arc<OwnedHold>,
     fenced: bool,
 ) -> Result<Option<OwnedHold>> {
-    let (engine, hold) = (&reader.engine, reader.hold());
+    let engine = &reader.engine;
+    let hold = reader.hold();
     engine.shared.shutdown.check()?;
     hold.check_not_lost()?;
     // The store cannot see these guards, and their users rely on there being no writer.

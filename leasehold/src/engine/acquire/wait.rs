@@ -61,7 +61,8 @@ impl<'a> Wait<'a> {
 
     /// Joins the local queue if necessary. Returns `true` if this call must wait in it.
     pub(super) fn join_queue(&mut self, now: Timestamp) -> bool {
-        let (call, request) = (self.call, self.call.request);
+        let call = self.call;
+        let request = call.request;
         let join = || {
             let key = QueueKey {
                 kind: request.kind,
@@ -82,7 +83,8 @@ impl<'a> Wait<'a> {
     /// Waits until the local queue admits this call, or its owner holds the lock. Returns `false`
     /// if the call is over.
     pub(super) async fn pass_queue(&mut self, reentry: Option<&Reentry>) -> Result<bool> {
-        let (call, shared) = (self.call, self.call.shared());
+        let call = self.call;
+        let shared = call.shared();
         let Some(waiter) = &mut self.waiter else {
             return Ok(true);
         };
@@ -153,7 +155,9 @@ impl<'a> Wait<'a> {
             return false;
         }
         self.waiter.iter().for_each(Waiter::on_pause);
-        let (shared, name, deadline) = (self.call.shared(), self.blocked_on, self.call.deadline());
+        let shared = self.call.shared();
+        let name = self.blocked_on;
+        let deadline = self.call.deadline();
         let _yielding = shared.stats.count_yield();
         let mut subscription = self.subscribe(None);
         if subscription
@@ -182,7 +186,9 @@ impl<'a> Wait<'a> {
 
     /// Returns the queue's subscription, unless this call polls or is not the head.
     fn subscribe(&mut self, hold: Option<&HoldId>) -> Option<&mut Subscription> {
-        let (engine, request, name) = (self.call.engine, self.call.request, self.blocked_on);
+        let engine = self.call.engine;
+        let request = self.call.request;
+        let name = self.blocked_on;
         let waiter = self.waiter.as_mut().filter(|_| request.polling.is_none())?;
         let poller = match request.kind {
             Kind::Fair => Poller::Heartbeat,
@@ -272,7 +278,8 @@ impl<'a> Wait<'a> {
     }
 
     pub(super) fn on_grant(&mut self, sent_at: Timestamp) {
-        let (turns, request) = (&self.call.shared().turns, self.call.request);
+        let turns = &self.call.shared().turns;
+        let request = self.call.request;
         for name in request.names().filter(|_| request.kind.queues_locally()) {
             let history = (name == self.blocked_on).then_some(self.history);
             turns.on_grant(name, sent_at, history.unwrap_or_default());
@@ -298,7 +305,9 @@ impl<'a> Wait<'a> {
         hold: Option<&HoldId>,
         reentry: Option<&Reentry>,
     ) -> bool {
-        let (shared, name, deadline) = (self.call.shared(), self.blocked_on, self.call.deadline());
+        let shared = self.call.shared();
+        let name = self.blocked_on;
+        let deadline = self.call.deadline();
         if self.may_wait && shared.clock.is_before(deadline) {
             check_self_deadlock(self.call.engine, self.call.request, name);
             let alarm = self.next_alarm(busy_until);
@@ -339,7 +348,8 @@ impl<'a> Wait<'a> {
 
     /// Returns when to send the next request, unless something else wakes this call first.
     fn next_alarm(&mut self, busy_until: Timestamp) -> Alarm {
-        let (request, now) = (self.call.request, self.call.shared().clock.now());
+        let request = self.call.request;
+        let now = self.call.shared().clock.now();
         let (backoff, expiry) = match &request.polling {
             Some(backoff) => (Some(backoff), Timestamp::NEVER),
             None if request.kind.publishes_release() => (None, busy_until),

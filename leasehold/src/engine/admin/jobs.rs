@@ -11,7 +11,8 @@ use crate::store::{Cursor, Sought, glob};
 /// Returns the sorted names, without the prefix, that have a claim or a run record.
 pub(crate) async fn job_names(engine: &Engine, pattern: &str) -> Result<Vec<String>> {
     let prefix = engine.prefix()?;
-    let (mut names, mut claimed) = (BTreeSet::new(), vec![]);
+    let mut names = BTreeSet::new();
+    let mut claimed = vec![];
     let mut next = Some(Cursor::Start);
     while let Some(cursor) = next {
         let page = scan_keys(engine, Sought::Jobs, "*leasehold_*", &cursor).await?;

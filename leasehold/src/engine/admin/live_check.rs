@@ -228,9 +228,12 @@ impl LiveCheck<'_> {
     /// Releases `owned`, and checks that a subscriber receives the notification. A waiter would not
     /// show that, because it also polls. Fails if the release does.
     async fn check_wake_up(&mut self, mut owned: OwnedHold) -> Result<()> {
-        let (engine, hold) = (self.engine, Arc::clone(owned.hold()));
-        let (shared, name) = (&engine.shared, hold.name());
-        let (clock, channel) = (shared.clock, Kind::Mutex.channel(name, None));
+        let engine = self.engine;
+        let hold = Arc::clone(owned.hold());
+        let shared = &engine.shared;
+        let name = hold.name();
+        let clock = shared.clock;
+        let channel = Kind::Mutex.channel(name, None);
         let mut subscription = engine.subscribe(name, channel, Poller::Itself);
         let deadline = clock.now().after(PUBSUB_TIMEOUT);
         let subscribed = clock.timeout_at(deadline, subscription.active()).await;

@@ -144,7 +144,8 @@ pub(crate) async fn force_unlock_hold(engine: &Engine, name: &Name, hold: &HoldI
         LockKind::Permits => &[],
         LockKind::Plain | LockKind::Number => &[Kind::Plain],
     };
-    let (shared, mut was_held) = (&engine.shared, false);
+    let shared = &engine.shared;
+    let mut was_held = false;
     for &kind in kinds {
         let spec = HoldSpec::new(kind, name, hold.clone(), LeaseTerm::Fixed(Ttl::DEFAULT));
         let options = RequestOptions::new(shared.call_deadline());
@@ -158,7 +159,8 @@ pub(crate) async fn force_unlock_hold(engine: &Engine, name: &Name, hold: &HoldI
 /// Releases as many permits as `semaphore` had acquired, one page of holders at a time. The limit
 /// makes the call end even if other clients keep acquiring permits.
 async fn release_permits(engine: &Engine, name: &Name, semaphore: Inspected) -> Result<()> {
-    let (mut remaining, mut page) = (semaphore.holder_count, semaphore.holds);
+    let mut remaining = semaphore.holder_count;
+    let mut page = semaphore.holds;
     while remaining > 0 && !page.is_empty() {
         if let Some(foreign) = page.iter().find(|holder| holder.id.permits().is_none()) {
             return Err(Error::protocol(format!(
@@ -168,7 +170,8 @@ async fn release_permits(engine: &Engine, name: &Name, semaphore: Inspected) -> 
             )));
         }
         for holder in page {
-            let (keys, hold) = (permit::Keys::new(name.clone()), holder.id);
+            let keys = permit::Keys::new(name.clone());
+            let hold = holder.id;
             engine.execute(permit::Release { keys, hold }).await?;
             remaining = remaining.saturating_sub(holder.count);
         }

@@ -135,7 +135,8 @@ pub(super) async fn scan_keys(
     pattern: &str,
     cursor: &Cursor,
 ) -> Result<KeyPage> {
-    let (shared, deadline) = (&engine.shared, engine.shared.call_deadline());
+    let shared = &engine.shared;
+    let deadline = shared.call_deadline();
     let retry_until = match cursor {
         // A proxy without `SCAN` may close the connection, which also fails other requests.
         Cursor::Start => shared.clock.now(),

@@ -14,7 +14,8 @@ use crate::store::{Purpose, RequestOptions, Store};
 
 /// Returns `false` only if a reply at the end of `wait` still shows a holder.
 pub(crate) async fn wait_until_free(engine: &Engine, name: &Name, wait: Duration) -> Result<bool> {
-    let (shared, clock) = (&engine.shared, engine.shared.clock);
+    let shared = &engine.shared;
+    let clock = shared.clock;
     let deadline = clock.now().after(wait);
     let inspect = |store: &Store, mut options: RequestOptions| {
         if store.is_connected() {

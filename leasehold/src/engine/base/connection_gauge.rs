@@ -11,7 +11,8 @@ use crate::telemetry::Presence;
 const INTERVAL: Duration = Duration::from_millis(500);
 
 pub(in crate::engine) fn report_connection(shared: &Arc<Shared>, address: String) {
-    let (client, mut gauge) = (Arc::clone(shared), Presence::connected(address));
+    let client = Arc::clone(shared);
+    let mut gauge = Presence::connected(address);
     gauge.set(client.store.is_fully_connected());
     shared.spawn_renewal(async move {
         loop {

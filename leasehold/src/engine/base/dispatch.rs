@@ -51,7 +51,10 @@ pub(crate) fn acquire(
     args: &AcquireArgs<'_>,
     options: RequestOptions,
 ) -> Response<Acquired> {
-    let (name, hold, count, ttl) = (spec.name.clone(), spec.id.clone(), args.count, args.ttl);
+    let name = spec.name.clone();
+    let hold = spec.id.clone();
+    let count = args.count;
+    let ttl = args.ttl;
     let exclusive = |name, hold| mutex::Acquire {
         name,
         hold,
@@ -106,7 +109,8 @@ fn acquire_mutex(
     let Some(state) = spec.value.clone() else {
         return store.submit(mutex, options);
     };
-    let (keys, value_ttl) = (value::Keys::new(&spec.name), state.value_ttl);
+    let keys = value::Keys::new(&spec.name);
+    let value_ttl = state.value_ttl;
     let response = store.submit(
         value::Acquire {
             keys,
@@ -179,7 +183,8 @@ pub(crate) fn release(
 /// Returns what is left of a mutex's minimum hold time, if anything.
 fn min_hold_remainder(store: &Store, spec: &HoldSpec) -> Option<min_hold::Remainder> {
     let ttl = Ttl::at_least(spec.min_hold_end.get()?.since(store.clock().now()))?;
-    let (name, hold) = (spec.name.clone(), spec.id.clone());
+    let name = spec.name.clone();
+    let hold = spec.id.clone();
     Some(min_hold::Remainder { name, hold, ttl })
 }
 
@@ -191,7 +196,8 @@ pub(crate) fn release_to(
     ttl: Ttl,
     options: RequestOptions,
 ) -> Response<Released> {
-    let (name, hold) = (spec.name.clone(), spec.id.clone());
+    let name = spec.name.clone();
+    let hold = spec.id.clone();
     let exclusive = |name, hold| mutex::Release {
         name,
         hold,
@@ -202,7 +208,8 @@ pub(crate) fn release_to(
         Kind::Mutex => store.submit(exclusive(name, hold), options),
         Kind::Plain => store.submit(plain::Release { name, hold }, options),
         Kind::Fair => {
-            let (keys, mutex) = (queue::Keys::new(&name), exclusive(name, hold));
+            let keys = queue::Keys::new(&name);
+            let mutex = exclusive(name, hold);
             store.submit(fair::Release { keys, mutex }, options)
         }
         Kind::Read => store.submit(rw::Release::reader(name, hold, count), options),
@@ -243,7 +250,8 @@ pub(crate) fn renew(
     ttl: Option<Ttl>,
     options: RequestOptions,
 ) -> Response<bool> {
-    let (name, hold) = (spec.name.clone(), spec.id.clone());
+    let name = spec.name.clone();
+    let hold = spec.id.clone();
     let renewals = vec![Renewal { name, hold, ttl }];
     renew_all(store, spec.kind, renewals, options).and_then(|held| Ok(held == [true]))
 }
@@ -261,7 +269,9 @@ pub(crate) fn inspect_hold(
     spec: &HoldSpec,
     options: RequestOptions,
 ) -> Response<StoredHold> {
-    let (name, id, kind) = (spec.name.clone(), spec.id.clone(), spec.kind);
+    let name = spec.name.clone();
+    let id = spec.id.clone();
+    let kind = spec.kind;
     let stored = |count, remaining| Ok(StoredHold { count, remaining });
     match kind {
         Kind::Mutex | Kind::Fair | Kind::Plain | Kind::Read | Kind::Write => {
@@ -272,7 +282,8 @@ pub(crate) fn inspect_hold(
             })
         }
         Kind::Permits(_) => {
-            let (keys, hold) = (permit::Keys::new(name), Some(id));
+            let keys = permit::Keys::new(name);
+            let hold = Some(id);
             store
                 .submit(permit::Inspect { keys, hold }, options)
                 .and_then(move |permit| stored(permit.is_held().into(), permit.remaining()))

@@ -56,7 +56,8 @@ pub(crate) async fn campaign(
     loop {
         if limit.may_wait() {
             let timer = WaitTimer::start(engine.shared.clock, limit);
-            let (terms, client) = (&engine.ended_terms, &engine.shared);
+            let terms = &engine.ended_terms;
+            let client = &engine.shared;
             (terms.let_others_go_first(client, &request.name, timer.deadline)).await;
             if let WaitLimit::Timeout(_) = limit {
                 limit = WaitLimit::Timeout(timer.remaining());
@@ -83,7 +84,8 @@ pub(crate) async fn campaign_through_outages(
     value: &str,
     limit: WaitLimit,
 ) -> Result<Option<Elected>> {
-    let (clock, mut retry) = (engine.shared.clock, Retry::default());
+    let clock = engine.shared.clock;
+    let mut retry = Retry::default();
     loop {
         match campaign(engine, request, value, limit).await {
             Err(error) if engine.may_recover_from(&error) => {
@@ -105,7 +107,8 @@ pub(crate) async fn campaign_through_outages(
 impl Elected {
     /// Publishes the first value within `timeout`, and starts the task that refreshes the record.
     async fn start(owned: OwnedHold, value: &str, timeout: Duration) -> Result<Self> {
-        let (engine, hold) = (&owned.engine, owned.hold());
+        let engine = &owned.engine;
+        let hold = owned.hold();
         let no_token = || Error::protocol("the store granted a fenced lock without a token");
         let term = hold.token().ok_or_else(no_token)?;
         let first = Write {
@@ -123,10 +126,8 @@ impl Elected {
         };
         let reconnects = engine.subscriptions.reconnects();
         publisher.write(&first, timeout).await?;
-        let (mut gauge, leader) = (
-            engine.shared.telemetry.leader_gauge(hold.name()),
-            publisher.clone(),
-        );
+        let mut gauge = engine.shared.telemetry.leader_gauge(hold.name());
+        let leader = publisher.clone();
         gauge.set(true);
         log!(info, elected, "elected", lock = hold.name().as_str(), term);
         engine.shared.spawn_renewal(async move {
@@ -170,7 +171,8 @@ impl Publisher {
 
     /// Writes the record, with retries until `timeout` or the end of the hold.
     async fn write(&self, request: &Write, timeout: Duration) -> Result<()> {
-        let (shared, hold) = (&self.shared, &self.hold);
+        let shared = &self.shared;
+        let hold = &self.hold;
         let submit = |store: &Store, options| store.submit(request.clone(), options);
         let call =
             pin!(shared.execute_until(shared.clock.now().after(timeout), Purpose::Call, submit));
@@ -195,7 +197,8 @@ impl Publisher {
     ///
     /// Detecting a loss is left to the watchdog.
     async fn refresh(self, mut reconnects: watch::Receiver<()>) {
-        let (shared, clock) = (&self.shared, self.shared.clock);
+        let shared = &self.shared;
+        let clock = shared.clock;
         let rewrite = async {
             loop {
                 tokio::select! {

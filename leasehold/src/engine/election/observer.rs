@@ -88,7 +88,8 @@ impl Observer {
 
     /// Reads the leader, and retries for as long as the store is unavailable.
     async fn read(&mut self) -> Result<LastRead> {
-        let (clock, mut retry) = (self.engine.shared.clock, Retry::default());
+        let clock = self.engine.shared.clock;
+        let mut retry = Retry::default();
         loop {
             self.releases.mark_seen();
             self.records.mark_seen();

@@ -53,11 +53,13 @@ pub(crate) struct TermEnd {
 impl Drop for TermEnd {
     fn drop(&mut self) {
         let ending = self.hold.loss().map_or(self.ending, |_| Ending::Yielded);
-        let (mut terms, now) = (self.terms.0.lock(), self.shared.clock.now());
+        let mut terms = self.terms.0.lock();
+        let now = self.shared.clock.now();
         if terms.len() == terms.capacity() {
             terms.retain(|_, term| term.paused_until > now);
         }
-        let (hold, paused_until) = (self.hold.id().clone(), now.after(PAUSE));
+        let hold = self.hold.id().clone();
+        let paused_until = now.after(PAUSE);
         terms.insert(
             self.hold.name().clone(),
             EndedTerm {
@@ -80,7 +82,8 @@ impl EndedTerms {
         let Some(term) = self.0.lock().get(name).cloned() else {
             return;
         };
-        let (clock, until) = (shared.clock, term.paused_until.min(deadline));
+        let clock = shared.clock;
+        let until = term.paused_until.min(deadline);
         let pause = async {
             if term.ending == Ending::Dropped {
                 shared.reaper.drained().await;

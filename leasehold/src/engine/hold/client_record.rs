@@ -132,7 +132,8 @@ impl State {
 impl RecordRefresher {
     /// Creates the refresher right after the store's first attempt to write the record.
     pub(crate) fn new(shared: &Arc<Shared>, info: Arc<SharedClientInfo>) -> Arc<Self> {
-        let (now, ttl) = (shared.clock.now(), record_ttl(MIN_TTL));
+        let now = shared.clock.now();
+        let ttl = record_ttl(MIN_TTL);
         let state = Mutex::new(State {
             next_refresh: now.after(ttl.period()),
             ttl,
@@ -232,7 +233,8 @@ impl RecordRefresher {
         let Some(mut record) = self.info.withdraw().filter(|_| self.info.may_be_stored()) else {
             return;
         };
-        let (store, mut options) = (&self.shared.store, RequestOptions::new(deadline));
+        let store = &self.shared.store;
+        let mut options = RequestOptions::new(deadline);
         let now = self.shared.clock.now();
         let needed = self.state.lock().needed_until.since(now);
         if needed.is_zero() {

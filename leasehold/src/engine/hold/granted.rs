@@ -69,7 +69,8 @@ pub(crate) enum Until {
 impl State {
     fn clear_failure_if_confirmed(&mut self) {
         if !self.lease.is_uncertain() {
-            (self.retry_at, self.renewal_error) = (None, None);
+            self.retry_at = None;
+            self.renewal_error = None;
         }
     }
 }

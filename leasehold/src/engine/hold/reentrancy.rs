@@ -224,7 +224,9 @@ impl ReentrantHold {
             Ok(stored) => stored,
             Err(error) => return Outcome::NotExecuted(error),
         };
-        let (store, spec, ttl) = (&shared.store, &self.hold.spec, term.ttl());
+        let store = &shared.store;
+        let spec = &self.hold.spec;
+        let ttl = term.ttl();
         let options = RequestOptions {
             fail_fast,
             ..spec.options(deadline)
@@ -234,7 +236,8 @@ impl ReentrantHold {
                 Outcome::Done(count @ 1..) => count,
                 lost_or_failed => return lost_or_failed.map(|_| false),
             };
-            let (sent_at, options) = (shared.clock.now(), options.clone());
+            let sent_at = shared.clock.now();
+            let options = options.clone();
             if ttl > self.hold.max_ttl() {
                 recovery::raise_ttl(spec, ttl);
             }
@@ -307,7 +310,8 @@ impl ReentrantHold {
             Ok(stored) => stored,
             Err(error) => return Outcome::NotExecuted(error),
         };
-        let (store, spec) = (&shared.store, &self.hold.spec);
+        let store = &shared.store;
+        let spec = &self.hold.spec;
         let mut conflicts = 0;
         while self.is_held() {
             let count = match self
@@ -321,7 +325,8 @@ impl ReentrantHold {
                 *stored = Some(count);
                 break;
             }
-            let (sent_at, ttl) = (shared.clock.now(), self.hold.remaining_ttl());
+            let sent_at = shared.clock.now();
+            let ttl = self.hold.remaining_ttl();
             match dispatch::release_to(store, spec, count - 1, ttl, spec.options(deadline)).await {
                 Outcome::Done(Released::StillHeld) => {
                     *stored = Some(count - 1);

@@ -63,8 +63,11 @@ impl Schedule {
     }
 
     pub(super) fn insert(&mut self, hold: &Arc<Hold>, now: Timestamp) {
-        let (key, due, max_ttl) = (key(hold), hold.due(), hold.max_ttl());
-        let (since, oldest) = (now, hold.created_at);
+        let key = key(hold);
+        let due = hold.due();
+        let max_ttl = hold.max_ttl();
+        let since = now;
+        let oldest = hold.created_at;
         let active = self.active.get_or_insert(ActivePeriod {
             since,
             max_ttl,

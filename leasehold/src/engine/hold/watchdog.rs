@@ -62,7 +62,8 @@ impl Watchdog {
             alarm_advanced: tokio::sync::Notify::new(),
             outage_reported_at: Mutex::default(),
         });
-        let (reconnects, subscriptions) = (subscriptions.reconnects(), Arc::clone(subscriptions));
+        let reconnects = subscriptions.reconnects();
+        let subscriptions = Arc::clone(subscriptions);
         shared.spawn_renewal(Arc::clone(&watchdog).run(reconnects, subscriptions));
         watchdog
     }
@@ -126,12 +127,15 @@ impl Watchdog {
         subscriptions: Arc<Subscriptions>,
     ) {
         let clock = self.shared.clock;
-        let (mut requests, mut record_refresh) = (JoinSet::new(), JoinSet::new());
-        let (mut checks, mut rounds) = (JoinSet::<Vec<Arc<Hold>>>::new(), CheckRounds::default());
+        let mut requests = JoinSet::new();
+        let mut record_refresh = JoinSet::new();
+        let mut checks = JoinSet::<Vec<Arc<Hold>>>::new();
+        let mut rounds = CheckRounds::default();
         let mut next_check = clock.now();
         loop {
             let alarm = self.set_alarm(&mut record_refresh);
-            let (invalidations, has_changes) = (&subscriptions.invalidations, rounds.has_changes());
+            let invalidations = &subscriptions.invalidations;
+            let has_changes = rounds.has_changes();
             let invalidated = async {
                 clock.sleep_until(next_check).await;
                 if has_changes {
@@ -183,7 +187,8 @@ impl Watchdog {
         let mut schedule = self.schedule.lock();
         let mut refresh_at = self.record.due(schedule.active, now);
         if record_refresh.is_empty() && refresh_at <= now {
-            let (record, holds) = (Arc::clone(&self.record), schedule.summarize());
+            let record = Arc::clone(&self.record);
+            let holds = schedule.summarize();
             record_refresh.spawn(async move { record.refresh(holds).await });
         }
         if !record_refresh.is_empty() {
@@ -440,7 +445,8 @@ impl Watchdog {
 }
 
 fn renewal(hold: &Hold, ttl: Option<Ttl>) -> Renewal {
-    let (name, hold) = (hold.name().clone(), hold.id().clone());
+    let name = hold.name().clone();
+    let hold = hold.id().clone();
     Renewal { name, hold, ttl }
 }
 

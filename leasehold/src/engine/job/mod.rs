@@ -88,7 +88,8 @@ struct Due {
 
 impl Skipped {
     fn new(planner: &Planner<'_>) -> Self {
-        let (plan, (next, starts_in)) = (planner.plan(), planner.next());
+        let plan = planner.plan();
+        let (next, starts_in) = planner.next();
         Self {
             plan,
             first_run: planner.plan_first_run(),
@@ -213,7 +214,8 @@ impl Job<'_> {
         limit: WaitLimit,
         wanted: Option<Period>,
     ) -> Result<Result<Due, Skipped>> {
-        let (clock, asked_at) = (self.engine.shared.clock, self.engine.shared.clock.now());
+        let clock = self.engine.shared.clock;
+        let asked_at = clock.now();
         let limit = match limit {
             WaitLimit::Timeout(wait) => {
                 let end = wanted.unwrap_or(planner.period).end;
@@ -248,7 +250,8 @@ impl Job<'_> {
         if is_first {
             self.report().first_run(&planner);
         }
-        let (hold, read_at) = (grant.hold, clock.now());
+        let hold = grant.hold;
+        let read_at = clock.now();
         Ok(Ok(Due {
             run,
             hold,
@@ -267,7 +270,8 @@ impl Job<'_> {
     }
 
     async fn read(&self, limit: WaitLimit) -> Result<Planner<'_>> {
-        let (engine, name) = (self.engine, &self.mutex.name);
+        let engine = self.engine;
+        let name = &self.mutex.name;
         let is_waiting = limit == UNBOUNDED;
         let plan = |progress, record| Planner::new(&self.rules, progress, record, is_waiting);
         let (progress, record) = match engine.execute(Inspect(Keys::new(name))).await {
@@ -378,7 +382,8 @@ impl Job<'_> {
 
     /// Sleeps for `delay`, or fails when the client is closed.
     async fn sleep(&self, delay: Duration) -> Result<()> {
-        let (shutdown, clock) = (&self.engine.shared.shutdown, self.engine.shared.clock);
+        let shutdown = &self.engine.shared.shutdown;
+        let clock = self.engine.shared.clock;
         let sleep = pin!(async {
             clock.sleep(delay).await;
             Ok(())

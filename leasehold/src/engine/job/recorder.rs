@@ -119,7 +119,8 @@ impl Recorder {
         self: &Arc<Self>,
         engine: &Engine,
     ) -> OutcomeWrite {
-        let (shared, now) = (&engine.shared, engine.shared.clock.now());
+        let shared = &engine.shared;
+        let now = shared.clock.now();
         let wait = shared.call_timeout.max(self.hold.max_ttl().as_duration());
         let (sender, ended) = watch::channel(());
         let task = BackgroundWrite {
@@ -152,7 +153,8 @@ impl Recorder {
 
     /// Submits the outcome before returning. The future retries it until the deadline.
     fn write(self: &Arc<Self>, shared: &Arc<Shared>, options: RequestOptions) -> Write {
-        let (this, shared) = (Arc::clone(self), Arc::clone(shared));
+        let this = Arc::clone(self);
+        let shared = Arc::clone(shared);
         let mut attempt = if shared.store.queues_at_once(self.hold.name()) {
             options.clone()
         } else {
@@ -160,7 +162,8 @@ impl Recorder {
         };
         let mut response = this.submit(&shared, attempt.clone());
         Box::pin(async move {
-            let (store, mut retry) = (&shared.store, Retry::default());
+            let store = &shared.store;
+            let mut retry = Retry::default();
             let result = loop {
                 let Err(error) = this.receive(&shared, response, &attempt).await else {
                     break Ok(());
@@ -206,7 +209,8 @@ impl Recorder {
 
     /// Submits the outcome once, unless it is settled. The first call ends the run.
     fn submit(&self, shared: &Shared, options: RequestOptions) -> Response<()> {
-        let (outcome, now) = (self.pending_outcome(), shared.clock.now());
+        let outcome = self.pending_outcome();
+        let now = shared.clock.now();
         let mut state = self.state.lock();
         let run = match &*state {
             State::Running(_) => JobRun {
@@ -248,7 +252,8 @@ async fn result_of(response: Response<()>) -> Result<(), Failure> {
 }
 
 fn final_outcome(reported: RunOutcome, hold: &Hold) -> RunOutcome {
-    let (is_lost, is_interrupted) = (hold.loss().is_some(), hold.is_interrupted());
+    let is_lost = hold.loss().is_some();
+    let is_interrupted = hold.is_interrupted();
     match reported {
         _ if is_interrupted && !is_lost && hold.stop().is_requested() => RunOutcome::Interrupted,
         RunOutcome::Failed { exit_code, message } => RunOutcome::failed(exit_code, &message),
@@ -327,7 +332,8 @@ impl Drop for BackgroundWrite {
         let Some((cleanup, ended)) = self.pending.take() else {
             return;
         };
-        let (recorder, shared) = (Arc::clone(&self.recorder), Arc::clone(&self.shared));
+        let recorder = Arc::clone(&self.recorder);
+        let shared = Arc::clone(&self.shared);
         let write = async move {
             if let Err(error) = recorder.write(&shared, shared.exit_options()).await {
                 recorder.warn(&error);

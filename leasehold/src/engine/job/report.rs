@@ -164,7 +164,8 @@ impl Reporter<'_> {
 
     /// Warns of a damaged record. A missing permission matters only to a caller that wants retries.
     pub(super) fn missing_record(&self, error: &Error) {
-        let (lock, key) = (self.name(), self.key.runs_key());
+        let lock = self.name();
+        let key = self.key.runs_key();
         if self.rules.attempts == 1 && matches!(error, Error::Refused(_)) {
             return log!(
                 debug,
@@ -190,7 +191,8 @@ impl Reporter<'_> {
             Plan::TooLate => "the current period started more than `start_within` ago",
             Plan::Run | Plan::Repeat(_) | Plan::StandBy | Plan::RetryIn(_) | Plan::Done => return,
         };
-        let (name, seconds) = (self.name(), starts_in.as_secs_f64().ceil());
+        let name = self.name();
+        let seconds = starts_in.as_secs_f64().ceil();
         config_warning(&format!(
             "job {name:?} is not due for {seconds}s, because {cause}"
         ));

@@ -57,7 +57,8 @@ pub(crate) async fn close(engine: &Engine, live: LiveHolds) -> (ReleaseStats, us
 /// its own thread.
 #[cfg(feature = "blocking")]
 pub(crate) fn flush_releases(engine: &Engine, may_log: bool) {
-    let (reaper, stats) = (&engine.shared.reaper, engine.shared.reaper.stats());
+    let reaper = &engine.shared.reaper;
+    let stats = reaper.stats();
     if stats.pending + stats.outcomes == 0 {
         return;
     }

@@ -116,7 +116,8 @@ impl Passes {
     where
         F: Future<Output = ()> + Send + 'static,
     {
-        let (shared, task) = (Arc::clone(&self.shared), task(Arc::clone(self)));
+        let shared = Arc::clone(&self.shared);
+        let task = task(Arc::clone(self));
         self.shared.reaper.spawn(async move {
             tokio::select! {
                 biased;
@@ -134,7 +135,8 @@ impl Passes {
             if !in_progress.contains_key(&path)
                 && let Some(file) = self.dir.read_if_abandoned(&path)
             {
-                let (delay, failures) = (file.remaining_delay(), watch::Sender::new(Ok(())));
+                let delay = file.remaining_delay();
+                let failures = watch::Sender::new(Ok(()));
                 in_progress.insert(path.clone(), FileRecovery { delay, failures });
                 self.spawn(|this| async move {
                     this.recover(&path, file).await;

@@ -97,7 +97,8 @@ impl QuorumAcquisition<'_> {
                 Box::pin(self.finish_round(&mut round, started)).await;
             }
             self.count_missing_votes(&round, timed_out);
-            let (voted, deadline) = (round.replied_ok(), self.round_deadline());
+            let voted = round.replied_ok();
+            let deadline = self.round_deadline();
             if let Err(error) = distinct::check_after_round(self.nodes, &voted, deadline).await {
                 self.roll_back(round).await;
                 return Err(error);
@@ -155,7 +156,8 @@ impl QuorumAcquisition<'_> {
             }
         });
         let mut round = Round(slots.collect());
-        let (clock, deadline) = (self.nodes.clock, self.round_deadline());
+        let clock = self.nodes.clock;
+        let deadline = self.round_deadline();
         let decided = poll_fn(|context| round.poll_decided(context));
         let timed_out = clock.timeout_at(deadline, decided).await.is_none();
         (round, timed_out)
@@ -310,7 +312,8 @@ impl Round {
                 *slot = RoundSlot::Voted(vote);
             }
         }
-        let (size, replies) = (self.0.len(), self.votes().count());
+        let size = self.0.len();
+        let replies = self.votes().count();
         let result = |votes: usize| tally(size, votes, replies - votes);
         // A lost round must also tell a busy lock from an outage.
         match (result(self.grants()), result(self.definite_votes())) {

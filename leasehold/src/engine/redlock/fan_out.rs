@@ -45,11 +45,13 @@ pub(crate) async fn query<F>(first: &Engine, requests: Vec<F>) -> Result<Vec<boo
 where
     F: Future<Output = Result<bool>> + Send + 'static,
 {
-    let (clock, quorum) = (first.shared.clock, majority(requests.len()));
+    let clock = first.shared.clock;
+    let quorum = majority(requests.len());
     let mut answers = vec![Answer::Silent; requests.len()];
     let indexed = |(index, request): (usize, F)| async move { (index, request.await) };
     let mut requests: FuturesUnordered<_> = requests.into_iter().enumerate().map(indexed).collect();
-    let (mut replies, mut deadline) = (vec![], Timestamp::NEVER);
+    let mut replies = vec![];
+    let mut deadline = Timestamp::NEVER;
     while let Some(Some((index, result))) = clock.timeout_at(deadline, requests.next()).await {
         replies.extend(result.as_ref().ok().copied());
         answers[index] = match result {

@@ -72,14 +72,16 @@ impl QuorumHold {
         slots: Vec<RoundSlot>,
         token: Option<Token>,
     ) -> Arc<Self> {
-        let (now, caller) = (nodes.clock.now(), Runtime::current());
+        let now = nodes.clock.now();
+        let caller = Runtime::current();
         let member = |slot| match slot {
             RoundSlot::Pending(vote) => Member::Pending(vote, caller.clone()),
             RoundSlot::Voted(vote) => Member::of(vote, now),
         };
         let members: Vec<_> = slots.into_iter().map(member).collect();
         let clients = nodes.all.iter().map(|node| node.runtime());
-        let (mut runtimes, mut counted): (Vec<_>, _) = (clients.collect(), vec![]);
+        let mut runtimes: Vec<_> = clients.collect();
+        let mut counted = vec![];
         for member in &members {
             match member {
                 Member::Counted(held) => counted.push(Arc::clone(held.hold())),
@@ -198,7 +200,8 @@ impl Maintainer {
     }
 
     async fn retry_until_lost(&self) {
-        let (lock, clock) = (&self.lock, self.lock.nodes.clock);
+        let lock = &self.lock;
+        let clock = lock.nodes.clock;
         clock
             .sleep_until(lock.acquired_at.after(FIRST_RETRY_DELAY))
             .await;
@@ -225,8 +228,10 @@ impl Maintainer {
     fn retry_missing(&self) -> (bool, Timestamp) {
         let lock = &self.lock;
         let now = lock.nodes.clock.now();
-        let (elapsed, remaining) = (now.since(lock.acquired_at), lock.leases.remaining());
-        let (mut is_incomplete, mut quarantine_end) = (false, Timestamp::NEVER);
+        let elapsed = now.since(lock.acquired_at);
+        let remaining = lock.leases.remaining();
+        let mut is_incomplete = false;
+        let mut quarantine_end = Timestamp::NEVER;
         for (member, node) in lock.members.lock().iter_mut().zip(&lock.nodes.all) {
             if *node.runtime() != self.runtime {
                 continue;

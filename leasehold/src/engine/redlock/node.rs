@@ -181,11 +181,13 @@ impl Node {
     /// Runs one attempt. A round has one per server, so it bypasses the acquire loop, whose queue,
     /// subscription and owner it does not need.
     async fn try_acquire(&self) -> Result<Option<Grant>> {
-        let (engine, shared) = (&self.engine, &self.engine.shared);
+        let engine = &self.engine;
+        let shared = &engine.shared;
         let _in_flight = engine.shared.reaper.in_flight();
         shared.shutdown.check()?;
         let mut attempt = Attempt::new(engine, &self.request, &self.request.name, None);
-        let (mut sent_at, mut retry) = (shared.clock.now(), Retry::default());
+        let mut sent_at = shared.clock.now();
+        let mut retry = Retry::default();
         let deadline = sent_at.after(shared.call_timeout);
         loop {
             let error = match attempt
@@ -239,7 +241,8 @@ impl Node {
 
     async fn epoch(&self) -> ServerEpoch {
         let shared = &self.engine.shared;
-        let (store, name) = (&shared.store, &self.request.name);
+        let store = &shared.store;
+        let name = &self.request.name;
         match store.cached_epoch() {
             Some(epoch) => epoch,
             // Boxed, because most votes do not need this large future.

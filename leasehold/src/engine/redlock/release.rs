@@ -20,12 +20,16 @@ pub(crate) async fn release(lock: &QuorumHold) -> Result<()> {
     if let Some(reason) = loss {
         return Err(reason.into());
     }
-    let (clock, quorum) = (lock.nodes.clock, lock.nodes.quorum());
+    let clock = lock.nodes.clock;
+    let quorum = lock.nodes.quorum();
     let minority = lock.nodes.len() - quorum;
     let mut releases: FuturesUnordered<_> = holds.into_iter().map(OwnedHold::release).collect();
     let total = releases.len();
-    let (mut freed, mut lost, mut last_error) = (0, 0, None);
-    let (started, mut deadline) = (clock.now(), Timestamp::NEVER);
+    let mut freed = 0;
+    let mut lost = 0;
+    let mut last_error = None;
+    let started = clock.now();
+    let mut deadline = Timestamp::NEVER;
     while let Some(Some(result)) = clock.timeout_at(deadline, releases.next()).await {
         match result {
             Ok(()) => freed += 1,
@@ -51,8 +55,10 @@ pub(crate) async fn release(lock: &QuorumHold) -> Result<()> {
 
 /// Extends a fixed lease on every server that has the lock. Returns once a majority has replied.
 pub(crate) async fn extend(lock: &QuorumHold, duration: Duration) -> Result<()> {
-    let (mut extensions, mut seen) = (FuturesUnordered::new(), vec![]);
-    let (mut extended, mut last_error) = (0, None);
+    let mut extensions = FuturesUnordered::new();
+    let mut seen = vec![];
+    let mut extended = 0;
+    let mut last_error = None;
     while extended < lock.nodes.quorum() {
         // A server that joins during the call needs the longer lease too.
         let joined = lock.leases().added();

@@ -99,7 +99,8 @@ impl BackgroundRelease {
     }
 
     async fn run(mut self, first: Option<Response<Released>>, deadline: Timestamp, span: Span) {
-        let (shared, has_lease) = (Arc::clone(&self.shared), self.spec.kind.has_lease());
+        let shared = Arc::clone(&self.shared);
+        let has_lease = self.spec.kind.has_lease();
         let is_confirmed = tokio::select! {
             biased;
             is_confirmed = self.finish(first, deadline) => is_confirmed,
@@ -114,7 +115,8 @@ impl BackgroundRelease {
         } else {
             ReleaseOutcome::Unconfirmed
         };
-        let (spec, telemetry) = (&self.spec, &shared.telemetry);
+        let spec = &self.spec;
+        let telemetry = &shared.telemetry;
         telemetry.released(&span, &spec.name, &spec.id, ReleasedBy::Reaper, outcome);
         if let Some(cleanup) = self.cleanup.take().filter(|_| is_confirmed) {
             cleanup.confirm();
@@ -207,7 +209,8 @@ impl BackgroundRelease {
     /// store kills that connection, but the acquire may run just before, or the server may refuse
     /// `CLIENT KILL`.
     async fn repeat_for_delayed_acquire(&self) -> bool {
-        let (clock, started) = (self.shared.clock, self.shared.clock.now());
+        let clock = self.shared.clock;
+        let started = clock.now();
         let step = Duration::from_secs(1).min(self.ttl / 3);
         let mut confirmed = false;
         for delay in [Duration::ZERO, step, (step * 3).min(self.ttl / 2)] {
@@ -222,7 +225,8 @@ impl BackgroundRelease {
 /// Moves the release to the renewal thread if the client's runtime has dropped it unfinished.
 impl Drop for BackgroundRelease {
     fn drop(&mut self) {
-        let (shared, spec) = (&self.shared, &self.spec);
+        let shared = &self.shared;
+        let spec = &self.spec;
         if let Some(cleanup) = self.cleanup.take() {
             let release = release_at_exit(Arc::clone(shared), spec.clone(), self.after.take());
             match shared.finish_at_exit(cleanup, release) {
@@ -264,7 +268,8 @@ async fn release_at_exit(
 
 /// Lowers the stored count of a hold that still has other entries.
 pub(super) fn reconcile_in_background(engine: &Engine, reentrant: Arc<ReentrantHold>) {
-    let (shared, name) = (Arc::clone(&engine.shared), reentrant.hold.name());
+    let shared = Arc::clone(&engine.shared);
+    let name = reentrant.hold.name();
     let cleanup = shared.reaper.begin(Work::Release, name, shared.clock.now());
     engine.shared.reaper.spawn(async move {
         let hold = &reentrant.hold;

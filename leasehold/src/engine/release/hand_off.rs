@@ -49,7 +49,8 @@ impl HandOff {
         successor: Option<&HoldId>,
         sent_at: Timestamp,
     ) -> Self {
-        let (shared, takes_turns) = (&engine.shared, successor.is_none());
+        let shared = &engine.shared;
+        let takes_turns = successor.is_none();
         let is_next = !takes_turns || shared.turns.on_release(name, sent_at);
         let channel = || kind.channel(name, successor);
         Self {
@@ -96,7 +97,8 @@ impl HandOff {
 
 /// Adds permits without a lease to a semaphore. Returns `false` if it does not exist.
 pub(crate) async fn add_permits(engine: &Engine, op: semaphore::Add) -> Result<bool> {
-    let (name, now) = (op.keys.name.clone(), engine.shared.clock.now());
+    let name = op.keys.name.clone();
+    let now = engine.shared.clock.now();
     let hand_off = HandOff::to(engine, Kind::Semaphore(1), &name, None, now);
     let reply = engine.execute_detached(op).await?;
     hand_off.on_reply(&engine.shared, &name, reply);

@@ -115,13 +115,15 @@ impl OwnedHold {
 
     /// Like [`release`](Self::release), within the time that a shutdown of the hold's loop allows.
     pub(crate) async fn release_in_loop(self) -> Result<()> {
-        let (shared, stop) = (Arc::clone(&self.engine.shared), self.hold.stop());
+        let shared = Arc::clone(&self.engine.shared);
+        let stop = self.hold.stop();
         stop.limit(&shared, self.release()).await
     }
 
     /// Records the outcome of a job's run, and releases its mutex.
     async fn end_run(&mut self, run: Arc<Recorder>) -> Result<()> {
-        let (shared, stop) = (Arc::clone(&self.engine.shared), self.hold.stop());
+        let shared = Arc::clone(&self.engine.shared);
+        let stop = self.hold.stop();
         let requests = async {
             self.record(&run).await?;
             self.release_and_disarm().await

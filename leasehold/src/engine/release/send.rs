@@ -30,7 +30,8 @@ pub(crate) fn stop_renewal(engine: &Engine, hold: &Hold) -> Option<LossReason> {
 /// Returns the result, and whether the store certainly has nothing left of the hold. If not, the
 /// caller must release it [in the background](super::background).
 pub(super) async fn release(engine: &Engine, hold: &Hold) -> (Result<()>, bool) {
-    let (shared, spec) = (&*engine.shared, &hold.spec);
+    let shared = &*engine.shared;
+    let spec = &hold.spec;
     if let Some(loss) = stop_renewal(engine, hold) {
         return (Err(loss.into()), false);
     }
@@ -86,7 +87,8 @@ pub(super) fn submit_granted(
 
 async fn send_release(engine: &Engine, hold: &Hold) -> Result<()> {
     let shared = &*engine.shared;
-    let (spec, now) = (&hold.spec, shared.clock.now());
+    let spec = &hold.spec;
+    let now = shared.clock.now();
     let call_deadline = now.after(shared.call_timeout);
     // If a request loses its reply, the retry finds the lock gone. That is not a loss, provided
     // that the first request was sent while the lease was valid.

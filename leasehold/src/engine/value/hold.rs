@@ -78,7 +78,8 @@ impl ValueHold {
     }
 
     pub(crate) async fn store(&self, update: Update) -> Result<()> {
-        let (engine, hold) = (&self.owned.engine, self.owned.hold());
+        let engine = &self.owned.engine;
+        let hold = self.owned.hold();
         hold.check_not_lost()?;
         let op = write::new(engine, hold.name(), hold.id(), update);
         let options = hold.spec.options(engine.shared.call_deadline());
@@ -165,7 +166,8 @@ struct Commit {
 impl Commit {
     fn new(mut hold: ValueHold, update: Result<Update>, outage: Duration) -> Result<Self> {
         hold.ending = Ending::Abandoned;
-        let (engine, granted) = (&hold.owned.engine, hold.owned.hold());
+        let engine = &hold.owned.engine;
+        let granted = hold.owned.hold();
         let mut op = write::new(engine, granted.name(), granted.id(), update?);
         op.releases = true;
         let timeout = outage
@@ -180,8 +182,10 @@ impl Commit {
     }
 
     async fn send(&mut self) -> Result<()> {
-        let (engine, hold) = (&*self.hold.owned.engine, self.hold.owned.hold());
-        let (shared, spec) = (&*engine.shared, &hold.spec);
+        let engine = &*self.hold.owned.engine;
+        let hold = self.hold.owned.hold();
+        let shared = &*engine.shared;
+        let spec = &hold.spec;
         let mut options = spec.options(self.deadline);
         options.purpose = Purpose::Release;
         if let Some(loss) = stop_renewal(engine, hold) {

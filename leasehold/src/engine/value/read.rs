@@ -31,7 +31,8 @@ pub(super) async fn read(
     mode: ReadMode,
     deadline: Timestamp,
 ) -> Result<Current> {
-    let (key, limit) = ((name.clone(), mode), deadline.since(shared.clock.now()));
+    let key = (name.clone(), mode);
+    let limit = deadline.since(shared.clock.now());
     let attempt = || {
         let (sender, reply) = oneshot::channel();
         if shared.value_reads.join(&key, (deadline, sender)) {

@@ -59,7 +59,8 @@ impl<'a> ValueWaiter<'a> {
 
     /// Acquires the lock, unless it is busy or another waiter has acted on reading `number`.
     pub(super) async fn try_acquire(&self, number: u64) -> Result<Option<(ValueHold, Found)>> {
-        let (shared, group) = (&self.engine.shared, &*self.group);
+        let shared = &self.engine.shared;
+        let group = &*self.group;
         let sent_at = shared.clock.now();
         let end = shared.call_deadline();
         if !group.begin_attempt(number, sent_at, end) {
@@ -89,13 +90,15 @@ impl<'a> ValueWaiter<'a> {
     /// Waits for a reading that is new to the caller. Returns `None` if even the poll is overdue,
     /// as it is while the client's runtime is blocked.
     pub(super) async fn next(&mut self) -> Option<Reading> {
-        let (shared, name) = (&self.engine.shared, &self.request.name);
+        let shared = &self.engine.shared;
+        let name = &self.request.name;
         check_self_deadlock(self.engine, self.request, name);
         if self.group.claim_task() {
             let subscription = self
                 .engine
                 .subscribe(name, name.mutex_channel(), Poller::Itself);
-            let (client, group) = (Arc::clone(shared), Arc::clone(&self.group));
+            let client = Arc::clone(shared);
+            let group = Arc::clone(&self.group);
             shared
                 .reaper
                 .spawn(serve(client, name.clone(), group, subscription));

@@ -315,7 +315,8 @@ impl Waiter<'_> {
         let joined_at = clock.now();
         while let Role::Queued(signal) = &self.role {
             let wake_at = {
-                let (now, mut queue) = (clock.now(), self.queue.lock());
+                let now = clock.now();
+                let mut queue = self.queue.lock();
                 if now >= deadline {
                     return queue.store_error(now).map_or(Ok(false), Err);
                 } else if queue.head == Some(self.ticket) {

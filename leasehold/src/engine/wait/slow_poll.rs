@@ -44,7 +44,8 @@ impl PollTimer {
 
     /// Restarts the timer and returns `None` if a poll is due. Otherwise returns when it will be.
     pub(super) fn claim(&self, shared: &Shared, is_subscribed: bool) -> Option<Timestamp> {
-        let (mut timer, now) = (self.0.lock(), shared.clock.now());
+        let mut timer = self.0.lock();
+        let now = shared.clock.now();
         let start = || (now, interval(shared));
         let due = match *timer.get_or_insert_with(start) {
             (started, interval) if is_subscribed => started.after(interval),

@@ -360,7 +360,8 @@ impl Subscription {
         (alarm_at, alarm_cause): Alarm,
         known: Observation,
     ) -> Wake {
-        let (clock, seen) = (self.shared.clock, &self.seen);
+        let clock = self.shared.clock;
+        let seen = &self.seen;
         loop {
             let now = *self.state.borrow_and_update();
             let has_polled = now.polls > seen.polls && self.poller != Poller::Itself;

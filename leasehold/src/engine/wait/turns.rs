@@ -181,7 +181,8 @@ impl Turns {
                 // Notifications name no sender, so less than a turn serves only a sole client.
                 let is_served = turn.other_clients == 1 && history.has_seen_other_client;
                 turn.adapt(is_complete || is_served);
-                (turn.yielding, turn.started) = (None, sent_at);
+                turn.yielding = None;
+                turn.started = sent_at;
             }
             Some(yielding) => yielding.bypassed_at = Some(sent_at),
             None if unused >= turn.length => turn.started = sent_at,
@@ -244,7 +245,8 @@ mod tests {
 
     #[test]
     fn a_client_yields_for_one_turn_of_each_other_client() {
-        let (turns, name) = (Turns::default(), Name::new("a").unwrap());
+        let turns = Turns::default();
+        let name = Name::new("a").unwrap();
         assert!(release(&turns, &name, 0, 2));
         assert!(release(&turns, &name, 49, 2));
         assert!(!release(&turns, &name, 50, 2));
@@ -257,7 +259,8 @@ mod tests {
 
     #[test]
     fn a_client_does_not_yield_once_the_others_have_left() {
-        let (turns, name) = (Turns::default(), Name::new("a").unwrap());
+        let turns = Turns::default();
+        let name = Name::new("a").unwrap();
         release(&turns, &name, 0, 1);
         assert!(!release(&turns, &name, 60, 0));
         assert_eq!(turns.next_pause(&name, at(60)), None);
@@ -266,7 +269,8 @@ mod tests {
 
     #[test]
     fn the_pause_grows_up_to_a_limit_while_no_client_takes_the_lock() {
-        let (turns, name) = (Turns::default(), Name::new("a").unwrap());
+        let turns = Turns::default();
+        let name = Name::new("a").unwrap();
         release(&turns, &name, 0, 1);
         let pauses = (1..10).map(|round| {
             let now = round * 2_000;
@@ -281,7 +285,8 @@ mod tests {
 
     #[test]
     fn a_hold_without_a_pause_neither_ends_a_yield_nor_counts_as_a_turn() {
-        let (turns, name) = (Turns::default(), Name::new("a").unwrap());
+        let turns = Turns::default();
+        let name = Name::new("a").unwrap();
         release(&turns, &name, 0, 1);
         assert!(!release(&turns, &name, 50, 1));
         turns.on_grant(&name, at(51), WaitHistory::default());
@@ -296,7 +301,8 @@ mod tests {
 
     #[test]
     fn any_grant_after_a_finished_yield_starts_a_turn_that_ends() {
-        let (turns, name) = (Turns::default(), Name::new("a").unwrap());
+        let turns = Turns::default();
+        let name = Name::new("a").unwrap();
         release(&turns, &name, 0, 1);
         assert!(!release(&turns, &name, 50, 1));
         assert_eq!(turns.next_pause(&name, at(100)), None);
@@ -307,7 +313,8 @@ mod tests {
 
     #[test]
     fn a_hold_that_is_never_released_does_not_stop_the_count() {
-        let (turns, name) = (Turns::default(), Name::new("a").unwrap());
+        let turns = Turns::default();
+        let name = Name::new("a").unwrap();
         release(&turns, &name, 0, 1);
         release(&turns, &name, 50, 1);
         turns.on_grant(&name, at(51), WaitHistory::default());
@@ -317,7 +324,8 @@ mod tests {
 
     #[test]
     fn the_holds_of_another_client_do_not_use_up_a_turn() {
-        let (turns, name) = (Turns::default(), Name::new("a").unwrap());
+        let turns = Turns::default();
+        let name = Name::new("a").unwrap();
         release(&turns, &name, 0, 3);
         let history = WaitHistory {
             has_seen_other_client: true,
@@ -330,7 +338,8 @@ mod tests {
 
     #[test]
     fn only_the_turn_after_an_incomplete_yield_is_long() {
-        let (turns, name) = (Turns::default(), Name::new("a").unwrap());
+        let turns = Turns::default();
+        let name = Name::new("a").unwrap();
         release(&turns, &name, 0, 1);
         for second in 1..=10 {
             release(&turns, &name, second * 1_000, 1);
