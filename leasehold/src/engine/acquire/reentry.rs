@@ -83,7 +83,10 @@ impl Reentry {
             hold.hold.mark_lost(LossReason::NotInStore);
         }
         outcome.map(|entered| {
-            let entry = self.entry.take().filter(|_| entered)?;
+            let entry = self.entry.take()?;
+            if !entered {
+                return None;
+            }
             recovery::on_reentry(&entry.hold().spec, call.request.term);
             call.engine.watchdog.reschedule(entry.hold());
             Some(entry)

@@ -120,7 +120,10 @@ impl<'a> Wait<'a> {
     /// Subscribes if the previous head has left the lock busy. Returns the end of the holder's
     /// lease if a request is pointless.
     pub(super) fn follow_previous_head(&mut self) -> Option<Timestamp> {
-        let waiter = self.waiter.as_mut().filter(|_| self.may_wait)?;
+        if !self.may_wait {
+            return None;
+        }
+        let waiter = self.waiter.as_mut()?;
         let until = waiter.take_busy_until()?;
         // Unless the subscription was already active, a release could have been missed. A new one
         // serves the later heads.
@@ -154,7 +157,9 @@ impl<'a> Wait<'a> {
             waiter.enqueue();
             return false;
         }
-        self.waiter.iter().for_each(Waiter::on_pause);
+        if let Some(waiter) = &self.waiter {
+            waiter.on_pause();
+        }
         let shared = self.call.shared();
         let name = self.blocked_on;
         let deadline = self.call.deadline();
@@ -189,7 +194,10 @@ impl<'a> Wait<'a> {
         let engine = self.call.engine;
         let request = self.call.request;
         let name = self.blocked_on;
-        let waiter = self.waiter.as_mut().filter(|_| request.polling.is_none())?;
+        if request.polling.is_some() {
+            return None;
+        }
+        let waiter = self.waiter.as_mut()?;
         let poller = match request.kind {
             Kind::Fair => Poller::Heartbeat,
             // Different queues, such as those for one permit and for two, share a channel.
@@ -227,7 +235,9 @@ impl<'a> Wait<'a> {
 
     /// Records a reply that did not acquire the lock.
     pub(super) fn on_reply(&self) {
-        self.waiter.iter().for_each(Waiter::on_idle);
+        if let Some(waiter) = &self.waiter {
+            waiter.on_idle();
+        }
     }
 
     /// Tells the queued waiters that acquire requests are failing.
@@ -280,9 +290,15 @@ impl<'a> Wait<'a> {
     pub(super) fn on_grant(&mut self, sent_at: Timestamp) {
         let turns = &self.call.shared().turns;
         let request = self.call.request;
-        for name in request.names().filter(|_| request.kind.queues_locally()) {
-            let history = (name == self.blocked_on).then_some(self.history);
-            turns.on_grant(name, sent_at, history.unwrap_or_default());
+        if request.kind.queues_locally() {
+            for name in request.names() {
+                let history = if name == self.blocked_on {
+                    self.history
+                } else {
+                    WaitHistory::default()
+                };
+                turns.on_grant(name, sent_at, history);
+            }
         }
         let Some(mut waiter) = self.waiter.take() else {
             return;
@@ -340,7 +356,9 @@ impl<'a> Wait<'a> {
         }
         // The next head continues this wait, and sees any later notification. If a poll is due, it
         // must send a request instead.
-        if let Some(waiter) = self.waiter.as_mut().filter(|_| !self.wake.is_slow_poll) {
+        if let Some(waiter) = &mut self.waiter
+            && !self.wake.is_slow_poll
+        {
             waiter.set_busy_until(busy_until);
         }
         false

@@ -57,8 +57,10 @@ fn add_findings(reports: &mut [Examined], findings: Vec<Finding>) {
     let locks_work = (findings.iter()).all(|finding| finding.severity < Severity::Error);
     // The check shows that the URL works, but may not have run any command on a given server.
     let has_one_server = reports.len() == 1;
-    for report in reports.iter_mut().filter(|_| locks_work) {
-        report.downgrade_predictions(|topic| has_one_server || topic == Topic::Role);
+    if locks_work {
+        for report in reports.iter_mut() {
+            report.downgrade_predictions(|topic| has_one_server || topic == Topic::Role);
+        }
     }
     // The first report is that of the cluster or the sentinels, if there is one.
     let master = reports.iter().position(|report| !report.is_replica);
@@ -195,8 +197,9 @@ impl LiveCheck<'_> {
         let results = join_all(batches.values().map(|batch| self.renew_or_split(batch))).await;
         match results.into_iter().collect::<Result<Vec<_>>>() {
             Ok(rejections) => {
-                let rejection = rejections.iter().flatten().next();
-                self.findings.extend(rejection.map(batch_rejected));
+                if let Some(rejection) = rejections.iter().flatten().next() {
+                    self.findings.push(batch_rejected(rejection));
+                }
             }
             Err(error) => self.fail(Step::Renew, &error),
         }

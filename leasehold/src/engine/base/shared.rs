@@ -70,7 +70,11 @@ impl Shared {
             value_waiters: ValueWaiters::default(),
             slow_poll: AtomicBool::new(slow_poll_default()),
             reaper: Reaper::new(Runtime::current()),
-            renewal_runtime: renewal_thread.then(|| store.renewal_runtime()).flatten(),
+            renewal_runtime: if renewal_thread {
+                store.renewal_runtime()
+            } else {
+                None
+            },
             alive: watch::Sender::new(()),
             clock: store.clock(),
             telemetry: Arc::new(Telemetry::new(store.label())),

@@ -229,10 +229,13 @@ impl RecordRefresher {
 
     /// Deletes the record, or lets it expire together with the last detached hold.
     pub(crate) async fn withdraw(&self, deadline: Timestamp) {
-        // Do not wait for a server that was never reached.
-        let Some(mut record) = self.info.withdraw().filter(|_| self.info.may_be_stored()) else {
+        let Some(mut record) = self.info.withdraw() else {
             return;
         };
+        // Do not wait for a server that was never reached.
+        if !self.info.may_be_stored() {
+            return;
+        }
         let store = &self.shared.store;
         let mut options = RequestOptions::new(deadline);
         let now = self.shared.clock.now();

@@ -94,7 +94,11 @@ impl LeaseSet {
         let holds = self.holds.lock();
         let failures: Vec<_> = holds.iter().filter_map(|hold| failure(hold)).collect();
         let valid = holds.len() - failures.len();
-        failures.first().copied().filter(|_| valid < self.required)
+        if valid < self.required {
+            failures.first().copied()
+        } else {
+            None
+        }
     }
 
     /// Waits until so many holds meet `condition` that the others are fewer than required.

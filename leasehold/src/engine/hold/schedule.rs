@@ -205,11 +205,14 @@ impl Schedule {
     /// A client's first hold is checked early and alone. That opens the renewal connection, which
     /// would have to repeat the checks of all others.
     fn next_tracking(&self) -> Timestamp {
+        if !self.key_tracking {
+            return Timestamp::NEVER;
+        }
         let age = match self.tracked_until {
             None => TRACKING_AGE.saturating_sub(MAX_EARLY_TRACKING),
             Some(_) => TRACKING_AGE,
         };
-        let oldest = self.untracked().next().filter(|_| self.key_tracking);
+        let oldest = self.untracked().next();
         oldest.map_or(Timestamp::NEVER, |hold| hold.created_at.after(age))
     }
 }

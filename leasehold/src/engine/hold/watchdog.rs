@@ -173,9 +173,9 @@ impl Watchdog {
                 requests.spawn(Arc::clone(&self).check(kind, batch).map(drop));
             }
             for (kind, batch) in self.batches(changed) {
-                batch
-                    .iter()
-                    .for_each(|hold| rounds.started(hold.name(), now));
+                for hold in &batch {
+                    rounds.started(hold.name(), now);
+                }
                 checks.spawn(Arc::clone(&self).check(kind, batch));
             }
         }

@@ -320,7 +320,7 @@ impl Job<'_> {
         let mut is_recorded = true;
         loop {
             hold.check_not_lost()?;
-            let claim = plain.clone().with_run(Some(&run).filter(|_| is_recorded));
+            let claim = plain.clone().with_run(is_recorded.then_some(&run));
             match self.engine.execute(claim).await {
                 Ok(true) => break,
                 Ok(false) => hold.mark_lost(LossReason::NotInStore),

@@ -159,8 +159,11 @@ impl Drop for Cleanup {
         match self.work {
             Work::Release => {
                 stats.pending -= 1;
-                stats.released += usize::from(self.is_confirmed);
-                stats.abandoned += usize::from(!self.is_confirmed);
+                if self.is_confirmed {
+                    stats.released += 1;
+                } else {
+                    stats.abandoned += 1;
+                }
             }
             Work::JobOutcome => stats.outcomes -= 1,
         }

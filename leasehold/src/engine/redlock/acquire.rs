@@ -270,8 +270,13 @@ impl QuorumAcquisition<'_> {
         let vote = self.nodes.all[index].wait_for_grant(self.node_timeout);
         let deadline = self.timer.after(SINGLE_NODE_WAIT.delay(self.failed_rounds));
         let vote = self.nodes.clock.timeout_at(deadline, vote).await?;
-        self.avoided = vote.hold.is_none().then_some(index);
-        vote.hold.is_some().then_some((index, vote))
+        if vote.hold.is_some() {
+            self.avoided = None;
+            Some((index, vote))
+        } else {
+            self.avoided = Some(index);
+            None
+        }
     }
 
     /// Returns `error` if it is permanent, or if too few servers have been reachable for the outage

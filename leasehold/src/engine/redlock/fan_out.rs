@@ -53,7 +53,9 @@ where
     let mut replies = vec![];
     let mut deadline = Timestamp::NEVER;
     while let Some(Some((index, result))) = clock.timeout_at(deadline, requests.next()).await {
-        replies.extend(result.as_ref().ok().copied());
+        if let Ok(reply) = &result {
+            replies.push(*reply);
+        }
         answers[index] = match result {
             Ok(true) => Answer::Busy,
             Ok(false) => Answer::Free,

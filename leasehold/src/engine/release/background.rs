@@ -118,7 +118,9 @@ impl BackgroundRelease {
         let spec = &self.spec;
         let telemetry = &shared.telemetry;
         telemetry.released(&span, &spec.name, &spec.id, ReleasedBy::Reaper, outcome);
-        if let Some(cleanup) = self.cleanup.take().filter(|_| is_confirmed) {
+        if let Some(cleanup) = self.cleanup.take()
+            && is_confirmed
+        {
             cleanup.confirm();
         } else if shared.shutdown.check().is_err() {
             spec.leave_to_recovery();

@@ -68,10 +68,8 @@ impl HandOff {
 
     /// Wakes the local waiters, so that the next acquire shares the release's round trip.
     pub(in crate::engine) fn on_submitted(&self) {
-        if let Some(release) = self
-            .own_release
-            .as_ref()
-            .filter(|_| self.wakes_local_waiters)
+        if let Some(release) = &self.own_release
+            && self.wakes_local_waiters
         {
             release.wake_waiters();
         }
@@ -79,17 +77,19 @@ impl HandOff {
 
     pub(in crate::engine) fn on_reply(self, shared: &Shared, name: &Name, reply: Released) {
         if reply == Released::HandedOff {
-            return self
-                .own_release
-                .into_iter()
-                .for_each(OwnRelease::confirm_silent);
+            if let Some(release) = self.own_release {
+                release.confirm_silent();
+            }
+            return;
         }
         let subscribers = reply.subscribers();
         let other_clients = subscribers.saturating_sub(self.own_release.is_some().into());
         if self.takes_turns {
             (shared.turns).on_notified(name, other_clients, self.sent_at, || shared.clock.now());
         }
-        if let Some(release) = self.own_release.filter(|_| subscribers > 0) {
+        if let Some(release) = self.own_release
+            && subscribers > 0
+        {
             release.confirm_published();
         }
     }

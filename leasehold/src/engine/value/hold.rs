@@ -193,7 +193,11 @@ impl Commit {
         }
         let span = shared.telemetry.release_span(&spec.name, &spec.id);
         let hand_off = HandOff::begin(engine, spec, shared.clock.now());
-        let wake_waiters = || hand_off.iter().for_each(HandOff::on_submitted);
+        let wake_waiters = || {
+            if let Some(hand_off) = &hand_off {
+                hand_off.on_submitted();
+            }
+        };
         let requests = write::send(engine, &self.op, Some(spec), options, wake_waiters, || ());
         let result = in_span(&span, pin!(requests)).await;
         if let Err(Error::Lost(_)) = result {

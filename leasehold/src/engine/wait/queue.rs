@@ -328,7 +328,9 @@ impl Waiter<'_> {
                 }
                 let failing_since = queue.failing_since().map(|since| since.max(joined_at));
                 let outage_end = failing_since.map_or(Timestamp::NEVER, |at| at.after(outage));
-                if let Some(error) = queue.store_error(now).filter(|_| now >= outage_end) {
+                if let Some(error) = queue.store_error(now)
+                    && now >= outage_end
+                {
                     return Err(error);
                 }
                 outage_end.min(deadline)
@@ -370,8 +372,9 @@ impl Waiter<'_> {
 
     /// Tells the next head that it can wait for a notification without sending a request first.
     pub(crate) fn set_busy_until(&mut self, until: Timestamp) {
-        let is_exclusive = self.queue.key.kind.is_exclusive();
-        if let Some(state) = self.head_state().filter(|_| is_exclusive) {
+        if self.queue.key.kind.is_exclusive()
+            && let Some(state) = self.head_state()
+        {
             state.busy_until = Some(until);
         }
     }

@@ -194,7 +194,9 @@ impl Subscriptions {
         let mut is_active = false;
         state.send_if_modified(|state| {
             is_active = state.active;
-            state.expected_own_messages += u64::from(is_active);
+            if is_active {
+                state.expected_own_messages += 1;
+            }
             false
         });
         is_active.then(|| OwnRelease {

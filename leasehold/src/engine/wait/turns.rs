@@ -120,8 +120,8 @@ impl Turns {
             if let Some(acquired_at) = yielding.bypassed_at.take() {
                 turn.started = turn.started.after(now.since(acquired_at)).min(now);
             }
-        } else {
-            turn.yielding = turn.advance(now, turn.length).then(Yield::default);
+        } else if turn.advance(now, turn.length) {
+            turn.yielding = Some(Yield::default());
         }
         !turn.is_yielding()
     }
