@@ -24,6 +24,8 @@ const UNPUBLISHED_RELEASE_POLL: Backoff =
     Backoff::exponential(Duration::from_millis(20), Duration::from_millis(250), 2);
 /// The maximum number of times that a multi-lock request moves to another lock's queue.
 const MAX_QUEUE_CHANGES: u8 = 8;
+/// How often a waiting writer refreshes its intent within the intent's TTL.
+const REFRESHES_PER_TTL: u32 = 3;
 
 pub(super) struct Wait<'a> {
     call: &'a Call<'a>,
@@ -377,7 +379,7 @@ impl<'a> Wait<'a> {
         self.polls = self.polls.saturating_add(1);
         // A writer with preference refreshes its intent by repeating its request.
         let intent = request.intent_ttl();
-        let refresh = intent.map_or(Duration::MAX, |ttl| ttl.as_duration() / 3);
+        let refresh = intent.map_or(Duration::MAX, |ttl| ttl.as_duration() / REFRESHES_PER_TTL);
         let timers = [
             (expiry, Some(WakeCause::Timer)),
             (now.after(poll.min(refresh)), Some(WakeCause::Poll)),

@@ -42,7 +42,9 @@ impl Records {
     ) -> Option<bool> {
         let ttl = self.get(&holder.id)?.hold(&holder.id)?.renewal_ttl?;
         // A renewal is due when two thirds of the TTL remain.
-        let least = ttl / 3 * 2 - (ttl / 6).min(MAX_RENEWAL_DELAY);
+        let remaining_when_due = ttl / 3 * 2;
+        let half_interval = ttl / 6;
+        let least = remaining_when_due - half_interval.min(MAX_RENEWAL_DELAY);
         let is_overdue = holder.remaining.or(lock.remaining)? < least;
         // The TTL of a shared lock is that of its longest lease.
         let is_own_ttl = holder.remaining.is_some() || lock.holder_count == 1;

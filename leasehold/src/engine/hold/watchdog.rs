@@ -38,6 +38,8 @@ use crate::telemetry::{RenewSpan, log};
 const MAX_BATCH: usize = 100;
 /// The minimum time between two checks of invalidated locks. A shared lock can change constantly.
 const MIN_CHECK_INTERVAL: Duration = Duration::from_millis(40);
+/// How often a failing renewal is retried per renewal interval, unless `MAX_RETRY_DELAY` applies.
+const RETRIES_PER_PERIOD: u32 = 8;
 const MAX_RETRY_DELAY: Duration = Duration::from_millis(500);
 
 pub(crate) struct Watchdog {
@@ -440,7 +442,7 @@ impl Watchdog {
     fn on_failure(&self, hold: &Hold, error: &Error) {
         let ttl = hold.term().ttl();
         hold.record_renewal_error(error);
-        hold.mark_uncertain((ttl.period() / 8).min(MAX_RETRY_DELAY));
+        hold.mark_uncertain((ttl.period() / RETRIES_PER_PERIOD).min(MAX_RETRY_DELAY));
     }
 }
 

@@ -38,6 +38,8 @@ use crate::op::job_record::{Inspect, Keys, Update};
 const MAX_SLEEP: Duration = Duration::from_secs(60);
 /// The delay after a call has used up its own retries.
 const RETRY_DELAY: Duration = Duration::from_millis(250);
+/// The delay after a claim has failed with an error that is not retryable.
+const NON_RETRYABLE_DELAY: Duration = Duration::from_secs(1);
 /// The wait for the mutex of a caller without a deadline. It logs an outage after this time.
 const UNBOUNDED: WaitLimit = WaitLimit::Unbounded {
     outage: Duration::from_secs(30),
@@ -375,7 +377,7 @@ impl Job<'_> {
         let delay = if error.is_retryable() {
             RETRY_DELAY
         } else {
-            RETRY_DELAY * 4
+            NON_RETRYABLE_DELAY
         };
         self.sleep(delay).await
     }

@@ -28,6 +28,9 @@ use crate::op::reply::Released;
 use crate::store::{Outcome, Purpose, Response};
 use crate::telemetry::{ReleaseOutcome, ReleasedBy, log};
 
+/// The longest scheduled delay between the first and the second repeat of a release.
+const MAX_SECOND_REPEAT_DELAY: Duration = Duration::from_secs(1);
+
 /// Submits the release of `hold`, and leaves the reply and any retries to the reaper.
 pub(crate) fn release_in_background(engine: &Engine, hold: &Hold) {
     release_after(engine, hold, None);
@@ -213,9 +216,10 @@ impl BackgroundRelease {
     async fn repeat_for_delayed_acquire(&self) -> bool {
         let clock = self.shared.clock;
         let started = clock.now();
-        let step = Duration::from_secs(1).min(self.ttl / 3);
+        let second_delay = MAX_SECOND_REPEAT_DELAY.min(self.ttl / 3);
+        let last_delay = (second_delay * 3).min(self.ttl / 2);
         let mut confirmed = false;
-        for delay in [Duration::ZERO, step, (step * 3).min(self.ttl / 2)] {
+        for delay in [Duration::ZERO, second_delay, last_delay] {
             clock.sleep_until(started.after(delay)).await;
             let outcome = self.submit(None, self.shared.call_deadline()).await;
             confirmed = matches!(outcome, Outcome::Done(_));

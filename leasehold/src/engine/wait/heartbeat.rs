@@ -29,6 +29,8 @@ use crate::telemetry::log;
 
 /// The maximum number of waiters per request, which limits how long a script blocks the server.
 const MAX_BATCH: usize = 500;
+/// The minimum number of heartbeats within a waiter's TTL.
+const HEARTBEATS_PER_TTL: u32 = 3;
 
 /// The fair lock queues in which a client has waiters.
 pub(crate) struct Heartbeats {
@@ -186,7 +188,7 @@ impl Heartbeats {
     }
 
     fn interval(&self, waiter_ttl: Duration) -> Duration {
-        (waiter_ttl / 3).min(slow_poll::interval(&self.shared))
+        (waiter_ttl / HEARTBEATS_PER_TTL).min(slow_poll::interval(&self.shared))
     }
 
     fn next_heartbeat(&self) -> Timestamp {
@@ -224,7 +226,8 @@ impl Heartbeats {
                 // The waiters count this time as an outage, so find its end as a retry would.
                 Some(since) => {
                     let now = self.shared.clock.now();
-                    next.min(now.after(now.since(since) / 2 + Backoff::RETRY.delay(0)))
+                    let half_outage = now.since(since) / 2;
+                    next.min(now.after(half_outage + Backoff::RETRY.delay(0)))
                 }
             };
         }
@@ -238,8 +241,12 @@ impl Heartbeats {
             shared: &self.shared,
             name,
             in_flight: Arc::clone(&first.in_flight),
-            // The previous heartbeat was sent up to a third of the TTL ago.
-            lease_end: self.shared.clock.now().after(*waiter_ttl / 3 * 2),
+            // The previous heartbeat was sent up to one interval ago.
+            lease_end: self
+                .shared
+                .clock
+                .now()
+                .after(*waiter_ttl / HEARTBEATS_PER_TTL * (HEARTBEATS_PER_TTL - 1)),
         };
         let copy = async {
             self.request(key, ids, self.options(*waiter_ttl, Purpose::Renewal))
