@@ -195,6 +195,15 @@ fn the_exit_codes_of_elections_are_unchanged() {
 }
 
 #[test]
+fn the_exit_codes_of_recover_are_unchanged() {
+    let closed = Port::reserve();
+    let line = "recover --once --recovery-dir dir";
+    let unreachable = format!("{line} --url=redis://127.0.0.1:{}", closed.number());
+    let lines = [(0, line), (64, "recover --once"), (69, &unreachable)];
+    assert_codes(&Fixture::redis(), &lines);
+}
+
+#[test]
 fn the_exit_code_of_top_without_a_terminal_is_unchanged() {
     assert_codes(&Fixture::local(), &[(64, "top")]);
 }

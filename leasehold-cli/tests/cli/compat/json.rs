@@ -141,6 +141,25 @@ fn the_json_of_the_age_of_a_hold_is_unchanged() {
 }
 
 #[test]
+fn the_json_for_the_ttls_of_a_client_record_is_unchanged() {
+    let fixture = Fixture::redis();
+    let acquired = leasehold(&fixture, "acquire k --lease 1h");
+    let hold = acquired.stdout.trim_end();
+    let record = format!("leasehold:client:{}", hold.split_once(':').unwrap().0);
+    for (ttl, stopped) in [
+        ("36000000", Some(true)),
+        ("3600000", Some(false)),
+        ("0", Some(false)),
+        ("-", None),
+    ] {
+        let write = format!(r#"HSET {record} ages "other=0 {hold}=0" ttls "- {ttl}" ages_at 1"#);
+        fixture.server().command(&write);
+        let status = json!({ "waiting_clients": 0, "holders": [{ "stopped_renewing": stopped }] });
+        assert_json(&fixture, "status k", &status);
+    }
+}
+
+#[test]
 fn the_json_of_a_hold_file_is_unchanged() {
     let fixture = Fixture::local();
     let _run = fixture.run(&[], "echo $LEASEHOLD_HOLD >hold; exec sleep 600");
@@ -194,6 +213,22 @@ fn the_json_of_job_is_unchanged() {
             assert_json(&fixture, "status k", &status);
         }
     }
+}
+
+#[test]
+fn the_json_of_a_list_of_jobs_is_unchanged() {
+    let fixture = Fixture::redis();
+    let line = format!("{ONCE_PER_CENTURY} k -- true");
+    assert_codes(&fixture, &[(0, &line)]);
+    fixture.server().command("SET {damaged}:leasehold_job x");
+    let mut run = job_run(1, "succeeded", None, None);
+    run["interrupted"] = json!(false);
+    let job = json!({
+        "name": "k", "now_ms": "<Unix time in ms>", "claimed_until_ms": CENTURY_MS,
+        "last_run": run, "previous_run": null, "last_success": run,
+    });
+    let damaged = json!({ "name": "damaged", "error": "<string>" });
+    assert_json(&fixture, "ls --jobs", &json!([job, damaged]));
 }
 
 #[test]
@@ -292,6 +327,12 @@ fn the_json_of_leader_is_unchanged() {
     let script = r#""$LEASEHOLD" leader k --json"#;
     let result = fixture.exec(&["elect", "k", "--value=v", "--", "sh", "-c", script]);
     assert_output(&result, &elected);
+}
+
+#[test]
+fn the_json_of_leader_with_timestamps_is_unchanged() {
+    let released = json!({ "name": "k", "leader": null, "time_ms": "<Unix time in ms>" });
+    assert_json(&Fixture::local(), "leader k --timestamps", &released);
 }
 
 #[test]

@@ -7,7 +7,7 @@ use leasehold_test::{Backend, Kind, isolated_async};
 use super::{Capture, trigger_all_telemetry};
 
 /// Name, type, and `label=value` pairs.
-const RELEASED: [(&str, &str, &str); 12] = [
+const RELEASED: [(&str, &str, &str); 17] = [
     (
         "leasehold_wait_seconds",
         "histogram",
@@ -54,6 +54,23 @@ const RELEASED: [(&str, &str, &str); 12] = [
         "store=redis lock=j outcome=succeeded outcome=finished outcome=failed outcome=lost \
          outcome=abandoned",
     ),
+    ("leasehold_job_runs_total", "counter", "outcome=interrupted"),
+    (
+        "leasehold_job_last_success_timestamp_seconds",
+        "gauge",
+        "store=redis lock=j",
+    ),
+    (
+        "leasehold_job_overdue_timestamp_seconds",
+        "gauge",
+        "store=redis lock=j",
+    ),
+    (
+        "leasehold_job_failure_seen_timestamp_seconds",
+        "gauge",
+        "store=redis lock=j",
+    ),
+    ("leasehold_recovered_total", "counter", "store=redis"),
 ];
 
 #[tokio::test]

@@ -1,10 +1,10 @@
 //! Checks that new values, holder records and run records have the keys and fields that 0.1.1
-//! wrote, in the local store and on a server.
+//! and 0.1.2 wrote, in the local store and on a server.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, UNIX_EPOCH};
 
-use leasehold::{Client, HoldId, RunOutcome};
+use leasehold::{Calendar, Client, HoldId, RunOutcome};
 use leasehold_test::{LONG, Server, long_timeouts};
 use serde_json::{Value, json};
 
@@ -240,5 +240,54 @@ async fn an_observed_claim_has_the_released_format() {
         let (claim, seen_at) = record.text("observed").split_once(' ').unwrap();
         assert_eq!(claim, "3153600000000");
         assert_unix_ms(seen_at.parse().unwrap());
+    }
+}
+
+#[tokio::test]
+async fn an_interrupted_run_of_a_calendar_job_has_the_released_format() {
+    for store in RawStore::both().await {
+        let calendar = Calendar::days(36_500, "America/Phoenix").unwrap();
+        let job = store.connect().await.calendar_job("value", calendar);
+        let (run, guard) = job.try_start().await.unwrap().unwrap();
+        run.finish(RunOutcome::Interrupted).await.unwrap();
+        let released = json!({
+            "outcome": "failed", "interrupted": true,
+            "local": {
+                "zone": "America/Phoenix", "start": "1970-01-01T00:00:00",
+                "end": "2069-12-07T00:00:00",
+            },
+        });
+        let record = store.hash("{value}:leasehold_runs").await;
+        assert_run(record.text("last"), guard.hold_id(), &released);
+
+        let run = job.status().await.unwrap().last_run.unwrap();
+        assert_eq!(run.outcome, Some(RunOutcome::Interrupted));
+        let serialized = json!(run);
+        assert_eq!(serialized["outcome"], "failed");
+        assert_eq!(serialized["interrupted"], true);
+    }
+}
+
+#[tokio::test]
+async fn a_shared_failure_has_the_released_format() {
+    for store in RawStore::both().await {
+        let mutex = store.connect().await.value_mutex("value");
+        let mutex = mutex.ttl(LONG).share_failures();
+        let call = mutex.get_or_compute(async |lease| Err(lease.hold_id().unwrap().to_string()));
+        let hold = call.await.unwrap().unwrap_err();
+        let record = store.hash("{value}:leasehold_value").await;
+        assert_eq!(record.text("failed"), hold);
+        assert!(record.has_ttl);
+    }
+}
+
+#[tokio::test]
+async fn an_expiring_holder_record_has_the_released_format() {
+    for store in RawStore::both().await {
+        let mutex = store.connect().await.value_mutex("value").value_ttl(LONG);
+        let _guard = mutex.lock().await.unwrap();
+        let record = store.hash("{value}:leasehold_holder").await;
+        assert_eq!(record.text("expires"), "1");
+        assert!(record.has_ttl);
     }
 }

@@ -127,6 +127,17 @@ fn a_holder_keeps_the_json_of_its_age_and_hold_file() {
 }
 
 #[test]
+fn a_status_keeps_the_json_of_waiting_clients_and_missed_renewals() {
+    let released = json!({
+        "name": "k", "kind": "mutex", "holding": 1, "waiting": 0, "waiters": [],
+        "waiting_clients": 2,
+        "holders": [{ "hold": HOLD, "count": 1, "exclusive": true, "stopped_renewing": true }],
+    });
+    let status: Status = from_value(released.clone()).unwrap();
+    assert_fields(&json!(status), &released);
+}
+
+#[test]
 fn a_store_url_is_deserialized_from_a_string() {
     let text = "rediss://u:p@h:6380/3";
     let url: StoreUrl = from_value(json!(text)).unwrap();

@@ -2,7 +2,7 @@
 //!
 //! It forwards to every function with the released signature, and names every field, variant and
 //! implemented trait. The compiler is the check: additions and internal moves compile, and a
-//! breaking change does not. It was generated from the rustdoc JSON of each release.
+//! breaking change does not. The parts up to 0.1.1 were generated from rustdoc JSON.
 #![allow(
     dead_code,
     deprecated,
@@ -23,6 +23,8 @@ mod spawning;
 mod testing;
 mod v0_1_1;
 mod v0_1_1_blocking;
+mod v0_1_2;
+mod v0_1_2_blocking;
 mod values;
 
 /// Requires that a future can still be spawned on a multi-threaded runtime.

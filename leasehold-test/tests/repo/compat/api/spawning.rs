@@ -146,3 +146,24 @@ fn rw_lock(this: lh::RwLock, data: String, owner: lh::Owner, hold: lh::HoldId) {
         let _ = this.write_hold_count(&hold).await;
     });
 }
+
+fn value_guard(this: lh::ValueGuard, data: String) {
+    tokio::spawn(async move {
+        let _ = this.while_held(work(&data, ())).await;
+        let _ = this.run(async |lease| work(&data, lease).await).await;
+    });
+}
+
+fn value_mutex(this: lh::ValueMutex, data: String) {
+    tokio::spawn(async move {
+        let _ = this
+            .get_or_refresh(
+                |value| value.len() == data.len(),
+                async |old, lease| {
+                    work(&data, (old, lease)).await;
+                    Err(())
+                },
+            )
+            .await;
+    });
+}
