@@ -120,7 +120,7 @@ async fn an_early_call_warns_if_the_clock_steps_back_from_its_firing() {
             memory.set_time(UNIX_EPOCH + HOUR * 3 / 2);
         };
         let (started, ()) = tokio::join!(job.try_start(), step_back);
-        assert!(started.unwrap().is_none());
+        assert!(started.unwrap().is_err());
         let warnings = capture.traces.warnings().concat();
         assert!(warnings.contains("the clock stepped back"), "{warnings}");
     })

@@ -168,7 +168,7 @@ async fn a_long_wait_under_another_lock_warns_once_with_both_names() {
     isolated_async(async {
         let (capture, client) = Capture::run(async |_| Client::memory()).await;
         let _busy = client.mutex("b").lock().await.unwrap();
-        let both = leasehold::MultiLock::new([client.mutex("b"), client.mutex("c")]);
+        let both = client.multi_lock(["b", "c"]);
         let value = client.value_mutex("b");
         let wait = async |way, seconds| {
             let call = async {

@@ -158,11 +158,11 @@ async fn a_failed_connection_attempt_leaves_no_client_record() {
 async fn a_server_that_refuses_time_only_in_scripts_is_explained() {
     let server = Server::start_with(&["--rename-command", "TIME", ""]).await;
     let front = Front::start(&server, |args| match args[0] {
-        "TIME" => reply("*2\r\n$10\r\n1900000000\r\n$1\r\n0\r\n"),
+        "TIME" => Some(reply("{'1900000000', '0'}")),
         _ => None,
     })
     .await;
-    let client = Client::connect(&front.url()).await.unwrap();
+    let client = Client::connect(&front.url).await.unwrap();
     let report = format!("{:?}", client.examine().await.unwrap());
     assert!(report.contains("does not support TIME"), "{report}");
     for error in [
