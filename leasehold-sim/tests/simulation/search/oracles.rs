@@ -7,7 +7,7 @@ use leasehold_sim::sim::Host;
 use leasehold_test::history::{self, Event, EventKind, History};
 
 use super::conditions::Conditions;
-use super::journal::{Anomaly, AnomalyKind, Fault, Journal};
+use super::journal::{Anomaly, AnomalyKind, Fault, Injected, Journal};
 use super::locks;
 use super::plan::{Lock, Plan};
 
@@ -49,7 +49,11 @@ impl Oracles<'_> {
         let names: BTreeSet<_> = all.events.iter().map(|event| &event.lock).collect();
         for name in names {
             let history = self.history_of(name);
-            check("disorder", history::disorder, &history);
+            check(
+                "disorder",
+                history::disorder,
+                &self.without_tied_tokens(history.clone()),
+            );
             check("overruns", history::overruns, &history);
             // A MultiLock leaves a lock free while it waits for another.
             if !name.starts_with(&locks::name(Lock::Multi)) {
@@ -95,6 +99,30 @@ impl Oracles<'_> {
                 .cloned()
                 .collect(),
         )
+    }
+
+    /// Removes the second of two concurrent grants for which two masters minted the same token.
+    fn without_tied_tokens(&self, mut history: History) -> History {
+        let mut first_granted = BTreeMap::new();
+        let mut tied = BTreeSet::new();
+        for entry in history.entries() {
+            let Some(token) = entry.token else { continue };
+            let requested_at = Duration::from_nanos(entry.requested_at);
+            let granted_at = Duration::from_nanos(entry.since);
+            let has_two_masters = |injected: &Injected| {
+                matches!(injected.fault, Fault::SecondMaster | Fault::Failover)
+                    && injected.start <= granted_at
+                    && requested_at <= injected.end
+            };
+            if let Some(first) = first_granted.insert(token, granted_at)
+                && requested_at < first
+                && self.journal.faults.iter().any(has_two_masters)
+            {
+                tied.insert(entry.op);
+            }
+        }
+        history.events.retain(|event| !tied.contains(&event.op));
+        history
     }
 
     /// Removes the holds that a server may have forgotten.
