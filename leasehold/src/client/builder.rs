@@ -38,6 +38,28 @@ impl Client {
     /// `valkey` and `valkeys` are aliases for `redis` and `rediss`, including in the `-sentinel`
     /// and `-cluster` schemes. A URL can have [query parameters](crate::StoreUrl#parameters).
     ///
+    /// The port defaults to 6379, or 26379 for a sentinel. A `unix:` URL can also have its
+    /// credentials before the path, as in `unix://user:password@/path`.
+    ///
+    /// Percent-encode reserved characters in a username or password: `@` as `%40`, `/` as `%2F`,
+    /// `?` as `%3F`, `#` as `%23` and `%` as `%25`. In a query parameter, also encode `&` as `%26`
+    /// and `+` as `%2B`. In `redis://text@host`, the text is a user name. Write a password alone as
+    /// `redis://:text@host`.
+    ///
+    /// # Host lists
+    ///
+    /// The first connection checks that there is only one master:
+    ///
+    /// | Hosts that reply | Result |
+    /// |---|---|
+    /// | One master, under any number of addresses, and replicas | The client connects |
+    /// | Independent masters | `Error::Config`; use a `RedLock` for such servers |
+    /// | A promoted replica and its old master | `Error::Unavailable` until the old master stops or is demoted; `Config` if the user may not run `INFO` |
+    ///
+    /// Once a master has replied, the other hosts get a third of the connect timeout, 1 s by
+    /// default. To distinguish two addresses of one master from two masters, the client sets and
+    /// deletes a temporary key under `leasehold:client:`.
+    ///
     /// # Errors
     ///
     /// - [`Error::Config`] if the URL is invalid or lists independent masters, or if the caller is
@@ -138,6 +160,8 @@ impl ClientBuilder {
     /// Sets the total timeout for DNS resolution, connecting, the TLS handshake and authentication.
     ///
     /// Defaults to 3 seconds.
+    ///
+    /// If a hostname resolves to several addresses, the client tries them in turn.
     #[doc(alias = "connectTimeout")]
     #[must_use]
     pub fn connect_timeout(mut self, timeout: Duration) -> Self {
@@ -188,6 +212,23 @@ impl ClientBuilder {
     /// a [`RedLock`](crate::RedLock) sets its own lease, all of its clients must have the same
     /// default, which must not exceed its [`longest_lease`](crate::RedLock::longest_lease).
     ///
+    /// # Slow networks
+    ///
+    /// A slow reply counts for as long as the lease lasts. A lease therefore tolerates a round trip
+    /// of up to 45% of its TTL, or 15% with `replicas`. A renewal needs one more round trip if
+    /// another lock of its batch is gone, or if the server has flushed its scripts. Keep the round
+    /// trip below a fifth of the TTL for those cases, or a tenth with `replicas`.
+    ///
+    /// The round trip must also stay below twice the response timeout, or the client takes the
+    /// connection for dead. The link must transfer one TLS record (16 kB) in that time, which
+    /// requires over 4 kB/s by default. Reconnecting needs at least two round trips within the
+    /// connect timeout.
+    ///
+    /// A holder that stops its work early, as `leasehold run` does by its grace period, tolerates
+    /// less. With a grace period of up to a third of the TTL, the round trip may take 45% of the
+    /// difference between the TTL and the grace period. With a longer one, the holder may stop
+    /// before the client has resent a stalled renewal.
+    ///
     /// # Examples
     ///
     /// ```
@@ -216,6 +257,9 @@ impl ClientBuilder {
     /// Related keys and pub/sub channels are derived from the prefixed name, so a client without a
     /// prefix can use the same lock by its full name. [`Client::list`] returns only names that
     /// start with the prefix, and strips it from them. By default there is no prefix.
+    ///
+    /// Client records are not prefixed, because they belong to a client rather than to a lock. In a
+    /// cluster, a prefix with a hash tag, such as `{app}:`, puts all of its locks in one slot.
     ///
     /// # Examples
     ///
@@ -414,6 +458,13 @@ impl ClientBuilder {
     /// second one only after verifying, with a temporary key under `leasehold:client:`, that both
     /// reach the same server. With `false`, a lease outlasts a silent connection only if its TTL is
     /// at least four response timeouts.
+    ///
+    /// # Telemetry
+    ///
+    /// The renewal thread passes its events to a thread named `leasehold-log`, which calls the
+    /// global subscriber. The events can therefore arrive late, and the `renew` span includes that
+    /// delay. If a subscriber or recorder blocks, they wait in a queue. Once 100,000 are waiting,
+    /// the client discards most further events.
     #[doc(alias = "watchdog")]
     #[must_use]
     pub fn renewal_thread(mut self, enabled: bool) -> Self {
@@ -432,6 +483,9 @@ impl ClientBuilder {
     /// checking a lock, the client waits 1 ms for each hold that it has there, such as each of its
     /// permits, before it checks that lock again. The local store polls 200 lock files every 40 ms,
     /// so it takes longer if a client holds more.
+    ///
+    /// Only the next renewal detects a loss while the lock's slot migrates in a cluster, or while
+    /// the client's runtime is blocked and it cannot open a second connection.
     #[doc(alias = "CLIENT TRACKING")]
     #[must_use]
     pub fn key_tracking(mut self, enabled: bool) -> Self {

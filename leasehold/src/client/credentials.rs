@@ -44,6 +44,10 @@ impl ClientBuilder {
     ///
     /// A RESP2 pub/sub connection cannot send `AUTH`, and reconnects when the server closes it.
     ///
+    /// A held lock survives a rotation if the client can connect again before its lease ends. To
+    /// avoid any delay, add the new password on the server before you give it to the provider, and
+    /// remove the old one last.
+    ///
     /// # Rejected credentials
     ///
     /// The client keeps reconnecting, and held locks are uncertain. If that server has accepted the

@@ -42,6 +42,39 @@ pub use builder::ClientBuilder;
 /// two seconds for those releases, so an [ordinary exit](crate::manual::cancelling#exiting) leaves
 /// no lock held. [`Client::close`] waits longer, and reports the result.
 ///
+/// # Name collisions
+///
+/// Two forms of [name](crate::manual::choosing#names) can collide with the name `x`: `{x}`, and a
+/// side key of `x`. Each works if the other is not in use. The prefix counts as part of the name.
+///
+/// | Both in use | Result |
+/// |---|---|
+/// | The permit semaphores `x` and `{x}` | While one has acquired permits, even expired ones, calls on the other fail with an `Error::Protocol` that names both |
+/// | The jobs, elections, or fair, read-write or fenced locks `x` and `{x}` | They are separate locks, but share a job claim, leader record, queue, writer preference or token counter |
+/// | A name that is also a side key of `x` | A call that needs the key fails with an `Error::Protocol` that names both, and changes nothing. A job runs without its run record |
+/// | A counter, semaphore, latch or plain lock whose name is the token counter or job claim of `x` | The two overwrite or block each other, because their keys look alike |
+///
+/// The client logs a warning when it starts to use names of one of these forms, except for those
+/// that end in `:timeout`. It cannot detect two such semaphores on Dragonfly, if its ACL denies the
+/// other name, if the other's count was evicted, or if Redisson or another client without this
+/// check acquires the other's permits.
+///
+/// Give each primitive its own name. A semaphore, a latch and a counter with the same name modify
+/// the same number. If a mutex shares that name, whichever is used second fails because the key has
+/// the wrong type.
+///
+/// # Background releases
+///
+/// If a caller drops an acquire that is in flight, the client sends a release after it on the same
+/// connection. If that connection was lost, it releases on a new one, and again later in case the
+/// acquire was delayed.
+///
+/// If the store is unavailable, the client retries a background release for one full TTL, by which
+/// time the lock has expired on its own.
+///
+/// An async client that is dropped without `close` retries its releases until their leases expire,
+/// or its runtime shuts down. Dropping the last handle of a blocking client closes it.
+///
 /// # Examples
 ///
 /// ```
@@ -214,6 +247,56 @@ impl Client {
     }
 
     /// Returns the directory of the local store, or `None` for any other store.
+    ///
+    /// The local store keeps its locks in a directory. Without a path, it uses `LEASEHOLD_DIR` or
+    /// else `/run/lock/leasehold-UID`. Where that cannot be created, as on macOS, it uses
+    /// `/tmp/leasehold-UID`. The directory must be private to the user and on a local disk, with a
+    /// path of at most 80 bytes (76 on macOS). The OS may clean both default locations, so set a
+    /// path for counters that must last.
+    ///
+    /// # File descriptors
+    ///
+    /// Each held lock uses one file descriptor, and a waiter uses none. The library reserves more,
+    /// so that it can still renew and release locks when the process runs out: 16, plus up to 1/16
+    /// of the process limit (`ulimit -n`). At that limit, the client cannot acquire even a free
+    /// lock. It retries until the call times out, and then returns `Error::Unavailable`.
+    ///
+    /// # A full or read-only disk
+    ///
+    /// The local store keeps the names of each hash tag in one file, which takes about twice the
+    /// size of its contents and shrinks with them. Binary data is stored as text, so a value of
+    /// random bytes needs about 4.6 times its size on disk. `/run/lock`, the default location,
+    /// often has only 5 MiB.
+    ///
+    /// | Request | On a full disk |
+    /// |---|---|
+    /// | Read, renew, release or force-unlock; delete a counter, semaphore or latch; reset a job | Works |
+    /// | Acquire a lock that has a value, and delete the value or store one that is no larger | Works, also in a new process: `leasehold run NAME -- leasehold value NAME delete` |
+    /// | Store a larger value | Refused unless its file has room. The old value stays |
+    /// | Acquire another lock, join a fair queue, or create a name | Refused, unless it needs no hold file and its lock file has room |
+    ///
+    /// A refused request changes nothing. The client retries it as in any outage, and then returns
+    /// `Error::Unavailable` with the file and the cause. A refused `commit` still releases the
+    /// lock, as abandoned. A write to a `Semaphore` or `Latch` returns `Error::Timeout` instead,
+    /// because the client keeps retrying it in the background.
+    ///
+    /// A lock that is acquired on a full disk is not tied to its process, and the client logs a
+    /// warning. As on Redis, it expires after its TTL if its holder is killed or paused, and no
+    /// child process inherits it.
+    ///
+    /// Releases, deletes, the acquire of a lock that has a value, and the removal of a dead holder
+    /// by any request use space that each file has reserved. They can still fail:
+    ///
+    /// - on a copy-on-write file system such as btrfs, ZFS or APFS, where overwriting needs free
+    ///   space
+    /// - in a file that was last written by a client that reserves no space
+    /// - after releases and growing counters have added more than about 500 bytes to one file. Each
+    ///   client that changes a `Semaphore` or `Latch` adds about 150 bytes for a minute, and a job
+    ///   adds its outcome
+    ///
+    /// On a read-only file system, every request is refused in the same way, and holders lose their
+    /// locks when their leases expire. `leasehold doctor` reports a full or read-only disk as an
+    /// error.
     #[must_use]
     pub fn directory(&self) -> Option<&Path> {
         self.engine.directory()

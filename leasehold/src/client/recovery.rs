@@ -21,6 +21,32 @@ impl ClientBuilder {
     /// writable by others, and must be on a local file system, preferably a tmpfs. Otherwise, and
     /// on Windows, connecting fails with [`Error::Config`]. The setting applies only to Redis.
     ///
+    /// # Sharing a directory
+    ///
+    /// The processes must run as the same user. Their URLs must have the same database, and the
+    /// same hosts and ports in any order: `localhost` and `127.0.0.1` count as different stores.
+    /// Prefixes and credentials may differ, if the ACL allows the release. A `RedLock` needs a
+    /// recovering client for each server.
+    ///
+    /// # Cost
+    ///
+    /// A client keeps an `flock` on its file. It checks the other files when it connects, and then
+    /// five times per second, on its own runtime. Each acquire and each release costs one small
+    /// blocking write, so prefer a tmpfs such as `/run`. Every client checks every file, so give
+    /// each group of up to about 50 processes a directory of its own.
+    ///
+    /// The [delay](Self::recovery_delay) starts when a client first finds a file unlocked. After
+    /// it, the client keeps up to 128 releases in flight, so many locks take longer. If that many
+    /// wait for a frozen Cluster master, they delay the rest until the client has given up on its
+    /// connection.
+    ///
+    /// # Unlisted locks
+    ///
+    /// A lock lasts for its TTL if the file was damaged or removed, or had no room for the lock:
+    /// the disk was full, or the client had more than about 260,000 holds. A client warns once if
+    /// it cannot list a lock, and acquires it anyway. A client that has lost its file, or could not
+    /// create it, lists no further locks.
+    ///
     /// # Examples
     ///
     /// ```no_run

@@ -17,6 +17,21 @@ impl ClientBuilder {
     ///
     /// The server must prove that it has the private key of that certificate. The certificate also
     /// remains a CA, so the client trusts any certificate that its key signs.
+    ///
+    /// # Verification
+    ///
+    /// Any other server certificate must be signed by a trusted CA, be within its validity period,
+    /// and list the URL's host or the configured server name in its `subjectAltName`. The common
+    /// name (CN) is ignored. `SSL_CERT_FILE` and `SSL_CERT_DIR` override the system's root
+    /// certificates, which the client reads once.
+    ///
+    /// A rejected certificate, or a missing client certificate, makes `connect` and `lock`
+    /// immediately return `Refusal::Tls`, with the cause and the fix. A `rediss:` URL for a server
+    /// without TLS usually causes `Error::Unavailable` after the connect timeout.
+    ///
+    /// A TLS setting for a URL without TLS returns `Error::Config`, so that a typo in the scheme
+    /// cannot send the password in cleartext. An encrypted or mismatched key, or a system without
+    /// root certificates, causes the same error.
     #[doc(alias = "root_certificate")]
     #[doc(alias = "cacert")]
     #[must_use]
@@ -74,6 +89,8 @@ impl ClientBuilder {
     /// warning and uses the last valid pair. Anything but a regular file, such as a pipe, is read
     /// only once. A file may have at most 4 MiB. Open connections and held locks are not affected
     /// by a rotation.
+    ///
+    /// The client never resumes a TLS session, and keeps reconnecting after a TLS error.
     #[doc(alias = "ssl_certfile")]
     #[must_use]
     pub fn client_certificate_files(

@@ -360,7 +360,7 @@ impl<S: Side> Guard<S> {
 
     /// Returns the file whose OS lock keeps this lock held, or `None` if the store is not local.
     /// A lock with [`min_hold`](crate::Mutex::min_hold) has no such file either, nor has one that
-    /// was acquired on a [full disk](crate::manual::choosing#a-full-or-read-only-disk).
+    /// was acquired on a [full disk](crate::Client::directory).
     ///
     /// If a child process inherits the file descriptor, the OS lock lasts until the child has also
     /// closed it. See [`hand_over`](Self::hand_over).

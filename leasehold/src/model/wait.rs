@@ -5,12 +5,34 @@ use std::time::Duration;
 use crate::error::{Error, Result};
 
 /// The strategy for waiting until a lock is free.
+///
+/// # Turns between clients
+///
+/// Clients that compete for a `Mutex`, a write lock, a semaphore or a `RedLock` take turns. During
+/// its turn, a client passes the lock among its own tasks. It then lets each other waiting client
+/// have the lock.
+///
+/// A turn lasts about 50 ms, or one hold if that is longer. Turns grow to half a second while some
+/// waiting clients miss their turn, or while several use only a part of it.
+///
+/// A client notices only the waiters that subscribe to notifications, as those of Leasehold and
+/// Redisson do. It leaves no turn to a waiter that polls. `try_lock` does not wait for its turn.
+///
+/// # Order within a client
+///
+/// A client serves the waiters that have the same strategy in FIFO order, with two exceptions:
+///
+/// - If a waiter is canceled while its request is in flight, the newest waiter goes next. Callers
+///   with timeouts therefore still make progress under overload.
+/// - After a semaphore has granted two requests in a row, the next waiters send theirs
+///   concurrently, and can overtake each other. A waiter that gets no permit keeps its place.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum Wait {
     /// Waits for a release notification, or for the holder's lease to expire. This is the default.
     ///
     /// In case a notification is missed, the client also polls the lock every 1.5 to 2 seconds.
+    /// It sends one request for all waiters of the same kind on that lock.
     ///
     /// A waiter tries again after it has subscribed, in case the lock was released in between.
     #[doc(alias = "pubsub")]
