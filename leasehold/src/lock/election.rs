@@ -29,6 +29,14 @@ use crate::op::election::{Keys, Read};
 /// same name, so it has the same [guarantees](crate::manual::guarantees). See
 /// [leader election](crate::manual::leader_election) in the manual.
 ///
+/// # After a term
+///
+/// A former leader lets the other candidates go first, so that a leader that hangs or fails is
+/// replaced. It campaigns again once another candidate leads, or after 500 ms.
+///
+/// `try_campaign` never pauses, and `try_campaign_for` only within its timeout. A leader that
+/// resigns while nobody is waiting skips the pause, except in `run_until`.
+///
 /// # Examples
 ///
 /// ```

@@ -34,6 +34,38 @@ use crate::op::job_record::{Inspect, Keys, Reset};
 /// the period is run again only with [`attempts`](Self::attempts). Missed periods are not made up.
 /// See [`manual::jobs`](crate::manual::jobs).
 ///
+/// # Changing the schedule
+///
+/// After you change the period, zone or offset, the last claim can overlap a period of the new
+/// schedule. The first matching rule decides whether that period runs:
+///
+/// 1. If the claim ends exactly when the period does, the period counts as claimed.
+/// 2. If the claim ends after the period, the period has no run.
+/// 3. If the claim's recorded run started within the period, the period has had its run.
+/// 4. If the claim is known to predate the period, and covers at most half of it, the period is due
+///    from its start.
+/// 5. If the claim's age is unknown, and the new schedule is a fixed period without an offset, the
+///    period has no run.
+/// 6. If the claim covers at most half of the period, the period is due when the claim ends.
+/// 7. Otherwise, only the `try_` methods and the CLI run the period, once the claim has ended. A
+///    waiting caller skips it, because the next period follows soon.
+///
+/// If the claim keeps a caller from running, the caller logs a warning with the time until the job
+/// is due. It does not warn under rules 1 and 3.
+///
+/// # Failures of a claim or an outcome
+///
+/// The manual covers [the other failures](crate::manual::jobs#failures-and-missed-periods).
+///
+/// | Event | Result |
+/// |---|---|
+/// | The process crashes before its claim | Another caller can claim the period once the mutex is free |
+/// | The call is canceled during its claim | The period may be claimed without a run, and the client logs a warning. `run_until` finishes the claim and the run instead, unless the store is down |
+/// | The reply to a claim is lost | The client retries, and the work runs once. If the retries fail, the period may be claimed without a run |
+/// | The work ends while the store is unavailable | The client retries the outcome until one TTL after the release, and logs a warning if that fails. An exit ends the retries within 2 s, or at once if the server is down. The run then counts as abandoned, so `attempts` can repeat work that succeeded |
+/// | `close_and_release` precedes the outcome | The run loses its mutex, and `attempts` can repeat it |
+/// | The host of a local store reboots | The claim and the recorded runs are kept like a counter. A power failure can lose them |
+///
 /// # Examples
 ///
 /// ```
@@ -183,7 +215,7 @@ impl Job {
     /// [`try_start`](Self::try_start) can see that work returned an error.
     ///
     /// A retry starts after the [`retry_delay`](Self::retry_delay), and once the mutex is free. A
-    /// claim without a recorded run, as Leasehold 0.1.0 leaves it, is never retried.
+    /// claim without a recorded run is never retried.
     #[doc(alias = "retries", alias = "backoffLimit")]
     #[must_use]
     pub fn attempts(mut self, attempts: u32) -> Self {
@@ -236,6 +268,18 @@ impl Job {
     ///
     /// Use this with your own scheduler or cron. `work` receives its [`Period`] and the mutex's
     /// [`Lease`]. If the mutex is lost, `work` is canceled by dropping its future.
+    ///
+    /// # Scheduling the call
+    ///
+    /// Unless the job uses `Calendar::started_by_cron`, take two precautions.
+    ///
+    /// Do not schedule the only call for the very start of a period. If the caller's clock is
+    /// slightly ahead of the store's, the call lands in the previous period. Call a little later,
+    /// such as at 00:05 for a daily job, or several times per period. Extra calls cost one request
+    /// each.
+    ///
+    /// If your scheduler uses local time, give the job a calendar in the same zone. Otherwise a
+    /// clock change can put two calls into one UTC day, and the job skips the second.
     ///
     /// # Errors
     ///
@@ -472,6 +516,9 @@ impl Job {
     ///
     /// A run in progress keeps its mutex, and its outcome is not recorded. A caller that is waiting
     /// notices the reset within a minute.
+    ///
+    /// Use this when you retire a job, or if a wrong clock or period has put the claim far into the
+    /// future.
     ///
     /// # Errors
     ///

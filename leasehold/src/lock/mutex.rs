@@ -350,6 +350,10 @@ impl<O: Order> Mutex<O> {
         ///   it, and the local store drops it at a reboot. That counts as
         ///   [data loss](crate::manual::fencing#limitations). The local store's default cleanup
         ///   does not depend on the clock, so prefer it there.
+        ///
+        /// The local store cleans up by itself: once it stores more than 128 lock names, it deletes
+        /// the counters of free locks and remembers only the highest deleted token. The next token
+        /// of each of those locks is above that number.
         pub fn token_ttl(..);
     }
 

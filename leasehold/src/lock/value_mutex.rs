@@ -23,6 +23,16 @@ use crate::model::HoldId;
 /// the [`Mutex`](crate::Mutex) of that name. The store checks each write, so a holder that was
 /// paused past its lease changes nothing. See [`manual::values`](crate::manual::values).
 ///
+/// # Large values
+///
+/// - A value must cross the network within the call timeout. It delays the client's other requests
+///   meanwhile, including renewals until their
+///   [own connection](crate::manual::connecting#connections) is open. Choose TTLs well above that
+///   time: a commit stops the renewals of its own lock.
+/// - The response timeout starts only after a large write could have been sent at 128 kB/s, so the
+///   client then detects a dead connection up to 8 s later. A slower link needs a longer
+///   `response_timeout`.
+///
 /// # Examples
 ///
 /// ```
@@ -196,6 +206,22 @@ impl<T> ValueMutex<T> {
     /// An error of `compute` is not stored, and is returned as the inner result. Another caller
     /// then computes, unless they [share failures](Self::share_failures). See
     /// [single flight](crate::manual::values#single-flight).
+    ///
+    /// # Time limits
+    ///
+    /// `max_hold` limits a computation that hangs. To limit the whole call, use
+    /// `tokio::time::timeout`, or `get_or_compute_interruptibly` in the blocking API.
+    ///
+    /// If the store is down when a computation ends, the client retries the commit until the lease
+    /// or `outage` ends, and for at least the call timeout. It continues if the caller is canceled
+    /// or an async client is closed, but not after the process exits. `close` waits for it only for
+    /// the call timeout, so let your calls return first.
+    ///
+    /// # Cost
+    ///
+    /// Each call starts with a read or two, which concurrent calls share. The waiters of a client
+    /// then share one subscription, a poll about every 2 s, and up to four scripts after each
+    /// release. With `replicas`, each read also waits for the replicas.
     ///
     /// # Errors
     ///

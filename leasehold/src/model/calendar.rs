@@ -29,6 +29,14 @@ const FIRST_MONDAY: DateTime = date(1969, 12, 29).at(0, 0, 0, 0);
 /// share that period. A local time that they repeat starts a period only the first time. A cron
 /// expression that matches every hour is the exception: it keeps its interval through a change.
 ///
+/// # Different time zone data
+///
+/// If the time zone data of two hosts differ, each period runs once, on the host that reaches it
+/// first, and the other logs a warning. That needs the run record, and replicas that all record
+/// their local period in it. A claim is never shortened, so data that move the zone ahead can skip
+/// the frequent firings within that difference once, with a warning. An expression that matches
+/// every hour is compared in UTC alone.
+///
 /// # Examples
 ///
 /// ```
