@@ -115,6 +115,9 @@ impl Client {
     /// retry: while the client cannot connect, it fails at once with the reason. It only waits for
     /// a connection whose first attempt is still in progress.
     ///
+    /// Do not use this in a readiness or liveness probe unless the process is useless without the
+    /// store. An outage would remove or restart every pod at once.
+    ///
     /// # Errors
     ///
     /// - [`Error::Unavailable`] or [`Error::Timeout`] if a master is unreachable or does not reply

@@ -60,6 +60,16 @@ impl Client {
     /// default. To distinguish two addresses of one master from two masters, the client sets and
     /// deletes a temporary key under `leasehold:client:`.
     ///
+    /// # Sentinel and Cluster
+    ///
+    /// In a Sentinel URL, the username and password before the hosts are for the Redis servers. If
+    /// the sentinels have their own credentials, set the `sentinel_username` and
+    /// `sentinel_password` parameters. Otherwise the client tries each sentinel first without
+    /// credentials, and then with those of the servers.
+    ///
+    /// Whenever a cluster master is unreachable or a slot is unassigned, the client also queries
+    /// the seed nodes again, so it recovers even if every node's address changes.
+    ///
     /// # Errors
     ///
     /// - [`Error::Config`] if the URL is invalid or lists independent masters, or if the caller is

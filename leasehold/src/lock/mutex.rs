@@ -162,6 +162,10 @@ impl<O: Order> Mutex<O> {
     /// behind another waiter of the same client returns that waiter's error, or `None` if that
     /// waiter saw the lock held. Otherwise it sends one request itself.
     ///
+    /// To limit how long you wait, use `try_lock_for` rather than `tokio::time::timeout` around
+    /// `lock`. `try_lock_for` finishes the request that it has in flight, whereas an external
+    /// timeout rolls back a grant whose reply is still on its way.
+    ///
     /// # Errors
     ///
     /// Returns the same errors as [`lock`](Self::lock). If a request gets no reply, the result

@@ -100,7 +100,7 @@ impl<T> ValueMutex<T> {
     ///
     /// By default, a write makes the value permanent. `ttl` must be between 1 ms and 100 years.
     /// The record of an [abandoned](ValueGuard::was_abandoned) lock expires too, `ttl` after the
-    /// lease of its holder.
+    /// lease of its holder. A reboot of a local store removes such a record early.
     #[must_use]
     pub fn value_ttl(mut self, ttl: Duration) -> Self {
         self.codec.ttl = Some(ttl);
