@@ -24,6 +24,12 @@ use crate::store::url::StoreUrl;
 /// background thread, named `leasehold`, that runs its I/O and queued releases. Calls run
 /// on the calling thread, and any number of threads can make calls concurrently.
 ///
+/// The client works whether or not your program has a tokio runtime. Its thread exits when the
+/// client is closed, or when all of its clones, handles, guards and leases have been dropped.
+/// Leases are renewed on the process's
+/// [renewal thread](crate::manual::leases_and_loss#the-renewal-thread). Neither thread survives a
+/// `fork`, so if you fork without `exec`, create the client afterward.
+///
 /// # Closing
 ///
 /// [`close`](Self::close) sends queued releases and waits for the background thread. Dropping the
@@ -34,20 +40,6 @@ use crate::store::url::StoreUrl;
 ///
 /// Methods that access the store panic if called from an async context. Dropping a client never
 /// panics.
-///
-/// # The background thread
-///
-/// Each `Client` starts one thread, named `leasehold`, which does the I/O of its calls and sends
-/// queued releases. Leases are renewed on the process's
-/// [renewal thread](crate::manual::leases_and_loss#the-renewal-thread). The client works whether or
-/// not your program has a tokio runtime. Calls run on the calling thread, and any number of threads
-/// can use the client concurrently.
-///
-/// The thread exits when the client is closed, or when all of its clones, handles, guards and
-/// leases have been dropped. The last drop [waits briefly](crate::manual::cancelling#exiting) for
-/// the queued releases.
-///
-/// Neither thread survives a `fork`. If you fork without `exec`, create the client afterward.
 ///
 /// # Examples
 ///

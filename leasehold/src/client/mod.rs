@@ -248,7 +248,7 @@ impl Client {
 
     /// Returns the directory of the local store, or `None` for any other store.
     ///
-    /// The local store keeps its locks in a directory. Without a path, it uses `LEASEHOLD_DIR` or
+    /// If the URL has no path, the local store keeps its locks in `LEASEHOLD_DIR` or
     /// else `/run/lock/leasehold-UID`. Where that cannot be created, as on macOS, it uses
     /// `/tmp/leasehold-UID`. The directory must be private to the user and on a local disk, with a
     /// path of at most 80 bytes (76 on macOS). The OS may clean both default locations, so set a

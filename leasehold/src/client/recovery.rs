@@ -82,18 +82,6 @@ impl Client {
     /// A client with a [recovery directory](ClientBuilder::recovery_dir) also does this in the
     /// background. Returns how many locks it has recovered in either way since it was created.
     ///
-    /// # What is released
-    ///
-    /// | Hold | After its process has died |
-    /// |---|---|
-    /// | A renewed lease of any kind, including a permit, a leadership and the members of a `MultiLock` or `RedLock` | Released |
-    /// | One whose release was still being retried when its client ended | Released, if the client has a directory |
-    /// | A place in a fair lock's queue, or a waiting writer's preference | Removed, if the call has a renewed lease and the client has a directory |
-    /// | A mutex with a value, or a job's run | Released, and counts as abandoned |
-    /// | With `min_hold`, or `fixed_lease` in any of its owner's acquisitions; forgotten; adopted; left by `close` | Lasts for its TTL |
-    /// | `acquire`, and `run` with `--lease`, `--min-hold` or `--no-recovery` | Lasts for its TTL |
-    /// | A permit of a `Semaphore` | Never returns |
-    ///
     /// # Errors
     ///
     /// Returns [`Error::Config`] if the client has no recovery directory, [`Error::Unavailable`] if

@@ -37,13 +37,6 @@ use crate::op::election::{Keys, Read};
 /// `try_campaign` never pauses, and `try_campaign_for` only within its timeout. A leader that
 /// resigns while nobody is waiting skips the pause, except in `run_until`.
 ///
-/// # Use as a mutex
-///
-/// `Client::status`, `Client::force_unlock` and the CLI's `status` and `unlock` treat an election
-/// as a mutex. A client that locks the name as a mutex, such as Redisson, keeps all candidates
-/// waiting and is not reported as a leader. The names `x` and `{x}`
-/// [share a leader record](crate::manual::choosing#names).
-///
 /// # Examples
 ///
 /// ```

@@ -71,19 +71,6 @@ const DEFAULT_MAX_TTL: Duration = Duration::from_secs(30);
 /// semaphore variants. For example, three clients could each get a majority from a semaphore with
 /// two permits.
 ///
-/// # When to use it
-///
-/// A `RedLock` on five independent servers stays available and exclusive while any two are down.
-/// However, every operation sends a request to every server, and operators must follow the
-/// [rules for restarts and clocks](crate::manual::guarantees#redlock). Consider the simpler options
-/// first:
-///
-/// 1. If the lock only avoids duplicate work, one server is enough.
-/// 2. If the lock must be highly available, a master with automatic failover and
-///    [`replicas`](crate::manual::connecting#waiting-for-replicas) is easier to operate.
-/// 3. Use `RedLock` if you already run independent servers, or share the lock with other Redlock
-///    implementations.
-///
 /// # Examples
 ///
 /// ```
