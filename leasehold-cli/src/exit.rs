@@ -30,10 +30,10 @@ Exit codes:
           memory; a retry may succeed
   70      Internal or operating system error (such as a failed fork or a full
           disk), or the supervisor of CMD was killed
-  75      Busy: the lock or permit was not available in time, --once-per
-          skipped the run, or the latch is still closed or already set. Use
-          -E to choose another code. unlock --hold: the holder of a RedLock may
-          still have a majority
+  75      Busy: the lock or permit was not available in time, --cron or
+          --once-per skipped the run, or the latch is still closed or already
+          set. Use -E to choose another code. unlock --hold: the holder of a
+          RedLock may still have a majority
   76      run: the lock was lost or about to expire, or CMD ran longer than
           --max-hold; overrides the exit code of CMD. elect: the lock was lost,
           and it does not campaign again. renew, release, unlock, value: the

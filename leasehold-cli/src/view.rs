@@ -18,9 +18,11 @@ pub(crate) fn text(status: &Status) -> String {
         state(status, describe_holder)
     );
     text += &waiting_clients(status);
-    // A hold with a file ends with its process, so its renewals do not matter.
-    let is_unknown =
-        |holder: &Holder| holder.stopped_renewing.is_none() && holder.hold_file.is_none();
+    // Renewals matter only for a hold that expires. One with a file ends with its process.
+    let is_unknown = |holder: &Holder| {
+        let expires = holder.remaining.or(status.remaining).is_some() && holder.hold_file.is_none();
+        expires && holder.stopped_renewing.is_none()
+    };
     if status.holders.iter().any(is_unknown) {
         text += "; renewal unknown";
     }

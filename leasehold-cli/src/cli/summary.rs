@@ -26,7 +26,7 @@ pub(crate) fn summary(args: &[OsString]) -> Option<StyledStr> {
     };
     let mut command = command.mut_args(|arg| match arg.get_id().as_str() {
         "help" => arg.help("Print help"),
-        _ => arg.hide_short_help(false),
+        _ => arg.hide_short_help(false).hide_env(true),
     });
     Some(command.render_help())
 }

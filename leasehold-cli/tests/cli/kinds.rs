@@ -160,7 +160,7 @@ fn a_fair_lock_serves_waiters_in_fifo_order(fixture: &Fixture) {
     }
     let status = fixture.exec(&["status", "job"]);
     assert!(
-        status.stdout.contains("; 4 waiting\n  waiter "),
+        status.stdout.contains("; 4 waiting") && status.stdout.contains("\n  waiter "),
         "{status:?}"
     );
     assert!(status.stdout.contains("(sh, leasehold, pid "), "{status:?}");
@@ -263,9 +263,8 @@ fn permits_limit_concurrent_runs(fixture: &Fixture) {
     );
     let status = fixture.exec(&["status", "job"]);
     assert!(
-        status
-            .stdout
-            .starts_with("job: 0 available, 2 leased\n  held "),
+        status.stdout.starts_with("job: 0 available, 2 leased")
+            && status.stdout.contains("\n  held "),
         "{status:?}"
     );
     assert_eq!(

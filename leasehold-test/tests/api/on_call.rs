@@ -24,13 +24,23 @@ async fn only_a_holder_that_misses_a_renewal_has_stopped() {
     let memory = Memory::new();
     let client = Client::builder().ttl(10 * MINUTE).memory(&memory);
     let _live = client.mutex("live").lock().await.unwrap();
-    let _dead = client.mutex("dead").max_hold(MINUTE).lock().await.unwrap();
+    let _dead = client
+        .mutex("dead")
+        .max_hold(MINUTE / 60)
+        .lock()
+        .await
+        .unwrap();
     let fixed = client.mutex("fixed").fixed_lease(10 * MINUTE);
     let _fixed = fixed.lock().await.unwrap();
     let minimum = client.mutex("minimum").min_hold(10 * MINUTE);
     let minimum = minimum.lock().await.unwrap();
     let _reader = client.rw_lock("rw").read().await.unwrap();
-    let _dead_reader = client.rw_lock("rw").max_hold(MINUTE).read().await.unwrap();
+    let _dead_reader = client
+        .rw_lock("rw")
+        .max_hold(MINUTE / 60)
+        .read()
+        .await
+        .unwrap();
     assert_eq!(stopped(&client, "dead").await, [None]);
     sleep(MINUTE).await;
     minimum.release().await.unwrap();

@@ -145,7 +145,7 @@ scripts! {
     RECORD_WRITE = record_write: [errors, probe_hash, to_millis, format];
     RECORD_DELETE = record_delete: [probe_hash];
     RECORD_READ = record_read: [errors, probe_hash, to_millis, format];
-    SUBSCRIBERS = subscribers: [errors];
+    SUBSCRIBERS = subscribers: [errors, probe_hash];
     COUNT_READ = count_read: [damaged, integer, float, number];
     COUNT_PUT = count_put: [errors, damaged, blame, integer, idempotency, count_update, publish];
     SEMAPHORE_ACQUIRE = semaphore_acquire: [errors, damaged, blame, integer, acquire_result];

@@ -83,10 +83,3 @@ impl Clock {
 pub(crate) fn unix_time() -> Duration {
     platform::unix_time()
 }
-
-/// Returns the monotonic and wall-clock time that all clients of the local store share.
-#[cfg(unix)]
-pub(super) fn local_store_now() -> crate::model::Now {
-    let since_boot = Timestamp::from_origin(platform::local_store_time());
-    crate::model::Now::new(since_boot, unix_time())
-}

@@ -87,7 +87,7 @@ fn errors_and_help_use_plain_words() {
     ] {
         assert_reports(&exec(&fixture, &[], line), code, &[message]);
     }
-    let help = exec(&fixture, &[], "--help").stdout;
+    let help = exec(&fixture, &[], "help").stdout;
     let help = Vec::from_iter(help.split_whitespace()).join(" ");
     assert!(
         help.contains("Repeat --url for independent servers"),

@@ -12,10 +12,10 @@ fn each_lock_has_its_kind_holder_label_ttl_and_waiters() {
     let fixture = four_locks();
     let top = Top::start(&fixture, "");
     top.wait_for("NAME▲ KIND HOLDER LABEL TTL WAITERS");
-    top.wait_for("backup mutex web1 pid 11 nightly none -");
+    top.wait_for("backup mutex web1 pid 11 nightly none 0");
     top.wait_for("deploy fair web2 pid 22 checkout 2h 29m 2");
-    top.wait_for("schema read-write db1 pid 33 +1 Reports 1h 29m -");
-    top.wait_for("uploads permits web1 pid 11 nightly 3h 29m -");
+    top.wait_for("schema read-write db1 pid 33 +1 Reports 1h 29m 0");
+    top.wait_for("uploads permits web1 pid 11 nightly 3h 29m 0");
     top.wait_for("4 locks");
     top.wait_for("enter details / filter s/S sort u unlock r refresh ↑↓ move q quit");
 }
@@ -25,7 +25,7 @@ fn the_ttl_counts_down_between_scans() {
     let fixture = Fixture::redis();
     Seed(&fixture).mutex("job", OTHER, 3_000);
     let top = Top::start(&fixture, ONCE);
-    let first = lines(&top.wait_for("s -")).swap_remove(4);
+    let first = lines(&top.wait_for("s 0 -")).swap_remove(4);
     let prefix = format!("job mutex {OTHER} 49m ");
     top.wait_until(|screen| lines(screen)[4].starts_with(&prefix) && lines(screen)[4] < first);
 }
@@ -178,10 +178,13 @@ fn every_view_fits_any_terminal_size() {
 fn a_narrow_terminal_omits_columns_and_one_without_a_size_has_80() {
     let fixture = four_locks();
     let top = Top::start_after(&fixture, "stty rows 0 cols 0", "");
-    top.wait_for("backup mutex web1 pid 11 nightly none -");
+    top.wait_for("backup mutex web1 pid 11 nightly none 0");
     top.resize(6, 38);
     top.wait_for("backup web1 pid 11 none");
     top.wait_for("enter details / filter q quit");
+    // A long name leaves room only for the host.
+    fixture.exec(&["acquire", "--lease=1h", &"z".repeat(40)]);
+    top.wait_for("backup web1 none");
 }
 
 #[test]
@@ -224,7 +227,7 @@ fn elections_and_jobs_are_shown_as_such_with_their_age() {
     top.wait_for("boss election");
     top.wait_for("web1:80");
     let has_age =
-        |line: &String| line.starts_with("job job") && line.contains(" - ") && line.ends_with('s');
+        |line: &String| line.starts_with("job job") && line.contains(" 0 ") && line.ends_with('s');
     top.wait_until(|screen| lines(screen).iter().any(has_age));
     top.press("k");
     top.wait_for_selection("boss");

@@ -463,6 +463,7 @@ pub(super) fn records() -> Cases {
                 "1 record 0 3600000 h 1 p l a=1 0".to_owned(),
             ),
             Request::Eval("record_read", "1 record".to_owned()),
+            Request::Eval("subscribers", "1 record PUBLISH channel".to_owned()),
             Request::Eval("record_delete", "1 record".to_owned()),
         ],
     }

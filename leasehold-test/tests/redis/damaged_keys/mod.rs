@@ -117,6 +117,7 @@ fn is_unrelated(script: &str, field: &[u8]) -> bool {
 fn is_optional(script: &str, key: &str) -> bool {
     match script {
         "any_inspect" => key != LOCK,
+        "subscribers" => true,
         "value_release" => key.ends_with("leasehold_value"),
         "value_write" => key.ends_with("leasehold_holder"),
         _ => false,

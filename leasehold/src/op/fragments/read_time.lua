@@ -2,7 +2,7 @@
 local function read_time()
     local time = redis.pcall('time')
     if time['err'] then
-        time['err'] = time['err'] .. ' (this feature needs the TIME command in scripts)'
+        time['err'] = string.format('%s (this feature needs TIME in scripts)', time['err'])
     end
     return time
 end

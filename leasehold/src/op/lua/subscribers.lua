@@ -1,10 +1,15 @@
--- Counts the subscribers of channels on this server. Its one key is a lock in the channels' slot,
--- and only routes the request.
+-- Counts the subscribers of channels on this server.
+-- KEYS[1]  a lock of any kind in the slot of the channels
 -- ARGV[1]  PUBLISH or SPUBLISH
 -- ARGV[i]  a channel, from i = 2
 -- reply    an array: one count per channel, or none if the server refuses to count
+local lock = KEYS[1]
 local subcommand = ARGV[1] == 'SPUBLISH' and 'shardnumsub' or 'numsub'
 
+local failure = probe_hash(lock)
+if is_rejection(failure) then
+    return failure
+end
 local reply = redis.pcall('pubsub', subcommand, unpack(ARGV, 2))
 local counts = {}
 if not is_error(reply) then

@@ -26,6 +26,7 @@ mod space;
 mod subscriptions;
 mod sweep;
 mod sys;
+mod time;
 mod tokens;
 mod tracking;
 
@@ -40,12 +41,12 @@ use self::file::{CommitError, LockedFile};
 use self::results::RequestResults;
 use self::shared::{FILE_LOCK_TIMEOUT, LocalState};
 use self::sweep::Sweeper;
+use self::time::local_store_now;
 use self::tracking::Tracker;
 use super::{Clock, Cursor, EventHandler, InFlight, KeyPage, Outcome, PAGE_SIZE, SharedClientInfo};
 use crate::error::{Error, Result};
 use crate::model::{HoldId, LeaseTerm, Name, Timestamp};
 use crate::op::{Keyspace, Operation};
-use crate::store::clock::local_store_now;
 use crate::telemetry::log;
 
 pub(crate) use hold::HoldFile;

@@ -14,12 +14,12 @@ use std::time::Duration;
 use super::file::{CommitError, LockAttempt, LockedFile, Record};
 use super::shared::LocalState;
 use super::sys::io_error;
+use super::time::local_store_now;
 use super::{hold, reserve, tokens};
 use crate::error::{Error, Result};
 use crate::model::{HoldId, Name, Now};
 use crate::op::Keyspace;
 use crate::op::queue::{Keys, Queue};
-use crate::store::clock::local_store_now;
 use crate::telemetry::log;
 
 /// The number of lock files that a step visits, and of hold files that a pass checks.

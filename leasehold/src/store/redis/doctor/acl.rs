@@ -368,7 +368,7 @@ const SCRIPT_CACHE: Requirement = Requirement {
     ..SCRIPTING
 };
 
-const REQUIREMENTS: [Requirement; 15] = [
+const REQUIREMENTS: [Requirement; 16] = [
     Requirement {
         severity: Severity::Error,
         feature: "acquiring, renewing and releasing most kinds of lock",
@@ -476,6 +476,12 @@ const REQUIREMENTS: [Requirement; 15] = [
     },
     Requirement {
         severity: Severity::Note,
+        feature: "the number of waiting clients",
+        commands: "pubsub|numsub",
+        patterns: |_| vec![],
+    },
+    Requirement {
+        severity: Severity::Note,
         feature: "holder details, early detection of a demoted or unresponsive server, and closing \
                stale connections",
         commands: "role, ping, time, client|info, client|setname, client|kill",
@@ -485,7 +491,7 @@ const REQUIREMENTS: [Requirement; 15] = [
 
 /// The probe for each command. The first one stores a number at the key, so the others either fail
 /// with `WRONGTYPE` or succeed and leave no other data behind.
-const PROBE_COMMANDS: [(&str, &str); 39] = [
+const PROBE_COMMANDS: [(&str, &str); 40] = [
     ("set", "SET KEY 1 PX 5000"),
     ("hset", "HSET KEY x x"),
     ("pexpire", "PEXPIRE KEY 5000"),
@@ -522,6 +528,7 @@ const PROBE_COMMANDS: [(&str, &str); 39] = [
     ("zrem", "ZREM KEY x"),
     ("zremrangebyrank", "ZREMRANGEBYRANK KEY 0 0"),
     ("scan", "SCAN 0 MATCH KEY COUNT 1"),
+    ("pubsub|numsub", "PUBSUB NUMSUB KEY"),
     ("role", "ROLE"),
     ("client|info", "CLIENT INFO"),
     ("client|setname", "CLIENT SETNAME leasehold"),
@@ -542,14 +549,15 @@ mod tests {
         let commands = calls.filter_map(|rest| rest.split('\'').next());
         // `command_for` derives the sharded variant from `publish`.
         for command in commands.filter(|command| *command != "spublish") {
+            let is_command = |rule: &str| rule.split('|').next() == Some(command);
             let is_required = |requirement: &Requirement| {
                 requirement
                     .commands(PubSubMode::Global)
-                    .any(|known| known == command)
+                    .any(|known| is_command(&known))
             };
             assert!(REQUIREMENTS.iter().any(is_required), "{command}");
             let is_probed = matches!(command, "del" | "publish")
-                || PROBE_COMMANDS.iter().any(|(known, _)| *known == command);
+                || PROBE_COMMANDS.iter().any(|(known, _)| is_command(known));
             assert!(is_probed, "{command}");
         }
     }
