@@ -430,6 +430,11 @@ pub(super) fn floats() -> Cases {
 }
 
 fn status(format: Format, states: Vec<String>) -> Cases {
+    let mut requests = calls([on_lock!(Call::AnyInspect)]);
+    requests.push(Request::Eval(
+        "subscribers",
+        format!("1 {LOCK} PUBLISH channel"),
+    ));
     Cases {
         keys: vec![
             (LOCK, format),
@@ -437,7 +442,7 @@ fn status(format: Format, states: Vec<String>) -> Cases {
             (PERMITS, Format::Deadlines),
         ],
         states,
-        requests: calls([on_lock!(Call::AnyInspect)]),
+        requests,
     }
 }
 
@@ -463,7 +468,6 @@ pub(super) fn records() -> Cases {
                 "1 record 0 3600000 h 1 p l a=1 0".to_owned(),
             ),
             Request::Eval("record_read", "1 record".to_owned()),
-            Request::Eval("subscribers", "1 record PUBLISH channel".to_owned()),
             Request::Eval("record_delete", "1 record".to_owned()),
         ],
     }

@@ -147,7 +147,7 @@ impl Harness {
         (call[0], call[1]) = ("EVAL".into(), recorder.into());
         let mut keys = vec![];
         for sent in self.reset::<Vec<Command>>(setup, &call).await {
-            if !matches!(&sent[0][..], b"time" | b"publish") {
+            if !matches!(&sent[0][..], b"time" | b"publish" | b"pubsub") {
                 let get_keys = pack(&[command("COMMAND GETKEYS"), sent].concat());
                 let found = get_keys.query_async::<Vec<String>>(&mut self.connection);
                 keys.extend(found.await.unwrap());

@@ -2,7 +2,7 @@
 local function read_time()
     local time = redis.pcall('time')
     if time['err'] then
-        time['err'] = string.format('%s (this feature needs TIME in scripts)', time['err'])
+        time['err'] = table.concat({time['err'], ' (this feature needs TIME in scripts)'})
     end
     return time
 end
