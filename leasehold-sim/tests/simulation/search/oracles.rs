@@ -101,21 +101,21 @@ impl Oracles<'_> {
         )
     }
 
-    /// Removes the second of two concurrent grants for which two masters minted the same token.
+    /// Removes the second of two simultaneous grants for which two masters minted the same token.
     fn without_tied_tokens(&self, mut history: History) -> History {
-        let mut first_granted = BTreeMap::new();
+        let mut valid_spans = BTreeMap::new();
         let mut tied = BTreeSet::new();
         for entry in history.entries() {
             let Some(token) = entry.token else { continue };
-            let requested_at = Duration::from_nanos(entry.requested_at);
             let granted_at = Duration::from_nanos(entry.since);
             let has_two_masters = |injected: &Injected| {
                 matches!(injected.fault, Fault::SecondMaster | Fault::Failover)
-                    && injected.start <= granted_at
-                    && requested_at <= injected.end
+                    && (injected.start..=injected.end).contains(&granted_at)
             };
-            if let Some(first) = first_granted.insert(token, granted_at)
-                && requested_at < first
+            // One master would have granted the second hold only after the first had ended.
+            if let Some((since, until)) = valid_spans.insert(token, entry.valid_span())
+                && entry.since <= until
+                && granted_at <= Duration::from_nanos(since) + CONCURRENT
                 && self.journal.faults.iter().any(has_two_masters)
             {
                 tied.insert(entry.op);
