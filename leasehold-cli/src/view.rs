@@ -17,7 +17,6 @@ pub(crate) fn text(status: &Status) -> String {
         escaped(&status.name),
         state(status, describe_holder)
     );
-    text += &waiting_clients(status);
     // Renewals matter only for a hold that expires. One with a file ends with its process.
     let is_unknown = |holder: &Holder| {
         let expires = holder.remaining.or(status.remaining).is_some() && holder.hold_file.is_none();
@@ -48,11 +47,11 @@ pub(crate) fn text(status: &Status) -> String {
 }
 
 fn waiting_clients(status: &Status) -> String {
-    match (status.kind, status.waiting_clients) {
-        (LockKind::Fair | LockKind::Number, _) | (_, Some(0)) => String::new(),
-        (_, Some(1)) => "; 1 client waiting".to_owned(),
-        (_, Some(count)) => format!("; {count} clients waiting"),
-        (_, None) => "; waiters unknown".to_owned(),
+    match status.waiting_clients {
+        Some(0) => String::new(),
+        Some(1) => "; 1 client waiting".to_owned(),
+        Some(count) => format!("; {count} clients waiting"),
+        None => "; waiters unknown".to_owned(),
     }
 }
 
@@ -129,7 +128,7 @@ fn state(status: &Status, describe: impl Fn(&Holder) -> String) -> String {
     let number = status.number.as_deref().map(escaped).unwrap_or_default();
     let state = match (status.kind, status.holders.as_slice()) {
         (LockKind::Number, _) => return format!("{number} (semaphore, latch or counter)"),
-        (LockKind::Permits, _) => return format!("{number} available, {} leased", status.holding),
+        (LockKind::Permits, _) => format!("{number} available, {} leased", status.holding),
         (_, []) => "free".to_owned(),
         (_, [holder]) => {
             let count = match holder.count {
@@ -146,7 +145,7 @@ fn state(status: &Status, describe: impl Fn(&Holder) -> String) -> String {
         _ => format!("{} holders, {}", status.holding, expiry(remaining(status))),
     };
     match status.waiting {
-        0 => state,
+        0 => state + &waiting_clients(status),
         count => format!("{state}; {count} waiting"),
     }
 }

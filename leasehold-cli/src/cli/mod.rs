@@ -331,8 +331,8 @@ pub(crate) enum Command {
     /// for the release, if the ACL allows PUBSUB NUMSUB.
     ///
     /// A holder that has "stopped renewing" is dead, paused or disconnected. That shows within half
-    /// of its TTL. The renewal is unknown for a new hold, for the library's minimum hold, and for a
-    /// holder that uses another library or a release before 0.1.2.
+    /// of its TTL. The renewal is unknown for a new hold, a local lock, a lock of `acquire`, the
+    /// library's minimum hold, and a holder that uses another library or a release before 0.1.2.
     ///
     /// A local lock that a descendant of CMD has inherited from `run` does not expire. `status`
     /// names its hold file, and `fuser FILE` lists the processes that have it open.

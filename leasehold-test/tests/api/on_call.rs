@@ -55,6 +55,22 @@ async fn only_a_holder_that_misses_a_renewal_has_stopped() {
     }
 }
 
+#[tokio::test(start_paused = true)]
+async fn an_adopted_hold_is_not_judged_by_its_previous_ttl() {
+    let memory = Memory::new();
+    let second = Duration::from_secs(1);
+    let [first, next] = [6, 2].map(|ttl| Client::builder().ttl(second * ttl).memory(&memory));
+    let guard = first.mutex("x").lock().await.unwrap();
+    sleep(7 * second).await;
+    let hold = guard.hold_id().clone();
+    guard.forget();
+    let _adopted = next.mutex("x").adopt(hold).await.unwrap();
+    for _ in 0..30 {
+        assert_ne!(stopped(&next, "x").await, [Some(true)]);
+        sleep(second).await;
+    }
+}
+
 #[tokio::test]
 async fn each_waiting_client_counts_once_while_it_waits() {
     for kind in [Kind::Memory, Kind::Local, Kind::Redis] {

@@ -36,8 +36,11 @@ pub struct Status {
     ///
     /// A client counts once, however many of its tasks wait, and so does one that only observes an
     /// election. A waiter that polls does not count. On the local store, a killed waiter counts
-    /// until the next release. Redis needs the permission for `PUBSUB NUMSUB`, and a cluster node
-    /// counts only its own subscribers.
+    /// until the next release.
+    ///
+    /// Redis needs the permission for `PUBSUB NUMSUB`. It includes the waiters for the same name in
+    /// other databases. A cluster node counts only its own subscribers with this client's pub/sub
+    /// mode.
     pub waiting_clients: Option<u64>,
     /// A semaphore's available permits, a latch's remaining count, or a counter's value. It is a
     /// string to preserve precision.
@@ -109,7 +112,7 @@ impl Status {
             remaining: entry.remaining,
             held_for: records.age(engine, &entry.id),
             hold_file: admin::sustaining_file(engine, &entry.id),
-            stopped_renewing: records.has_stopped_renewing(&lock, entry),
+            stopped_renewing: records.has_stopped_renewing(engine, &lock, entry),
             ..waiter(entry.id.clone())
         };
         Self {
@@ -172,9 +175,13 @@ pub struct Holder {
     /// still be working, so this does not make it safe to force-unlock.
     ///
     /// A renewal is due every third of the TTL, and counts as missed a sixth of the TTL or 10 s
-    /// later, whichever is less. Until then, this is `false` for a dead holder too. It is always
-    /// `false` for a fixed lease. It is unknown for a lock with a minimum hold time, for a client
-    /// older than 0.1.2, and whenever [`held_for`](Self::held_for) is.
+    /// later, whichever is less. Until then, this is `false` for a dead holder too. It is never
+    /// `true` for a fixed lease.
+    ///
+    /// It is unknown whenever [`held_for`](Self::held_for) is, and for a client older than 0.1.2.
+    /// It is also unknown for a hold that has a minimum hold time or a hold file, or that its
+    /// client has forgotten. It always describes the client that acquired the lock, not one that
+    /// has adopted it.
     #[doc(alias = "is_dead")]
     pub stopped_renewing: Option<bool>,
     /// On the local store, the file of a hold that does not expire while any process has that file

@@ -59,6 +59,8 @@ fn network_type(magic: i128) -> Option<&'static str> {
     types.find_map(|&(known, name)| (i128::from(known) == low).then_some(name))
 }
 
+pub(crate) use monotonic_time as local_store_time;
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -71,5 +73,3 @@ mod tests {
         assert_eq!(network_type(0xEF53), None, "ext4");
     }
 }
-
-pub(crate) use monotonic_time as local_store_time;

@@ -37,9 +37,14 @@ impl Records {
     /// Returns whether the client of `holder` has missed a renewal, if that is known.
     pub(crate) fn has_stopped_renewing(
         &self,
+        engine: &Engine,
         lock: &Inspected,
         holder: &HolderEntry,
     ) -> Option<bool> {
+        // A hold file keeps the TTL full, whatever the client does.
+        if super::sustaining_file(engine, &holder.id).is_some() {
+            return None;
+        }
         let ttl = self.get(&holder.id)?.hold(&holder.id)?.renewal_ttl?;
         // A renewal is due when two thirds of the TTL remain.
         let remaining_when_due = ttl / 3 * 2;

@@ -70,15 +70,14 @@ struct Detached {
     id: HoldId,
     acquired_at: Timestamp,
     expiry: Timestamp,
-    renewal_ttl: Option<Duration>,
 }
 
 /// Returns the [`RecordedHold::renewal_ttl`].
 fn renewal_ttl(hold: &Hold) -> Option<Duration> {
     match hold.term() {
         LeaseTerm::Fixed(_) => Some(Duration::ZERO),
-        // These are meant to stay in the store after their last renewal.
-        _ if hold.spec.settings.min_hold.is_some() || hold.is_detached() => None,
+        // This is meant to stay in the store after its last renewal.
+        _ if hold.spec.settings.min_hold.is_some() => None,
         LeaseTerm::Renewed { ttl, .. } => Some(ttl.as_duration()),
     }
 }
@@ -120,7 +119,8 @@ impl State {
         let detached = self.detached.iter().map(|hold| RecordedHold {
             id: hold.id.clone(),
             age: now.since(hold.acquired_at),
-            renewal_ttl: hold.renewal_ttl,
+            // Another client may adopt it, with any TTL.
+            renewal_ttl: None,
         });
         let mut all = Vec::from_iter(held.chain(detached));
         all.sort_by_key(|hold| Reverse(hold.age));
@@ -178,12 +178,15 @@ impl RecordRefresher {
         let expiry = hold.expires_at();
         let mut state = self.state.lock();
         state.needed_until = state.needed_until.max(expiry);
+        // The record must not keep announcing the renewals of this hold.
+        if Some(hold.created_at) <= state.ages_at {
+            state.next_refresh = self.shared.clock.now();
+        }
         if state.detached.len() < MAX_AGES {
             state.detached.push(Detached {
                 id: hold.id().clone(),
                 acquired_at: hold.created_at,
                 expiry,
-                renewal_ttl: renewal_ttl(hold),
             });
         }
     }

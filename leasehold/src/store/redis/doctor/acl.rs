@@ -349,7 +349,8 @@ fn command_for(command: &str, kind: PubSubMode) -> String {
         || command.to_ascii_lowercase().ends_with("subscribe");
     match kind {
         PubSubMode::Sharded if is_pubsub => format!("s{command}"),
-        PubSubMode::Sharded | PubSubMode::Global => command.to_owned(),
+        PubSubMode::Sharded => command.replace("numsub", "shardnumsub"),
+        PubSubMode::Global => command.to_owned(),
     }
 }
 
