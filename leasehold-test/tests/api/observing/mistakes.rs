@@ -168,13 +168,16 @@ async fn a_long_wait_under_another_lock_warns_once_with_both_names() {
     isolated_async(async {
         let (capture, client) = Capture::run(async |_| Client::memory()).await;
         let _busy = client.mutex("b").lock().await.unwrap();
-        let both = client.multi_lock(["b", "c"]);
+        let both = client.multi_lock(["ab", "b"]);
+        let red_lock = leasehold::RedLock::new([(); 3].map(|()| Client::memory()), "b");
+        let _busy_red_lock = red_lock.lock().await.unwrap();
         let value = client.value_mutex("b");
         let wait = async |way, seconds| {
             let call = async {
                 match way {
                     0 => drop(client.mutex("b").lock().await),
                     1 => drop(both.lock().await),
+                    2 => drop(red_lock.lock().await),
                     _ => drop(value.get_or_compute(async |_| Err(())).await),
                 }
             };
@@ -183,7 +186,7 @@ async fn a_long_wait_under_another_lock_warns_once_with_both_names() {
         };
         let warnings = || capture.traces.named("long_nested_wait");
         let outer = client.mutex("a");
-        for way in 0..3 {
+        for way in 0..4 {
             wait(way, 200).await;
             outer.with(async |_| wait(way, 59).await).await.unwrap();
             assert_eq!(warnings().len(), way);

@@ -94,7 +94,7 @@ pub(crate) fn acquire<'a>(
     });
     // Only a nested call pays for a second allocation.
     if is_in_scope() {
-        return Box::pin(watch_nested_wait(&engine.shared, &request.name, call));
+        return Box::pin(watch_nested_wait(&engine.shared, request, call));
     }
     call
 }

@@ -59,7 +59,7 @@ pub(in crate::engine) fn check_self_deadlock(
 /// Runs `wait`, and warns if it takes long while an enclosing scope holds another lock.
 pub(in crate::engine) async fn watch_nested_wait<T>(
     shared: &Shared,
-    name: &Name,
+    request: &AcquireRequest,
     mut wait: impl Future<Output = T> + Unpin,
 ) -> T {
     if !is_in_scope() {
@@ -69,14 +69,16 @@ pub(in crate::engine) async fn watch_nested_wait<T>(
     if let Some(result) = shared.clock.timeout_at(deadline, &mut wait).await {
         return result;
     }
-    if let Some(held) = enclosing_holds().iter().find(|hold| hold.name() != name) {
+    let is_other = |held: &Name| request.names().all(|name| name != held);
+    if let Some(held) = enclosing_holds().iter().find(|hold| is_other(hold.name())) {
+        let wanted = Vec::from_iter(request.names().map(|name| format!("{:?}", name.as_str())));
         let message = format!(
-            "waiting for {:?} for a minute while holding {:?}, which may be a deadlock; acquire \
+            "waiting for {} for a minute while holding {:?}, which may be a deadlock; acquire \
              locks in the same order everywhere, or together with a `MultiLock`",
-            name.as_str(),
+            wanted.join(" and "),
             held.name().as_str()
         );
-        warn(shared, "long_nested_wait", name, &message);
+        warn(shared, "long_nested_wait", &request.name, &message);
     }
     wait.await
 }

@@ -7,6 +7,7 @@
 //! One server says nothing about the others, so a wait that expires there ends with another round.
 
 use std::future::poll_fn;
+use std::pin::pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
@@ -18,6 +19,7 @@ use super::distinct;
 use super::fan_out::{finish_in_background, finish_releases};
 use super::maintain::QuorumHold;
 use super::node::{Nodes, RoundSlot, Vote};
+use crate::engine::acquire::mistakes::watch_nested_wait;
 use crate::engine::base::request::{MIN_REQUEST_TIME, WaitLimit, WaitTimer};
 use crate::engine::release::owned_hold::OwnedHold;
 use crate::error::{Answer, Error, Result};
@@ -53,7 +55,9 @@ pub(crate) async fn acquire(
         avoided: None,
         unresponsive: vec![],
     };
-    let answers = match acquisition.run().await {
+    let first = &nodes.all[0];
+    let run = pin!(acquisition.run());
+    let answers = match watch_nested_wait(&first.engine.shared, &first.request, run).await {
         Err(Error::NoQuorum(answers)) => answers,
         result => return result,
     };

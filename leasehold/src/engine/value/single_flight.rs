@@ -70,8 +70,7 @@ impl CallState {
 impl<T, F: Fn(&[u8], Written) -> Result<Option<T>>> Caller<'_, F> {
     pub(crate) async fn get_or_acquire(self) -> Result<Flight<T>> {
         let shared = &self.engine.shared;
-        let name = self.request.name.clone();
-        let wait = Box::pin(async move {
+        let wait = Box::pin(async {
             let mut call = CallState {
                 reconnects: self.engine.subscriptions.reconnects(),
                 first: None,
@@ -90,7 +89,7 @@ impl<T, F: Fn(&[u8], Written) -> Result<Option<T>>> Caller<'_, F> {
             }
         });
         shared
-            .call(pin!(watch_nested_wait(shared, &name, wait)))
+            .call(pin!(watch_nested_wait(shared, &self.request, wait)))
             .await
     }
 
