@@ -23,6 +23,8 @@ async fn main() -> leasehold::Result<()> {
         Err(_) => Client::memory(),
     };
     let job = client.job("lock:export", Duration::from_secs(24 * 3600));
+    // A shutdown uses no attempt, but a crash does.
+    let job = job.attempts(3);
     let checkpoint = client.value_mutex(job.name()).json();
 
     // A service should handle SIGTERM too, as the example `axum_orders` does.

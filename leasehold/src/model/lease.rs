@@ -94,8 +94,8 @@ impl LossReason {
         match self {
             Self::Expired => {
                 "the lease expired (typical causes: the work outlasted a fixed lease or the \
-                 maximum hold time, or a server outage, blocked runtime or paused process \
-                 prevented renewal)"
+                 maximum hold time, or a server outage, a paused process or, without the renewal \
+                 thread, a blocked runtime prevented renewal)"
             }
             Self::NotInStore => {
                 "it is no longer in the store (typical causes: a force-unlock, a deleted or \

@@ -40,7 +40,7 @@ impl Name {
             (Some(open), _) if tag_after(&text, open).is_some() => Ok(Self(text)),
             _ => Err(Error::config(format!(
                 "the name {text:?} has an empty or unbalanced hash tag; remove the braces, or use \
-                 one tag as in a{{b}}c"
+                 one tag as in a{{b}}c; in Rust, pass outside text through `escape_name`"
             ))),
         }
     }
