@@ -4,7 +4,7 @@ use std::ffi::OsString;
 use std::time::{Duration, SystemTime};
 
 use leasehold::{ActiveRun, Client, Error, Job, JobOutcome, RunOutcome};
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep};
 
 use super::job::{claiming_run, run_text};
 use super::locks::AnyGuard;
@@ -19,6 +19,8 @@ use crate::output::{format_duration, format_time};
 const CLOCK_CHANGE: Duration = Duration::from_secs(3600);
 /// How long a replica that has the lock may take to claim the period.
 const CLAIM_TIMEOUT: Duration = Duration::from_secs(1);
+/// On a slow link, that replica gets this many round trips instead.
+const MIN_CLAIM_READS: u32 = 4;
 const CLAIM_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Tries the job's settings on the in-memory store of `client`.
@@ -122,17 +124,20 @@ async fn describe_failure(job: &Job, spec: &JobSpec, end: SystemTime) -> Option<
 /// Warns unless the holder of the job's busy lock claims the period that ends at `end`. That is
 /// usually another replica, which is only two requests ahead.
 async fn warn_unless_claimed(job: &Job, end: SystemTime) {
-    let claimed = async {
-        while job.claimed_until().await.ok().flatten() != Some(end) {
-            sleep(CLAIM_POLL_INTERVAL).await;
+    let deadline = Instant::now() + CLAIM_TIMEOUT;
+    for reads in 1.. {
+        match job.claimed_until().await {
+            Ok(claim) if claim == Some(end) => return,
+            Ok(_) if reads < MIN_CLAIM_READS || Instant::now() < deadline => {}
+            _ => break,
         }
-    };
-    if timeout(CLAIM_TIMEOUT, claimed).await.is_err() {
-        warn(&format!(
-            "job {:?} may have no run in this period, because its lock was not available",
-            job.name()
-        ));
+        sleep(CLAIM_POLL_INTERVAL).await;
     }
+    warn(&format!(
+        "job {:?} may have no run in this period, because its lock was not available or this call \
+         was for another period",
+        job.name()
+    ));
 }
 
 fn between(earlier: SystemTime, later: SystemTime) -> Duration {
