@@ -62,8 +62,7 @@ async fn an_adopted_hold_is_not_judged_by_its_previous_ttl() {
     let [first, next] = [6, 2].map(|ttl| Client::builder().ttl(second * ttl).memory(&memory));
     let guard = first.mutex("x").lock().await.unwrap();
     sleep(7 * second).await;
-    let hold = guard.hold_id().clone();
-    guard.forget();
+    let hold = guard.forget();
     let _adopted = next.mutex("x").adopt(hold).await.unwrap();
     for _ in 0..30 {
         assert_ne!(stopped(&next, "x").await, [Some(true)]);

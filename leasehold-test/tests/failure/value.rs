@@ -242,3 +242,18 @@ async fn a_retried_clear_succeeds_at_maxmemory() {
     guard.clear().await.unwrap();
     assert_eq!(mutex.get().await.unwrap(), None);
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_acquire_does_not_overtake_the_release_after_a_refused_commit() {
+    let server = Server::start().await;
+    let client = long_timeouts().connect(&server.url()).await.unwrap();
+    let mutex = client.value_mutex("v").json();
+    let key = "{v}:leasehold_value";
+    for _ in 0..20 {
+        let damage = async |_| Ok::<_, ()>(server.query::<u32>(&["RPUSH", key, "x"]).await);
+        mutex.get_or_compute(damage).await.unwrap_err();
+        let guard = client.mutex("v").try_lock().await.unwrap();
+        guard.expect("the lock is free").release().await.unwrap();
+        let () = server.query(&["DEL", key]).await;
+    }
+}
