@@ -325,10 +325,10 @@ impl<const N: usize> SharedMemory<N> {
     }
 
     /// Also shares the numbers with other processes that map `file`.
-    pub(crate) fn in_file(mut file: &File) -> io::Result<Self> {
-        // A hole would need space later, and a full disk would then kill the process.
+    pub(crate) fn in_file(file: &File) -> io::Result<Self> {
+        // macOS lets only the first process set the size of shared memory.
         if file.metadata()?.len() < Self::SIZE as u64 {
-            io::Write::write_all(&mut file, &vec![0; Self::SIZE])?;
+            file.set_len(Self::SIZE as u64)?;
         }
         Self::map(libc::MAP_SHARED, file.as_raw_fd())
     }

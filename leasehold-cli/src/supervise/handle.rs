@@ -86,7 +86,7 @@ impl SupervisorHandle {
         // A group identifies orphans where they cannot be adopted, but cannot share a terminal.
         let own_group = !platform().adopts_orphans() && open_terminal().is_err();
         let must_spawn = !platform().can_fork_after_connecting();
-        let state_file = must_spawn.then(tempfile::tempfile).transpose()?;
+        let state_file = must_spawn.then(spawn::state_file).transpose()?;
         let grace = clock::millis(job.grace).max(1);
         let state = State::new(grace, own_group, state_file.as_ref())?;
         state.extend_deadline(deadline(job.lease));

@@ -4,6 +4,7 @@
 //! store, so it may fork itself.
 
 use std::fs::File;
+use std::hash::{BuildHasher, RandomState};
 use std::io::{self, BufReader, Write};
 use std::os::fd::{AsFd, AsRawFd, OwnedFd, RawFd};
 use std::os::unix::process::CommandExt;
@@ -11,6 +12,7 @@ use std::process::{Command, ExitCode};
 
 use rustix::io::{FdFlags, fcntl_getfd, fcntl_setfd};
 use rustix::process::Pid;
+use rustix::shm;
 use serde::{Deserialize, Serialize};
 
 use super::helper::{Context, MONITOR};
@@ -21,7 +23,9 @@ use crate::output::print_stderr;
 use crate::platform::sys::{self, Action};
 use crate::signals::is_forwarded;
 
-const VERSION: &str = env!("CARGO_PKG_VERSION");
+/// An `elect` can outlast an upgrade, and then starts the new program. Raise this when the setup,
+/// the state or the messages change.
+const PROTOCOL_VERSION: &str = "1";
 
 /// A [`Context`], in a form that survives an exec.
 #[derive(Deserialize, Serialize)]
@@ -63,6 +67,16 @@ impl Descriptor {
     }
 }
 
+/// Creates shared memory without a name, for the [`State`].
+pub(super) fn state_file() -> io::Result<File> {
+    // macOS allows 31 bytes.
+    let name = format!("/leasehold-{:x}", RandomState::new().hash_one(()));
+    let flags = shm::OFlags::CREATE | shm::OFlags::EXCL | shm::OFlags::RDWR;
+    let file = shm::open(&name, flags, shm::Mode::RUSR | shm::Mode::WUSR)?;
+    shm::unlink(&name)?;
+    Ok(file.into())
+}
+
 /// Starts the monitor. The caller must drop `context` and `state_file` before it starts another
 /// program, which would inherit their descriptors.
 pub(super) fn monitor(context: &Context<'_>, state_file: &File) -> io::Result<Pid> {
@@ -92,8 +106,12 @@ pub(super) fn monitor(context: &Context<'_>, state_file: &File) -> io::Result<Pi
     let (reader, mut writer) = io::pipe()?;
     let monitor = Command::new(std::env::current_exe()?)
         .arg0(&*MONITOR.to_string_lossy())
-        .args([VERSION, &Descriptor::pass(&reader)?.number.to_string()])
-        .spawn()?;
+        .args([
+            PROTOCOL_VERSION,
+            &Descriptor::pass(&reader)?.number.to_string(),
+        ])
+        .spawn()
+        .map_err(|error| io::Error::other(format!("cannot execute leasehold again: {error}")))?;
     drop(reader);
     writer.write_all(&setup)?;
     Ok(Pid::from_child(&monitor))
@@ -105,8 +123,7 @@ pub(crate) fn run_if_monitor() -> Option<ExitCode> {
     if args.next()? != *MONITOR.to_string_lossy() {
         return None;
     }
-    // An `elect` can outlast an upgrade, and another version may read the state differently.
-    let result = if args.next()? == VERSION {
+    let result = if args.next()? == PROTOCOL_VERSION {
         run(args.next()?.to_str()?.parse().ok()?)
     } else {
         Err(io::Error::other("leasehold was upgraded; restart it"))

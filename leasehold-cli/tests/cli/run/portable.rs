@@ -77,3 +77,15 @@ fn an_orphan_in_another_session_survives_a_lost_lock() {
     assert!(alive(&worker));
     kill("KILL", &worker);
 }
+
+#[test]
+fn a_command_starts_without_a_temporary_directory() {
+    let fixture = Fixture::redis().portable();
+    let mut run = fixture.leasehold(&["run", "job", "--", "true"]);
+    assert!(
+        run.env("TMPDIR", "/nonexistent")
+            .status()
+            .unwrap()
+            .success()
+    );
+}
