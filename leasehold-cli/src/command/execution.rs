@@ -337,8 +337,8 @@ impl Execution<'_> {
             Report::Closed => {}
             Report::Orphaned => self.has_exited = true,
             Report::OrphanTerminated(pid) => print_stderr(&format!(
-                "the command's exit status means that a signal ended it; terminating the processes \
-                 that it left, including pid {pid}"
+                "the command ended after a signal, or with a signal's exit code; terminating the \
+                 processes that it left, including pid {pid}"
             )),
             Report::Draining(pid) => self.report_drain(pid),
             Report::Expiring => {

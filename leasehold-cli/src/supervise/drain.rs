@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 
-use libc::SIGCONT;
+use libc::{SIGCONT, SIGHUP};
 use rustix::process::Pid;
 
 use super::clock;
@@ -24,14 +24,16 @@ pub(super) struct Drain {
     signalled: HashMap<Group, u64>,
     started_at: Option<u64>,
     notice_at: Option<u64>,
-    /// Whether [`Report::OrphanTerminated`] has been sent.
-    has_explained: bool,
+    /// The user has asked the job to end, or has been told why its orphans are terminated.
+    is_explained: bool,
 }
 
 impl Drain {
     pub(super) fn record(&mut self, group: Group, number: i32) {
         if is_terminating(number) {
             self.signalled.entry(group).or_insert_with(clock::now);
+            // A hangup may have been a request to reload.
+            self.is_explained |= number != SIGHUP;
         }
     }
 
@@ -64,10 +66,8 @@ impl Drain {
         };
         let orphans = descendants.terminate_missed(may_be_cleanup);
         let number = |pid: Pid| pid.as_raw_pid().unsigned_abs().into();
-        // Without a signal, the exit status is the only evidence that the job should end.
         if let Some(pid) = orphans.terminated
-            && !self.has_signals()
-            && !std::mem::replace(&mut self.has_explained, true)
+            && !std::mem::replace(&mut self.is_explained, true)
         {
             context.report(Report::OrphanTerminated(number(pid)));
         }

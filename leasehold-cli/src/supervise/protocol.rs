@@ -76,7 +76,7 @@ pub(crate) enum Report {
     Orphaned,
     /// The command has exited, and the supervisor is waiting for descendants such as this one.
     Draining(u64),
-    /// This descendant was sent `SIGTERM` only because of the command's exit status.
+    /// This descendant was sent `SIGTERM` only because of a hangup or the command's exit status.
     OrphanTerminated(u64),
     Exited(i32),
     Signaled(i32),

@@ -1,6 +1,8 @@
 //! Commands that manage processes of their own.
 
-use crate::support::{Fixture, alive, eventually};
+use std::os::unix::process::CommandExt;
+
+use crate::support::{Fixture, Process, alive, eventually, kill};
 
 #[test]
 fn run_says_which_process_it_terminates_because_of_an_exit_code() {
@@ -42,4 +44,21 @@ fn a_signal_for_the_command_only_spares_its_workers_until_it_exits() {
         assert_eq!(elect.wait().code, 0);
         assert!(!alive(&worker) && fixture.is_free("job"));
     }
+}
+
+#[test]
+fn a_worker_that_has_survived_a_reload_is_terminated_after_the_command() {
+    let fixture = Fixture::redis();
+    let worker = "trap 'echo > reloaded' HUP; echo $$ > worker; while :; do sleep 0.1; done";
+    std::fs::write(fixture.file("worker.sh"), worker).unwrap();
+    let script = "trap : HUP; sh worker.sh & while :; do wait; done";
+    let mut command =
+        fixture.leasehold(&["run", "--signal-cmd-only", "job", "--", "sh", "-c", script]);
+    let mut run = Process::spawn(command.process_group(0));
+    let worker = fixture.wait_for_file("worker");
+    kill("HUP", &format!("-{}", run.pid()));
+    fixture.wait_for_file("reloaded");
+    run.signal("TERM");
+    assert_eq!(run.wait().code, 143);
+    assert!(!alive(&worker));
 }
