@@ -3,18 +3,37 @@
 use std::fs::File;
 
 use rustix::process::Pid;
-use rustix::termios::{OptionalActions, Termios, tcgetattr, tcgetpgrp, tcsetattr, tcsetpgrp};
+use rustix::stdio::{stdin, stdout};
+use rustix::termios::{
+    OptionalActions, Termios, isatty, tcgetattr, tcgetpgrp, tcsetattr, tcsetpgrp,
+};
 
 use super::processes::{Descendants, Group};
 use crate::platform::{open_terminal, sys};
 
-/// Returns the modes of the terminal, unless they belong to another group.
-pub(super) fn terminal_modes(home: Group) -> Option<Termios> {
-    let terminal = open_terminal().ok()?;
-    if tcgetpgrp(&terminal).ok() != home {
-        return None;
+/// The modes of a terminal that the job has to itself.
+pub(super) struct TerminalModes {
+    modes: Termios,
+    home: Pid,
+}
+
+impl TerminalModes {
+    pub(super) fn save(home: Group) -> Option<Self> {
+        let home = home?;
+        // In a pipeline, another program may change the modes, as a pager does.
+        if tcgetpgrp(stdin()) != Ok(home) || !isatty(stdout()) {
+            return None;
+        }
+        let modes = tcgetattr(stdin()).ok()?;
+        Some(Self { modes, home })
     }
-    tcgetattr(&terminal).ok()
+
+    /// Does nothing if another group has the terminal.
+    pub(super) fn restore(&self) {
+        if tcgetpgrp(stdin()) == Ok(self.home) {
+            let _ = tcsetattr(stdin(), OptionalActions::Now, &self.modes);
+        }
+    }
 }
 
 /// A terminal that the job has taken from the caller's group.
@@ -35,12 +54,9 @@ impl Foreground {
     }
 
     /// Does nothing if a live group has the terminal. The caller must block `SIGTTOU`.
-    pub(super) fn restore(&self, modes: Option<&Termios>) {
+    pub(super) fn restore(&self) {
         if tcgetpgrp(&self.terminal).is_ok_and(|group| !sys::kill(-group.as_raw_pid(), 0)) {
             let _ = tcsetpgrp(&self.terminal, self.home);
-            if let Some(modes) = modes {
-                let _ = tcsetattr(&self.terminal, OptionalActions::Now, modes);
-            }
         }
     }
 }
