@@ -1,7 +1,9 @@
 //! Validates the arguments of `value`.
 
 use std::fmt;
+use std::fs::File;
 use std::io::{self, Read};
+use std::os::fd::AsFd;
 use std::os::unix::ffi::OsStringExt;
 use std::time::Duration;
 
@@ -84,7 +86,9 @@ fn read_stdin() -> Result<Vec<u8>, UsageError> {
         return Err("--stdin has no value to read, because stdin is closed".into());
     }
     let mut bytes = vec![];
-    let read = io::stdin().take(MAX_INPUT).read_to_end(&mut bytes);
+    // `Stdin` would treat a descriptor that is not readable as empty.
+    let stdin = io::stdin().as_fd().try_clone_to_owned().map(File::from);
+    let read = stdin.and_then(|stdin| stdin.take(MAX_INPUT).read_to_end(&mut bytes));
     read.map_err(|error| format!("cannot read stdin: {error}"))?;
     Ok(bytes)
 }

@@ -69,7 +69,8 @@ fn only_a_current_exclusive_hold_changes_the_value(fixture: &Fixture) {
 #[test]
 fn a_dash_warns_and_a_closed_stdin_stores_nothing() {
     let fixture = Fixture::local();
-    let script = "echo 42 | $LEASEHOLD value job set -; $LEASEHOLD value job set --stdin <&-";
+    let script = "echo 42 | $LEASEHOLD value job set -; $LEASEHOLD value job set --stdin <&-
+        $LEASEHOLD value job set --stdin 0>/dev/null";
     let result = fixture.run(&[], script).wait();
     assert_eq!(result.code, 64, "{result:?}");
     for message in ["use --stdin", "stdin is closed"] {
