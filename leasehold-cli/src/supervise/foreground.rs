@@ -2,36 +2,39 @@
 
 use std::fs::File;
 
+use rustix::fs::{FileType, Stat, fstat};
 use rustix::process::Pid;
-use rustix::stdio::{stdin, stdout};
-use rustix::termios::{
-    OptionalActions, Termios, isatty, tcgetattr, tcgetpgrp, tcsetattr, tcsetpgrp,
-};
+use rustix::stdio::stdout;
+use rustix::termios::{OptionalActions, Termios, tcgetattr, tcgetpgrp, tcsetattr, tcsetpgrp};
 
 use super::processes::{Descendants, Group};
 use crate::platform::{open_terminal, sys};
 
-/// The modes of a terminal that the job has to itself.
+/// The modes of a terminal on which the caller's group is in the foreground.
 pub(super) struct TerminalModes {
+    terminal: File,
     modes: Termios,
     home: Pid,
 }
 
 impl TerminalModes {
     pub(super) fn save(home: Group) -> Option<Self> {
-        let home = home?;
-        // In a pipeline, another program may change the modes, as a pager does.
-        if tcgetpgrp(stdin()) != Ok(home) || !isatty(stdout()) {
-            return None;
-        }
-        let modes = tcgetattr(stdin()).ok()?;
-        Some(Self { modes, home })
+        let terminal = open_terminal().ok()?;
+        let home = home.filter(|home| tcgetpgrp(&terminal) == Ok(*home))?;
+        let modes = tcgetattr(&terminal).ok()?;
+        Some(Self {
+            terminal,
+            modes,
+            home,
+        })
     }
 
-    /// Does nothing if another group has the terminal.
-    pub(super) fn restore(&self) {
-        if tcgetpgrp(stdin()) == Ok(self.home) {
-            let _ = tcsetattr(stdin(), OptionalActions::Now, &self.modes);
+    /// Does nothing if another program may have set the current modes.
+    pub(super) fn restore(&self, job_took_terminal: bool) {
+        let is_pipe = |stat: Stat| FileType::from_raw_mode(stat.st_mode) == FileType::Fifo;
+        let may_have_pager = !job_took_terminal && fstat(stdout()).is_ok_and(is_pipe);
+        if !may_have_pager && tcgetpgrp(&self.terminal) == Ok(self.home) {
+            let _ = tcsetattr(&self.terminal, OptionalActions::Now, &self.modes);
         }
     }
 }

@@ -141,7 +141,7 @@ impl Supervisor<'_> {
         if let Some(modes) = &self.terminal_modes
             && !self.helper.run_has_died
         {
-            modes.restore();
+            modes.restore(self.foreground.is_some());
         }
         Some(survivors)
     }

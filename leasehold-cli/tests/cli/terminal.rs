@@ -284,7 +284,7 @@ fn a_terminated_password_prompt_leaves_the_terminal_as_it_was() {
     let run = format!("$LEASEHOLD run {options} job -- sh -c 'stty -echo; echo > busy; read line'");
     let _terminal = Terminal::open(
         &fixture,
-        &format!("stty -g > before; {run}; stty -g > after"),
+        &format!("stty -g > before; {run} > dump; stty -g > after"),
     );
     fixture.wait_for_file("busy");
     fixture.server().command("DEL job");
