@@ -162,10 +162,6 @@ impl Descendants {
     pub(super) fn signal_command(&mut self, number: i32, selected: impl Fn(Group) -> bool) {
         // The scan also remembers the descendants that the command's exit would hide.
         let all = self.scan();
-        if is_terminating(number) {
-            // The workers that have survived a reload were not asked to exit.
-            self.deliveries.forget(libc::SIGHUP, 0);
-        }
         let command = self.command;
         self.deliver(all, &[number], |process, _| {
             Some(process.pid) == command && selected(process.group)

@@ -2,7 +2,7 @@
 
 use std::io;
 
-use libc::{SIGCONT, SIGTERM, SIGWINCH};
+use libc::{SIGCONT, SIGHUP, SIGTERM, SIGWINCH};
 use rustix::process::{Pid, WaitStatus, getpid, setpgid};
 
 use super::drain::Drain;
@@ -232,6 +232,10 @@ impl Supervisor<'_> {
         // A wrapper that alone received HUP, INT, QUIT or TERM reports it as 128 plus its number.
         if matches!(code, None | Some(129..=131 | 143)) || self.drain.has_signals() {
             self.context.report(Report::Orphaned);
+            if self.context.signals_command_only {
+                // The workers that have survived a reload were not asked to exit.
+                self.descendants.forget(SIGHUP, 0);
+            }
             self.drain.start(&mut self.descendants);
         }
     }
