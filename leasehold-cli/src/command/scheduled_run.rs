@@ -19,7 +19,7 @@ use crate::output::{format_duration, format_time};
 const CLOCK_CHANGE: Duration = Duration::from_secs(3600);
 /// How long a replica that has the lock may take to claim the period.
 const CLAIM_TIMEOUT: Duration = Duration::from_secs(1);
-/// On a slow link, that replica gets this many round trips instead.
+/// Extends that time if this host's link is slow, because the other's probably is too.
 const MIN_CLAIM_READS: u32 = 4;
 const CLAIM_POLL_INTERVAL: Duration = Duration::from_millis(20);
 

@@ -181,7 +181,8 @@ pub struct Holder {
     /// It is unknown whenever [`held_for`](Self::held_for) is, and for a client older than 0.1.2.
     /// It is also unknown for a hold that has a minimum hold time or a hold file, or that its
     /// client has forgotten. It always describes the client that acquired the lock, not one that
-    /// has adopted it.
+    /// has adopted it. So it can become `true` if that client exits without `close` right after
+    /// it forgets the hold.
     #[doc(alias = "is_dead")]
     pub stopped_renewing: Option<bool>,
     /// On the local store, the file of a hold that does not expire while any process has that file
