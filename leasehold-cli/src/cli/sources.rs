@@ -39,6 +39,7 @@ const SETTINGS: &[(&str, &str)] = &[
 const ADVICE: &[(&str, &str)] = &[
     ("`prefix` or --prefix", "--prefix"),
     ("a reset clears", "`leasehold job NAME reset` clears"),
+    ("; in Rust, pass outside text through `escape_name`", ""),
     ("`Calendar::started_by_cron`", "--cron"),
     (", or set `start_within`", " against the scheduler's"),
     ("`client_certificate`", "--cert and --key"),
