@@ -2,10 +2,12 @@
 
 use std::fs::File;
 
-use rustix::fs::{FileType, Stat, fstat};
+use rustix::fs::{FileType, fstat};
 use rustix::process::Pid;
-use rustix::stdio::stdout;
-use rustix::termios::{OptionalActions, Termios, tcgetattr, tcgetpgrp, tcsetattr, tcsetpgrp};
+use rustix::stdio::{stderr, stdin, stdout};
+use rustix::termios::{
+    OptionalActions, Termios, isatty, tcgetattr, tcgetpgrp, tcsetattr, tcsetpgrp,
+};
 
 use super::processes::{Descendants, Group};
 use crate::platform::{open_terminal, sys};
@@ -31,9 +33,13 @@ impl TerminalModes {
 
     /// Does nothing if another program may have set the current modes.
     pub(super) fn restore(&self, job_took_terminal: bool) {
-        let is_pipe = |stat: Stat| FileType::from_raw_mode(stat.st_mode) == FileType::Fifo;
-        let may_have_pager = !job_took_terminal && fstat(stdout()).is_ok_and(is_pipe);
-        if !may_have_pager && tcgetpgrp(&self.terminal) == Ok(self.home) {
+        let is_pipe = |stream| {
+            fstat(stream).is_ok_and(|stat| FileType::from_raw_mode(stat.st_mode).is_fifo())
+        };
+        // The other programs of a pipeline share the group, and so does a script that has started
+        // this job in the background, without its stdin.
+        let is_alone = isatty(stdin()) && !is_pipe(stdout()) && !is_pipe(stderr());
+        if (job_took_terminal || is_alone) && tcgetpgrp(&self.terminal) == Ok(self.home) {
             let _ = tcsetattr(&self.terminal, OptionalActions::Now, &self.modes);
         }
     }

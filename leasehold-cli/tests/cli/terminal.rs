@@ -293,3 +293,17 @@ fn a_terminated_password_prompt_leaves_the_terminal_as_it_was() {
         fixture.wait_for_file("before")
     );
 }
+
+#[test]
+fn a_terminated_background_job_leaves_the_modes_of_its_caller() {
+    let fixture = Fixture::redis();
+    let options = SHORT_TTL.join(" ");
+    let run = format!("$LEASEHOLD run {options} job -- sh -c 'echo > busy; sleep 60'");
+    let caller = format!("{run} & read line; stty -echo; stty -g > before; wait; stty -g > after");
+    let mut terminal = Terminal::open(&fixture, &caller);
+    fixture.wait_for_file("busy");
+    terminal.send_keys("\n");
+    let before = fixture.wait_for_file("before");
+    fixture.server().command("DEL job");
+    assert_eq!(fixture.wait_for_file("after"), before);
+}
