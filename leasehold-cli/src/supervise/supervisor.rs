@@ -4,9 +4,10 @@ use std::io;
 
 use libc::{SIGCONT, SIGHUP, SIGTERM, SIGWINCH};
 use rustix::process::{Pid, WaitStatus, getpid, setpgid};
+use rustix::termios::Termios;
 
 use super::drain::Drain;
-use super::foreground::{Foreground, TerminalModes};
+use super::foreground::{Foreground, terminal_modes};
 use super::helper::{Context, Helper, SUPERVISOR};
 use super::launcher::{self, Gate};
 use super::processes::{Descendants, Group, group_of};
@@ -30,7 +31,7 @@ pub(super) fn main(context: &Context<'_>, gate: &mut Gate) -> io::Result<()> {
         return Ok(());
     }
     let home = group_of(getpid());
-    let terminal_modes = TerminalModes::save(home);
+    let terminal_modes = terminal_modes(home);
     if state.own_group {
         setpgid(None, None)?;
     }
@@ -82,7 +83,7 @@ struct Supervisor<'a> {
     termination: Option<Termination>,
     foreground: Option<Foreground>,
     /// The modes from before the command started.
-    terminal_modes: Option<TerminalModes>,
+    terminal_modes: Option<Termios>,
     /// Whether the job is suspended, and the warning is not yet written.
     must_warn: bool,
 }
@@ -128,20 +129,14 @@ impl Supervisor<'_> {
         let report = |report| {
             // The group that has the terminal may be gone long before the survivors.
             if let Some(foreground) = &self.foreground {
-                foreground.restore();
+                foreground.restore(self.terminal_modes.as_ref());
             }
             self.context.report(report);
         };
         let survivors = termination.poll(&mut self.descendants, keeps_lock, report)?;
         self.receive();
         if let Some(foreground) = &self.foreground {
-            foreground.restore();
-        }
-        // After the death of `run`, its caller may already be using the terminal.
-        if let Some(modes) = &self.terminal_modes
-            && !self.helper.run_has_died
-        {
-            modes.restore(self.foreground.is_some());
+            foreground.restore(self.terminal_modes.as_ref());
         }
         Some(survivors)
     }

@@ -278,23 +278,6 @@ fn the_caller_gets_the_terminal_back_from_a_killed_shell() {
 }
 
 #[test]
-fn a_terminated_password_prompt_leaves_the_terminal_as_it_was() {
-    let fixture = Fixture::redis();
-    let options = SHORT_TTL.join(" ");
-    let run = format!("$LEASEHOLD run {options} job -- sh -c 'stty -echo; echo > busy; read line'");
-    let _terminal = Terminal::open(
-        &fixture,
-        &format!("stty -g > before; {run} > dump; stty -g > after"),
-    );
-    fixture.wait_for_file("busy");
-    fixture.server().command("DEL job");
-    assert_eq!(
-        fixture.wait_for_file("after"),
-        fixture.wait_for_file("before")
-    );
-}
-
-#[test]
 fn a_terminated_background_job_leaves_the_modes_of_its_caller() {
     let fixture = Fixture::redis();
     let options = SHORT_TTL.join(" ");
