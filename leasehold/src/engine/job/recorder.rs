@@ -12,6 +12,7 @@ use crate::engine::base::shared::Shared;
 use crate::engine::hold::Hold;
 use crate::engine::hold::overdue::{Failure, LeaseRequest};
 use crate::engine::lifecycle::reaper::{Cleanup, Work};
+use crate::engine::release::send::stop_renewal;
 use crate::engine::state::Engine;
 use crate::error::{Error, Result};
 use crate::model::job_status::{JobRun, RunOutcome};
@@ -78,24 +79,24 @@ impl Recorder {
     }
 
     /// Returns `true` if the outcome decides whether another caller runs the period again.
-    pub(in crate::engine) fn may_be_repeated(&self) -> bool {
+    fn may_be_repeated(&self) -> bool {
         self.is_stored
             && (self.has_attempts_left || self.pending_outcome() == Some(RunOutcome::Interrupted))
     }
 
     /// Returns `true` if another caller repeats the run unless it learns of its success.
-    pub(in crate::engine) fn may_repeat_success(&self) -> bool {
+    fn may_repeat_success(&self) -> bool {
         self.may_be_repeated()
             && self
                 .pending_outcome()
                 .is_some_and(|outcome| outcome.is_success())
     }
 
-    pub(in crate::engine) fn has_ended(&self) -> bool {
+    fn has_ended(&self) -> bool {
         !matches!(*self.state.lock(), State::Running(_))
     }
 
-    pub(in crate::engine) fn is_settled(&self) -> bool {
+    fn is_settled(&self) -> bool {
         matches!(*self.state.lock(), State::Settled)
     }
 
@@ -114,11 +115,59 @@ impl Recorder {
         self.write(shared, options).await
     }
 
-    /// Ends the run, and writes its outcome in the background for up to one TTL.
-    pub(in crate::engine) fn record_in_background(
+    /// Records the outcome, and then awaits the `release` of the mutex.
+    pub(in crate::engine) async fn record_then(
         self: &Arc<Self>,
         engine: &Engine,
-    ) -> OutcomeWrite {
+        release: impl Future<Output = Result<()>>,
+    ) -> Result<()> {
+        let requests = async {
+            self.wait_until_releasable(engine).await?;
+            release.await
+        };
+        if self.may_repeat_success() {
+            return requests.await;
+        }
+        self.hold.stop().limit(&engine.shared, requests).await
+    }
+
+    /// Waits for the outcome. After an error, only the guard's drop may release the mutex.
+    async fn wait_until_releasable(self: &Arc<Self>, engine: &Engine) -> Result<()> {
+        if self.has_ended() {
+            if !self.may_be_repeated() {
+                return Ok(());
+            }
+            // An earlier wait may have used most of the lease, and this one must not cause a loss.
+            stop_renewal(engine, &self.hold);
+        }
+        match self.record(engine).await {
+            Err(error) if self.is_settled() => self.warn(&error),
+            Err(error) if self.may_be_repeated() => {
+                return self.hold.check_not_lost().and(Err(error));
+            }
+            // The guard's drop retries an unconfirmed outcome.
+            Ok(()) | Err(_) => {}
+        }
+        Ok(())
+    }
+
+    /// Records the outcome in the background. Returns the write if the release must wait for it.
+    pub(in crate::engine) fn record_on_drop(
+        self: &Arc<Self>,
+        engine: &Engine,
+    ) -> Option<OutcomeWrite> {
+        if self.is_settled() {
+            return None;
+        }
+        // Another client takes such a run for abandoned if it finds the mutex free and no outcome
+        // stored.
+        let must_wait = self.may_be_repeated();
+        let write = self.record_in_background(engine);
+        must_wait.then_some(write)
+    }
+
+    /// Ends the run, and writes its outcome in the background for up to one TTL.
+    fn record_in_background(self: &Arc<Self>, engine: &Engine) -> OutcomeWrite {
         let shared = &engine.shared;
         let now = shared.clock.now();
         let wait = shared.call_timeout.max(self.hold.max_ttl().as_duration());
@@ -140,7 +189,7 @@ impl Recorder {
         OutcomeWrite(ended)
     }
 
-    pub(in crate::engine) fn warn(&self, error: &Error) {
+    fn warn(&self, error: &Error) {
         let lock = self.hold.name().as_str();
         log!(
             warn,

@@ -17,7 +17,8 @@ pub(crate) struct OwnedHold {
     pub(in crate::engine) engine: Arc<Engine>,
     hold: Arc<Hold>,
     on_drop: OnDrop,
-    /// The run of a job, whose outcome must precede the release.
+    /// The run of a job, whose outcome must precede the release. It is here because a job returns
+    /// an ordinary `Guard`.
     pub(in crate::engine) run: Option<Arc<Recorder>>,
 }
 
@@ -107,10 +108,12 @@ impl OwnedHold {
         // Declared second, so that it is dropped first: `close` must not find the client idle
         // before a background release has started.
         let mut this = self;
-        match &this.run {
-            Some(run) => Box::pin(this.end_run(Arc::clone(run))).await,
-            None => this.release_and_disarm().await,
-        }
+        let Some(run) = this.run.clone() else {
+            return this.release_and_disarm().await;
+        };
+        let engine = Arc::clone(&this.engine);
+        // Boxed, so that other releases allocate less.
+        Box::pin(run.record_then(&engine, this.release_and_disarm())).await
     }
 
     /// Like [`release`](Self::release), within the time that a shutdown of the hold's loop allows.
@@ -118,40 +121,6 @@ impl OwnedHold {
         let shared = Arc::clone(&self.engine.shared);
         let stop = self.hold.stop();
         stop.limit(&shared, self.release()).await
-    }
-
-    /// Records the outcome of a job's run, and releases its mutex.
-    async fn end_run(&mut self, run: Arc<Recorder>) -> Result<()> {
-        let shared = Arc::clone(&self.engine.shared);
-        let stop = self.hold.stop();
-        let requests = async {
-            self.record(&run).await?;
-            self.release_and_disarm().await
-        };
-        if run.may_repeat_success() {
-            return requests.await;
-        }
-        stop.limit(&shared, requests).await
-    }
-
-    /// Waits for the outcome of a job's run. After an error, only `Drop` may release the mutex.
-    async fn record(&self, run: &Arc<Recorder>) -> Result<()> {
-        if run.has_ended() {
-            if !run.may_be_repeated() {
-                return Ok(());
-            }
-            // An earlier wait may have used most of the lease, and this one must not cause a loss.
-            stop_renewal(&self.engine, &self.hold);
-        }
-        match run.record(&self.engine).await {
-            Err(error) if run.is_settled() => run.warn(&error),
-            Err(error) if run.may_be_repeated() => {
-                return self.hold.check_not_lost().and(Err(error));
-            }
-            // `Drop` retries an unconfirmed outcome.
-            Ok(()) | Err(_) => {}
-        }
-        Ok(())
     }
 
     async fn release_and_disarm(&mut self) -> Result<()> {
@@ -206,12 +175,8 @@ impl OwnedHold {
 
 impl Drop for OwnedHold {
     fn drop(&mut self) {
-        let run = self.run.take().filter(|run| !run.is_settled());
-        // Another client takes such a run for abandoned if it finds the mutex free and no outcome
-        // stored.
-        let must_wait = run.as_ref().is_some_and(|run| run.may_be_repeated());
-        let outcome = run.map(|run| run.record_in_background(&self.engine));
-        let outcome = outcome.filter(|_| must_wait);
+        let run = self.run.take();
+        let outcome = run.and_then(|run| run.record_on_drop(&self.engine));
         self.leave();
         match std::mem::replace(&mut self.on_drop, OnDrop::Nothing) {
             OnDrop::Release => release_after(&self.engine, &self.hold, outcome),
