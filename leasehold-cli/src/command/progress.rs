@@ -51,18 +51,24 @@ pub(super) async fn of_acquisition(
 /// Warns once if the wait for `names` is long while an enclosing `leasehold run` has other locks.
 async fn warn_of_long_nested_wait(names: &[String]) -> Infallible {
     let inherited = std::env::var("LEASEHOLD_NAME").unwrap_or_default();
+    print_stderr(&long_nested_wait(names, &inherited).await);
+    pending().await
+}
+
+/// Returns the warning when it is due. `inherited` has one name per line.
+async fn long_nested_wait(names: &[String], inherited: &str) -> String {
     let mut held = Vec::from_iter(inherited.lines().map(str::to_owned));
     held.retain(|name| !names.contains(name));
-    if !held.is_empty() {
-        sleep(LONG_WAIT).await;
-        print_stderr(&format!(
-            "warning: waiting for {} for a minute inside a run of {}, which may be a deadlock; \
-             give all names to one `leasehold run`",
-            quoted(names, " and "),
-            quoted(&held, " and ")
-        ));
+    if held.is_empty() {
+        return pending().await;
     }
-    pending().await
+    sleep(LONG_WAIT).await;
+    format!(
+        "warning: waiting for {} for a minute inside a run of {}, which may be a deadlock; \
+         give all names to one `leasehold run`",
+        quoted(names, " and "),
+        quoted(&held, " and ")
+    )
 }
 
 /// Shows the servers that delay a RedLock until dropped, if stderr is a terminal.
@@ -178,4 +184,33 @@ async fn describe_first_held(client: &Client, locks: &[LockRef]) -> String {
         }
     }
     last
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::time::timeout;
+
+    use super::*;
+
+    async fn warning_within(seconds: u64, inherited: &str) -> Option<String> {
+        let names = ["inner".to_owned()];
+        let warning = long_nested_wait(&names, inherited);
+        timeout(Duration::from_secs(seconds), warning).await.ok()
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_nested_wait_names_both_locks_after_a_minute() {
+        assert_eq!(warning_within(59, "outer").await, None);
+        let warning = warning_within(61, "outer").await.unwrap();
+        assert!(
+            warning.contains("inner") && warning.contains("outer"),
+            "{warning}"
+        );
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_wait_without_another_lock_has_no_warning() {
+        assert_eq!(warning_within(3600, "").await, None);
+        assert_eq!(warning_within(3600, "inner").await, None);
+    }
 }

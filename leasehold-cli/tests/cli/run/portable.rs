@@ -1,9 +1,11 @@
 //! The process control that macOS uses: no adoption of orphans, no parent-death signal, no `/proc`.
 
+use std::os::unix::process::CommandExt;
+
 use super::kill::kill_together;
 use super::shutdown::{Job, PLAIN, TRAPPING};
 use crate::pty::Terminal;
-use crate::support::{Fixture, SHORT_TTL, alive, eventually, kill};
+use crate::support::{Fixture, Process, SHORT_TTL, alive, eventually, kill};
 
 macro_rules! on_the_portable_platform {
     ($($test:ident),* $(,)?) => {
@@ -88,4 +90,13 @@ fn a_command_starts_without_a_temporary_directory() {
             .unwrap()
             .success()
     );
+}
+
+#[test]
+fn a_monitor_refuses_a_supervisor_with_another_protocol() {
+    let fixture = Fixture::local().portable();
+    let mut monitor = fixture.leasehold(&["another-version"]);
+    let result = Process::spawn(monitor.arg0("hold-monitor")).wait();
+    assert_eq!(result.code, 70);
+    assert!(result.stderr.contains("upgraded; restart"), "{result:?}");
 }
