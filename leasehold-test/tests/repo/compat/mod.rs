@@ -7,6 +7,7 @@ mod holder_records;
 mod local_records;
 mod local_store;
 mod new_records;
+mod optional_fields;
 mod recovery_file;
 mod serialized;
 mod urls;
