@@ -46,38 +46,57 @@ impl Election {
         Self { inner, driver }
     }
 
-    /// Returns the name of the election, without the client's prefix.
-    #[must_use]
-    pub fn name(&self) -> &str {
-        self.inner.name()
+    /// Runs `work` in every term that this candidate wins, until `shutdown` is set.
+    ///
+    /// `work` must return once `shutdown` is set or [`is_leader`](LeaderGuard::is_leader) is
+    /// `false`. See the async [`run_until`](crate::Election::run_until).
+    ///
+    /// # Errors
+    ///
+    /// Returns the same errors as the async method.
+    ///
+    /// # Panics
+    ///
+    /// Panics if called from an async context.
+    #[track_caller]
+    pub fn run_until<R: WorkResult>(
+        &self,
+        value: &str,
+        shutdown: &Interrupt,
+        mut work: impl FnMut(&LeaderGuard) -> R,
+    ) -> Result<()> {
+        loop {
+            let campaign = self.inner.campaign_before(value, &shutdown.flag);
+            let Some(guard) = self.driver.call(campaign)? else {
+                return Ok(());
+            };
+            let guard = LeaderGuard::new(guard, &self.driver);
+            let caught = catch_unwind(AssertUnwindSafe(|| {
+                outcome_of(&guard.lease().scope(|| work(&guard)))
+            }));
+            report_failure(self.name(), &caught.unwrap_or_else(outcome_of_panic));
+            guard.step_down();
+        }
     }
 
-    setters! {
-        /// Sets the TTL of the leader's lease, which the client renews automatically.
-        ///
-        /// See the async [`ttl`](crate::Election::ttl).
-        pub fn ttl(..);
-
-        /// Stops renewal once a term has lasted for `longest`.
-        ///
-        /// See the async [`max_hold`](crate::Election::max_hold).
-        pub fn max_hold(..);
-
-        /// Sets the outage timeout: how long [`campaign`](Self::campaign) retries while the store
-        /// is unavailable.
-        ///
-        /// See the async [`outage`](crate::Election::outage).
-        #[doc(alias = "outage_timeout")]
-        pub fn outage(..);
-
-        /// Makes the counter of terms expire while it is unused. See
-        /// [`Mutex::token_ttl`](crate::Mutex::token_ttl).
-        pub fn token_ttl(..);
-    }
-
-    fn configure(self, set: impl Fn(&mut LockOptions)) -> Self {
-        let inner = self.inner.configure(set);
-        Self { inner, ..self }
+    /// Runs `work` on the calling thread whenever this candidate is the leader.
+    ///
+    /// Unlike the async [`run`](crate::Election::run), this cannot cancel `work`. It must check
+    /// [`is_leader`](LeaderGuard::is_leader) between steps, and return once that is `false`. This
+    /// method then discards the output, campaigns again, and calls `work` anew. If `work` returns
+    /// with the lease still valid, this resigns and returns the output.
+    ///
+    /// # Errors
+    ///
+    /// Returns the same errors as the async method.
+    ///
+    /// # Panics
+    ///
+    /// Panics if called from an async context.
+    #[doc(alias = "while_leader", alias = "takeLeadership")]
+    #[track_caller]
+    pub fn run<T>(&self, value: &str, work: impl FnMut(&LeaderGuard) -> T) -> Result<T> {
+        self.run_interruptibly(value, &Interrupt::new(), work)
     }
 
     /// Blocks until this candidate is the leader, and publishes `value`.
@@ -92,28 +111,6 @@ impl Election {
     #[track_caller]
     pub fn campaign(&self, value: &str) -> Result<LeaderGuard> {
         let guard = self.driver.call(self.inner.campaign(value))?;
-        Ok(LeaderGuard::new(guard, &self.driver))
-    }
-
-    /// Blocks until this candidate is the leader or `interrupt` is set.
-    ///
-    /// # Errors
-    ///
-    /// Returns [`Interrupted`](Error::Interrupted), without being the leader, if the wait is
-    /// interrupted. Other errors are the same as for [`campaign`](Self::campaign).
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
-    #[track_caller]
-    pub fn campaign_interruptibly(
-        &self,
-        value: &str,
-        interrupt: &Interrupt,
-    ) -> Result<LeaderGuard> {
-        let guard = self
-            .driver
-            .call(interrupt.run(self.inner.campaign(value)))?;
         Ok(LeaderGuard::new(guard, &self.driver))
     }
 
@@ -148,24 +145,83 @@ impl Election {
         Ok(guard.map(|guard| LeaderGuard::new(guard, &self.driver)))
     }
 
-    /// Runs `work` on the calling thread whenever this candidate is the leader.
-    ///
-    /// Unlike the async [`run`](crate::Election::run), this cannot cancel `work`. It must check
-    /// [`is_leader`](LeaderGuard::is_leader) between steps, and return once that is `false`. This
-    /// method then discards the output, campaigns again, and calls `work` anew. If `work` returns
-    /// with the lease still valid, this resigns and returns the output.
+    /// Queries the store for the current leader, or returns `None` if there is none.
     ///
     /// # Errors
     ///
-    /// Returns the same errors as the async method.
+    /// Returns the same errors as the async [`leader`](crate::Election::leader).
     ///
     /// # Panics
     ///
     /// Panics if called from an async context.
-    #[doc(alias = "while_leader", alias = "takeLeadership")]
+    #[doc(alias = "getLeader")]
     #[track_caller]
-    pub fn run<T>(&self, value: &str, work: impl FnMut(&LeaderGuard) -> T) -> Result<T> {
-        self.run_interruptibly(value, &Interrupt::new(), work)
+    pub fn leader(&self) -> Result<Option<Leader>> {
+        self.driver.call(self.inner.leader())
+    }
+
+    /// Returns an iterator over the current leader, and then each change.
+    ///
+    /// See the async [`observe`](crate::Election::observe).
+    #[doc(alias = "watch", alias = "subscribe")]
+    pub fn observe(&self) -> LeaderObserver {
+        LeaderObserver::new(self.inner.observe(), &self.driver)
+    }
+
+    /// Returns the name of the election, without the client's prefix.
+    #[must_use]
+    pub fn name(&self) -> &str {
+        self.inner.name()
+    }
+
+    setters! {
+        /// Sets the TTL of the leader's lease, which the client renews automatically.
+        ///
+        /// See the async [`ttl`](crate::Election::ttl).
+        pub fn ttl(..);
+
+        /// Stops renewal once a term has lasted for `longest`.
+        ///
+        /// See the async [`max_hold`](crate::Election::max_hold).
+        pub fn max_hold(..);
+
+        /// Sets the outage timeout: how long [`campaign`](Self::campaign) retries while the store
+        /// is unavailable.
+        ///
+        /// See the async [`outage`](crate::Election::outage).
+        #[doc(alias = "outage_timeout")]
+        pub fn outage(..);
+
+        /// Makes the counter of terms expire while it is unused. See
+        /// [`Mutex::token_ttl`](crate::Mutex::token_ttl).
+        pub fn token_ttl(..);
+    }
+
+    fn configure(self, set: impl Fn(&mut LockOptions)) -> Self {
+        let inner = self.inner.configure(set);
+        Self { inner, ..self }
+    }
+
+    /// Blocks until this candidate is the leader or `interrupt` is set.
+    ///
+    /// # Errors
+    ///
+    /// Returns [`Interrupted`](Error::Interrupted), without being the leader, if the wait is
+    /// interrupted. Other errors are the same as for [`campaign`](Self::campaign).
+    ///
+    /// # Panics
+    ///
+    /// Panics if called from an async context.
+    #[track_caller]
+    pub fn campaign_interruptibly(
+        &self,
+        value: &str,
+        interrupt: &Interrupt,
+    ) -> Result<LeaderGuard> {
+        let guard = self
+            .driver
+            .call(interrupt.run(self.inner.campaign(value)))?;
+        Ok(LeaderGuard::new(guard, &self.driver))
     }
 
     /// Like [`run`](Self::run), but stops campaigning when `interrupt` is set.
@@ -197,54 +253,6 @@ impl Election {
         }
     }
 
-    /// Runs `work` in every term that this candidate wins, until `shutdown` is set.
-    ///
-    /// `work` must return once `shutdown` is set or [`is_leader`](LeaderGuard::is_leader) is
-    /// `false`. See the async [`run_until`](crate::Election::run_until).
-    ///
-    /// # Errors
-    ///
-    /// Returns the same errors as the async method.
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
-    #[track_caller]
-    pub fn run_until<R: WorkResult>(
-        &self,
-        value: &str,
-        shutdown: &Interrupt,
-        mut work: impl FnMut(&LeaderGuard) -> R,
-    ) -> Result<()> {
-        loop {
-            let campaign = self.inner.campaign_before(value, &shutdown.flag);
-            let Some(guard) = self.driver.call(campaign)? else {
-                return Ok(());
-            };
-            let guard = LeaderGuard::new(guard, &self.driver);
-            let caught = catch_unwind(AssertUnwindSafe(|| {
-                outcome_of(&guard.lease().scope(|| work(&guard)))
-            }));
-            report_failure(self.name(), &caught.unwrap_or_else(outcome_of_panic));
-            guard.step_down();
-        }
-    }
-
-    /// Queries the store for the current leader, or returns `None` if there is none.
-    ///
-    /// # Errors
-    ///
-    /// Returns the same errors as the async [`leader`](crate::Election::leader).
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
-    #[doc(alias = "getLeader")]
-    #[track_caller]
-    pub fn leader(&self) -> Result<Option<Leader>> {
-        self.driver.call(self.inner.leader())
-    }
-
     /// Returns the status of the election's lock, with the leader's host and process, or `None` if
     /// it is free.
     ///
@@ -273,14 +281,6 @@ impl Election {
     #[track_caller]
     pub fn force_unlock(&self) -> Result<bool> {
         self.driver.call(self.inner.force_unlock())
-    }
-
-    /// Returns an iterator over the current leader, and then each change.
-    ///
-    /// See the async [`observe`](crate::Election::observe).
-    #[doc(alias = "watch", alias = "subscribe")]
-    pub fn observe(&self) -> LeaderObserver {
-        LeaderObserver::new(self.inner.observe(), &self.driver)
     }
 }
 

@@ -48,6 +48,52 @@ impl Job {
         Self { inner, driver }
     }
 
+    /// Runs `work` in every period that this caller claims, until `shutdown` is set.
+    ///
+    /// A run in progress finishes under a renewed lease, unless `work`
+    /// [reports that it was interrupted](Lease::report_interrupted). The loop logs and outlasts an
+    /// error or a panic of `work`.
+    ///
+    /// # Errors
+    ///
+    /// Returns the same errors as the async [`run_until`](crate::Job::run_until).
+    ///
+    /// # Panics
+    ///
+    /// Panics if called from an async context.
+    #[track_caller]
+    pub fn run_until<R: WorkResult>(
+        &self,
+        shutdown: &Interrupt,
+        mut work: impl FnMut(Period, Lease) -> R,
+    ) -> Result<()> {
+        while let Some(started) = self.start_before(shutdown)? {
+            self.run_in_loop(started, |period, lease| outcome_of(&work(period, lease)));
+        }
+        Ok(())
+    }
+
+    /// Runs `work` if the current period is unclaimed and no run is in progress. Does not wait.
+    ///
+    /// # Errors
+    ///
+    /// Returns the same errors as the async [`try_run`](crate::Job::try_run).
+    ///
+    /// # Panics
+    ///
+    /// Panics if called from an async context. If `work` panics, the mutex is released and the
+    /// panic propagates.
+    #[track_caller]
+    pub fn try_run<T>(&self, work: impl FnOnce(Period, Lease) -> T) -> Result<JobOutcome<T>> {
+        match self.driver.call(self.inner.start_now(Duration::ZERO))? {
+            Ok((run, guard)) => {
+                let guard = MutexGuard::new(guard, &self.driver);
+                JobOutcome::of_work(guard.run(|lease| call(&run, lease, work)))
+            }
+            Err(skipped) => Ok(skipped),
+        }
+    }
+
     /// Returns the name of the job and its mutex, without the client's prefix.
     #[must_use]
     pub fn name(&self) -> &str {
@@ -125,27 +171,6 @@ impl Job {
     fn configure(self, set: impl Fn(&mut LockOptions)) -> Self {
         let inner = self.inner.configure(set);
         Self { inner, ..self }
-    }
-
-    /// Runs `work` if the current period is unclaimed and no run is in progress. Does not wait.
-    ///
-    /// # Errors
-    ///
-    /// Returns the same errors as the async [`try_run`](crate::Job::try_run).
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context. If `work` panics, the mutex is released and the
-    /// panic propagates.
-    #[track_caller]
-    pub fn try_run<T>(&self, work: impl FnOnce(Period, Lease) -> T) -> Result<JobOutcome<T>> {
-        match self.driver.call(self.inner.start_now(Duration::ZERO))? {
-            Ok((run, guard)) => {
-                let guard = MutexGuard::new(guard, &self.driver);
-                JobOutcome::of_work(guard.run(|lease| call(&run, lease, work)))
-            }
-            Err(skipped) => Ok(skipped),
-        }
     }
 
     /// Claims the current period like [`try_run`](Self::try_run), but leaves the run to the caller.
@@ -233,31 +258,6 @@ impl Job {
     ) -> Result<T> {
         let started = self.start_before(interrupt)?;
         self.run(started.ok_or(Error::Interrupted)?, work)
-    }
-
-    /// Runs `work` in every period that this caller claims, until `shutdown` is set.
-    ///
-    /// A run in progress finishes under a renewed lease, unless `work`
-    /// [reports that it was interrupted](Lease::report_interrupted). The loop logs and outlasts an
-    /// error or a panic of `work`.
-    ///
-    /// # Errors
-    ///
-    /// Returns the same errors as the async [`run_until`](crate::Job::run_until).
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
-    #[track_caller]
-    pub fn run_until<R: WorkResult>(
-        &self,
-        shutdown: &Interrupt,
-        mut work: impl FnMut(Period, Lease) -> R,
-    ) -> Result<()> {
-        while let Some(started) = self.start_before(shutdown)? {
-            self.run_in_loop(started, |period, lease| outcome_of(&work(period, lease)));
-        }
-        Ok(())
     }
 
     /// Runs `work` in every period that this caller claims, until the client is closed.

@@ -43,21 +43,37 @@ impl Latch {
         Self { inner, driver }
     }
 
-    /// Returns the name passed to [`Client::latch`](super::Client::latch).
-    #[must_use]
-    pub fn name(&self) -> &str {
-        self.inner.name()
+    /// Sets the count unless a countdown is already in progress.
+    ///
+    /// Returns `true` if this call set it.
+    ///
+    /// # Errors
+    ///
+    /// See the async [`Latch::try_set`](crate::Latch::try_set).
+    ///
+    /// # Panics
+    ///
+    /// Panics if called from an async context.
+    #[track_caller]
+    pub fn try_set(&self, count: u64) -> Result<bool> {
+        self.driver.call(self.inner.try_set(count))
     }
 
-    setters! {
-        /// Sets how long a wait without a timeout retries while the store is unavailable. See
-        /// [`Mutex::outage`](crate::Mutex::outage).
-        pub fn outage(..);
-    }
-
-    fn configure(self, set: impl Fn(&mut LockOptions)) -> Self {
-        let inner = self.inner.configure(set);
-        Self { inner, ..self }
+    /// Decrements the count by one.
+    ///
+    /// When the count reaches zero, the latch is deleted and all waiters are woken. Has no effect
+    /// if the latch is already open.
+    ///
+    /// # Errors
+    ///
+    /// See the async [`Latch::count_down`](crate::Latch::count_down).
+    ///
+    /// # Panics
+    ///
+    /// Panics if called from an async context.
+    #[track_caller]
+    pub fn count_down(&self) -> Result<()> {
+        self.driver.call(self.inner.count_down())
     }
 
     /// Waits until the count reaches zero.
@@ -90,6 +106,23 @@ impl Latch {
         self.driver.call(self.inner.try_wait_for(wait))
     }
 
+    /// Returns the name passed to [`Client::latch`](super::Client::latch).
+    #[must_use]
+    pub fn name(&self) -> &str {
+        self.inner.name()
+    }
+
+    setters! {
+        /// Sets how long a wait without a timeout retries while the store is unavailable. See
+        /// [`Mutex::outage`](crate::Mutex::outage).
+        pub fn outage(..);
+    }
+
+    fn configure(self, set: impl Fn(&mut LockOptions)) -> Self {
+        let inner = self.inner.configure(set);
+        Self { inner, ..self }
+    }
+
     /// Returns the current count, or 0 if the latch does not exist.
     ///
     /// # Errors
@@ -102,39 +135,6 @@ impl Latch {
     #[track_caller]
     pub fn count(&self) -> Result<u64> {
         self.driver.call(self.inner.count())
-    }
-
-    /// Sets the count unless a countdown is already in progress.
-    ///
-    /// Returns `true` if this call set it.
-    ///
-    /// # Errors
-    ///
-    /// See the async [`Latch::try_set`](crate::Latch::try_set).
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
-    #[track_caller]
-    pub fn try_set(&self, count: u64) -> Result<bool> {
-        self.driver.call(self.inner.try_set(count))
-    }
-
-    /// Decrements the count by one.
-    ///
-    /// When the count reaches zero, the latch is deleted and all waiters are woken. Has no effect
-    /// if the latch is already open.
-    ///
-    /// # Errors
-    ///
-    /// See the async [`Latch::count_down`](crate::Latch::count_down).
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
-    #[track_caller]
-    pub fn count_down(&self) -> Result<()> {
-        self.driver.call(self.inner.count_down())
     }
 
     /// Deletes the latch and wakes its waiters. Returns `true` if it existed.

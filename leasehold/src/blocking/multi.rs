@@ -103,6 +103,80 @@ impl MultiLock {
         Self { inner, drivers }
     }
 
+    /// Acquires all locks, waiting until they are available.
+    ///
+    /// For a wait that can be interrupted, use [`lock_interruptibly`](Self::lock_interruptibly).
+    ///
+    /// # Errors
+    ///
+    /// See the async [`MultiLock::lock`](crate::MultiLock::lock).
+    ///
+    /// # Panics
+    ///
+    /// Panics if called from an async context.
+    #[track_caller]
+    pub fn lock(&self) -> Result<MultiGuard> {
+        let guard = self.call(self.inner.lock())?;
+        Ok(self.guard(guard))
+    }
+
+    /// Tries to acquire all locks without waiting. Returns `None` if any of them is busy.
+    ///
+    /// Always match on the `Option`: `let Some(guard) = lock.try_lock()? else {..};`.
+    ///
+    /// # Errors
+    ///
+    /// See the async [`MultiLock::try_lock`](crate::MultiLock::try_lock).
+    ///
+    /// # Panics
+    ///
+    /// Panics if called from an async context.
+    #[track_caller]
+    pub fn try_lock(&self) -> Result<Option<MultiGuard>> {
+        let guard = self.call(self.inner.try_lock())?;
+        Ok(guard.map(|guard| self.guard(guard)))
+    }
+
+    /// Acquires all locks, waiting up to `wait`. Returns `None` on timeout.
+    ///
+    /// # Errors
+    ///
+    /// See the async [`MultiLock::try_lock_for`](crate::MultiLock::try_lock_for).
+    ///
+    /// # Panics
+    ///
+    /// Panics if called from an async context.
+    #[track_caller]
+    pub fn try_lock_for(&self, wait: Duration) -> Result<Option<MultiGuard>> {
+        let guard = self.call(self.inner.try_lock_for(wait))?;
+        Ok(guard.map(|guard| self.guard(guard)))
+    }
+
+    /// Acquires all locks, runs `work` on the current thread, and releases the locks.
+    ///
+    /// Unlike the async [`with`](crate::MultiLock::with), this method cannot cancel `work` if a
+    /// lock is lost, so `work` must check its [`Lease`].
+    ///
+    /// # Errors
+    ///
+    /// Returns [`Error::Lost`] if a lock was lost before `work` finished. See [`lock`](Self::lock)
+    /// for other errors.
+    ///
+    /// # Panics
+    ///
+    /// Panics if called from an async context. If `work` panics, the locks are released and the
+    /// panic propagates.
+    #[track_caller]
+    pub fn with<T>(&self, work: impl FnOnce(Lease) -> T) -> Result<T> {
+        self.lock()?.run_and_release(work)
+    }
+
+    try_with! {
+        with:
+        pub fn try_with = try_lock;
+        pub fn try_with_for = try_lock_for;
+    }
+
     setters! {
         /// Sets a fixed lease: every lock expires after `lease` and is not renewed.
         ///
@@ -143,23 +217,6 @@ impl MultiLock {
         Self { inner, ..self }
     }
 
-    /// Acquires all locks, waiting until they are available.
-    ///
-    /// For a wait that can be interrupted, use [`lock_interruptibly`](Self::lock_interruptibly).
-    ///
-    /// # Errors
-    ///
-    /// See the async [`MultiLock::lock`](crate::MultiLock::lock).
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
-    #[track_caller]
-    pub fn lock(&self) -> Result<MultiGuard> {
-        let guard = self.call(self.inner.lock())?;
-        Ok(self.guard(guard))
-    }
-
     /// Acquires all locks, waiting until they are available or `interrupt` is triggered.
     ///
     /// # Errors
@@ -175,38 +232,6 @@ impl MultiLock {
     pub fn lock_interruptibly(&self, interrupt: &Interrupt) -> Result<MultiGuard> {
         let guard = self.call(interrupt.run(self.inner.lock()))?;
         Ok(self.guard(guard))
-    }
-
-    /// Tries to acquire all locks without waiting. Returns `None` if any of them is busy.
-    ///
-    /// Always match on the `Option`: `let Some(guard) = lock.try_lock()? else {..};`.
-    ///
-    /// # Errors
-    ///
-    /// See the async [`MultiLock::try_lock`](crate::MultiLock::try_lock).
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
-    #[track_caller]
-    pub fn try_lock(&self) -> Result<Option<MultiGuard>> {
-        let guard = self.call(self.inner.try_lock())?;
-        Ok(guard.map(|guard| self.guard(guard)))
-    }
-
-    /// Acquires all locks, waiting up to `wait`. Returns `None` on timeout.
-    ///
-    /// # Errors
-    ///
-    /// See the async [`MultiLock::try_lock_for`](crate::MultiLock::try_lock_for).
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
-    #[track_caller]
-    pub fn try_lock_for(&self, wait: Duration) -> Result<Option<MultiGuard>> {
-        let guard = self.call(self.inner.try_lock_for(wait))?;
-        Ok(guard.map(|guard| self.guard(guard)))
     }
 
     /// Acquires all locks, waiting up to `wait` or until `interrupt` is triggered.
@@ -229,31 +254,6 @@ impl MultiLock {
     ) -> Result<Option<MultiGuard>> {
         let guard = self.call(interrupt.run(self.inner.try_lock_for(wait)))?;
         Ok(guard.map(|guard| self.guard(guard)))
-    }
-
-    /// Acquires all locks, runs `work` on the current thread, and releases the locks.
-    ///
-    /// Unlike the async [`with`](crate::MultiLock::with), this method cannot cancel `work` if a
-    /// lock is lost, so `work` must check its [`Lease`].
-    ///
-    /// # Errors
-    ///
-    /// Returns [`Error::Lost`] if a lock was lost before `work` finished. See [`lock`](Self::lock)
-    /// for other errors.
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context. If `work` panics, the locks are released and the
-    /// panic propagates.
-    #[track_caller]
-    pub fn with<T>(&self, work: impl FnOnce(Lease) -> T) -> Result<T> {
-        self.lock()?.run_and_release(work)
-    }
-
-    try_with! {
-        with:
-        pub fn try_with = try_lock;
-        pub fn try_with_for = try_lock_for;
     }
 
     #[track_caller]

@@ -65,46 +65,92 @@ pub struct Mutex<O: Order = Unfair> {
 #[doc(alias = "RedissonFairLock")]
 pub type FairMutex = Mutex<Fair>;
 
-impl Mutex {
-    /// Sets the key format, which determines the other libraries that can share this lock.
-    ///
-    /// See the async [`wire`](crate::Mutex::wire).
-    #[doc(alias = "key_format")]
-    #[doc(alias = "SETNX")]
-    #[must_use]
-    pub fn wire(self, wire: Wire) -> Self {
-        let inner = self.inner.wire(wire);
-        Self { inner, ..self }
-    }
-
-    /// Keeps the lock busy for at least `shortest` after each acquisition.
-    ///
-    /// See the async [`min_hold`](crate::Mutex::min_hold).
-    #[doc(alias = "lockAtLeastFor")]
-    #[must_use]
-    pub fn min_hold(self, shortest: Duration) -> Self {
-        let inner = self.inner.min_hold(shortest);
-        Self { inner, ..self }
-    }
-}
-
-impl Mutex<Fair> {
-    /// Sets the waiter TTL: how long a waiter keeps its queue position without a heartbeat.
-    ///
-    /// See the async [`keep_place`](crate::Mutex::keep_place).
-    #[doc(alias = "waiter_ttl")]
-    #[doc(alias = "fairLockWaitTimeout")]
-    #[must_use]
-    pub fn keep_place(self, longest: Duration) -> Self {
-        let inner = self.inner.keep_place(longest);
-        Self { inner, ..self }
-    }
-}
-
 impl<O: Order> Mutex<O> {
     pub(super) fn new(inner: crate::Mutex<O>, driver: &Arc<Driver>) -> Self {
         let driver = Arc::clone(driver);
         Self { inner, driver }
+    }
+
+    /// Acquires the lock, blocking until it is available.
+    ///
+    /// To cancel the wait from another thread, use
+    /// [`lock_interruptibly`](Self::lock_interruptibly).
+    ///
+    /// # Errors
+    ///
+    /// Returns the same errors as the async [`lock`](crate::Mutex::lock).
+    ///
+    /// # Panics
+    ///
+    /// Panics if called from an async context.
+    #[doc(alias = "acquire")]
+    #[track_caller]
+    pub fn lock(&self) -> Result<MutexGuard> {
+        let guard = self.driver.call(self.inner.lock())?;
+        Ok(MutexGuard::new(guard, &self.driver))
+    }
+
+    /// Attempts to acquire the lock without waiting, returning `None` if it is busy.
+    ///
+    /// Always match on the `Option`: `let Some(guard) = lock.try_lock()? else {..};`.
+    ///
+    /// # Errors
+    ///
+    /// Returns the same errors as the async [`try_lock`](crate::Mutex::try_lock).
+    ///
+    /// # Panics
+    ///
+    /// Panics if called from an async context.
+    #[doc(alias = "tryLock")]
+    #[doc(alias = "try_acquire")]
+    #[track_caller]
+    pub fn try_lock(&self) -> Result<Option<MutexGuard>> {
+        let guard = self.driver.call(self.inner.try_lock())?;
+        Ok(guard.map(|guard| MutexGuard::new(guard, &self.driver)))
+    }
+
+    /// Waits up to `wait` to acquire the lock, returning `None` if it is still busy.
+    ///
+    /// # Errors
+    ///
+    /// Returns the same errors as the async [`try_lock_for`](crate::Mutex::try_lock_for).
+    ///
+    /// # Panics
+    ///
+    /// Panics if called from an async context.
+    #[doc(alias = "tryLock")]
+    #[doc(alias = "lock_timeout")]
+    #[doc(alias = "waitTime")]
+    #[track_caller]
+    pub fn try_lock_for(&self, wait: Duration) -> Result<Option<MutexGuard>> {
+        let guard = self.driver.call(self.inner.try_lock_for(wait))?;
+        Ok(guard.map(|guard| MutexGuard::new(guard, &self.driver)))
+    }
+
+    /// Acquires the lock, runs `work` on the calling thread, and releases the lock.
+    ///
+    /// Unlike the async [`with`](crate::Mutex::with), this cannot cancel `work` if the lock is
+    /// lost, so `work` must check its [`Lease`].
+    ///
+    /// # Errors
+    ///
+    /// Returns the same errors as [`lock`](Self::lock), and [`Lost`](crate::Error::Lost) if the
+    /// lock is lost before `work` returns. An unconfirmed release is not an error.
+    ///
+    /// # Panics
+    ///
+    /// Panics if called from an async context. If `work` panics, the lock is released and the panic
+    /// propagates.
+    #[doc(alias = "with_lock")]
+    #[track_caller]
+    pub fn with<T>(&self, work: impl FnOnce(Lease) -> T) -> Result<T> {
+        self.lock()?.run_and_release(work)
+    }
+
+    try_with! {
+        with:
+        pub fn try_with = try_lock;
+        pub fn try_with_for = try_lock_for;
     }
 
     /// Returns the name of the lock, without the client's prefix.
@@ -174,25 +220,6 @@ impl<O: Order> Mutex<O> {
         Self { inner, ..self }
     }
 
-    /// Acquires the lock, blocking until it is available.
-    ///
-    /// To cancel the wait from another thread, use
-    /// [`lock_interruptibly`](Self::lock_interruptibly).
-    ///
-    /// # Errors
-    ///
-    /// Returns the same errors as the async [`lock`](crate::Mutex::lock).
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
-    #[doc(alias = "acquire")]
-    #[track_caller]
-    pub fn lock(&self) -> Result<MutexGuard> {
-        let guard = self.driver.call(self.inner.lock())?;
-        Ok(MutexGuard::new(guard, &self.driver))
-    }
-
     /// Acquires the lock, blocking until it is available or `interrupt` is set.
     ///
     /// If the wait is interrupted, the client rolls back an in-flight request in the background. If
@@ -211,43 +238,6 @@ impl<O: Order> Mutex<O> {
     pub fn lock_interruptibly(&self, interrupt: &Interrupt) -> Result<MutexGuard> {
         let guard = self.driver.call(interrupt.run(self.inner.lock()))?;
         Ok(MutexGuard::new(guard, &self.driver))
-    }
-
-    /// Attempts to acquire the lock without waiting, returning `None` if it is busy.
-    ///
-    /// Always match on the `Option`: `let Some(guard) = lock.try_lock()? else {..};`.
-    ///
-    /// # Errors
-    ///
-    /// Returns the same errors as the async [`try_lock`](crate::Mutex::try_lock).
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
-    #[doc(alias = "tryLock")]
-    #[doc(alias = "try_acquire")]
-    #[track_caller]
-    pub fn try_lock(&self) -> Result<Option<MutexGuard>> {
-        let guard = self.driver.call(self.inner.try_lock())?;
-        Ok(guard.map(|guard| MutexGuard::new(guard, &self.driver)))
-    }
-
-    /// Waits up to `wait` to acquire the lock, returning `None` if it is still busy.
-    ///
-    /// # Errors
-    ///
-    /// Returns the same errors as the async [`try_lock_for`](crate::Mutex::try_lock_for).
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
-    #[doc(alias = "tryLock")]
-    #[doc(alias = "lock_timeout")]
-    #[doc(alias = "waitTime")]
-    #[track_caller]
-    pub fn try_lock_for(&self, wait: Duration) -> Result<Option<MutexGuard>> {
-        let guard = self.driver.call(self.inner.try_lock_for(wait))?;
-        Ok(guard.map(|guard| MutexGuard::new(guard, &self.driver)))
     }
 
     /// Waits up to `wait` to acquire the lock, stopping early if `interrupt` is set.
@@ -271,32 +261,6 @@ impl<O: Order> Mutex<O> {
         let wait = interrupt.run(self.inner.try_lock_for(wait));
         let guard = self.driver.call(wait)?;
         Ok(guard.map(|guard| MutexGuard::new(guard, &self.driver)))
-    }
-
-    /// Acquires the lock, runs `work` on the calling thread, and releases the lock.
-    ///
-    /// Unlike the async [`with`](crate::Mutex::with), this cannot cancel `work` if the lock is
-    /// lost, so `work` must check its [`Lease`].
-    ///
-    /// # Errors
-    ///
-    /// Returns the same errors as [`lock`](Self::lock), and [`Lost`](crate::Error::Lost) if the
-    /// lock is lost before `work` returns. An unconfirmed release is not an error.
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context. If `work` panics, the lock is released and the panic
-    /// propagates.
-    #[doc(alias = "with_lock")]
-    #[track_caller]
-    pub fn with<T>(&self, work: impl FnOnce(Lease) -> T) -> Result<T> {
-        self.lock()?.run_and_release(work)
-    }
-
-    try_with! {
-        with:
-        pub fn try_with = try_lock;
-        pub fn try_with_for = try_lock_for;
     }
 
     /// Releases the lock regardless of its holder, and returns `true` if it was held.
@@ -426,6 +390,42 @@ impl<O: Order> Mutex<O> {
     #[track_caller]
     pub fn status(&self) -> Result<Option<Status>> {
         self.driver.call(self.inner.status())
+    }
+}
+
+impl Mutex {
+    /// Sets the key format, which determines the other libraries that can share this lock.
+    ///
+    /// See the async [`wire`](crate::Mutex::wire).
+    #[doc(alias = "key_format")]
+    #[doc(alias = "SETNX")]
+    #[must_use]
+    pub fn wire(self, wire: Wire) -> Self {
+        let inner = self.inner.wire(wire);
+        Self { inner, ..self }
+    }
+
+    /// Keeps the lock busy for at least `shortest` after each acquisition.
+    ///
+    /// See the async [`min_hold`](crate::Mutex::min_hold).
+    #[doc(alias = "lockAtLeastFor")]
+    #[must_use]
+    pub fn min_hold(self, shortest: Duration) -> Self {
+        let inner = self.inner.min_hold(shortest);
+        Self { inner, ..self }
+    }
+}
+
+impl Mutex<Fair> {
+    /// Sets the waiter TTL: how long a waiter keeps its queue position without a heartbeat.
+    ///
+    /// See the async [`keep_place`](crate::Mutex::keep_place).
+    #[doc(alias = "waiter_ttl")]
+    #[doc(alias = "fairLockWaitTimeout")]
+    #[must_use]
+    pub fn keep_place(self, longest: Duration) -> Self {
+        let inner = self.inner.keep_place(longest);
+        Self { inner, ..self }
     }
 }
 

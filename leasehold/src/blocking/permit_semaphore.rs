@@ -48,12 +48,6 @@ impl PermitSemaphore {
         Self { inner, driver }
     }
 
-    /// Returns the name passed to [`Client::permit_semaphore`](super::Client::permit_semaphore).
-    #[must_use]
-    pub fn name(&self) -> &str {
-        self.inner.name()
-    }
-
     /// Sets the total number of permits with which this handle creates a missing semaphore.
     ///
     /// See the async [`PermitSemaphore::size`](crate::PermitSemaphore::size).
@@ -61,6 +55,87 @@ impl PermitSemaphore {
     pub fn size(self, permits: u64) -> Self {
         let inner = self.inner.size(permits);
         Self { inner, ..self }
+    }
+
+    /// Acquires a permit, waiting until one is available.
+    ///
+    /// For a wait that can be interrupted, use
+    /// [`acquire_interruptibly`](Self::acquire_interruptibly).
+    ///
+    /// # Errors
+    ///
+    /// See the async [`PermitSemaphore::acquire`](crate::PermitSemaphore::acquire).
+    ///
+    /// # Panics
+    ///
+    /// Panics if called from an async context.
+    #[track_caller]
+    pub fn acquire(&self) -> Result<Permit> {
+        let permit = self.driver.call(self.inner.acquire())?;
+        Ok(Permit::new(permit, &self.driver))
+    }
+
+    /// Tries to acquire a permit without waiting. Returns `None` if no permit is available.
+    ///
+    /// Always match on the `Option`: `let Some(guard) = lock.try_acquire()? else {..};`.
+    ///
+    /// # Errors
+    ///
+    /// See the async [`PermitSemaphore::try_acquire`](crate::PermitSemaphore::try_acquire).
+    ///
+    /// # Panics
+    ///
+    /// Panics if called from an async context.
+    #[track_caller]
+    pub fn try_acquire(&self) -> Result<Option<Permit>> {
+        let permit = self.driver.call(self.inner.try_acquire())?;
+        Ok(permit.map(|permit| Permit::new(permit, &self.driver)))
+    }
+
+    /// Acquires a permit, waiting up to `wait`. Returns `None` on timeout.
+    ///
+    /// # Errors
+    ///
+    /// See the async [`PermitSemaphore::try_acquire_for`](crate::PermitSemaphore::try_acquire_for).
+    ///
+    /// # Panics
+    ///
+    /// Panics if called from an async context.
+    #[track_caller]
+    pub fn try_acquire_for(&self, wait: Duration) -> Result<Option<Permit>> {
+        let permit = self.driver.call(self.inner.try_acquire_for(wait))?;
+        Ok(permit.map(|permit| Permit::new(permit, &self.driver)))
+    }
+
+    /// Acquires a permit, runs `work` on the current thread, and releases the permit.
+    ///
+    /// Unlike the async [`with`](crate::PermitSemaphore::with), this method cannot cancel `work` if
+    /// the permit is lost, so `work` must check its [`Lease`].
+    ///
+    /// # Errors
+    ///
+    /// Returns [`Error::Lost`] if the permit was lost before `work` finished. A release that times
+    /// out is not an error. See [`acquire`](Self::acquire) for other errors.
+    ///
+    /// # Panics
+    ///
+    /// Panics if called from an async context. If `work` panics, the permit is released and the
+    /// panic propagates.
+    #[track_caller]
+    pub fn with<T>(&self, work: impl FnOnce(Lease) -> T) -> Result<T> {
+        self.acquire()?.run_and_release(work)
+    }
+
+    try_with! {
+        with:
+        pub fn try_with = try_acquire;
+        pub fn try_with_for = try_acquire_for;
+    }
+
+    /// Returns the name passed to [`Client::permit_semaphore`](super::Client::permit_semaphore).
+    #[must_use]
+    pub fn name(&self) -> &str {
+        self.inner.name()
     }
 
     setters! {
@@ -96,24 +171,6 @@ impl PermitSemaphore {
         Self { inner, ..self }
     }
 
-    /// Acquires a permit, waiting until one is available.
-    ///
-    /// For a wait that can be interrupted, use
-    /// [`acquire_interruptibly`](Self::acquire_interruptibly).
-    ///
-    /// # Errors
-    ///
-    /// See the async [`PermitSemaphore::acquire`](crate::PermitSemaphore::acquire).
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
-    #[track_caller]
-    pub fn acquire(&self) -> Result<Permit> {
-        let permit = self.driver.call(self.inner.acquire())?;
-        Ok(Permit::new(permit, &self.driver))
-    }
-
     /// Acquires a permit, waiting until one is available or `interrupt` is triggered.
     ///
     /// # Errors
@@ -128,38 +185,6 @@ impl PermitSemaphore {
     pub fn acquire_interruptibly(&self, interrupt: &Interrupt) -> Result<Permit> {
         let permit = self.driver.call(interrupt.run(self.inner.acquire()))?;
         Ok(Permit::new(permit, &self.driver))
-    }
-
-    /// Tries to acquire a permit without waiting. Returns `None` if no permit is available.
-    ///
-    /// Always match on the `Option`: `let Some(guard) = lock.try_acquire()? else {..};`.
-    ///
-    /// # Errors
-    ///
-    /// See the async [`PermitSemaphore::try_acquire`](crate::PermitSemaphore::try_acquire).
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
-    #[track_caller]
-    pub fn try_acquire(&self) -> Result<Option<Permit>> {
-        let permit = self.driver.call(self.inner.try_acquire())?;
-        Ok(permit.map(|permit| Permit::new(permit, &self.driver)))
-    }
-
-    /// Acquires a permit, waiting up to `wait`. Returns `None` on timeout.
-    ///
-    /// # Errors
-    ///
-    /// See the async [`PermitSemaphore::try_acquire_for`](crate::PermitSemaphore::try_acquire_for).
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
-    #[track_caller]
-    pub fn try_acquire_for(&self, wait: Duration) -> Result<Option<Permit>> {
-        let permit = self.driver.call(self.inner.try_acquire_for(wait))?;
-        Ok(permit.map(|permit| Permit::new(permit, &self.driver)))
     }
 
     /// Like [`try_acquire_for`](Self::try_acquire_for), but stops early if `interrupt` is set.
@@ -234,31 +259,6 @@ impl PermitSemaphore {
             .driver
             .call(self.inner.try_acquire_many_for(permits, wait))?;
         Ok(permit.map(|permit| Permit::new(permit, &self.driver)))
-    }
-
-    /// Acquires a permit, runs `work` on the current thread, and releases the permit.
-    ///
-    /// Unlike the async [`with`](crate::PermitSemaphore::with), this method cannot cancel `work` if
-    /// the permit is lost, so `work` must check its [`Lease`].
-    ///
-    /// # Errors
-    ///
-    /// Returns [`Error::Lost`] if the permit was lost before `work` finished. A release that times
-    /// out is not an error. See [`acquire`](Self::acquire) for other errors.
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context. If `work` panics, the permit is released and the
-    /// panic propagates.
-    #[track_caller]
-    pub fn with<T>(&self, work: impl FnOnce(Lease) -> T) -> Result<T> {
-        self.acquire()?.run_and_release(work)
-    }
-
-    try_with! {
-        with:
-        pub fn try_with = try_acquire;
-        pub fn try_with_for = try_acquire_for;
     }
 
     /// Takes ownership of a permit that another client acquired.

@@ -53,6 +53,78 @@ impl RedLock {
         Self { inner, drivers }
     }
 
+    /// Acquires the lock, waiting until a majority of the servers grant it.
+    ///
+    /// # Errors
+    ///
+    /// See the async [`RedLock::lock`](crate::RedLock::lock).
+    ///
+    /// # Panics
+    ///
+    /// Panics if called from an async context.
+    #[track_caller]
+    pub fn lock(&self) -> Result<RedLockGuard> {
+        let guard = self.call(self.inner.lock())?;
+        Ok(self.guard(guard))
+    }
+
+    /// Tries to acquire the lock without waiting. Returns `None` if it is busy.
+    ///
+    /// Always match on the `Option`: `let Some(guard) = lock.try_lock()? else {..};`.
+    ///
+    /// # Errors
+    ///
+    /// See the async [`RedLock::try_lock`](crate::RedLock::try_lock).
+    ///
+    /// # Panics
+    ///
+    /// Panics if called from an async context.
+    #[track_caller]
+    pub fn try_lock(&self) -> Result<Option<RedLockGuard>> {
+        let guard = self.call(self.inner.try_lock())?;
+        Ok(guard.map(|guard| self.guard(guard)))
+    }
+
+    /// Acquires the lock, waiting up to `wait`. Returns `None` if it stays busy.
+    ///
+    /// # Errors
+    ///
+    /// See the async [`RedLock::try_lock_for`](crate::RedLock::try_lock_for).
+    ///
+    /// # Panics
+    ///
+    /// Panics if called from an async context.
+    #[track_caller]
+    pub fn try_lock_for(&self, wait: Duration) -> Result<Option<RedLockGuard>> {
+        let guard = self.call(self.inner.try_lock_for(wait))?;
+        Ok(guard.map(|guard| self.guard(guard)))
+    }
+
+    /// Acquires the lock, runs `work` on the current thread, and releases the lock.
+    ///
+    /// Unlike the async [`with`](crate::RedLock::with), this method cannot cancel `work` if the
+    /// lock is lost, so `work` must check its [`Lease`].
+    ///
+    /// # Errors
+    ///
+    /// Returns [`Error::Lost`] if the lock was lost before `work` finished. See
+    /// [`lock`](Self::lock) for other errors.
+    ///
+    /// # Panics
+    ///
+    /// Panics if called from an async context. If `work` panics, the lock is released and the panic
+    /// propagates.
+    #[track_caller]
+    pub fn with<T>(&self, work: impl FnOnce(Lease) -> T) -> Result<T> {
+        self.lock()?.run_and_release(work)
+    }
+
+    try_with! {
+        with:
+        pub fn try_with = try_lock;
+        pub fn try_with_for = try_lock_for;
+    }
+
     /// Sets the key format used on every server.
     ///
     /// See the async [`RedLock::wire`](crate::RedLock::wire).
@@ -146,21 +218,6 @@ impl RedLock {
         self.inner.describe_error(error)
     }
 
-    /// Acquires the lock, waiting until a majority of the servers grant it.
-    ///
-    /// # Errors
-    ///
-    /// See the async [`RedLock::lock`](crate::RedLock::lock).
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
-    #[track_caller]
-    pub fn lock(&self) -> Result<RedLockGuard> {
-        let guard = self.call(self.inner.lock())?;
-        Ok(self.guard(guard))
-    }
-
     /// Acquires the lock, waiting until a majority of the servers grant it or `interrupt` is
     /// triggered.
     ///
@@ -177,38 +234,6 @@ impl RedLock {
     pub fn lock_interruptibly(&self, interrupt: &Interrupt) -> Result<RedLockGuard> {
         let guard = self.call(interrupt.run(self.inner.lock()))?;
         Ok(self.guard(guard))
-    }
-
-    /// Tries to acquire the lock without waiting. Returns `None` if it is busy.
-    ///
-    /// Always match on the `Option`: `let Some(guard) = lock.try_lock()? else {..};`.
-    ///
-    /// # Errors
-    ///
-    /// See the async [`RedLock::try_lock`](crate::RedLock::try_lock).
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
-    #[track_caller]
-    pub fn try_lock(&self) -> Result<Option<RedLockGuard>> {
-        let guard = self.call(self.inner.try_lock())?;
-        Ok(guard.map(|guard| self.guard(guard)))
-    }
-
-    /// Acquires the lock, waiting up to `wait`. Returns `None` if it stays busy.
-    ///
-    /// # Errors
-    ///
-    /// See the async [`RedLock::try_lock_for`](crate::RedLock::try_lock_for).
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
-    #[track_caller]
-    pub fn try_lock_for(&self, wait: Duration) -> Result<Option<RedLockGuard>> {
-        let guard = self.call(self.inner.try_lock_for(wait))?;
-        Ok(guard.map(|guard| self.guard(guard)))
     }
 
     /// Like [`try_lock_for`](Self::try_lock_for), but stops early if `interrupt` is set.
@@ -228,31 +253,6 @@ impl RedLock {
     ) -> Result<Option<RedLockGuard>> {
         let guard = self.call(interrupt.run(self.inner.try_lock_for(wait)))?;
         Ok(guard.map(|guard| self.guard(guard)))
-    }
-
-    /// Acquires the lock, runs `work` on the current thread, and releases the lock.
-    ///
-    /// Unlike the async [`with`](crate::RedLock::with), this method cannot cancel `work` if the
-    /// lock is lost, so `work` must check its [`Lease`].
-    ///
-    /// # Errors
-    ///
-    /// Returns [`Error::Lost`] if the lock was lost before `work` finished. See
-    /// [`lock`](Self::lock) for other errors.
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context. If `work` panics, the lock is released and the panic
-    /// propagates.
-    #[track_caller]
-    pub fn with<T>(&self, work: impl FnOnce(Lease) -> T) -> Result<T> {
-        self.lock()?.run_and_release(work)
-    }
-
-    try_with! {
-        with:
-        pub fn try_with = try_lock;
-        pub fn try_with_for = try_lock_for;
     }
 
     /// Returns `true` unless a majority of the servers report the lock as free.

@@ -51,6 +51,161 @@ impl RwLock {
         Self { inner, driver }
     }
 
+    /// Acquires a shared read lock, blocking until there is no writer.
+    ///
+    /// To cancel the wait from another thread, use
+    /// [`read_interruptibly`](Self::read_interruptibly).
+    ///
+    /// # Errors
+    ///
+    /// Returns the same errors as the async [`read`](crate::RwLock::read).
+    ///
+    /// # Panics
+    ///
+    /// Panics if called from an async context.
+    #[doc(alias = "readLock")]
+    #[track_caller]
+    pub fn read(&self) -> Result<ReadGuard> {
+        let guard = self.driver.call(self.inner.read())?;
+        Ok(ReadGuard::new(guard, &self.driver))
+    }
+
+    /// Acquires the exclusive write lock, blocking until there is no other reader or writer.
+    ///
+    /// To cancel the wait from another thread, use
+    /// [`write_interruptibly`](Self::write_interruptibly).
+    ///
+    /// # Errors
+    ///
+    /// Returns the same errors as the async [`write`](crate::RwLock::write).
+    ///
+    /// # Panics
+    ///
+    /// Panics if called from an async context.
+    #[doc(alias = "writeLock")]
+    #[track_caller]
+    pub fn write(&self) -> Result<WriteGuard> {
+        let guard = self.driver.call(self.inner.write())?;
+        Ok(WriteGuard::new(guard, &self.driver))
+    }
+
+    /// Attempts to acquire a read lock without waiting, returning `None` if there is a writer.
+    ///
+    /// Always match on the `Option`: `let Some(guard) = lock.try_read()? else {..};`.
+    ///
+    /// # Errors
+    ///
+    /// Returns the same errors as the async [`try_read`](crate::RwLock::try_read).
+    ///
+    /// # Panics
+    ///
+    /// Panics if called from an async context.
+    #[doc(alias = "tryLock")]
+    #[track_caller]
+    pub fn try_read(&self) -> Result<Option<ReadGuard>> {
+        let guard = self.driver.call(self.inner.try_read())?;
+        Ok(guard.map(|guard| ReadGuard::new(guard, &self.driver)))
+    }
+
+    /// Attempts to acquire the write lock without waiting, returning `None` if there is another
+    /// reader or writer.
+    ///
+    /// Always match on the `Option`: `let Some(guard) = lock.try_write()? else {..};`.
+    ///
+    /// # Errors
+    ///
+    /// Returns the same errors as the async [`try_write`](crate::RwLock::try_write).
+    ///
+    /// # Panics
+    ///
+    /// Panics if called from an async context.
+    #[doc(alias = "tryLock")]
+    #[track_caller]
+    pub fn try_write(&self) -> Result<Option<WriteGuard>> {
+        let guard = self.driver.call(self.inner.try_write())?;
+        Ok(guard.map(|guard| WriteGuard::new(guard, &self.driver)))
+    }
+
+    /// Waits up to `wait` to acquire a read lock, returning `None` if the lock is still busy.
+    ///
+    /// # Errors
+    ///
+    /// Returns the same errors as the async [`try_read_for`](crate::RwLock::try_read_for).
+    ///
+    /// # Panics
+    ///
+    /// Panics if called from an async context.
+    #[track_caller]
+    pub fn try_read_for(&self, wait: Duration) -> Result<Option<ReadGuard>> {
+        let guard = self.driver.call(self.inner.try_read_for(wait))?;
+        Ok(guard.map(|guard| ReadGuard::new(guard, &self.driver)))
+    }
+
+    /// Waits up to `wait` to acquire the write lock, returning `None` if the lock is still busy.
+    ///
+    /// # Errors
+    ///
+    /// Returns the same errors as the async [`try_write_for`](crate::RwLock::try_write_for).
+    ///
+    /// # Panics
+    ///
+    /// Panics if called from an async context.
+    #[track_caller]
+    pub fn try_write_for(&self, wait: Duration) -> Result<Option<WriteGuard>> {
+        let guard = self.driver.call(self.inner.try_write_for(wait))?;
+        Ok(guard.map(|guard| WriteGuard::new(guard, &self.driver)))
+    }
+
+    /// Acquires a read lock, runs `work` on the calling thread, and releases the lock.
+    ///
+    /// Unlike the async [`with_read`](crate::RwLock::with_read), this cannot cancel `work` if the
+    /// lock is lost, so `work` must check its [`Lease`].
+    ///
+    /// # Errors
+    ///
+    /// Returns the same errors as [`read`](Self::read), and [`Lost`](crate::Error::Lost) if the
+    /// lock is lost before `work` returns. An unconfirmed release is not an error.
+    ///
+    /// # Panics
+    ///
+    /// Panics if called from an async context. If `work` panics, the lock is released and the panic
+    /// propagates.
+    #[track_caller]
+    pub fn with_read<T>(&self, work: impl FnOnce(Lease) -> T) -> Result<T> {
+        self.read()?.run_and_release(work)
+    }
+
+    try_with! {
+        with_read:
+        pub fn try_with_read = try_read;
+        pub fn try_with_read_for = try_read_for;
+    }
+
+    /// Acquires the write lock, runs `work` on the calling thread, and releases the lock.
+    ///
+    /// Unlike the async [`with_write`](crate::RwLock::with_write), this cannot cancel `work` if the
+    /// lock is lost, so `work` must check its [`Lease`].
+    ///
+    /// # Errors
+    ///
+    /// Returns the same errors as [`write`](Self::write), and [`Lost`](crate::Error::Lost) if the
+    /// lock is lost before `work` returns. An unconfirmed release is not an error.
+    ///
+    /// # Panics
+    ///
+    /// Panics if called from an async context. If `work` panics, the lock is released and the panic
+    /// propagates.
+    #[track_caller]
+    pub fn with_write<T>(&self, work: impl FnOnce(Lease) -> T) -> Result<T> {
+        self.write()?.run_and_release(work)
+    }
+
+    try_with! {
+        with_write:
+        pub fn try_with_write = try_write;
+        pub fn try_with_write_for = try_write_for;
+    }
+
     /// Returns the name of the lock, without the client's prefix.
     #[doc(alias = "getName")]
     #[must_use]
@@ -114,25 +269,6 @@ impl RwLock {
         Self { inner, ..self }
     }
 
-    /// Acquires a shared read lock, blocking until there is no writer.
-    ///
-    /// To cancel the wait from another thread, use
-    /// [`read_interruptibly`](Self::read_interruptibly).
-    ///
-    /// # Errors
-    ///
-    /// Returns the same errors as the async [`read`](crate::RwLock::read).
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
-    #[doc(alias = "readLock")]
-    #[track_caller]
-    pub fn read(&self) -> Result<ReadGuard> {
-        let guard = self.driver.call(self.inner.read())?;
-        Ok(ReadGuard::new(guard, &self.driver))
-    }
-
     /// Acquires a read lock, blocking until it is available or `interrupt` is set.
     ///
     /// # Errors
@@ -148,39 +284,6 @@ impl RwLock {
     pub fn read_interruptibly(&self, interrupt: &Interrupt) -> Result<ReadGuard> {
         let guard = self.driver.call(interrupt.run(self.inner.read()))?;
         Ok(ReadGuard::new(guard, &self.driver))
-    }
-
-    /// Attempts to acquire a read lock without waiting, returning `None` if there is a writer.
-    ///
-    /// Always match on the `Option`: `let Some(guard) = lock.try_read()? else {..};`.
-    ///
-    /// # Errors
-    ///
-    /// Returns the same errors as the async [`try_read`](crate::RwLock::try_read).
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
-    #[doc(alias = "tryLock")]
-    #[track_caller]
-    pub fn try_read(&self) -> Result<Option<ReadGuard>> {
-        let guard = self.driver.call(self.inner.try_read())?;
-        Ok(guard.map(|guard| ReadGuard::new(guard, &self.driver)))
-    }
-
-    /// Waits up to `wait` to acquire a read lock, returning `None` if the lock is still busy.
-    ///
-    /// # Errors
-    ///
-    /// Returns the same errors as the async [`try_read_for`](crate::RwLock::try_read_for).
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
-    #[track_caller]
-    pub fn try_read_for(&self, wait: Duration) -> Result<Option<ReadGuard>> {
-        let guard = self.driver.call(self.inner.try_read_for(wait))?;
-        Ok(guard.map(|guard| ReadGuard::new(guard, &self.driver)))
     }
 
     /// Like [`try_read_for`](Self::try_read_for), but stops early if `interrupt` is set.
@@ -204,50 +307,6 @@ impl RwLock {
         Ok(guard.map(|guard| ReadGuard::new(guard, &self.driver)))
     }
 
-    /// Acquires a read lock, runs `work` on the calling thread, and releases the lock.
-    ///
-    /// Unlike the async [`with_read`](crate::RwLock::with_read), this cannot cancel `work` if the
-    /// lock is lost, so `work` must check its [`Lease`].
-    ///
-    /// # Errors
-    ///
-    /// Returns the same errors as [`read`](Self::read), and [`Lost`](crate::Error::Lost) if the
-    /// lock is lost before `work` returns. An unconfirmed release is not an error.
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context. If `work` panics, the lock is released and the panic
-    /// propagates.
-    #[track_caller]
-    pub fn with_read<T>(&self, work: impl FnOnce(Lease) -> T) -> Result<T> {
-        self.read()?.run_and_release(work)
-    }
-
-    try_with! {
-        with_read:
-        pub fn try_with_read = try_read;
-        pub fn try_with_read_for = try_read_for;
-    }
-
-    /// Acquires the exclusive write lock, blocking until there is no other reader or writer.
-    ///
-    /// To cancel the wait from another thread, use
-    /// [`write_interruptibly`](Self::write_interruptibly).
-    ///
-    /// # Errors
-    ///
-    /// Returns the same errors as the async [`write`](crate::RwLock::write).
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
-    #[doc(alias = "writeLock")]
-    #[track_caller]
-    pub fn write(&self) -> Result<WriteGuard> {
-        let guard = self.driver.call(self.inner.write())?;
-        Ok(WriteGuard::new(guard, &self.driver))
-    }
-
     /// Acquires the write lock, blocking until it is available or `interrupt` is set.
     ///
     /// # Errors
@@ -263,40 +322,6 @@ impl RwLock {
     pub fn write_interruptibly(&self, interrupt: &Interrupt) -> Result<WriteGuard> {
         let guard = self.driver.call(interrupt.run(self.inner.write()))?;
         Ok(WriteGuard::new(guard, &self.driver))
-    }
-
-    /// Attempts to acquire the write lock without waiting, returning `None` if there is another
-    /// reader or writer.
-    ///
-    /// Always match on the `Option`: `let Some(guard) = lock.try_write()? else {..};`.
-    ///
-    /// # Errors
-    ///
-    /// Returns the same errors as the async [`try_write`](crate::RwLock::try_write).
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
-    #[doc(alias = "tryLock")]
-    #[track_caller]
-    pub fn try_write(&self) -> Result<Option<WriteGuard>> {
-        let guard = self.driver.call(self.inner.try_write())?;
-        Ok(guard.map(|guard| WriteGuard::new(guard, &self.driver)))
-    }
-
-    /// Waits up to `wait` to acquire the write lock, returning `None` if the lock is still busy.
-    ///
-    /// # Errors
-    ///
-    /// Returns the same errors as the async [`try_write_for`](crate::RwLock::try_write_for).
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
-    #[track_caller]
-    pub fn try_write_for(&self, wait: Duration) -> Result<Option<WriteGuard>> {
-        let guard = self.driver.call(self.inner.try_write_for(wait))?;
-        Ok(guard.map(|guard| WriteGuard::new(guard, &self.driver)))
     }
 
     /// Like [`try_write_for`](Self::try_write_for), but stops early if `interrupt` is set.
@@ -318,31 +343,6 @@ impl RwLock {
             .driver
             .call(interrupt.run(self.inner.try_write_for(wait)))?;
         Ok(guard.map(|guard| WriteGuard::new(guard, &self.driver)))
-    }
-
-    /// Acquires the write lock, runs `work` on the calling thread, and releases the lock.
-    ///
-    /// Unlike the async [`with_write`](crate::RwLock::with_write), this cannot cancel `work` if the
-    /// lock is lost, so `work` must check its [`Lease`].
-    ///
-    /// # Errors
-    ///
-    /// Returns the same errors as [`write`](Self::write), and [`Lost`](crate::Error::Lost) if the
-    /// lock is lost before `work` returns. An unconfirmed release is not an error.
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context. If `work` panics, the lock is released and the panic
-    /// propagates.
-    #[track_caller]
-    pub fn with_write<T>(&self, work: impl FnOnce(Lease) -> T) -> Result<T> {
-        self.write()?.run_and_release(work)
-    }
-
-    try_with! {
-        with_write:
-        pub fn try_with_write = try_write;
-        pub fn try_with_write_for = try_write_for;
     }
 
     /// Releases all read and write locks regardless of holder, and returns `true` if any was held.

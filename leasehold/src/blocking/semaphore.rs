@@ -44,6 +44,78 @@ impl Semaphore {
         Self { inner, driver }
     }
 
+    /// Sets the number of permits if the semaphore does not exist yet.
+    ///
+    /// Returns `true` if this call set it.
+    ///
+    /// # Errors
+    ///
+    /// See the async [`Semaphore::try_set_permits`](crate::Semaphore::try_set_permits).
+    ///
+    /// # Panics
+    ///
+    /// Panics if called from an async context.
+    #[track_caller]
+    pub fn try_set_permits(&self, permits: u32) -> Result<bool> {
+        self.driver.call(self.inner.try_set_permits(permits))
+    }
+
+    /// Acquires a permit, waiting until one is available.
+    ///
+    /// # Errors
+    ///
+    /// See the async [`Semaphore::acquire`](crate::Semaphore::acquire).
+    ///
+    /// # Panics
+    ///
+    /// Panics if called from an async context.
+    #[track_caller]
+    pub fn acquire(&self) -> Result<()> {
+        self.driver.call(self.inner.acquire())
+    }
+
+    /// Tries to acquire a permit without waiting. Returns `false` if none is available.
+    ///
+    /// # Errors
+    ///
+    /// See the async [`Semaphore::try_acquire`](crate::Semaphore::try_acquire).
+    ///
+    /// # Panics
+    ///
+    /// Panics if called from an async context.
+    #[track_caller]
+    pub fn try_acquire(&self) -> Result<bool> {
+        self.driver.call(self.inner.try_acquire())
+    }
+
+    /// Acquires a permit, waiting up to `wait`. Returns `false` on timeout.
+    ///
+    /// # Errors
+    ///
+    /// See the async [`Semaphore::try_acquire_for`](crate::Semaphore::try_acquire_for).
+    ///
+    /// # Panics
+    ///
+    /// Panics if called from an async context.
+    #[track_caller]
+    pub fn try_acquire_for(&self, wait: Duration) -> Result<bool> {
+        self.driver.call(self.inner.try_acquire_for(wait))
+    }
+
+    /// Releases one permit, without checking that the caller acquired it.
+    ///
+    /// # Errors
+    ///
+    /// See the async [`Semaphore::release`](crate::Semaphore::release).
+    ///
+    /// # Panics
+    ///
+    /// Panics if called from an async context.
+    #[track_caller]
+    pub fn release(&self) -> Result<()> {
+        self.driver.call(self.inner.release())
+    }
+
     /// Returns the name passed to [`Client::semaphore`](super::Client::semaphore).
     #[must_use]
     pub fn name(&self) -> &str {
@@ -65,20 +137,6 @@ impl Semaphore {
         Self { inner, ..self }
     }
 
-    /// Acquires a permit, waiting until one is available.
-    ///
-    /// # Errors
-    ///
-    /// See the async [`Semaphore::acquire`](crate::Semaphore::acquire).
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
-    #[track_caller]
-    pub fn acquire(&self) -> Result<()> {
-        self.driver.call(self.inner.acquire())
-    }
-
     /// Acquires the given number of permits atomically, waiting until enough are available.
     ///
     /// # Errors
@@ -91,20 +149,6 @@ impl Semaphore {
     #[track_caller]
     pub fn acquire_many(&self, permits: u32) -> Result<()> {
         self.driver.call(self.inner.acquire_many(permits))
-    }
-
-    /// Tries to acquire a permit without waiting. Returns `false` if none is available.
-    ///
-    /// # Errors
-    ///
-    /// See the async [`Semaphore::try_acquire`](crate::Semaphore::try_acquire).
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
-    #[track_caller]
-    pub fn try_acquire(&self) -> Result<bool> {
-        self.driver.call(self.inner.try_acquire())
     }
 
     /// Tries to acquire the given number of permits without waiting.
@@ -123,20 +167,6 @@ impl Semaphore {
         self.driver.call(self.inner.try_acquire_many(permits))
     }
 
-    /// Acquires a permit, waiting up to `wait`. Returns `false` on timeout.
-    ///
-    /// # Errors
-    ///
-    /// See the async [`Semaphore::try_acquire_for`](crate::Semaphore::try_acquire_for).
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
-    #[track_caller]
-    pub fn try_acquire_for(&self, wait: Duration) -> Result<bool> {
-        self.driver.call(self.inner.try_acquire_for(wait))
-    }
-
     /// Acquires the given number of permits atomically, waiting up to `wait`.
     ///
     /// Returns `false` and acquires none on timeout.
@@ -152,20 +182,6 @@ impl Semaphore {
     pub fn try_acquire_many_for(&self, permits: u32, wait: Duration) -> Result<bool> {
         self.driver
             .call(self.inner.try_acquire_many_for(permits, wait))
-    }
-
-    /// Releases one permit, without checking that the caller acquired it.
-    ///
-    /// # Errors
-    ///
-    /// See the async [`Semaphore::release`](crate::Semaphore::release).
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
-    #[track_caller]
-    pub fn release(&self) -> Result<()> {
-        self.driver.call(self.inner.release())
     }
 
     /// Releases the given number of permits.
@@ -213,22 +229,6 @@ impl Semaphore {
     #[track_caller]
     pub fn add_permits(&self, permits: i32) -> Result<()> {
         self.driver.call(self.inner.add_permits(permits))
-    }
-
-    /// Sets the number of permits if the semaphore does not exist yet.
-    ///
-    /// Returns `true` if this call set it.
-    ///
-    /// # Errors
-    ///
-    /// See the async [`Semaphore::try_set_permits`](crate::Semaphore::try_set_permits).
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
-    #[track_caller]
-    pub fn try_set_permits(&self, permits: u32) -> Result<bool> {
-        self.driver.call(self.inner.try_set_permits(permits))
     }
 
     /// Sets the number of permits and a TTL if the semaphore does not exist yet.

@@ -34,6 +34,106 @@ impl<T> ValueMutex<T> {
         Self { inner, driver }
     }
 
+    /// Returns the value. If there is none, one caller runs `compute` under the lock and stores
+    /// its result, for which the others wait.
+    ///
+    /// `compute` is not canceled if the lock is lost, but its result is then not stored.
+    ///
+    /// # Errors
+    ///
+    /// Returns the same errors as the async [`get_or_compute`](crate::ValueMutex::get_or_compute).
+    ///
+    /// # Panics
+    ///
+    /// Panics if called from an async context.
+    #[track_caller]
+    pub fn get_or_compute<E>(
+        &self,
+        compute: impl FnOnce(Lease) -> Result<T, E>,
+    ) -> Result<Result<T, E>> {
+        self.get_or_compute_interruptibly(&Interrupt::new(), compute)
+    }
+
+    /// Like [`get_or_compute`](Self::get_or_compute), but also replaces a value that `is_fresh`
+    /// rejects, or that cannot be decoded.
+    ///
+    /// # Errors
+    ///
+    /// Returns the same errors as the async [`get_or_refresh`](crate::ValueMutex::get_or_refresh).
+    ///
+    /// # Panics
+    ///
+    /// Panics if called from an async context, or if `is_fresh` makes a blocking call to a client.
+    #[track_caller]
+    pub fn get_or_refresh<E>(
+        &self,
+        is_fresh: impl Fn(&T) -> bool,
+        compute: impl FnOnce(OldValue<T>, Lease) -> Result<T, E>,
+    ) -> Result<Result<T, E>> {
+        self.get_or_refresh_interruptibly(&Interrupt::new(), is_fresh, compute)
+    }
+
+    /// Reads the value without acquiring the lock or waiting for replicas.
+    ///
+    /// # Errors
+    ///
+    /// Returns the same errors as the async [`get`](crate::ValueMutex::get).
+    ///
+    /// # Panics
+    ///
+    /// Panics if called from an async context.
+    #[track_caller]
+    pub fn get(&self) -> Result<Option<T>> {
+        self.driver.call(self.inner.get())
+    }
+
+    /// Acquires the lock, blocking until it is available. The same request reads the value.
+    ///
+    /// # Errors
+    ///
+    /// Returns the same errors as the async [`lock`](crate::ValueMutex::lock).
+    ///
+    /// # Panics
+    ///
+    /// Panics if called from an async context.
+    #[track_caller]
+    pub fn lock(&self) -> Result<ValueGuard<T>> {
+        let guard = self.driver.call(self.inner.lock())?;
+        Ok(ValueGuard::new(guard, &self.driver))
+    }
+
+    /// Attempts to acquire the lock without waiting, returning `None` if it is busy.
+    ///
+    /// Always match on the `Option`: `let Some(guard) = lock.try_lock()? else {..};`.
+    ///
+    /// # Errors
+    ///
+    /// Returns the same errors as the async [`try_lock`](crate::ValueMutex::try_lock).
+    ///
+    /// # Panics
+    ///
+    /// Panics if called from an async context.
+    #[track_caller]
+    pub fn try_lock(&self) -> Result<Option<ValueGuard<T>>> {
+        let guard = self.driver.call(self.inner.try_lock())?;
+        Ok(guard.map(|guard| ValueGuard::new(guard, &self.driver)))
+    }
+
+    /// Waits up to `wait` to acquire the lock, returning `None` if it is still busy.
+    ///
+    /// # Errors
+    ///
+    /// Returns the same errors as the async [`try_lock_for`](crate::ValueMutex::try_lock_for).
+    ///
+    /// # Panics
+    ///
+    /// Panics if called from an async context.
+    #[track_caller]
+    pub fn try_lock_for(&self, wait: Duration) -> Result<Option<ValueGuard<T>>> {
+        let guard = self.driver.call(self.inner.try_lock_for(wait))?;
+        Ok(guard.map(|guard| ValueGuard::new(guard, &self.driver)))
+    }
+
     /// Returns the name of the lock, without the client's prefix.
     #[must_use]
     pub fn name(&self) -> &str {
@@ -78,21 +178,6 @@ impl<T> ValueMutex<T> {
         Self::new(self.inner.configure(set), &self.driver)
     }
 
-    /// Acquires the lock, blocking until it is available. The same request reads the value.
-    ///
-    /// # Errors
-    ///
-    /// Returns the same errors as the async [`lock`](crate::ValueMutex::lock).
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
-    #[track_caller]
-    pub fn lock(&self) -> Result<ValueGuard<T>> {
-        let guard = self.driver.call(self.inner.lock())?;
-        Ok(ValueGuard::new(guard, &self.driver))
-    }
-
     /// Like [`lock`](Self::lock), but `interrupt` can end the wait with an error.
     ///
     /// # Errors
@@ -106,38 +191,6 @@ impl<T> ValueMutex<T> {
     pub fn lock_interruptibly(&self, interrupt: &Interrupt) -> Result<ValueGuard<T>> {
         let guard = self.driver.call(interrupt.run(self.inner.lock()))?;
         Ok(ValueGuard::new(guard, &self.driver))
-    }
-
-    /// Attempts to acquire the lock without waiting, returning `None` if it is busy.
-    ///
-    /// Always match on the `Option`: `let Some(guard) = lock.try_lock()? else {..};`.
-    ///
-    /// # Errors
-    ///
-    /// Returns the same errors as the async [`try_lock`](crate::ValueMutex::try_lock).
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
-    #[track_caller]
-    pub fn try_lock(&self) -> Result<Option<ValueGuard<T>>> {
-        let guard = self.driver.call(self.inner.try_lock())?;
-        Ok(guard.map(|guard| ValueGuard::new(guard, &self.driver)))
-    }
-
-    /// Waits up to `wait` to acquire the lock, returning `None` if it is still busy.
-    ///
-    /// # Errors
-    ///
-    /// Returns the same errors as the async [`try_lock_for`](crate::ValueMutex::try_lock_for).
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
-    #[track_caller]
-    pub fn try_lock_for(&self, wait: Duration) -> Result<Option<ValueGuard<T>>> {
-        let guard = self.driver.call(self.inner.try_lock_for(wait))?;
-        Ok(guard.map(|guard| ValueGuard::new(guard, &self.driver)))
     }
 
     /// Like [`try_lock_for`](Self::try_lock_for), but `interrupt` can end the wait with an error.
@@ -161,40 +214,6 @@ impl<T> ValueMutex<T> {
         Ok(guard.map(|guard| ValueGuard::new(guard, &self.driver)))
     }
 
-    /// Reads the value without acquiring the lock or waiting for replicas.
-    ///
-    /// # Errors
-    ///
-    /// Returns the same errors as the async [`get`](crate::ValueMutex::get).
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
-    #[track_caller]
-    pub fn get(&self) -> Result<Option<T>> {
-        self.driver.call(self.inner.get())
-    }
-
-    /// Returns the value. If there is none, one caller runs `compute` under the lock and stores
-    /// its result, for which the others wait.
-    ///
-    /// `compute` is not canceled if the lock is lost, but its result is then not stored.
-    ///
-    /// # Errors
-    ///
-    /// Returns the same errors as the async [`get_or_compute`](crate::ValueMutex::get_or_compute).
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
-    #[track_caller]
-    pub fn get_or_compute<E>(
-        &self,
-        compute: impl FnOnce(Lease) -> Result<T, E>,
-    ) -> Result<Result<T, E>> {
-        self.get_or_compute_interruptibly(&Interrupt::new(), compute)
-    }
-
     /// Like [`get_or_compute`](Self::get_or_compute), but `interrupt` can end the wait.
     ///
     /// # Errors
@@ -212,25 +231,6 @@ impl<T> ValueMutex<T> {
     ) -> Result<Result<T, E>> {
         let wait = interrupt.run(self.inner.get_or_lock(any_value));
         self.complete(self.driver.call(wait)?, |_, lease| compute(lease))
-    }
-
-    /// Like [`get_or_compute`](Self::get_or_compute), but also replaces a value that `is_fresh`
-    /// rejects, or that cannot be decoded.
-    ///
-    /// # Errors
-    ///
-    /// Returns the same errors as the async [`get_or_refresh`](crate::ValueMutex::get_or_refresh).
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context, or if `is_fresh` makes a blocking call to a client.
-    #[track_caller]
-    pub fn get_or_refresh<E>(
-        &self,
-        is_fresh: impl Fn(&T) -> bool,
-        compute: impl FnOnce(OldValue<T>, Lease) -> Result<T, E>,
-    ) -> Result<Result<T, E>> {
-        self.get_or_refresh_interruptibly(&Interrupt::new(), is_fresh, compute)
     }
 
     /// Like [`get_or_refresh`](Self::get_or_refresh), but `interrupt` can end the wait.

@@ -73,150 +73,6 @@ impl Election {
         Self { options }
     }
 
-    /// Returns the name of the election, without the client's prefix.
-    #[must_use]
-    pub fn name(&self) -> &str {
-        &self.options.name
-    }
-
-    setters! {
-        /// Sets the TTL of the leader's lease, which the client renews automatically.
-        ///
-        /// If the leader crashes, the election has no working leader for up to one TTL. The default
-        /// and the limits are those of [`Mutex::ttl`](crate::Mutex::ttl).
-        pub fn ttl(..);
-
-        /// Stops renewal once a term has lasted for `longest`, so that it ends within one more TTL.
-        ///
-        /// This limits how long a leader that hangs keeps the others waiting. [`run`](Self::run)
-        /// then campaigns again, behind any waiting candidate. By default there is no limit.
-        pub fn max_hold(..);
-
-        /// Sets the outage timeout: how long [`campaign`](Self::campaign) retries while the store
-        /// is unavailable.
-        ///
-        /// Defaults to 30 seconds, and must be greater than zero. [`run`](Self::run) and
-        /// [`observe`](Self::observe) retry without a limit.
-        #[doc(alias = "outage_timeout")]
-        pub fn outage(..);
-
-        /// Makes the counter of terms expire while it is unused. See
-        /// [`Mutex::token_ttl`](crate::Mutex::token_ttl).
-        pub fn token_ttl(..);
-    }
-
-    pub(crate) fn configure(mut self, set: impl Fn(&mut LockOptions)) -> Self {
-        set(&mut self.options);
-        self
-    }
-
-    /// Waits until this candidate is the leader, and publishes `value`.
-    ///
-    /// `value` is any text of up to 4096 bytes. Each call is a separate candidate, so a second call
-    /// waits for the first guard to resign, even on the same handle.
-    ///
-    /// After a term of this client, the call lets another candidate go first, for up to 500 ms. It
-    /// does not pause if that term ended with a resignation for which nobody was waiting.
-    ///
-    /// # Errors
-    ///
-    /// Returns [`Error::Config`] if `value` is too long, and otherwise the same errors as
-    /// [`Mutex::lock`](crate::Mutex::lock).
-    ///
-    /// # Cancel safety
-    ///
-    /// Dropping the future withdraws the candidate. If it was just elected, it resigns.
-    pub async fn campaign(&self, value: &str) -> Result<LeaderGuard> {
-        let limit = self.options.unbounded_wait();
-        self.campaign_within(value, limit).await?.ok_or(WAIT_ENDED)
-    }
-
-    /// Attempts to become the leader without waiting, returning `None` if the lock is held.
-    ///
-    /// # Errors
-    ///
-    /// Returns the same errors as [`campaign`](Self::campaign), but retries for the
-    /// [call timeout](crate::ClientBuilder::call_timeout) instead of the outage timeout. Returns
-    /// [`Error::Lost`] if the lock was lost before `value` was published.
-    ///
-    /// # Cancel safety
-    ///
-    /// Same as [`campaign`](Self::campaign).
-    pub async fn try_campaign(&self, value: &str) -> Result<Option<LeaderGuard>> {
-        self.campaign_within(value, WaitLimit::NO_WAIT).await
-    }
-
-    /// Waits up to `wait` to become the leader, returning `None` if the lock is still held.
-    ///
-    /// Once elected, the call takes up to one more call timeout to publish `value`.
-    ///
-    /// # Errors
-    ///
-    /// Returns the same errors as [`try_campaign`](Self::try_campaign). If the store does not
-    /// reply, the result is an error, not `None`.
-    ///
-    /// # Cancel safety
-    ///
-    /// Same as [`campaign`](Self::campaign).
-    pub async fn try_campaign_for(
-        &self,
-        value: &str,
-        wait: Duration,
-    ) -> Result<Option<LeaderGuard>> {
-        self.campaign_within(value, WaitLimit::Timeout(wait)).await
-    }
-
-    /// Runs `work` whenever this candidate is the leader, until `work` completes.
-    ///
-    /// If the leadership is lost, this cancels `work` by dropping its future, campaigns again with
-    /// `value`, and calls `work` anew in the next term that it wins. While the store is
-    /// unavailable, it keeps campaigning. When `work` completes, this resigns and returns its
-    /// output, unless the leadership turns out to have been lost: then it campaigns again too.
-    ///
-    /// Each term runs a new clone of `work`. Keep state that must outlast a term behind a shared
-    /// reference or an `Arc`. For a leader that shuts down gracefully and outlasts errors and
-    /// panics, use [`run_until`](Self::run_until).
-    ///
-    /// # Errors
-    ///
-    /// Returns the errors of [`campaign`](Self::campaign) that are not
-    /// [retryable](Error::is_retryable), except for a rejection of credentials that have worked and
-    /// can change. An unconfirmed resignation is not an error: the client finishes it in the
-    /// background.
-    ///
-    /// # Cancel safety
-    ///
-    /// Dropping the future cancels `work` and resigns, or withdraws the candidate.
-    ///
-    /// # Examples
-    ///
-    /// ```
-    /// # #[tokio::main(flavor = "current_thread")]
-    /// # async fn main() -> leasehold::Result<()> {
-    /// let client = leasehold::Client::memory();
-    /// let election = client.election("lock:scheduler");
-    /// let term = election.run("node-1", async |leadership| leadership.term()).await?;
-    /// println!("led term {term}");
-    /// # Ok(())
-    /// # }
-    /// ```
-    #[doc(alias = "while_leader", alias = "takeLeadership")]
-    pub async fn run<T>(
-        &self,
-        value: &str,
-        work: impl AsyncFnOnce(Leadership) -> T + Clone,
-    ) -> Result<T> {
-        loop {
-            let guard = self.campaign_through_outages(value).await?;
-            let (lease, work) = (guard.lease(), work.clone());
-            if let Ok(output) = lease.while_held(work(guard.leadership.clone())).await
-                && !matches!(guard.resign().await, Err(Error::Lost(_)))
-            {
-                return Ok(output);
-            }
-        }
-    }
-
     /// Runs `work` in every term that this candidate wins, until `shutdown` completes.
     ///
     /// A candidate that is waiting returns at once. A leader keeps renewing its lease until `work`
@@ -280,6 +136,113 @@ impl Election {
         stop.follow(shutdown, Box::pin(terms)).await
     }
 
+    /// Runs `work` whenever this candidate is the leader, until `work` completes.
+    ///
+    /// If the leadership is lost, this cancels `work` by dropping its future, campaigns again with
+    /// `value`, and calls `work` anew in the next term that it wins. While the store is
+    /// unavailable, it keeps campaigning. When `work` completes, this resigns and returns its
+    /// output, unless the leadership turns out to have been lost: then it campaigns again too.
+    ///
+    /// Each term runs a new clone of `work`. Keep state that must outlast a term behind a shared
+    /// reference or an `Arc`. For a leader that shuts down gracefully and outlasts errors and
+    /// panics, use [`run_until`](Self::run_until).
+    ///
+    /// # Errors
+    ///
+    /// Returns the errors of [`campaign`](Self::campaign) that are not
+    /// [retryable](Error::is_retryable), except for a rejection of credentials that have worked and
+    /// can change. An unconfirmed resignation is not an error: the client finishes it in the
+    /// background.
+    ///
+    /// # Cancel safety
+    ///
+    /// Dropping the future cancels `work` and resigns, or withdraws the candidate.
+    ///
+    /// # Examples
+    ///
+    /// ```
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> leasehold::Result<()> {
+    /// let client = leasehold::Client::memory();
+    /// let election = client.election("lock:scheduler");
+    /// let term = election.run("node-1", async |leadership| leadership.term()).await?;
+    /// println!("led term {term}");
+    /// # Ok(())
+    /// # }
+    /// ```
+    #[doc(alias = "while_leader", alias = "takeLeadership")]
+    pub async fn run<T>(
+        &self,
+        value: &str,
+        work: impl AsyncFnOnce(Leadership) -> T + Clone,
+    ) -> Result<T> {
+        loop {
+            let guard = self.campaign_through_outages(value).await?;
+            let (lease, work) = (guard.lease(), work.clone());
+            if let Ok(output) = lease.while_held(work(guard.leadership.clone())).await
+                && !matches!(guard.resign().await, Err(Error::Lost(_)))
+            {
+                return Ok(output);
+            }
+        }
+    }
+
+    /// Waits until this candidate is the leader, and publishes `value`.
+    ///
+    /// `value` is any text of up to 4096 bytes. Each call is a separate candidate, so a second call
+    /// waits for the first guard to resign, even on the same handle.
+    ///
+    /// After a term of this client, the call lets another candidate go first, for up to 500 ms. It
+    /// does not pause if that term ended with a resignation for which nobody was waiting.
+    ///
+    /// # Errors
+    ///
+    /// Returns [`Error::Config`] if `value` is too long, and otherwise the same errors as
+    /// [`Mutex::lock`](crate::Mutex::lock).
+    ///
+    /// # Cancel safety
+    ///
+    /// Dropping the future withdraws the candidate. If it was just elected, it resigns.
+    pub async fn campaign(&self, value: &str) -> Result<LeaderGuard> {
+        let limit = self.options.unbounded_wait();
+        self.campaign_within(value, limit).await?.ok_or(WAIT_ENDED)
+    }
+
+    /// Attempts to become the leader without waiting, returning `None` if the lock is held.
+    ///
+    /// # Errors
+    ///
+    /// Returns the same errors as [`campaign`](Self::campaign), but retries for the
+    /// [call timeout](crate::ClientBuilder::call_timeout) instead of the outage timeout. Returns
+    /// [`Error::Lost`] if the lock was lost before `value` was published.
+    ///
+    /// # Cancel safety
+    ///
+    /// Same as [`campaign`](Self::campaign).
+    pub async fn try_campaign(&self, value: &str) -> Result<Option<LeaderGuard>> {
+        self.campaign_within(value, WaitLimit::NO_WAIT).await
+    }
+
+    /// Waits up to `wait` to become the leader, returning `None` if the lock is still held.
+    ///
+    /// Once elected, the call takes up to one more call timeout to publish `value`.
+    ///
+    /// # Errors
+    ///
+    /// Returns the same errors as [`try_campaign`](Self::try_campaign). If the store does not
+    /// reply, the result is an error, not `None`.
+    ///
+    /// # Cancel safety
+    ///
+    /// Same as [`campaign`](Self::campaign).
+    pub async fn try_campaign_for(
+        &self,
+        value: &str,
+        wait: Duration,
+    ) -> Result<Option<LeaderGuard>> {
+        self.campaign_within(value, WaitLimit::Timeout(wait)).await
+    }
+
     /// Queries the store for the current leader, or returns `None` if there is none.
     ///
     /// A leader that has crashed is reported until its lease expires. A client that holds the lock
@@ -297,6 +260,51 @@ impl Election {
     pub async fn leader(&self) -> Result<Option<Leader>> {
         let current = self.options.execute(|name| Read(Keys::new(&name))).await?;
         Ok(current.map(|current| current.leader))
+    }
+
+    /// Returns an observer that reports the current leader, and then each change.
+    ///
+    /// The observer is not a candidate. It sends no request until it is first polled.
+    #[doc(alias = "watch", alias = "subscribe")]
+    pub fn observe(&self) -> LeaderObserver {
+        LeaderObserver::new(self.options.clone())
+    }
+
+    /// Returns the name of the election, without the client's prefix.
+    #[must_use]
+    pub fn name(&self) -> &str {
+        &self.options.name
+    }
+
+    setters! {
+        /// Sets the TTL of the leader's lease, which the client renews automatically.
+        ///
+        /// If the leader crashes, the election has no working leader for up to one TTL. The default
+        /// and the limits are those of [`Mutex::ttl`](crate::Mutex::ttl).
+        pub fn ttl(..);
+
+        /// Stops renewal once a term has lasted for `longest`, so that it ends within one more TTL.
+        ///
+        /// This limits how long a leader that hangs keeps the others waiting. [`run`](Self::run)
+        /// then campaigns again, behind any waiting candidate. By default there is no limit.
+        pub fn max_hold(..);
+
+        /// Sets the outage timeout: how long [`campaign`](Self::campaign) retries while the store
+        /// is unavailable.
+        ///
+        /// Defaults to 30 seconds, and must be greater than zero. [`run`](Self::run) and
+        /// [`observe`](Self::observe) retry without a limit.
+        #[doc(alias = "outage_timeout")]
+        pub fn outage(..);
+
+        /// Makes the counter of terms expire while it is unused. See
+        /// [`Mutex::token_ttl`](crate::Mutex::token_ttl).
+        pub fn token_ttl(..);
+    }
+
+    pub(crate) fn configure(mut self, set: impl Fn(&mut LockOptions)) -> Self {
+        set(&mut self.options);
+        self
     }
 
     /// Returns the status of the election's lock, with the leader's host and process, or `None` if
@@ -325,14 +333,6 @@ impl Election {
     /// Same as [`Mutex::force_unlock`](crate::Mutex::force_unlock).
     pub async fn force_unlock(&self) -> Result<bool> {
         admin::force_unlock(&self.options.engine, Kind::Mutex, &self.options.key()?).await
-    }
-
-    /// Returns an observer that reports the current leader, and then each change.
-    ///
-    /// The observer is not a candidate. It sends no request until it is first polled.
-    #[doc(alias = "watch", alias = "subscribe")]
-    pub fn observe(&self) -> LeaderObserver {
-        LeaderObserver::new(self.options.clone())
     }
 
     /// Campaigns until this candidate is elected, or an error is not retryable.

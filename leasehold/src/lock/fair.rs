@@ -1,12 +1,7 @@
 //! The fair mutex, and the marker types that select a mutex's fairness.
 
-use std::sync::Arc;
-use std::time::Duration;
-
 pub use super::fairness::{Fair, Order, Unfair};
 use super::mutex::Mutex;
-use super::options::LockOptions;
-use crate::engine::{Engine, Kind};
 
 /// A [`Mutex`] that serves waiters in FIFO order across processes and hosts.
 ///
@@ -66,38 +61,3 @@ use crate::engine::{Engine, Kind};
 #[doc(alias = "FairLock")]
 #[doc(alias = "fifo")]
 pub type FairMutex = Mutex<Fair>;
-
-impl Mutex<Fair> {
-    pub(crate) fn fair(engine: Arc<Engine>, name: &str) -> Self {
-        Self::with_kind(LockOptions::new(engine, name), Kind::Fair)
-    }
-
-    /// Sets the waiter TTL: how long a waiter keeps its queue position without a heartbeat.
-    ///
-    /// Defaults to 5 seconds, and must be between 150 ms and one hour. If the first waiter crashes,
-    /// it can delay the others by up to four thirds of the waiter TTL.
-    ///
-    /// The client sends heartbeats every third of the waiter TTL and at least every 2 seconds,
-    /// except for a waiter whose turn has come. A waiting future that is no longer polled therefore
-    /// also loses its position. With [`Wait::Poll`](crate::Wait::Poll), the poll interval must not
-    /// exceed one third of the waiter TTL.
-    ///
-    /// If the connection stalls, the renewal thread has two fifths of the waiter TTL to provide
-    /// another one for the heartbeats. But the acquire of a waiter whose turn has come stays on the
-    /// stalled one, so only a waiter TTL of at least four response timeouts keeps every position.
-    /// The default is shorter than that.
-    ///
-    /// # Redisson clients
-    ///
-    /// Redisson clients do not see the heartbeats. They skip a crashed Leasehold waiter after six
-    /// times the waiter TTL (30 seconds by default), or up to five minutes later if it was queued
-    /// behind a Redisson waiter. They also evict a live waiter if their clock is ahead by five
-    /// times the waiter TTL.
-    #[doc(alias = "waiter_ttl")]
-    #[doc(alias = "fairLockWaitTimeout")]
-    #[must_use]
-    pub fn keep_place(mut self, longest: Duration) -> Self {
-        self.options.waiter_ttl = longest;
-        self
-    }
-}

@@ -168,6 +168,98 @@ impl Job {
         }
     }
 
+    /// Runs `work` in every period that this caller claims, until `shutdown` completes.
+    ///
+    /// A caller that is waiting returns at once. One that is running keeps renewing the mutex until
+    /// `work` has returned. Long work can see the shutdown in its lease, and
+    /// [report that it was interrupted](Lease::report_interrupted). The loop logs and outlasts an
+    /// error or a panic of `work`, a lost mutex and an outage. A claim that was sent before the
+    /// shutdown is followed by its run, unless the store is down.
+    ///
+    /// `work` cannot change what it has captured. Keep mutable state behind a mutex.
+    ///
+    /// `work` must be `Clone` so that the future can be spawned. Borrow a value that is not
+    /// `Clone`, or put it into an `Arc`.
+    ///
+    /// If the store is down, this method and [`Client::close`](crate::Client::close) together
+    /// delay a shutdown by one call timeout. Only a success with `attempts` left first waits for up
+    /// to three quarters of the remaining lease, because another replica would repeat the run.
+    ///
+    /// # Errors
+    ///
+    /// Returns the errors of [`run_next`](Self::run_next), except for [`Error::Lost`].
+    ///
+    /// # Cancel safety
+    ///
+    /// Same as [`try_run`](Self::try_run).
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// # async fn write_report(_: leasehold::Period) -> std::io::Result<()> { Ok(()) }
+    /// # async fn example(client: leasehold::Client) -> leasehold::Result<()> {
+    /// let job = client.job("lock:report", std::time::Duration::from_secs(3600));
+    /// let report = async |period, _lease| write_report(period).await;
+    /// job.attempts(3).run_until(tokio::signal::ctrl_c(), report).await?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    #[doc(alias = "with_graceful_shutdown")]
+    pub async fn run_until<R: WorkResult>(
+        &self,
+        shutdown: impl Future,
+        work: impl AsyncFn(Period, Lease) -> R + Clone,
+    ) -> Result<()> {
+        let stop = Stop::default();
+        let runs = async {
+            // Owns the work, so that the future is `Send` even if the work is not `Sync`.
+            let work = work;
+            while let Some(started) = self.start_before(&stop).await? {
+                self.run_in_loop(started, work.clone(), outcome_of).await;
+            }
+            Ok(())
+        };
+        stop.follow(shutdown, Box::pin(runs)).await
+    }
+
+    /// Runs `work` if the current period is unclaimed and no run is in progress. Does not wait.
+    ///
+    /// Use this with your own scheduler or cron. `work` receives its [`Period`] and the mutex's
+    /// [`Lease`]. If the mutex is lost, `work` is canceled by dropping its future.
+    ///
+    /// # Scheduling the call
+    ///
+    /// Unless the job uses `Calendar::started_by_cron`, take two precautions.
+    ///
+    /// Do not schedule the only call for the very start of a period. If the caller's clock is
+    /// slightly ahead of the store's, the call lands in the previous period. Call a little later,
+    /// such as at 00:05 for a daily job, or several times per period. Extra calls cost one request
+    /// each.
+    ///
+    /// If your scheduler uses local time, give the job a calendar in the same zone. Otherwise a
+    /// clock change can put two calls into one UTC day, and the job skips the second.
+    ///
+    /// # Errors
+    ///
+    /// Returns the same errors as [`Mutex::try_lock`](crate::Mutex::try_lock), and [`Error::Lost`]
+    /// if the mutex is lost before `work` completes. After an error, the period may be claimed
+    /// although `work` did not start.
+    ///
+    /// # Cancel safety
+    ///
+    /// Dropping the future cancels `work` and releases the mutex. A claim is not undone.
+    pub async fn try_run<T>(
+        &self,
+        work: impl AsyncFnOnce(Period, Lease) -> T,
+    ) -> Result<JobOutcome<T>> {
+        match self.start_now(Duration::ZERO).await? {
+            Ok((run, guard)) => {
+                JobOutcome::of_work(guard.run(async |lease| call(&run, lease, work).await).await)
+            }
+            Err(skipped) => Ok(skipped),
+        }
+    }
+
     /// Returns the name of the job and its mutex, without the client's prefix.
     #[must_use]
     pub fn name(&self) -> &str {
@@ -262,44 +354,6 @@ impl Job {
     pub(crate) fn configure(mut self, set: impl Fn(&mut LockOptions)) -> Self {
         set(&mut self.options);
         self
-    }
-
-    /// Runs `work` if the current period is unclaimed and no run is in progress. Does not wait.
-    ///
-    /// Use this with your own scheduler or cron. `work` receives its [`Period`] and the mutex's
-    /// [`Lease`]. If the mutex is lost, `work` is canceled by dropping its future.
-    ///
-    /// # Scheduling the call
-    ///
-    /// Unless the job uses `Calendar::started_by_cron`, take two precautions.
-    ///
-    /// Do not schedule the only call for the very start of a period. If the caller's clock is
-    /// slightly ahead of the store's, the call lands in the previous period. Call a little later,
-    /// such as at 00:05 for a daily job, or several times per period. Extra calls cost one request
-    /// each.
-    ///
-    /// If your scheduler uses local time, give the job a calendar in the same zone. Otherwise a
-    /// clock change can put two calls into one UTC day, and the job skips the second.
-    ///
-    /// # Errors
-    ///
-    /// Returns the same errors as [`Mutex::try_lock`](crate::Mutex::try_lock), and [`Error::Lost`]
-    /// if the mutex is lost before `work` completes. After an error, the period may be claimed
-    /// although `work` did not start.
-    ///
-    /// # Cancel safety
-    ///
-    /// Dropping the future cancels `work` and releases the mutex. A claim is not undone.
-    pub async fn try_run<T>(
-        &self,
-        work: impl AsyncFnOnce(Period, Lease) -> T,
-    ) -> Result<JobOutcome<T>> {
-        match self.start_now(Duration::ZERO).await? {
-            Ok((run, guard)) => {
-                JobOutcome::of_work(guard.run(async |lease| call(&run, lease, work).await).await)
-            }
-            Err(skipped) => Ok(skipped),
-        }
     }
 
     /// Claims the current period like [`try_run`](Self::try_run), but leaves the run to the caller.
@@ -401,60 +455,6 @@ impl Job {
     pub async fn run_next<T>(&self, work: impl AsyncFnOnce(Period, Lease) -> T) -> Result<T> {
         let (run, guard) = self.start_next().await?;
         (guard.scope(async |lease| call(&run, lease, work).await)).await
-    }
-
-    /// Runs `work` in every period that this caller claims, until `shutdown` completes.
-    ///
-    /// A caller that is waiting returns at once. One that is running keeps renewing the mutex until
-    /// `work` has returned. Long work can see the shutdown in its lease, and
-    /// [report that it was interrupted](Lease::report_interrupted). The loop logs and outlasts an
-    /// error or a panic of `work`, a lost mutex and an outage. A claim that was sent before the
-    /// shutdown is followed by its run, unless the store is down.
-    ///
-    /// `work` cannot change what it has captured. Keep mutable state behind a mutex.
-    ///
-    /// `work` must be `Clone` so that the future can be spawned. Borrow a value that is not
-    /// `Clone`, or put it into an `Arc`.
-    ///
-    /// If the store is down, this method and [`Client::close`](crate::Client::close) together
-    /// delay a shutdown by one call timeout. Only a success with `attempts` left first waits for up
-    /// to three quarters of the remaining lease, because another replica would repeat the run.
-    ///
-    /// # Errors
-    ///
-    /// Returns the errors of [`run_next`](Self::run_next), except for [`Error::Lost`].
-    ///
-    /// # Cancel safety
-    ///
-    /// Same as [`try_run`](Self::try_run).
-    ///
-    /// # Examples
-    ///
-    /// ```no_run
-    /// # async fn write_report(_: leasehold::Period) -> std::io::Result<()> { Ok(()) }
-    /// # async fn example(client: leasehold::Client) -> leasehold::Result<()> {
-    /// let job = client.job("lock:report", std::time::Duration::from_secs(3600));
-    /// let report = async |period, _lease| write_report(period).await;
-    /// job.attempts(3).run_until(tokio::signal::ctrl_c(), report).await?;
-    /// # Ok(())
-    /// # }
-    /// ```
-    #[doc(alias = "with_graceful_shutdown")]
-    pub async fn run_until<R: WorkResult>(
-        &self,
-        shutdown: impl Future,
-        work: impl AsyncFn(Period, Lease) -> R + Clone,
-    ) -> Result<()> {
-        let stop = Stop::default();
-        let runs = async {
-            // Owns the work, so that the future is `Send` even if the work is not `Sync`.
-            let work = work;
-            while let Some(started) = self.start_before(&stop).await? {
-                self.run_in_loop(started, work.clone(), outcome_of).await;
-            }
-            Ok(())
-        };
-        stop.follow(shutdown, Box::pin(runs)).await
     }
 
     /// Runs `work` in every period that this caller claims, until the client is closed.

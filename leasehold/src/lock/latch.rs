@@ -64,74 +64,6 @@ impl Latch {
         Self { options }
     }
 
-    /// Returns the name passed to [`Client::latch`](crate::Client::latch).
-    #[must_use]
-    pub fn name(&self) -> &str {
-        &self.options.name
-    }
-
-    setters! {
-        /// Sets how long a wait without a timeout retries while the store is unavailable. See
-        /// [`Mutex::outage`](crate::Mutex::outage).
-        pub fn outage(..);
-    }
-
-    pub(crate) fn configure(mut self, set: impl Fn(&mut LockOptions)) -> Self {
-        set(&mut self.options);
-        self
-    }
-
-    /// Waits until the count reaches zero.
-    ///
-    /// Returns immediately if the latch does not exist.
-    ///
-    /// # Errors
-    ///
-    /// - [`Error::Config`] if the name is invalid.
-    /// - [`Error::Protocol`] if the key does not contain an integer.
-    /// - [`Error::Unavailable`] or [`Error::Timeout`] if the store stays unreachable for the
-    ///   [outage timeout](Self::outage), 30 s by default.
-    /// - [`Error::Refused`] if the server rejects the request, for example because of its ACL.
-    /// - [`Error::Closed`] if the client is closed.
-    ///
-    /// # Cancel safety
-    ///
-    /// This method is cancel safe. Waiting does not modify the latch.
-    #[doc(alias = "await")]
-    pub async fn wait(&self) -> Result<()> {
-        let opened = self.wait_until_open(self.options.unbounded_wait()).await?;
-        if opened { Ok(()) } else { Err(WAIT_ENDED) }
-    }
-
-    /// Waits up to `wait` for the count to reach zero.
-    ///
-    /// Returns `true` if it did, or `false` on timeout.
-    ///
-    /// # Errors
-    ///
-    /// See [`wait`](Self::wait). If the store is still unreachable when `wait` elapses, this method
-    /// returns an error instead of `false`.
-    ///
-    /// # Cancel safety
-    ///
-    /// This method is cancel safe. Waiting does not modify the latch.
-    pub async fn try_wait_for(&self, wait: Duration) -> Result<bool> {
-        self.wait_until_open(WaitLimit::Timeout(wait)).await
-    }
-
-    /// Returns the current count, or 0 if the latch does not exist.
-    ///
-    /// # Errors
-    ///
-    /// See [`wait`](Self::wait). This method retries an unreachable store only until the client's
-    /// call timeout.
-    #[doc(alias = "getCount")]
-    pub async fn count(&self) -> Result<u64> {
-        let read = |name| Read { name, float: false };
-        let count = read_integer(self.options.execute(read).await?)?;
-        Ok(u64::try_from(count).unwrap_or(0))
-    }
-
     /// Sets the count unless a countdown is already in progress.
     ///
     /// Returns `true` if this call set it.
@@ -179,6 +111,74 @@ impl Latch {
     pub async fn count_down(&self) -> Result<()> {
         let op = CountDown(self.options.request_keys()?);
         self.options.engine.execute_detached(op).await.map(drop)
+    }
+
+    /// Waits until the count reaches zero.
+    ///
+    /// Returns immediately if the latch does not exist.
+    ///
+    /// # Errors
+    ///
+    /// - [`Error::Config`] if the name is invalid.
+    /// - [`Error::Protocol`] if the key does not contain an integer.
+    /// - [`Error::Unavailable`] or [`Error::Timeout`] if the store stays unreachable for the
+    ///   [outage timeout](Self::outage), 30 s by default.
+    /// - [`Error::Refused`] if the server rejects the request, for example because of its ACL.
+    /// - [`Error::Closed`] if the client is closed.
+    ///
+    /// # Cancel safety
+    ///
+    /// This method is cancel safe. Waiting does not modify the latch.
+    #[doc(alias = "await")]
+    pub async fn wait(&self) -> Result<()> {
+        let opened = self.wait_until_open(self.options.unbounded_wait()).await?;
+        if opened { Ok(()) } else { Err(WAIT_ENDED) }
+    }
+
+    /// Waits up to `wait` for the count to reach zero.
+    ///
+    /// Returns `true` if it did, or `false` on timeout.
+    ///
+    /// # Errors
+    ///
+    /// See [`wait`](Self::wait). If the store is still unreachable when `wait` elapses, this method
+    /// returns an error instead of `false`.
+    ///
+    /// # Cancel safety
+    ///
+    /// This method is cancel safe. Waiting does not modify the latch.
+    pub async fn try_wait_for(&self, wait: Duration) -> Result<bool> {
+        self.wait_until_open(WaitLimit::Timeout(wait)).await
+    }
+
+    /// Returns the name passed to [`Client::latch`](crate::Client::latch).
+    #[must_use]
+    pub fn name(&self) -> &str {
+        &self.options.name
+    }
+
+    setters! {
+        /// Sets how long a wait without a timeout retries while the store is unavailable. See
+        /// [`Mutex::outage`](crate::Mutex::outage).
+        pub fn outage(..);
+    }
+
+    pub(crate) fn configure(mut self, set: impl Fn(&mut LockOptions)) -> Self {
+        set(&mut self.options);
+        self
+    }
+
+    /// Returns the current count, or 0 if the latch does not exist.
+    ///
+    /// # Errors
+    ///
+    /// See [`wait`](Self::wait). This method retries an unreachable store only until the client's
+    /// call timeout.
+    #[doc(alias = "getCount")]
+    pub async fn count(&self) -> Result<u64> {
+        let read = |name| Read { name, float: false };
+        let count = read_integer(self.options.execute(read).await?)?;
+        Ok(u64::try_from(count).unwrap_or(0))
     }
 
     /// Deletes the latch and wakes its waiters. Returns `true` if it existed.

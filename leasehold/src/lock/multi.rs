@@ -116,50 +116,6 @@ impl MultiLock {
         Self { members }
     }
 
-    setters! {
-        /// Sets a fixed lease: every lock expires after `lease` and is not renewed.
-        ///
-        /// See [`Mutex::fixed_lease`].
-        #[doc(alias = "leaseTime")]
-        pub fn fixed_lease(..);
-
-        /// Sets the TTL of every lock and enables automatic renewal.
-        ///
-        /// See [`Mutex::ttl`].
-        pub fn ttl(..);
-
-        /// Sets the maximum time for which the locks are renewed.
-        ///
-        /// See [`Mutex::max_hold`].
-        pub fn max_hold(..);
-
-        /// Sets how long [`lock`](Self::lock) keeps retrying while a store is unreachable.
-        ///
-        /// Defaults to 30 s.
-        #[doc(alias = "outage_timeout")]
-        pub fn outage(..);
-
-        /// Sets whether waiters rely on notifications or poll the store.
-        ///
-        /// See [`Mutex::wait`].
-        pub fn wait(..);
-
-        /// Gives every exclusive member a fencing token. See
-        /// [`Mutex::fenced`](crate::Mutex::fenced).
-        pub fn fenced(..);
-
-        /// Makes unused fencing token counters expire. See
-        /// [`Mutex::token_ttl`](crate::Mutex::token_ttl).
-        pub fn token_ttl(..);
-    }
-
-    pub(crate) fn configure(mut self, set: impl Fn(&mut LockOptions)) -> Self {
-        for member in &mut self.members {
-            set(member.options_mut());
-        }
-        self
-    }
-
     /// Acquires all locks, waiting until they are available.
     ///
     /// # Errors
@@ -233,6 +189,50 @@ impl MultiLock {
         with:
         pub async fn try_with = try_lock;
         pub async fn try_with_for = try_lock_for;
+    }
+
+    setters! {
+        /// Sets a fixed lease: every lock expires after `lease` and is not renewed.
+        ///
+        /// See [`Mutex::fixed_lease`].
+        #[doc(alias = "leaseTime")]
+        pub fn fixed_lease(..);
+
+        /// Sets the TTL of every lock and enables automatic renewal.
+        ///
+        /// See [`Mutex::ttl`].
+        pub fn ttl(..);
+
+        /// Sets the maximum time for which the locks are renewed.
+        ///
+        /// See [`Mutex::max_hold`].
+        pub fn max_hold(..);
+
+        /// Sets how long [`lock`](Self::lock) keeps retrying while a store is unreachable.
+        ///
+        /// Defaults to 30 s.
+        #[doc(alias = "outage_timeout")]
+        pub fn outage(..);
+
+        /// Sets whether waiters rely on notifications or poll the store.
+        ///
+        /// See [`Mutex::wait`].
+        pub fn wait(..);
+
+        /// Gives every exclusive member a fencing token. See
+        /// [`Mutex::fenced`](crate::Mutex::fenced).
+        pub fn fenced(..);
+
+        /// Makes unused fencing token counters expire. See
+        /// [`Mutex::token_ttl`](crate::Mutex::token_ttl).
+        pub fn token_ttl(..);
+    }
+
+    pub(crate) fn configure(mut self, set: impl Fn(&mut LockOptions)) -> Self {
+        for member in &mut self.members {
+            set(member.options_mut());
+        }
+        self
     }
 
     async fn acquire(&self, wait: Option<WaitLimit>) -> Result<Option<MultiGuard>> {

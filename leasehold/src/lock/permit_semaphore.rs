@@ -100,12 +100,6 @@ impl PermitSemaphore {
         }
     }
 
-    /// Returns the name passed to [`Client::permit_semaphore`](crate::Client::permit_semaphore).
-    #[must_use]
-    pub fn name(&self) -> &str {
-        &self.options.name
-    }
-
     /// Sets the total number of permits with which this handle creates a missing semaphore.
     ///
     /// If the semaphore was never created, or was deleted or lost with the server's data, an
@@ -148,45 +142,6 @@ impl PermitSemaphore {
     #[must_use]
     pub fn size(mut self, permits: u64) -> Self {
         self.size = Some(permits);
-        self
-    }
-
-    setters! {
-        /// Sets a fixed lease: permits expire after `lease` and are not renewed.
-        ///
-        /// This is Redisson's `leaseTime`. It must be between 10 ms and 100 years, and overrides an
-        /// earlier call to [`ttl`](Self::ttl).
-        #[doc(alias = "leaseTime")]
-        pub fn fixed_lease(..);
-
-        /// Sets the TTL of permits, which the client renews every third of the TTL. Defaults to
-        /// the [client's TTL](crate::ClientBuilder::ttl).
-        ///
-        /// If a holder crashes, its permits stay unavailable for up to one TTL. The TTL must be
-        /// between 150 ms and 100 years, and overrides an earlier call to
-        /// [`fixed_lease`](Self::fixed_lease).
-        pub fn ttl(..);
-
-        /// Sets the maximum time for which a permit is renewed.
-        ///
-        /// After `longest`, the client stops renewing and the permit expires within one TTL. By
-        /// default there is no limit.
-        pub fn max_hold(..);
-
-        /// Sets how long [`acquire`](Self::acquire) keeps retrying while the store is unreachable.
-        ///
-        /// Defaults to 30 s.
-        #[doc(alias = "outage_timeout")]
-        pub fn outage(..);
-
-        /// Sets whether waiters rely on notifications or poll the store.
-        ///
-        /// See [`Wait`] for the options.
-        pub fn wait(..);
-    }
-
-    pub(crate) fn configure(mut self, set: impl Fn(&mut LockOptions)) -> Self {
-        set(&mut self.options);
         self
     }
 
@@ -239,6 +194,75 @@ impl PermitSemaphore {
     #[doc(alias = "acquire_timeout")]
     pub async fn try_acquire_for(&self, wait: Duration) -> Result<Option<Permit>> {
         self.try_acquire_many_for(1, wait).await
+    }
+
+    /// Acquires a permit, runs `work`, and releases the permit.
+    ///
+    /// `work` is canceled if the permit is lost. It receives the [`Lease`], which reports the
+    /// remaining time.
+    ///
+    /// # Errors
+    ///
+    /// Returns [`Error::Lost`] if the permit was lost before `work` finished, or was no longer held
+    /// at release. A release that times out is not an error: the client completes it in the
+    /// background. See [`acquire`](Self::acquire) for other errors.
+    ///
+    /// # Cancel safety
+    ///
+    /// Dropping the future cancels `work` and releases the permit.
+    pub async fn with<T>(&self, work: impl AsyncFnOnce(Lease) -> T) -> Result<T> {
+        self.acquire().await?.scope(work).await
+    }
+
+    try_with! {
+        with:
+        pub async fn try_with = try_acquire;
+        pub async fn try_with_for = try_acquire_for;
+    }
+
+    /// Returns the name passed to [`Client::permit_semaphore`](crate::Client::permit_semaphore).
+    #[must_use]
+    pub fn name(&self) -> &str {
+        &self.options.name
+    }
+
+    setters! {
+        /// Sets a fixed lease: permits expire after `lease` and are not renewed.
+        ///
+        /// This is Redisson's `leaseTime`. It must be between 10 ms and 100 years, and overrides an
+        /// earlier call to [`ttl`](Self::ttl).
+        #[doc(alias = "leaseTime")]
+        pub fn fixed_lease(..);
+
+        /// Sets the TTL of permits, which the client renews every third of the TTL. Defaults to
+        /// the [client's TTL](crate::ClientBuilder::ttl).
+        ///
+        /// If a holder crashes, its permits stay unavailable for up to one TTL. The TTL must be
+        /// between 150 ms and 100 years, and overrides an earlier call to
+        /// [`fixed_lease`](Self::fixed_lease).
+        pub fn ttl(..);
+
+        /// Sets the maximum time for which a permit is renewed.
+        ///
+        /// After `longest`, the client stops renewing and the permit expires within one TTL. By
+        /// default there is no limit.
+        pub fn max_hold(..);
+
+        /// Sets how long [`acquire`](Self::acquire) keeps retrying while the store is unreachable.
+        ///
+        /// Defaults to 30 s.
+        #[doc(alias = "outage_timeout")]
+        pub fn outage(..);
+
+        /// Sets whether waiters rely on notifications or poll the store.
+        ///
+        /// See [`Wait`] for the options.
+        pub fn wait(..);
+    }
+
+    pub(crate) fn configure(mut self, set: impl Fn(&mut LockOptions)) -> Self {
+        set(&mut self.options);
+        self
     }
 
     /// Acquires the given number of permits atomically, waiting until enough are available.
@@ -295,30 +319,6 @@ impl PermitSemaphore {
     ) -> Result<Option<Permit>> {
         self.acquire_permits(permits, WaitLimit::Timeout(wait))
             .await
-    }
-
-    /// Acquires a permit, runs `work`, and releases the permit.
-    ///
-    /// `work` is canceled if the permit is lost. It receives the [`Lease`], which reports the
-    /// remaining time.
-    ///
-    /// # Errors
-    ///
-    /// Returns [`Error::Lost`] if the permit was lost before `work` finished, or was no longer held
-    /// at release. A release that times out is not an error: the client completes it in the
-    /// background. See [`acquire`](Self::acquire) for other errors.
-    ///
-    /// # Cancel safety
-    ///
-    /// Dropping the future cancels `work` and releases the permit.
-    pub async fn with<T>(&self, work: impl AsyncFnOnce(Lease) -> T) -> Result<T> {
-        self.acquire().await?.scope(work).await
-    }
-
-    try_with! {
-        with:
-        pub async fn try_with = try_acquire;
-        pub async fn try_with_for = try_acquire_for;
     }
 
     /// Takes ownership of a permit that another client acquired.

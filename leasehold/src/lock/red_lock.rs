@@ -110,6 +110,87 @@ impl RedLock {
         }
     }
 
+    /// Acquires the lock, waiting until a majority of the servers grant it.
+    ///
+    /// # Errors
+    ///
+    /// - [`Error::Config`] if the name, a setting or the number of servers is invalid, or if two
+    ///   clients use the same server and database.
+    /// - [`Error::NoQuorum`] if too few servers reply for the duration of the
+    ///   [outage timeout](Self::outage), or if non-retryable errors make a quorum impossible.
+    /// - [`Error::Unavailable`] if, for the duration of the outage timeout, the servers grant the
+    ///   lock but the lease expires first or too few of them store the fencing token.
+    /// - [`Error::Closed`] if there is no quorum and one of the clients is closed.
+    ///
+    /// # Cancel safety
+    ///
+    /// This method is cancel safe. If the future is dropped, the lock is released in the background
+    /// on any server that granted it.
+    #[doc(alias = "acquire")]
+    pub async fn lock(&self) -> Result<RedLockGuard> {
+        let guard = self.acquire(None).await?;
+        guard.ok_or(WAIT_ENDED)
+    }
+
+    /// Tries to acquire the lock without waiting. Returns `None` if it is busy.
+    ///
+    /// This method also returns `None` if concurrent attempts split the servers so that no caller
+    /// gets a majority.
+    ///
+    /// Always match on the `Option`: `let Some(guard) = lock.try_lock().await? else {..};`.
+    ///
+    /// # Errors
+    ///
+    /// See [`lock`](Self::lock). The [per-node timeout](Self::answer_timeout) applies instead of
+    /// the outage timeout.
+    ///
+    /// # Cancel safety
+    ///
+    /// See [`lock`](Self::lock).
+    #[doc(alias = "tryLock")]
+    pub async fn try_lock(&self) -> Result<Option<RedLockGuard>> {
+        self.acquire(Some(WaitLimit::NO_WAIT)).await
+    }
+
+    /// Acquires the lock, waiting up to `wait`. Returns `None` if it stays busy.
+    ///
+    /// # Errors
+    ///
+    /// See [`lock`](Self::lock). If too few servers are available for a quorum when `wait` elapses,
+    /// this method returns an error instead of `None`. Finding that out can take up to the
+    /// [per-node timeout](Self::answer_timeout) longer than `wait`, and about a second at most.
+    /// Releasing a minority of grants can add 250 ms.
+    ///
+    /// # Cancel safety
+    ///
+    /// See [`lock`](Self::lock).
+    #[doc(alias = "lock_timeout")]
+    pub async fn try_lock_for(&self, wait: Duration) -> Result<Option<RedLockGuard>> {
+        self.acquire(Some(WaitLimit::Timeout(wait))).await
+    }
+
+    /// Acquires the lock, runs `work`, and releases the lock.
+    ///
+    /// `work` is canceled if the lock is lost. See [`Mutex::with`].
+    ///
+    /// # Errors
+    ///
+    /// Returns [`Error::Lost`] if the lock was lost before `work` finished, or was no longer held
+    /// at release. See [`lock`](Self::lock) for other errors.
+    ///
+    /// # Cancel safety
+    ///
+    /// Dropping the future cancels `work` and releases the lock.
+    pub async fn with<T>(&self, work: impl AsyncFnOnce(Lease) -> T) -> Result<T> {
+        self.lock().await?.scope(work).await
+    }
+
+    try_with! {
+        with:
+        pub async fn try_with = try_lock;
+        pub async fn try_with_for = try_lock_for;
+    }
+
     /// Sets the key format used on every server.
     ///
     /// The default hash format is compatible with Redisson's Redlock implementation.
@@ -242,87 +323,6 @@ impl RedLock {
             }
             other => other.to_string(),
         }
-    }
-
-    /// Acquires the lock, waiting until a majority of the servers grant it.
-    ///
-    /// # Errors
-    ///
-    /// - [`Error::Config`] if the name, a setting or the number of servers is invalid, or if two
-    ///   clients use the same server and database.
-    /// - [`Error::NoQuorum`] if too few servers reply for the duration of the
-    ///   [outage timeout](Self::outage), or if non-retryable errors make a quorum impossible.
-    /// - [`Error::Unavailable`] if, for the duration of the outage timeout, the servers grant the
-    ///   lock but the lease expires first or too few of them store the fencing token.
-    /// - [`Error::Closed`] if there is no quorum and one of the clients is closed.
-    ///
-    /// # Cancel safety
-    ///
-    /// This method is cancel safe. If the future is dropped, the lock is released in the background
-    /// on any server that granted it.
-    #[doc(alias = "acquire")]
-    pub async fn lock(&self) -> Result<RedLockGuard> {
-        let guard = self.acquire(None).await?;
-        guard.ok_or(WAIT_ENDED)
-    }
-
-    /// Tries to acquire the lock without waiting. Returns `None` if it is busy.
-    ///
-    /// This method also returns `None` if concurrent attempts split the servers so that no caller
-    /// gets a majority.
-    ///
-    /// Always match on the `Option`: `let Some(guard) = lock.try_lock().await? else {..};`.
-    ///
-    /// # Errors
-    ///
-    /// See [`lock`](Self::lock). The [per-node timeout](Self::answer_timeout) applies instead of
-    /// the outage timeout.
-    ///
-    /// # Cancel safety
-    ///
-    /// See [`lock`](Self::lock).
-    #[doc(alias = "tryLock")]
-    pub async fn try_lock(&self) -> Result<Option<RedLockGuard>> {
-        self.acquire(Some(WaitLimit::NO_WAIT)).await
-    }
-
-    /// Acquires the lock, waiting up to `wait`. Returns `None` if it stays busy.
-    ///
-    /// # Errors
-    ///
-    /// See [`lock`](Self::lock). If too few servers are available for a quorum when `wait` elapses,
-    /// this method returns an error instead of `None`. Finding that out can take up to the
-    /// [per-node timeout](Self::answer_timeout) longer than `wait`, and about a second at most.
-    /// Releasing a minority of grants can add 250 ms.
-    ///
-    /// # Cancel safety
-    ///
-    /// See [`lock`](Self::lock).
-    #[doc(alias = "lock_timeout")]
-    pub async fn try_lock_for(&self, wait: Duration) -> Result<Option<RedLockGuard>> {
-        self.acquire(Some(WaitLimit::Timeout(wait))).await
-    }
-
-    /// Acquires the lock, runs `work`, and releases the lock.
-    ///
-    /// `work` is canceled if the lock is lost. See [`Mutex::with`].
-    ///
-    /// # Errors
-    ///
-    /// Returns [`Error::Lost`] if the lock was lost before `work` finished, or was no longer held
-    /// at release. See [`lock`](Self::lock) for other errors.
-    ///
-    /// # Cancel safety
-    ///
-    /// Dropping the future cancels `work` and releases the lock.
-    pub async fn with<T>(&self, work: impl AsyncFnOnce(Lease) -> T) -> Result<T> {
-        self.lock().await?.scope(work).await
-    }
-
-    try_with! {
-        with:
-        pub async fn try_with = try_lock;
-        pub async fn try_with_for = try_lock_for;
     }
 
     /// Returns `true` unless a majority of the servers report the lock as free.

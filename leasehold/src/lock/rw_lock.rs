@@ -94,133 +94,6 @@ impl RwLock {
         Self { options }
     }
 
-    /// Returns the name of the lock, without the client's prefix.
-    #[doc(alias = "getName")]
-    #[must_use]
-    pub fn name(&self) -> &str {
-        &self.options.name
-    }
-
-    setters! {
-        /// Sets a fixed lease, which is not renewed automatically, for read and write locks.
-        ///
-        /// See [`Mutex::fixed_lease`](crate::Mutex::fixed_lease).
-        #[doc(alias = "leaseTime")]
-        pub fn fixed_lease(..);
-
-        /// Sets the TTL of an automatically renewed lease for read and write locks.
-        ///
-        /// Defaults to the client's TTL. See [`Mutex::ttl`](crate::Mutex::ttl).
-        #[doc(alias = "lockWatchdogTimeout")]
-        pub fn ttl(..);
-
-        /// Stops renewal once the lock has been held for `longest`.
-        ///
-        /// See [`Mutex::max_hold`](crate::Mutex::max_hold).
-        pub fn max_hold(..);
-
-        /// Sets the outage timeout: how long [`read`](Self::read) and [`write`](Self::write) retry
-        /// while the store is unavailable.
-        ///
-        /// Defaults to 30 seconds. See [`Mutex::outage`](crate::Mutex::outage).
-        #[doc(alias = "outage_timeout")]
-        pub fn outage(..);
-
-        /// Sets whether waiters subscribe to release notifications (the default) or poll.
-        pub fn wait(..);
-
-        /// Makes new readers wait while a writer of this handle is waiting.
-        ///
-        /// The current readers finish, and then a writer acquires the lock. Only writers need this
-        /// setting: it applies to the readers of every handle and client, except those of Redisson
-        /// and of the first Leasehold 0.1.0 release, which lacks this method. Those can still
-        /// starve the writer, but mutual exclusion holds. [`try_write`](Self::try_write) does not
-        /// wait, so it blocks nobody.
-        ///
-        /// A writer that times out or is canceled unblocks the readers at once, unless another
-        /// client's writer is waiting too. One that crashes, or whose future is no longer polled,
-        /// blocks them for 5 seconds, or for at most 10 if another writer gives up meanwhile.
-        ///
-        /// **A task that holds a read lock must not acquire a second one**, because that would wait
-        /// for the writer, which waits for the first. Use [`reenter`](crate::guard::Guard::reenter)
-        /// or an [`owner`](Self::owner) for nested reads.
-        ///
-        /// The preference ends when a writer acquires the lock. After its release, the waiting
-        /// readers and writers compete on equal terms, so constant writers do not lock readers out.
-        /// There is no queue, however: a reader that is always slower to react than the others can
-        /// keep losing, and so can one writer against the others. One slow reader also delays all
-        /// new readers for as long as a writer waits for it, so bound that wait with
-        /// `try_write_for`.
-        ///
-        /// The preference does not affect `try_upgrade`. A member of a `MultiLock` has it only
-        /// while the `MultiLock` waits for that member. Two such members whose readers each take
-        /// more than 2 s can keep the `MultiLock` waiting.
-        ///
-        /// # Examples
-        ///
-        /// ```
-        /// # #[tokio::main(flavor = "current_thread")]
-        /// # async fn main() -> leasehold::Result<()> {
-        /// let client = leasehold::Client::memory();
-        /// let prices = client.rw_lock("lock:prices").prefer_writers();
-        /// let reader = prices.read().await?;
-        /// let (writer, released) = tokio::join!(prices.write(), async {
-        ///     assert!(prices.try_read().await?.is_none()); // the writer is waiting
-        ///     reader.release().await
-        /// });
-        /// released?;
-        /// writer?.release().await?;
-        /// # Ok(())
-        /// # }
-        /// ```
-        #[doc(alias = "write_preferring")]
-        pub fn prefer_writers(..);
-
-        /// Makes the lock reentrant for `owner`.
-        ///
-        /// Without waiting, the owner can re-enter a read or write lock that it holds, and can
-        /// acquire a read lock while it holds the write lock. See
-        /// [`Mutex::owner`](crate::Mutex::owner).
-        ///
-        /// Read and write acquisitions are counted separately, so the read lock stays held after
-        /// the write lock is released.
-        ///
-        /// # Examples
-        ///
-        /// ```
-        /// # #[tokio::main(flavor = "current_thread")]
-        /// # async fn main() -> leasehold::Result<()> {
-        /// let client = leasehold::Client::memory();
-        /// let owner = client.owner();
-        /// let prices = client.rw_lock("lock:prices").owner(&owner);
-        /// let writer = prices.write().await?;
-        /// let reader = prices.read().await?; // same owner, so this does not wait
-        /// writer.release().await?;
-        /// assert_eq!(prices.read_hold_count(&owner).await?, 1);
-        /// assert!(prices.write().await.is_err()); // waiting would deadlock
-        /// reader.release().await?;
-        /// # Ok(())
-        /// # }
-        /// ```
-        #[doc(alias = "reentrant")]
-        pub fn owner(..);
-
-        /// Requests a fencing token with each write lock.
-        ///
-        /// Read locks get no token. See [`Mutex::fenced`](crate::Mutex::fenced).
-        pub fn fenced(..);
-
-        /// Makes the fencing token counter expire `ttl` after it last issued a token.
-        ///
-        /// See [`Mutex::token_ttl`](crate::Mutex::token_ttl).
-        pub fn token_ttl(..);
-    }
-
-    pub(crate) fn configure(mut self, set: impl Fn(&mut LockOptions)) -> Self {
-        set(&mut self.options);
-        self
-    }
-
     /// Acquires a shared read lock, waiting until there is no writer.
     ///
     /// This also waits behind a waiting writer that has [preference](Self::prefer_writers).
@@ -360,6 +233,133 @@ impl RwLock {
         with_write:
         pub async fn try_with_write = try_write;
         pub async fn try_with_write_for = try_write_for;
+    }
+
+    /// Returns the name of the lock, without the client's prefix.
+    #[doc(alias = "getName")]
+    #[must_use]
+    pub fn name(&self) -> &str {
+        &self.options.name
+    }
+
+    setters! {
+        /// Sets a fixed lease, which is not renewed automatically, for read and write locks.
+        ///
+        /// See [`Mutex::fixed_lease`](crate::Mutex::fixed_lease).
+        #[doc(alias = "leaseTime")]
+        pub fn fixed_lease(..);
+
+        /// Sets the TTL of an automatically renewed lease for read and write locks.
+        ///
+        /// Defaults to the client's TTL. See [`Mutex::ttl`](crate::Mutex::ttl).
+        #[doc(alias = "lockWatchdogTimeout")]
+        pub fn ttl(..);
+
+        /// Stops renewal once the lock has been held for `longest`.
+        ///
+        /// See [`Mutex::max_hold`](crate::Mutex::max_hold).
+        pub fn max_hold(..);
+
+        /// Sets the outage timeout: how long [`read`](Self::read) and [`write`](Self::write) retry
+        /// while the store is unavailable.
+        ///
+        /// Defaults to 30 seconds. See [`Mutex::outage`](crate::Mutex::outage).
+        #[doc(alias = "outage_timeout")]
+        pub fn outage(..);
+
+        /// Sets whether waiters subscribe to release notifications (the default) or poll.
+        pub fn wait(..);
+
+        /// Makes new readers wait while a writer of this handle is waiting.
+        ///
+        /// The current readers finish, and then a writer acquires the lock. Only writers need this
+        /// setting: it applies to the readers of every handle and client, except those of Redisson
+        /// and of the first Leasehold 0.1.0 release, which lacks this method. Those can still
+        /// starve the writer, but mutual exclusion holds. [`try_write`](Self::try_write) does not
+        /// wait, so it blocks nobody.
+        ///
+        /// A writer that times out or is canceled unblocks the readers at once, unless another
+        /// client's writer is waiting too. One that crashes, or whose future is no longer polled,
+        /// blocks them for 5 seconds, or for at most 10 if another writer gives up meanwhile.
+        ///
+        /// **A task that holds a read lock must not acquire a second one**, because that would wait
+        /// for the writer, which waits for the first. Use [`reenter`](crate::guard::Guard::reenter)
+        /// or an [`owner`](Self::owner) for nested reads.
+        ///
+        /// The preference ends when a writer acquires the lock. After its release, the waiting
+        /// readers and writers compete on equal terms, so constant writers do not lock readers out.
+        /// There is no queue, however: a reader that is always slower to react than the others can
+        /// keep losing, and so can one writer against the others. One slow reader also delays all
+        /// new readers for as long as a writer waits for it, so bound that wait with
+        /// `try_write_for`.
+        ///
+        /// The preference does not affect `try_upgrade`. A member of a `MultiLock` has it only
+        /// while the `MultiLock` waits for that member. Two such members whose readers each take
+        /// more than 2 s can keep the `MultiLock` waiting.
+        ///
+        /// # Examples
+        ///
+        /// ```
+        /// # #[tokio::main(flavor = "current_thread")]
+        /// # async fn main() -> leasehold::Result<()> {
+        /// let client = leasehold::Client::memory();
+        /// let prices = client.rw_lock("lock:prices").prefer_writers();
+        /// let reader = prices.read().await?;
+        /// let (writer, released) = tokio::join!(prices.write(), async {
+        ///     assert!(prices.try_read().await?.is_none()); // the writer is waiting
+        ///     reader.release().await
+        /// });
+        /// released?;
+        /// writer?.release().await?;
+        /// # Ok(())
+        /// # }
+        /// ```
+        #[doc(alias = "write_preferring")]
+        pub fn prefer_writers(..);
+
+        /// Makes the lock reentrant for `owner`.
+        ///
+        /// Without waiting, the owner can re-enter a read or write lock that it holds, and can
+        /// acquire a read lock while it holds the write lock. See
+        /// [`Mutex::owner`](crate::Mutex::owner).
+        ///
+        /// Read and write acquisitions are counted separately, so the read lock stays held after
+        /// the write lock is released.
+        ///
+        /// # Examples
+        ///
+        /// ```
+        /// # #[tokio::main(flavor = "current_thread")]
+        /// # async fn main() -> leasehold::Result<()> {
+        /// let client = leasehold::Client::memory();
+        /// let owner = client.owner();
+        /// let prices = client.rw_lock("lock:prices").owner(&owner);
+        /// let writer = prices.write().await?;
+        /// let reader = prices.read().await?; // same owner, so this does not wait
+        /// writer.release().await?;
+        /// assert_eq!(prices.read_hold_count(&owner).await?, 1);
+        /// assert!(prices.write().await.is_err()); // waiting would deadlock
+        /// reader.release().await?;
+        /// # Ok(())
+        /// # }
+        /// ```
+        #[doc(alias = "reentrant")]
+        pub fn owner(..);
+
+        /// Requests a fencing token with each write lock.
+        ///
+        /// Read locks get no token. See [`Mutex::fenced`](crate::Mutex::fenced).
+        pub fn fenced(..);
+
+        /// Makes the fencing token counter expire `ttl` after it last issued a token.
+        ///
+        /// See [`Mutex::token_ttl`](crate::Mutex::token_ttl).
+        pub fn token_ttl(..);
+    }
+
+    pub(crate) fn configure(mut self, set: impl Fn(&mut LockOptions)) -> Self {
+        set(&mut self.options);
+        self
     }
 
     /// Releases all read and write locks regardless of holder, and returns `true` if any was held.

@@ -75,25 +75,21 @@ impl Semaphore {
         Self { options }
     }
 
-    /// Returns the name passed to [`Client::semaphore`](crate::Client::semaphore).
-    #[must_use]
-    pub fn name(&self) -> &str {
-        &self.options.name
-    }
-
-    setters! {
-        /// Sets how long a wait without a timeout retries while the store is unavailable. See
-        /// [`Mutex::outage`](crate::Mutex::outage).
-        pub fn outage(..);
-
-        /// Sets whether waiters subscribe to notifications or poll. See
-        /// [`Mutex::wait`](crate::Mutex::wait).
-        pub fn wait(..);
-    }
-
-    pub(crate) fn configure(mut self, set: impl Fn(&mut LockOptions)) -> Self {
-        set(&mut self.options);
-        self
+    /// Sets the number of permits if the semaphore does not exist yet.
+    ///
+    /// Returns `true` if this call set it.
+    ///
+    /// # Errors
+    ///
+    /// Returns [`Error::Config`] if `permits` is greater than [`i32::MAX`]. See
+    /// [`release`](Self::release) for other errors.
+    ///
+    /// # Cancel safety
+    ///
+    /// See [`release`](Self::release).
+    #[doc(alias = "trySetPermits")]
+    pub async fn try_set_permits(&self, permits: u32) -> Result<bool> {
+        self.set(permits, None).await
     }
 
     /// Acquires a permit, waiting until one is available.
@@ -116,23 +112,6 @@ impl Semaphore {
         self.acquire_many(1).await
     }
 
-    /// Acquires the given number of permits atomically, waiting until enough are available.
-    ///
-    /// # Errors
-    ///
-    /// Returns [`Error::Config`] if `permits` is 0 or greater than [`i32::MAX`]. See
-    /// [`acquire`](Self::acquire) for other errors.
-    ///
-    /// # Cancel safety
-    ///
-    /// See [`acquire`](Self::acquire).
-    pub async fn acquire_many(&self, permits: u32) -> Result<()> {
-        let acquired = self
-            .acquire_permits(permits, self.options.unbounded_wait())
-            .await?;
-        if acquired { Ok(()) } else { Err(WAIT_ENDED) }
-    }
-
     /// Tries to acquire a permit without waiting. Returns `false` if none is available.
     ///
     /// # Errors
@@ -148,22 +127,6 @@ impl Semaphore {
         self.try_acquire_many(1).await
     }
 
-    /// Tries to acquire the given number of permits without waiting.
-    ///
-    /// Returns `false` and acquires none if too few are available.
-    ///
-    /// # Errors
-    ///
-    /// Returns [`Error::Config`] if `permits` is 0 or greater than [`i32::MAX`]. See
-    /// [`try_acquire`](Self::try_acquire) for other errors.
-    ///
-    /// # Cancel safety
-    ///
-    /// See [`acquire`](Self::acquire).
-    pub async fn try_acquire_many(&self, permits: u32) -> Result<bool> {
-        self.acquire_permits(permits, WaitLimit::NO_WAIT).await
-    }
-
     /// Acquires a permit, waiting up to `wait`. Returns `false` on timeout.
     ///
     /// # Errors
@@ -177,23 +140,6 @@ impl Semaphore {
     #[doc(alias = "acquire_timeout")]
     pub async fn try_acquire_for(&self, wait: Duration) -> Result<bool> {
         self.try_acquire_many_for(1, wait).await
-    }
-
-    /// Acquires the given number of permits atomically, waiting up to `wait`.
-    ///
-    /// Returns `false` and acquires none on timeout.
-    ///
-    /// # Errors
-    ///
-    /// Returns [`Error::Config`] if `permits` is 0 or greater than [`i32::MAX`]. See
-    /// [`try_acquire_for`](Self::try_acquire_for) for other errors.
-    ///
-    /// # Cancel safety
-    ///
-    /// See [`acquire`](Self::acquire).
-    pub async fn try_acquire_many_for(&self, permits: u32, wait: Duration) -> Result<bool> {
-        self.acquire_permits(permits, WaitLimit::Timeout(wait))
-            .await
     }
 
     /// Releases one permit, without checking that the caller acquired it.
@@ -213,6 +159,77 @@ impl Semaphore {
     /// is dropped. [`Client::close`](crate::Client::close) waits for it.
     pub async fn release(&self) -> Result<()> {
         self.release_many(1).await
+    }
+
+    /// Returns the name passed to [`Client::semaphore`](crate::Client::semaphore).
+    #[must_use]
+    pub fn name(&self) -> &str {
+        &self.options.name
+    }
+
+    setters! {
+        /// Sets how long a wait without a timeout retries while the store is unavailable. See
+        /// [`Mutex::outage`](crate::Mutex::outage).
+        pub fn outage(..);
+
+        /// Sets whether waiters subscribe to notifications or poll. See
+        /// [`Mutex::wait`](crate::Mutex::wait).
+        pub fn wait(..);
+    }
+
+    pub(crate) fn configure(mut self, set: impl Fn(&mut LockOptions)) -> Self {
+        set(&mut self.options);
+        self
+    }
+
+    /// Acquires the given number of permits atomically, waiting until enough are available.
+    ///
+    /// # Errors
+    ///
+    /// Returns [`Error::Config`] if `permits` is 0 or greater than [`i32::MAX`]. See
+    /// [`acquire`](Self::acquire) for other errors.
+    ///
+    /// # Cancel safety
+    ///
+    /// See [`acquire`](Self::acquire).
+    pub async fn acquire_many(&self, permits: u32) -> Result<()> {
+        let acquired = self
+            .acquire_permits(permits, self.options.unbounded_wait())
+            .await?;
+        if acquired { Ok(()) } else { Err(WAIT_ENDED) }
+    }
+
+    /// Tries to acquire the given number of permits without waiting.
+    ///
+    /// Returns `false` and acquires none if too few are available.
+    ///
+    /// # Errors
+    ///
+    /// Returns [`Error::Config`] if `permits` is 0 or greater than [`i32::MAX`]. See
+    /// [`try_acquire`](Self::try_acquire) for other errors.
+    ///
+    /// # Cancel safety
+    ///
+    /// See [`acquire`](Self::acquire).
+    pub async fn try_acquire_many(&self, permits: u32) -> Result<bool> {
+        self.acquire_permits(permits, WaitLimit::NO_WAIT).await
+    }
+
+    /// Acquires the given number of permits atomically, waiting up to `wait`.
+    ///
+    /// Returns `false` and acquires none on timeout.
+    ///
+    /// # Errors
+    ///
+    /// Returns [`Error::Config`] if `permits` is 0 or greater than [`i32::MAX`]. See
+    /// [`try_acquire_for`](Self::try_acquire_for) for other errors.
+    ///
+    /// # Cancel safety
+    ///
+    /// See [`acquire`](Self::acquire).
+    pub async fn try_acquire_many_for(&self, permits: u32, wait: Duration) -> Result<bool> {
+        self.acquire_permits(permits, WaitLimit::Timeout(wait))
+            .await
     }
 
     /// Releases the given number of permits.
@@ -260,23 +277,6 @@ impl Semaphore {
     #[doc(alias = "addPermits")]
     pub async fn add_permits(&self, permits: i32) -> Result<()> {
         self.add(permits.into(), false).await.map(drop)
-    }
-
-    /// Sets the number of permits if the semaphore does not exist yet.
-    ///
-    /// Returns `true` if this call set it.
-    ///
-    /// # Errors
-    ///
-    /// Returns [`Error::Config`] if `permits` is greater than [`i32::MAX`]. See
-    /// [`release`](Self::release) for other errors.
-    ///
-    /// # Cancel safety
-    ///
-    /// See [`release`](Self::release).
-    #[doc(alias = "trySetPermits")]
-    pub async fn try_set_permits(&self, permits: u32) -> Result<bool> {
-        self.set(permits, None).await
     }
 
     /// Sets the number of permits and a TTL if the semaphore does not exist yet.

@@ -90,116 +90,6 @@ impl ValueMutex {
 }
 
 impl<T> ValueMutex<T> {
-    /// Returns the name of the lock, without the client's prefix.
-    #[must_use]
-    pub fn name(&self) -> &str {
-        &self.options.name
-    }
-
-    /// Makes each value that this handle writes expire after `ttl`, even while the lock is held.
-    ///
-    /// By default, a write makes the value permanent. `ttl` must be between 1 ms and 100 years.
-    /// The record of an [abandoned](ValueGuard::was_abandoned) lock expires too, `ttl` after the
-    /// lease of its holder. A reboot of a local store removes such a record early.
-    #[must_use]
-    pub fn value_ttl(mut self, ttl: Duration) -> Self {
-        self.codec.ttl = Some(ttl);
-        self
-    }
-
-    /// Makes the callers that wait for a computation fail if it returns an error, instead of
-    /// computing one after another.
-    ///
-    /// They get [`Error::ComputationFailed`], in any process. The error itself is not stored, and a
-    /// later call computes again. So does a waiting caller after a panic, a reconnect, a
-    /// cancellation or a crash. Both the computing and the waiting handle need this setting.
-    #[must_use]
-    pub fn share_failures(mut self) -> Self {
-        self.shares_failures = true;
-        self
-    }
-
-    setters! {
-        /// Sets the TTL of the renewed lease, as [`Mutex::ttl`](crate::Mutex::ttl) does.
-        pub fn ttl(..);
-
-        /// Sets a [lease that is not renewed](crate::Mutex::fixed_lease).
-        pub fn fixed_lease(..);
-
-        /// [Stops renewal](crate::Mutex::max_hold) once the lock has been held for `longest`.
-        pub fn max_hold(..);
-
-        /// Sets the [outage timeout](crate::Mutex::outage) of `lock`, `get` and single flight.
-        pub fn outage(..);
-
-        /// Requests a [fencing token](crate::Mutex::fenced), for writes to other resources.
-        pub fn fenced(..);
-
-        /// Makes the [fencing token counter expire](crate::Mutex::token_ttl).
-        pub fn token_ttl(..);
-    }
-
-    pub(crate) fn configure(mut self, set: impl Fn(&mut LockOptions)) -> Self {
-        set(&mut self.options);
-        self
-    }
-
-    /// Acquires the lock, waiting until it is available. The same request reads the value.
-    ///
-    /// A stored value that cannot be decoded causes an error that names its key. To repair it,
-    /// `store` or `clear` it through a handle for bytes, or run
-    /// `leasehold run NAME -- leasehold value NAME delete`.
-    ///
-    /// # Errors
-    ///
-    /// Returns the same errors as [`Mutex::lock`](crate::Mutex::lock). If the value cannot be
-    /// decoded, releases the lock, leaves the value unchanged and returns [`Error::Protocol`].
-    ///
-    /// # Cancel safety
-    ///
-    /// Same as [`Mutex::lock`](crate::Mutex::lock).
-    pub async fn lock(&self) -> Result<ValueGuard<T>> {
-        let guard = self.acquire(self.options.unbounded_wait()).await?;
-        guard.ok_or(WAIT_ENDED)
-    }
-
-    /// Attempts to acquire the lock without waiting, returning `None` if it is busy.
-    ///
-    /// Always match on the `Option`: `let Some(guard) = lock.try_lock().await? else {..};`.
-    ///
-    /// # Errors
-    ///
-    /// Returns the same errors as [`lock`](Self::lock).
-    pub async fn try_lock(&self) -> Result<Option<ValueGuard<T>>> {
-        self.acquire(WaitLimit::NO_WAIT).await
-    }
-
-    /// Waits up to `wait` to acquire the lock, returning `None` if it is still busy.
-    ///
-    /// # Errors
-    ///
-    /// Returns the same errors as [`lock`](Self::lock).
-    pub async fn try_lock_for(&self, wait: Duration) -> Result<Option<ValueGuard<T>>> {
-        self.acquire(WaitLimit::Timeout(wait)).await
-    }
-
-    /// Reads the value without acquiring the lock or waiting for replicas.
-    ///
-    /// # Errors
-    ///
-    /// Returns [`Error::Protocol`] if the value cannot be decoded, or another [`Error`] if no
-    /// request succeeds within the shorter of [`outage`](Self::outage) and the call timeout.
-    pub async fn get(&self) -> Result<Option<T>> {
-        let name = self.options.key()?;
-        // Unlike an acquire, a read has never refused an outage timeout of zero.
-        let outage = Some(self.options.outage).filter(|outage| !outage.is_zero());
-        let bytes =
-            value::get(&self.options.engine, &name, outage.unwrap_or(Duration::MAX)).await?;
-        bytes
-            .map(|bytes| self.codec.decode(&name, &bytes))
-            .transpose()
-    }
-
     /// Returns the value. If there is none, one caller runs `compute` under the lock and stores
     /// its result, for which the others wait.
     ///
@@ -288,6 +178,116 @@ impl<T> ValueMutex<T> {
     ) -> Result<Result<T, E>> {
         let awaited = self.get_or_lock(fresh_value(is_fresh)).await?;
         awaited.complete(|old, lease| compute(old, lease)).await
+    }
+
+    /// Reads the value without acquiring the lock or waiting for replicas.
+    ///
+    /// # Errors
+    ///
+    /// Returns [`Error::Protocol`] if the value cannot be decoded, or another [`Error`] if no
+    /// request succeeds within the shorter of [`outage`](Self::outage) and the call timeout.
+    pub async fn get(&self) -> Result<Option<T>> {
+        let name = self.options.key()?;
+        // Unlike an acquire, a read has never refused an outage timeout of zero.
+        let outage = Some(self.options.outage).filter(|outage| !outage.is_zero());
+        let bytes =
+            value::get(&self.options.engine, &name, outage.unwrap_or(Duration::MAX)).await?;
+        bytes
+            .map(|bytes| self.codec.decode(&name, &bytes))
+            .transpose()
+    }
+
+    /// Acquires the lock, waiting until it is available. The same request reads the value.
+    ///
+    /// A stored value that cannot be decoded causes an error that names its key. To repair it,
+    /// `store` or `clear` it through a handle for bytes, or run
+    /// `leasehold run NAME -- leasehold value NAME delete`.
+    ///
+    /// # Errors
+    ///
+    /// Returns the same errors as [`Mutex::lock`](crate::Mutex::lock). If the value cannot be
+    /// decoded, releases the lock, leaves the value unchanged and returns [`Error::Protocol`].
+    ///
+    /// # Cancel safety
+    ///
+    /// Same as [`Mutex::lock`](crate::Mutex::lock).
+    pub async fn lock(&self) -> Result<ValueGuard<T>> {
+        let guard = self.acquire(self.options.unbounded_wait()).await?;
+        guard.ok_or(WAIT_ENDED)
+    }
+
+    /// Attempts to acquire the lock without waiting, returning `None` if it is busy.
+    ///
+    /// Always match on the `Option`: `let Some(guard) = lock.try_lock().await? else {..};`.
+    ///
+    /// # Errors
+    ///
+    /// Returns the same errors as [`lock`](Self::lock).
+    pub async fn try_lock(&self) -> Result<Option<ValueGuard<T>>> {
+        self.acquire(WaitLimit::NO_WAIT).await
+    }
+
+    /// Waits up to `wait` to acquire the lock, returning `None` if it is still busy.
+    ///
+    /// # Errors
+    ///
+    /// Returns the same errors as [`lock`](Self::lock).
+    pub async fn try_lock_for(&self, wait: Duration) -> Result<Option<ValueGuard<T>>> {
+        self.acquire(WaitLimit::Timeout(wait)).await
+    }
+
+    /// Returns the name of the lock, without the client's prefix.
+    #[must_use]
+    pub fn name(&self) -> &str {
+        &self.options.name
+    }
+
+    /// Makes each value that this handle writes expire after `ttl`, even while the lock is held.
+    ///
+    /// By default, a write makes the value permanent. `ttl` must be between 1 ms and 100 years.
+    /// The record of an [abandoned](ValueGuard::was_abandoned) lock expires too, `ttl` after the
+    /// lease of its holder. A reboot of a local store removes such a record early.
+    #[must_use]
+    pub fn value_ttl(mut self, ttl: Duration) -> Self {
+        self.codec.ttl = Some(ttl);
+        self
+    }
+
+    /// Makes the callers that wait for a computation fail if it returns an error, instead of
+    /// computing one after another.
+    ///
+    /// They get [`Error::ComputationFailed`], in any process. The error itself is not stored, and a
+    /// later call computes again. So does a waiting caller after a panic, a reconnect, a
+    /// cancellation or a crash. Both the computing and the waiting handle need this setting.
+    #[must_use]
+    pub fn share_failures(mut self) -> Self {
+        self.shares_failures = true;
+        self
+    }
+
+    setters! {
+        /// Sets the TTL of the renewed lease, as [`Mutex::ttl`](crate::Mutex::ttl) does.
+        pub fn ttl(..);
+
+        /// Sets a [lease that is not renewed](crate::Mutex::fixed_lease).
+        pub fn fixed_lease(..);
+
+        /// [Stops renewal](crate::Mutex::max_hold) once the lock has been held for `longest`.
+        pub fn max_hold(..);
+
+        /// Sets the [outage timeout](crate::Mutex::outage) of `lock`, `get` and single flight.
+        pub fn outage(..);
+
+        /// Requests a [fencing token](crate::Mutex::fenced), for writes to other resources.
+        pub fn fenced(..);
+
+        /// Makes the [fencing token counter expire](crate::Mutex::token_ttl).
+        pub fn token_ttl(..);
+    }
+
+    pub(crate) fn configure(mut self, set: impl Fn(&mut LockOptions)) -> Self {
+        set(&mut self.options);
+        self
     }
 
     /// Returns a value that `accept` takes, or else the lock under which the caller must compute
