@@ -90,19 +90,19 @@ impl Stats {
 }
 
 pub(crate) fn stats(engine: &Engine) -> Stats {
-    let stats = &engine.shared.stats;
+    let counters = &engine.shared.counters;
     let read = |count: &AtomicU64| count.load(Ordering::Relaxed);
-    let woken_by = |cause: WakeCause| read(&stats.wakeups[cause as usize]);
+    let woken_by = |cause: WakeCause| read(&counters.wakeups[cause as usize]);
     let (listening, live) = engine.subscriptions.counts();
     Stats {
         woken_by_message: woken_by(WakeCause::Message),
         woken_by_gap: woken_by(WakeCause::Gap),
         woken_by_timer: woken_by(WakeCause::Timer),
         woken_to_look: woken_by(WakeCause::Poll),
-        renewal_batches: read(&stats.renewal_batches),
-        checks: read(&stats.checks),
-        yields_started: read(&stats.yields_started),
-        yields_ended: read(&stats.yields_ended),
+        renewal_batches: read(&counters.renewal_batches),
+        checks: read(&counters.checks),
+        yields_started: read(&counters.yields_started),
+        yields_ended: read(&counters.yields_ended),
         watched: engine.watchdog.holds().len(),
         listening,
         live,

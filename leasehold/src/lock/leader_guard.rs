@@ -7,7 +7,7 @@ use super::leadership::Leadership;
 use super::lease::Lease;
 use super::outcome::WorkOutcome;
 use crate::engine::election::Elected;
-use crate::engine::succession::{Ending, TermEnd};
+use crate::engine::succession::{EndReason, TermEnd};
 use crate::engine::{OwnedHold, Until};
 #[cfg(doc)]
 use crate::error::Error;
@@ -86,16 +86,16 @@ impl LeaderGuard {
     pub async fn resign(self) -> Result<()> {
         let mut end = self.end;
         let result = self.owned.release().await;
-        end.ending = result
+        end.reason = result
             .as_ref()
-            .map_or(Ending::Yielded, |()| Ending::Released);
+            .map_or(EndReason::Yielded, |()| EndReason::Released);
         result
     }
 
     /// Resigns, and makes the next campaign pause even if nobody is waiting.
     pub(crate) async fn step_down(self) {
         let mut end = self.end;
-        end.ending = Ending::Yielded;
+        end.reason = EndReason::Yielded;
         // An unconfirmed release continues in the background.
         let _ = self.owned.release_in_loop().await;
     }

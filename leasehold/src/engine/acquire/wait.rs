@@ -165,7 +165,7 @@ impl<'a> Wait<'a> {
         let shared = self.call.shared();
         let name = self.blocked_on;
         let deadline = self.call.deadline();
-        let _yielding = shared.stats.count_yield();
+        let _yielding = shared.counters.count_yield();
         let mut subscription = self.subscribe(None);
         if subscription
             .as_deref()
@@ -346,7 +346,7 @@ impl<'a> Wait<'a> {
             let wake = shared.telemetry.waiting(name, pin!(sleep)).await;
             self.wake = wake;
             if let Some(cause) = wake.cause {
-                shared.stats.count_wakeup(cause);
+                shared.counters.count_wakeup(cause);
                 shared.telemetry.woken(name, cause);
             }
             if shared.clock.is_before(deadline) {

@@ -50,7 +50,7 @@ pub(crate) struct Shared {
     pub(crate) turns: Turns,
     pub(crate) value_reads: ValueReads,
     pub(crate) value_waiters: ValueWaiters,
-    pub(crate) stats: Stats,
+    pub(crate) counters: Counters,
 }
 
 impl Shared {
@@ -83,7 +83,7 @@ impl Shared {
             call_timeout,
             min_request_time,
             turns: Turns::default(),
-            stats: Stats::default(),
+            counters: Counters::default(),
         }
     }
 
@@ -255,7 +255,7 @@ fn slow_poll_default() -> bool {
 
 /// Counters for tests.
 #[derive(Debug, Default)]
-pub(crate) struct Stats {
+pub(crate) struct Counters {
     pub(crate) wakeups: [AtomicU64; WakeCause::ALL.len()],
     pub(crate) renewal_batches: AtomicU64,
     pub(crate) checks: AtomicU64,
@@ -263,7 +263,7 @@ pub(crate) struct Stats {
     pub(crate) yields_ended: AtomicU64,
 }
 
-impl Stats {
+impl Counters {
     pub(crate) fn count_wakeup(&self, cause: WakeCause) {
         self.wakeups[cause as usize].fetch_add(1, Ordering::Relaxed);
     }
@@ -275,7 +275,7 @@ impl Stats {
     }
 }
 
-pub(crate) struct YieldGuard<'a>(&'a Stats);
+pub(crate) struct YieldGuard<'a>(&'a Counters);
 
 impl Drop for YieldGuard<'_> {
     fn drop(&mut self) {

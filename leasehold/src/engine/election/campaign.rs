@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use tokio::sync::watch;
 
-use super::succession::{Ending, TermEnd};
+use super::succession::{EndReason, TermEnd};
 use crate::engine::acquire::acquisition::acquire;
 use crate::engine::base::repeats::warn_once;
 use crate::engine::base::replaced::is_replaced;
@@ -147,7 +147,7 @@ impl Elected {
             shared: Arc::clone(&engine.shared),
             terms: Arc::clone(&engine.ended_terms),
             hold: Arc::clone(hold),
-            ending: Ending::Dropped,
+            reason: EndReason::Dropped,
         };
         Ok(Self {
             owned,

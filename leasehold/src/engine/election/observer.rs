@@ -133,7 +133,7 @@ impl Observer {
             Ok(()) = self.reconnects.changed() => Wake::by(Some(WakeCause::Gap)),
         };
         if let Some(cause) = wake.cause {
-            self.engine.shared.stats.count_wakeup(cause);
+            self.engine.shared.counters.count_wakeup(cause);
         }
         wake.is_slow_poll
     }

@@ -28,12 +28,12 @@ pub(crate) struct EndedTerms(Mutex<HashMap<Name, EndedTerm>>);
 struct EndedTerm {
     hold: HoldId,
     paused_until: Timestamp,
-    ending: Ending,
+    reason: EndReason,
 }
 
 /// What a client knows about other candidates at the end of its term.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Ending {
+pub(crate) enum EndReason {
     /// The reply to the release has told whether any were waiting.
     Released,
     /// A background release is about to tell that.
@@ -47,12 +47,12 @@ pub(crate) struct TermEnd {
     pub(in crate::engine) shared: Arc<Shared>,
     pub(in crate::engine) terms: Arc<EndedTerms>,
     pub(in crate::engine) hold: Arc<Hold>,
-    pub(crate) ending: Ending,
+    pub(crate) reason: EndReason,
 }
 
 impl Drop for TermEnd {
     fn drop(&mut self) {
-        let ending = self.hold.loss().map_or(self.ending, |_| Ending::Yielded);
+        let reason = self.hold.loss().map_or(self.reason, |_| EndReason::Yielded);
         let mut terms = self.terms.0.lock();
         let now = self.shared.clock.now();
         if terms.len() == terms.capacity() {
@@ -65,7 +65,7 @@ impl Drop for TermEnd {
             EndedTerm {
                 hold,
                 paused_until,
-                ending,
+                reason,
             },
         );
     }
@@ -85,10 +85,11 @@ impl EndedTerms {
         let clock = shared.clock;
         let until = term.paused_until.min(deadline);
         let pause = async {
-            if term.ending == Ending::Dropped {
+            if term.reason == EndReason::Dropped {
                 shared.reaper.drained().await;
             }
-            if term.ending != Ending::Yielded && !shared.turns.is_contended(name, || clock.now()) {
+            if term.reason != EndReason::Yielded && !shared.turns.is_contended(name, || clock.now())
+            {
                 return;
             }
             loop {

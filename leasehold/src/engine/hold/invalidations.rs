@@ -59,11 +59,11 @@ impl Invalidations {
 pub(crate) struct CheckRounds {
     /// The locks that have changed since their last round began.
     changed: BTreeSet<Name>,
-    rounds: BTreeMap<Name, Round>,
+    rounds: BTreeMap<Name, CheckRound>,
 }
 
 #[derive(Debug)]
-struct Round {
+struct CheckRound {
     unfinished: usize,
     paused_until: Timestamp,
 }
@@ -85,7 +85,7 @@ impl CheckRounds {
 
     /// Records that the check of one hold of `name` has started.
     pub(crate) fn started(&mut self, name: &Name, now: Timestamp) {
-        let round = self.rounds.entry(name.clone()).or_insert(Round {
+        let round = self.rounds.entry(name.clone()).or_insert(CheckRound {
             unfinished: 0,
             paused_until: now,
         });

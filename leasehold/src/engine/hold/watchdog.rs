@@ -233,7 +233,7 @@ impl Watchdog {
         options.late_reply_until = Some(Timestamp::NEVER);
         let response = dispatch::renew_all(&self.shared.store, kind, checks, options);
         if let Outcome::Done(held) = response.await {
-            (self.shared.stats.checks).fetch_add(holds.len() as u64, Ordering::Relaxed);
+            (self.shared.counters.checks).fetch_add(holds.len() as u64, Ordering::Relaxed);
             for (hold, _) in holds.iter().zip(held).filter(|(_, held)| !held) {
                 hold.mark_lost(LossReason::MissingAtRenewal);
                 self.unwatch(hold);
@@ -392,7 +392,10 @@ impl Watchdog {
         span: &RenewSpan,
     ) -> Result<(), Failure> {
         let shared = &self.shared;
-        shared.stats.renewal_batches.fetch_add(1, Ordering::Relaxed);
+        shared
+            .counters
+            .renewal_batches
+            .fetch_add(1, Ordering::Relaxed);
         let sent_at = shared.clock.now();
         let deadline = options.deadline;
         let ttls: Vec<_> = holds.iter().map(|hold| hold.renewal_ttl()).collect();

@@ -28,7 +28,7 @@ const RETRY_BACKOFF: Backoff = Backoff::exponential(FIRST_RETRY_DELAY, Duration:
 const STORE_TOKEN_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A server's part in a held lock.
-enum Member {
+enum QuorumMember {
     Missing,
     /// Only a task on this runtime may poll the vote, which has its timers.
     Pending(PendingVote, Runtime),
@@ -37,7 +37,7 @@ enum Member {
     Counted(OwnedHold),
 }
 
-impl Member {
+impl QuorumMember {
     fn of(vote: Vote, now: Timestamp) -> Self {
         match (vote.hold, vote.answer) {
             (Some(held), Answer::Forgetful(left)) => Self::Quarantined(held, now.after(left)),
@@ -61,7 +61,7 @@ pub(crate) struct QuorumHold {
     token: Option<Token>,
     acquired_at: Timestamp,
     /// One member per node, or none once the lock has ended.
-    members: Mutex<Vec<Member>>,
+    members: Mutex<Vec<QuorumMember>>,
     ended: SetOnce<()>,
 }
 
@@ -75,8 +75,8 @@ impl QuorumHold {
         let now = nodes.clock.now();
         let caller = Runtime::current();
         let member = |slot| match slot {
-            RoundSlot::Pending(vote) => Member::Pending(vote, caller.clone()),
-            RoundSlot::Voted(vote) => Member::of(vote, now),
+            RoundSlot::Pending(vote) => QuorumMember::Pending(vote, caller.clone()),
+            RoundSlot::Voted(vote) => QuorumMember::of(vote, now),
         };
         let members: Vec<_> = slots.into_iter().map(member).collect();
         let clients = nodes.all.iter().map(|node| node.runtime());
@@ -84,9 +84,9 @@ impl QuorumHold {
         let mut counted = vec![];
         for member in &members {
             match member {
-                Member::Counted(held) => counted.push(Arc::clone(held.hold())),
-                Member::Pending(..) => runtimes.push(&caller),
-                Member::Missing | Member::Quarantined(..) => {}
+                QuorumMember::Counted(held) => counted.push(Arc::clone(held.hold())),
+                QuorumMember::Pending(..) => runtimes.push(&caller),
+                QuorumMember::Missing | QuorumMember::Quarantined(..) => {}
             }
         }
         let lock = Arc::new(Self {
@@ -118,7 +118,10 @@ impl QuorumHold {
 
     pub(crate) fn for_each_hold(&self, visit: impl FnMut(&OwnedHold)) {
         let members = self.members.lock();
-        members.iter().filter_map(Member::held).for_each(visit);
+        members
+            .iter()
+            .filter_map(QuorumMember::held)
+            .for_each(visit);
     }
 
     /// Stops the tasks, rolls back the pending votes, and returns the holds.
@@ -126,25 +129,25 @@ impl QuorumHold {
         let members = std::mem::take(&mut *self.members.lock());
         let _ = self.ended.set(());
         let holds = members.into_iter().filter_map(|member| match member {
-            Member::Quarantined(held, _) | Member::Counted(held) => Some(held),
-            Member::Missing | Member::Pending(..) => None,
+            QuorumMember::Quarantined(held, _) | QuorumMember::Counted(held) => Some(held),
+            QuorumMember::Missing | QuorumMember::Pending(..) => None,
         });
         holds.collect()
     }
 
     /// Counts a hold toward the quorum, or releases it if the quorum is already lost.
-    fn count(&self, held: OwnedHold) -> Member {
+    fn count(&self, held: OwnedHold) -> QuorumMember {
         if self.leases.add(held.hold()) {
-            Member::Counted(held)
+            QuorumMember::Counted(held)
         } else {
-            Member::Missing
+            QuorumMember::Missing
         }
     }
 
-    fn on_late_vote(&self, node: &Node, vote: Vote) -> Member {
+    fn on_late_vote(&self, node: &Node, vote: Vote) -> QuorumMember {
         let now = self.nodes.clock.now();
-        let member = match Member::of(vote, now) {
-            Member::Counted(held) => self.count(held),
+        let member = match QuorumMember::of(vote, now) {
+            QuorumMember::Counted(held) => self.count(held),
             member => member,
         };
         if let (Some(held), Some(token)) = (member.held(), self.token)
@@ -189,7 +192,7 @@ impl Maintainer {
     fn poll_votes(&self, context: &mut Context<'_>) -> Poll<()> {
         let lock = &self.lock;
         for (member, node) in lock.members.lock().iter_mut().zip(&lock.nodes.all) {
-            if let Member::Pending(vote, runtime) = member
+            if let QuorumMember::Pending(vote, runtime) = member
                 && *runtime == self.runtime
                 && let Poll::Ready(vote) = vote.as_mut().poll(context)
             {
@@ -237,22 +240,23 @@ impl Maintainer {
                 continue;
             }
             // The caller's runtime may no longer run, so this task takes over the votes left there.
-            let is_foreign = matches!(member, Member::Pending(_, other) if *other != self.runtime);
+            let is_foreign =
+                matches!(member, QuorumMember::Pending(_, other) if *other != self.runtime);
             if is_foreign || member.held().is_some_and(|held| held.hold().has_ended()) {
-                *member = Member::Missing;
+                *member = QuorumMember::Missing;
             }
-            *member = match std::mem::replace(member, Member::Missing) {
-                Member::Quarantined(held, end) if end <= now => lock.count(held),
-                Member::Missing => match node.for_late_join(elapsed, remaining) {
-                    Some(node) => Member::Pending(node.vote(), self.runtime.clone()),
-                    None => Member::Missing,
+            *member = match std::mem::replace(member, QuorumMember::Missing) {
+                QuorumMember::Quarantined(held, end) if end <= now => lock.count(held),
+                QuorumMember::Missing => match node.for_late_join(elapsed, remaining) {
+                    Some(node) => QuorumMember::Pending(node.vote(), self.runtime.clone()),
+                    None => QuorumMember::Missing,
                 },
                 unchanged => unchanged,
             };
             match member {
-                Member::Pending(..) => is_incomplete = true,
-                Member::Quarantined(_, end) => quarantine_end = quarantine_end.min(*end),
-                Member::Missing | Member::Counted(_) => {}
+                QuorumMember::Pending(..) => is_incomplete = true,
+                QuorumMember::Quarantined(_, end) => quarantine_end = quarantine_end.min(*end),
+                QuorumMember::Missing | QuorumMember::Counted(_) => {}
             }
         }
         (is_incomplete, quarantine_end)

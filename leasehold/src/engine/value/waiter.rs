@@ -117,7 +117,7 @@ impl<'a> ValueWaiter<'a> {
             .as_ref()
             .map_or(Some(WakeCause::Poll), |reading| reading.cause)
         {
-            shared.stats.count_wakeup(cause);
+            shared.counters.count_wakeup(cause);
             shared.telemetry.woken(name, cause);
         }
         reading
