@@ -124,3 +124,28 @@ async fn hold_up_to(count: usize, locks: &[Mutex], owned: &mut Owned) -> leaseho
     }
     Ok(())
 }
+
+#[tokio::test(start_paused = true)]
+async fn an_outage_shorter_than_the_lease_moves_no_partition() {
+    let memory = leasehold::Memory::new();
+    let (report, assignment) = watch::channel(Assignment::default());
+    for id in 0..5 {
+        tokio::spawn(run(Client::builder().memory(&memory), id, report.clone()));
+    }
+    let observer = Client::builder().memory(&memory);
+    let holds = async || {
+        let mut holds = vec![];
+        for partition in numbered(&observer, "partitions", PARTITIONS) {
+            holds.push(partition.holders().await.unwrap().remove(0).hold);
+        }
+        holds
+    };
+    tokio::time::sleep(Duration::from_secs(1)).await;
+    let before = (holds().await, assignment.borrow().clone());
+
+    memory.set_available(false);
+    tokio::time::sleep(Duration::from_secs(15)).await;
+    memory.set_available(true);
+    tokio::time::sleep(Duration::from_secs(30)).await;
+    assert_eq!((holds().await, assignment.borrow().clone()), before);
+}
