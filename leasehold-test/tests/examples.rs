@@ -278,8 +278,8 @@ async fn partitions_are_divided_evenly_among_the_running_workers() {
     }
 }
 
-/// Sends Ctrl-C to an example once it has started its work, and returns its output.
-async fn interrupt_during_work(command: &mut Command) -> String {
+/// Sends SIGTERM to an example once it has started its work, and returns its output.
+async fn terminate_during_work(command: &mut Command) -> String {
     let mut child = command.stdout(Stdio::piped()).spawn().unwrap();
     let mut stdout = BufReader::new(child.stdout.take().unwrap());
     let mut output = String::new();
@@ -287,7 +287,7 @@ async fn interrupt_during_work(command: &mut Command) -> String {
         stdout.read_line(&mut output).await.unwrap();
         assert!(output.starts_with("started"), "{output}");
         let pid = Pid::from_raw(child.id().unwrap().cast_signed());
-        kill(pid, Signal::SIGINT).unwrap();
+        kill(pid, Signal::SIGTERM).unwrap();
         stdout.read_to_string(&mut output).await.unwrap();
         assert!(child.wait().await.unwrap().success(), "{output}");
     })
@@ -300,7 +300,7 @@ async fn nightly_job_finishes_and_records_its_run_before_it_exits() {
     let server = Server::start().await;
     for url in [None, Some(server.url())] {
         let mut command = command("nightly_job", url.as_deref());
-        let output = interrupt_during_work(command.arg("* * * * * *")).await;
+        let output = terminate_during_work(command.arg("* * * * * *")).await;
         let end = "finished backup\nlast run: succeeded\n";
         assert!(output.ends_with(end), "{output}");
     }
@@ -320,8 +320,8 @@ async fn oauth_refresh_sends_its_token_once() {
 async fn resumable_job_continues_from_its_checkpoint() {
     let server = Server::start().await;
     let mut command = command("resumable_job", Some(&server.url()));
-    let first = interrupt_during_work(&mut command).await;
-    let second = interrupt_during_work(&mut command).await;
+    let first = terminate_during_work(&mut command).await;
+    let second = terminate_during_work(&mut command).await;
     let client = Client::connect(&server.url()).await.unwrap();
     let status = client.job("lock:export", LONG).status().await.unwrap();
     let is_same_day = status.previous_run.unwrap().period == status.last_run.unwrap().period;
@@ -340,7 +340,7 @@ async fn resumable_job_continues_from_its_checkpoint() {
 async fn leader_shutdown_finishes_its_batch_and_resigns() {
     let server = Server::start().await;
     let url = server.url();
-    let run = async |url| interrupt_during_work(&mut command("leader_shutdown", url)).await;
+    let run = async |url| terminate_during_work(&mut command("leader_shutdown", url)).await;
     let (alone, first, second) = tokio::join!(run(None), run(Some(&url)), run(Some(&url)));
     for output in [alone, first, second] {
         let end = "finished the batch\nshut down\n";

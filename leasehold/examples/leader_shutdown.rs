@@ -1,4 +1,4 @@
-//! Processes batches while it is the leader. At Ctrl-C, it finishes its batch and resigns.
+//! Processes batches while it is the leader. At a shutdown, it finishes its batch and resigns.
 //!
 //! ```sh
 //! cargo run -p leasehold --example leader_shutdown
@@ -11,6 +11,7 @@ use std::io;
 use std::time::Duration;
 
 use leasehold::{Client, Leadership, Token};
+use tokio::signal;
 
 #[tokio::main]
 async fn main() -> leasehold::Result<()> {
@@ -19,8 +20,6 @@ async fn main() -> leasehold::Result<()> {
         Err(_) => Client::memory(),
     };
 
-    // A service should handle SIGTERM too, as the example `axum_orders` does.
-    let shutdown = tokio::signal::ctrl_c();
     // After an error, a panic or a lost lease, the process campaigns again.
     let work = async |leadership: Leadership| {
         // `run_until` lets the work finish, so the work must watch for the shutdown.
@@ -31,7 +30,7 @@ async fn main() -> leasehold::Result<()> {
     };
     let name = format!("process {}", std::process::id());
     let election = client.election("lock:consumer");
-    election.run_until(&name, shutdown, work).await?;
+    election.run_until(&name, shutdown_signal(), work).await?;
 
     client.close().await;
     println!("shut down");
@@ -43,4 +42,17 @@ async fn process_batch(term: Token) -> io::Result<()> {
     tokio::time::sleep(Duration::from_millis(200)).await;
     println!("finished the batch");
     Ok(())
+}
+
+/// Completes on Ctrl-C, or when a deployment stops the process.
+async fn shutdown_signal() {
+    #[cfg(unix)]
+    let stop = signal::unix::signal(signal::unix::SignalKind::terminate());
+    #[cfg(windows)]
+    let stop = signal::windows::ctrl_shutdown();
+    let mut stop = stop.expect("cannot install a signal handler");
+    tokio::select! {
+        _ = stop.recv() => {}
+        _ = signal::ctrl_c() => {}
+    }
 }

@@ -1,4 +1,4 @@
-//! Makes a backup at 02:00 London time on one replica, until Ctrl-C.
+//! Makes a backup at 02:00 London time on one replica, until Ctrl-C or SIGTERM.
 //!
 //! ```sh
 //! cargo run -p leasehold --example nightly_job --features calendar
@@ -11,6 +11,7 @@
 use std::time::Duration;
 
 use leasehold::{Calendar, Client};
+use tokio::signal;
 
 #[tokio::main]
 async fn main() -> leasehold::Result<()> {
@@ -29,9 +30,8 @@ async fn main() -> leasehold::Result<()> {
         // Any replica repeats a run that fails or crashes, so the work must be idempotent.
         .attempts(3);
 
-    // A service should handle SIGTERM too, as the example `axum_orders` does.
     let work = async |_period, _lease| back_up().await;
-    job.run_until(tokio::signal::ctrl_c(), work).await?;
+    job.run_until(shutdown_signal(), work).await?;
 
     if client.check_health().await.is_ok()
         && let Ok(status) = job.status().await
@@ -48,4 +48,17 @@ async fn back_up() -> std::io::Result<()> {
     tokio::time::sleep(Duration::from_millis(200)).await;
     println!("finished backup");
     Ok(())
+}
+
+/// Completes on Ctrl-C, or when a deployment stops the process.
+async fn shutdown_signal() {
+    #[cfg(unix)]
+    let stop = signal::unix::signal(signal::unix::SignalKind::terminate());
+    #[cfg(windows)]
+    let stop = signal::windows::ctrl_shutdown();
+    let mut stop = stop.expect("cannot install a signal handler");
+    tokio::select! {
+        _ = stop.recv() => {}
+        _ = signal::ctrl_c() => {}
+    }
 }

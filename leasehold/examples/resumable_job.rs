@@ -1,4 +1,4 @@
-//! Exports 40 pages once a day. After Ctrl-C, another replica continues from the checkpoint.
+//! Exports 40 pages once a day. After a shutdown, another replica continues from the checkpoint.
 //!
 //! ```sh
 //! cargo run -p leasehold --example resumable_job --features serde
@@ -10,6 +10,7 @@
 use std::time::{Duration, SystemTime};
 
 use leasehold::{Client, Lease, Period, ValueMutex};
+use tokio::signal;
 
 const PAGES: u32 = 40;
 
@@ -27,9 +28,8 @@ async fn main() -> leasehold::Result<()> {
     let job = job.attempts(3);
     let checkpoint = client.value_mutex(job.name()).json();
 
-    // A service should handle SIGTERM too, as the example `axum_orders` does.
     let work = async |period, lease| export(&checkpoint, period, &lease).await;
-    job.run_until(tokio::signal::ctrl_c(), work).await?;
+    job.run_until(shutdown_signal(), work).await?;
 
     client.close().await;
     Ok(())
@@ -62,4 +62,17 @@ async fn export(
     }
     println!("finished the export");
     Ok(())
+}
+
+/// Completes on Ctrl-C, or when a deployment stops the process.
+async fn shutdown_signal() {
+    #[cfg(unix)]
+    let stop = signal::unix::signal(signal::unix::SignalKind::terminate());
+    #[cfg(windows)]
+    let stop = signal::windows::ctrl_shutdown();
+    let mut stop = stop.expect("cannot install a signal handler");
+    tokio::select! {
+        _ = stop.recv() => {}
+        _ = signal::ctrl_c() => {}
+    }
 }
