@@ -273,10 +273,9 @@ impl RwLock {
         /// Makes new readers wait while a writer of this handle is waiting.
         ///
         /// The current readers finish, and then a writer acquires the lock. Only writers need this
-        /// setting: it applies to the readers of every handle and client, except those of Redisson
-        /// and of the first Leasehold 0.1.0 release, which lacks this method. Those can still
-        /// starve the writer, but mutual exclusion holds. [`try_write`](Self::try_write) does not
-        /// wait, so it blocks nobody.
+        /// setting: it applies to the readers of every handle and client, except those of
+        /// Redisson. Those can still starve the writer, but mutual exclusion holds.
+        /// [`try_write`](Self::try_write) does not wait, so it blocks nobody.
         ///
         /// A writer that times out or is canceled unblocks the readers at once, unless another
         /// client's writer is waiting too. One that crashes, or whose future is no longer polled,
