@@ -203,7 +203,7 @@ mod tests {
         assert_eq!(warning_within(59, "outer").await, None);
         let warning = warning_within(61, "outer").await.unwrap();
         assert!(
-            warning.contains("inner") && warning.contains("outer"),
+            warning.contains(r#"waiting for "inner" for a minute inside a run of "outer""#),
             "{warning}"
         );
     }
