@@ -117,6 +117,7 @@ fn shutdown_signal() -> io::Result<impl Future<Output = ()>> {
     })
 }
 
+// `start_paused` needs tokio's `test-util` feature.
 #[tokio::test(start_paused = true)]
 async fn a_payment_is_refused_during_an_outage() {
     let memory = leasehold::Memory::new();

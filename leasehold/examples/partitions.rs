@@ -125,8 +125,9 @@ async fn hold_up_to(count: usize, locks: &[Mutex], owned: &mut Owned) -> leaseho
     Ok(())
 }
 
+// `start_paused` needs tokio's `test-util` feature.
 #[tokio::test(start_paused = true)]
-async fn an_outage_shorter_than_the_lease_moves_no_partition() {
+async fn a_short_outage_moves_no_partition() {
     let memory = leasehold::Memory::new();
     let (report, assignment) = watch::channel(Assignment::default());
     for id in 0..5 {

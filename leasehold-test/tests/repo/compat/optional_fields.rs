@@ -1,5 +1,7 @@
 //! Opens the optional fields and the marked permits that 0.1.2 stored through
 //! `write_optional_fields.sh`.
+//!
+//! For `local`, `failed`, `expires` and `ttls`, these tests show only that the record stays usable.
 
 use leasehold::{Calendar, Client, RunOutcome};
 use leasehold_test::{Server, long_timeouts};

@@ -31,7 +31,7 @@ struct EndedTerm {
     reason: EndReason,
 }
 
-/// What a client knows about other candidates at the end of its term.
+/// How a term ended, which determines what the client knows about other candidates.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum EndReason {
     /// The reply to the release has told whether any were waiting.

@@ -159,8 +159,7 @@ impl Recorder {
         if self.is_settled() {
             return None;
         }
-        // Another client takes such a run for abandoned if it finds the mutex free and no outcome
-        // stored.
+        // Another client may repeat the run if it finds the mutex free and no outcome stored.
         let must_wait = self.may_be_repeated();
         let write = self.record_in_background(engine);
         must_wait.then_some(write)
