@@ -1,9 +1,11 @@
 //! What a status tells an operator about waiting clients and holders that have stopped renewing.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
-use leasehold::{Client, Memory, Status};
-use leasehold_test::{Backend, Kind, Server, eventually};
+use futures_util::FutureExt;
+use leasehold::{Client, Memory, MutexGuard, Status};
+use leasehold_test::{Backend, Kind, Random, Server, eventually};
 use tokio::time::sleep;
 
 const MINUTE: Duration = Duration::from_secs(60);
@@ -53,6 +55,75 @@ async fn only_a_holder_that_misses_a_renewal_has_stopped() {
         assert_eq!(stopped(&client, "rw").await, [Some(false), is_missed]);
         sleep(MINUTE).await;
     }
+}
+
+/// Returns between 1 s and 64 s, with as many short durations as long ones.
+fn any_duration(random: &mut Random) -> Duration {
+    let least = Duration::from_secs(1 << random.between(0, 6));
+    least + random.up_to(least)
+}
+
+/// Acquires a few locks at random times and with random leases, and may re-enter them. Returns the
+/// guards, and the name and TTL of each renewed lock.
+async fn acquire_at_random(
+    client: &Client,
+    random: &mut Random,
+) -> (Vec<MutexGuard>, BTreeMap<String, Duration>) {
+    let owner = client.owner();
+    let mut guards = vec![];
+    let mut renewed = BTreeMap::new();
+    for _ in 0..random.between(1, 5) {
+        sleep(any_duration(random) / 2).await;
+        let name = format!("lock:{}", random.between(0, 3));
+        let mutex = client.mutex(&name).owner(&owner);
+        let lease = 3 * any_duration(random);
+        let mutex = if random.between(0, 3) == 0 {
+            mutex.fixed_lease(lease)
+        } else {
+            let ttl = renewed.entry(name).or_insert(lease);
+            *ttl = lease.max(*ttl);
+            mutex.ttl(lease)
+        };
+        guards.push(mutex.lock().await.unwrap());
+    }
+    (guards, renewed)
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_disconnected_holder_is_identified_and_marked_until_its_lock_expires() {
+    for seed in 0..100 {
+        let random = &mut Random::fixed(seed);
+        let memory = Memory::new();
+        let client = Client::builder().memory(&memory);
+        let (_guards, renewed) = acquire_at_random(&client, random).await;
+        let Some((name, ttl)) = renewed.into_iter().next() else {
+            continue;
+        };
+        sleep(Duration::from_secs(2) + any_duration(random)).await;
+        let live = status(&client, &name).await;
+        assert_eq!(live.holders[0].stopped_renewing, Some(false), "seed {seed}");
+
+        memory.set_available(false);
+        let left = ttl / 50 + random.up_to(ttl / 20 * 9);
+        sleep(live.remaining.unwrap().saturating_sub(left)).await;
+        memory.set_available(true);
+        // This does not yield, so the holder cannot renew first.
+        let dead = status(&client, &name).now_or_never().unwrap();
+        assert_eq!(dead.holders[0].stopped_renewing, Some(true), "seed {seed}");
+        assert_eq!(dead.holders[0].pid, Some(std::process::id()), "seed {seed}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_hold_is_recorded_after_an_outage_that_prevented_it() {
+    let memory = Memory::new();
+    let client = Client::builder().ttl(60 * MINUTE).memory(&memory);
+    let _guard = client.mutex("x").lock().await.unwrap();
+    memory.set_available(false);
+    sleep(MINUTE).await;
+    memory.set_available(true);
+    sleep(MINUTE / 2).await;
+    assert_eq!(stopped(&client, "x").await, [Some(false)]);
 }
 
 #[tokio::test(start_paused = true)]

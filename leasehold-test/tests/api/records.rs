@@ -248,7 +248,9 @@ async fn the_age_of_a_hold_counts_from_its_acquisition() {
     sleep(2 * SECOND).await;
     assert_eq!(age("first").await, Some(3));
     let _second = client.mutex("second").lock().await.unwrap();
-    sleep(100 * SECOND).await;
+    sleep(SECOND).await;
+    assert_eq!(age("second").await, None, "a short hold writes nothing");
+    sleep(99 * SECOND).await;
     assert_eq!(
         (age("first").await, age("second").await),
         (Some(103), Some(100))

@@ -137,8 +137,8 @@ impl Status {
 /// use them only for diagnostics.
 ///
 /// The client writes the record when it connects, refreshes it while it holds a lock, and deletes
-/// it on `close` unless a lock outlives the client. Its TTL is one minute or the client's longest
-/// lease, whichever is longer, so the record of a killed process expires on its own.
+/// it on `close` unless a lock outlives the client. Its TTL is at least one minute, and outlasts
+/// the client's longest lease. The record of a killed process thus expires after its locks.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Holder {
@@ -164,9 +164,9 @@ pub struct Holder {
     /// How long ago the client acquired the lock, if it has recorded that.
     ///
     /// Each refresh of the client record stores how long the client has had its 100 oldest holds.
-    /// Refreshes are a third of the record's TTL apart, but one is sent early when the client's
-    /// oldest hold is 2 s old and not recorded yet. A shorter hold causes no such request, and its
-    /// age is usually unknown.
+    /// Refreshes are a third of the record's TTL apart, but one is sent early when a hold is 2 s
+    /// old and not recorded yet. A shorter hold causes no such request, and its age is usually
+    /// unknown.
     #[doc(alias = "age")]
     pub held_for: Option<Duration>,
     /// Whether the client has missed a renewal, or `None` if that is unknown.

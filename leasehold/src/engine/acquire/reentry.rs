@@ -70,6 +70,7 @@ impl Reentry {
         let Some(hold) = self.entry.as_ref().and_then(OwnedHold::reentrant) else {
             return Outcome::Done(None);
         };
+        let old_term = hold.hold.term();
         let outcome = hold.increment(
             call.shared(),
             call.request.term,
@@ -88,6 +89,9 @@ impl Reentry {
                 return None;
             }
             recovery::on_reentry(&entry.hold().spec, call.request.term);
+            if entry.hold().term() != old_term {
+                call.engine.watchdog.mark_unrecorded(entry.hold());
+            }
             call.engine.watchdog.reschedule(entry.hold());
             Some(entry)
         })

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::granted::Hold;
+use super::schedule::Schedule;
 use crate::engine::base::request::MIN_REQUEST_TIME;
 use crate::engine::base::shared::Shared;
 use crate::model::{ClientId, HoldId, LeaseTerm, Timestamp, Ttl};
@@ -18,9 +19,11 @@ use crate::telemetry::log;
 const MIN_TTL: Duration = Duration::from_secs(60);
 /// A shorter hold causes no refresh, so that a lock/unlock cycle stays at two requests.
 const MIN_HOLD_TIME: Duration = Duration::from_secs(1);
-/// The age at which the client's oldest hold causes a refresh, if the record lacks it. Other holds
-/// wait for a regular refresh, so this adds at most one request per such period.
+/// The age at which a hold causes a refresh, if the record lacks it. That refresh covers all younger
+/// holds too, so new holds add at most one request per such period.
 const RECORDED_AGE: Duration = Duration::from_secs(2);
+/// The delay after a write that has failed because of an outage.
+const RETRY_DELAY: Duration = Duration::from_secs(20);
 /// The maximum number of characters in a host or program name.
 const MAX_NAME_LEN: usize = 64;
 
@@ -48,13 +51,17 @@ fn record_ttl(wanted: Duration) -> Ttl {
     Ttl::fixed(wanted.clamp(MIN_TTL, Ttl::MAX)).unwrap_or(Ttl::DEFAULT)
 }
 
+/// Returns the TTL of a record that outlasts a lease of `ttl`, even if that is renewed just before
+/// the next refresh, when two thirds of the record's TTL remain.
+fn ttl_to_outlast(ttl: Ttl) -> Ttl {
+    record_ttl(ttl.as_duration() * 3 / 2)
+}
+
 /// A period throughout which the client has had at least one hold.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ActivePeriod {
     pub(super) since: Timestamp,
     pub(crate) max_ttl: Ttl,
-    /// When the oldest of the current holds was acquired.
-    pub(super) oldest: Timestamp,
 }
 
 /// What a refresh needs to know of the current holds.
@@ -151,13 +158,14 @@ impl RecordRefresher {
     }
 
     /// Returns when the next refresh is due: never, if no hold needs the record.
-    pub(crate) fn due(&self, active: Option<ActivePeriod>, now: Timestamp) -> Timestamp {
+    pub(super) fn due(&self, schedule: &Schedule, now: Timestamp) -> Timestamp {
+        let active = schedule.active;
         let state = self.state.lock();
         let earliest = active.map_or(now, |active| active.since.after(MIN_HOLD_TIME));
         let detached = (now < state.needed_until).then(|| state.needed_until.since(now));
-        let needed = active.map(|active| active.max_ttl);
-        let unrecorded = active.filter(|active| Some(active.oldest) > state.ages_at);
-        let aged = unrecorded.map_or(Timestamp::NEVER, |active| active.oldest.after(RECORDED_AGE));
+        let needed = active.map(|active| ttl_to_outlast(active.max_ttl));
+        let unrecorded = schedule.oldest_unrecorded();
+        let aged = unrecorded.map_or(Timestamp::NEVER, |acquired| acquired.after(RECORDED_AGE));
         match needed.max(detached.map(record_ttl)) {
             Some(_) if state.rejected => Timestamp::NEVER,
             Some(needed) if needed > state.ttl => now.max(earliest),
@@ -166,11 +174,9 @@ impl RecordRefresher {
         }
     }
 
-    /// Records that the handshake of a new connection has tried to write the record.
+    /// Allows writes again, because a new connection may have other permissions.
     pub(super) fn on_reconnect(&self) {
-        let mut state = self.state.lock();
-        state.rejected = false;
-        state.next_refresh = self.shared.clock.now().after(state.ttl.period());
+        self.state.lock().rejected = false;
     }
 
     /// Keeps the record until a detached hold expires.
@@ -191,13 +197,12 @@ impl RecordRefresher {
         }
     }
 
-    /// Writes the record so that it lasts for the longest TTL. A failed write is not retried
-    /// before the next refresh.
+    /// Writes the record so that it outlasts every hold.
     pub(crate) async fn refresh(&self, HoldSummary { max_ttl, oldest }: HoldSummary) {
         let now = self.shared.clock.now();
         let holds = {
             let mut state = self.state.lock();
-            state.ttl = record_ttl(max_ttl.as_duration().max(state.needed_until.since(now)));
+            state.ttl = ttl_to_outlast(max_ttl).max(record_ttl(state.needed_until.since(now)));
             state.next_refresh = now.after(state.ttl.period());
             self.info.set_ttl(state.ttl);
             state.holds(&oldest, now)
@@ -226,7 +231,7 @@ impl RecordRefresher {
                 );
                 self.state.lock().rejected = true;
             }
-            Err(_) => {}
+            Err(_) => self.state.lock().next_refresh = now.after(RETRY_DELAY),
         }
     }
 
