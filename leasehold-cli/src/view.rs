@@ -144,9 +144,12 @@ fn state(status: &Status, describe: impl Fn(&Holder) -> String) -> String {
         }
         _ => format!("{} holders, {}", status.holding, expiry(remaining(status))),
     };
-    match status.waiting {
-        0 => state + &waiting_clients(status),
-        count => format!("{state}; {count} waiting"),
+    match (status.waiting, status.waiting_clients) {
+        (0, _) => state + &waiting_clients(status),
+        (queued, None | Some(0)) => format!("{state}; {queued} waiting"),
+        (queued, Some(others)) => {
+            format!("{state}; {queued} waiting, and {others} outside the queue")
+        }
     }
 }
 

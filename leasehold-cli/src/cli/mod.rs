@@ -555,7 +555,7 @@ pub(crate) struct Status {
     /// Print a JSON object
     ///
     /// Fields: name, held and, if the lock exists, kind, remaining_ms, holding (the number of
-    /// holders), holders, waiting and waiters (of a fair mutex), waiting_clients (of other kinds),
+    /// holders), holders, waiting and waiters (of a fair mutex), waiting_clients (all others),
     /// number. Each holder and waiter has hold, count, exclusive, remaining_ms, host, pid, program,
     /// label, since_ms (when the client connected), held_for_ms, hold_file, stopped_renewing.
     /// Unknown values are null.

@@ -14,6 +14,7 @@ on_each_store![
     status_shows_how_long_a_lock_has_been_held,
     log_prints_the_events_of_its_level,
     an_expired_reader_is_not_a_holder,
+    a_fair_waiter_does_not_hide_other_waiters,
     unlock_with_a_hold_id_rejects_a_counter,
 ];
 
@@ -215,6 +216,17 @@ fn status_and_ls_show_a_waiter_and_a_holder_that_has_stopped_renewing() {
         assert!(text.contains("(stopped renewing)"), "{text}");
         assert!(text.contains("; waiters unknown"), "{text}");
     }
+}
+
+fn a_fair_waiter_does_not_hide_other_waiters(fixture: &Fixture) {
+    acquire(fixture, "job");
+    let shows = |text| expect(fixture, "status job", 0).stdout.contains(text);
+    let _fair = fixture.run(&["--kind=fair"], "true");
+    eventually("the fair waiter", || shows("; 1 waiting;"));
+    let _other = fixture.run(&[], "true");
+    eventually("both waiters", || {
+        shows("; 1 waiting, and 1 outside the queue")
+    });
 }
 
 #[test]

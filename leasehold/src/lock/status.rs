@@ -32,7 +32,7 @@ pub struct Status {
     /// The total number of waiters of a fair mutex, including any omitted from `waiters`.
     pub waiting: u64,
     /// The number of clients that listen for the release of the lock, or `None` if the store cannot
-    /// tell. A fair mutex has [`waiting`](Self::waiting) instead.
+    /// tell. This excludes the queue of a fair mutex, which [`waiting`](Self::waiting) counts.
     ///
     /// A client counts once, however many of its tasks wait, and so does one that only observes an
     /// election. A waiter that polls does not count. On the local store, a killed waiter counts

@@ -73,10 +73,10 @@ impl Lock {
         }
     }
 
-    /// Returns the length of a fair lock's queue, or else the number of waiting clients.
+    /// Returns the length of a fair lock's queue plus the number of other waiting clients.
     pub(super) fn waiting(&self) -> Option<u64> {
         match self.status.kind {
-            LockKind::Fair => Some(self.status.waiting),
+            LockKind::Fair => Some(self.status.waiting + self.status.waiting_clients.unwrap_or(0)),
             _ => self.status.waiting_clients,
         }
     }

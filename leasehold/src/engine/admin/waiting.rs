@@ -17,8 +17,8 @@ use crate::store::RequestOptions;
 pub(super) async fn count(engine: &Engine, locks: &mut [(String, Inspected)]) -> Result<()> {
     let mut slots = HashMap::<_, Vec<_>>::new();
     for (name, lock) in locks {
-        // Each fair waiter has its own channel, and a number does not tell whether it is a latch.
-        if !matches!(lock.kind, LockKind::Fair | LockKind::Number) {
+        // A number does not tell whether it is a latch, which has another channel.
+        if lock.kind != LockKind::Number {
             let name = engine.name(name)?;
             let slot = engine.shared.store.slot(&name);
             slots.entry(slot).or_default().push((name, lock));
