@@ -48,7 +48,7 @@ pub(super) async fn of_acquisition(
     }
 }
 
-/// Warns once if the wait for `names` is long while an enclosing `leasehold run` has other locks.
+/// Warns once if the wait for `names` is long while an enclosing `leasehold run` holds locks.
 async fn warn_of_long_nested_wait(names: &[String]) -> Infallible {
     let inherited = std::env::var("LEASEHOLD_NAME").unwrap_or_default();
     print_stderr(&long_nested_wait(names, &inherited).await);
@@ -57,8 +57,7 @@ async fn warn_of_long_nested_wait(names: &[String]) -> Infallible {
 
 /// Returns the warning when it is due. `inherited` has one name per line.
 async fn long_nested_wait(names: &[String], inherited: &str) -> String {
-    let mut held = Vec::from_iter(inherited.lines().map(str::to_owned));
-    held.retain(|name| !names.contains(name));
+    let held = Vec::from_iter(inherited.lines().map(str::to_owned));
     if held.is_empty() {
         return pending().await;
     }
@@ -211,6 +210,11 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_wait_without_another_lock_has_no_warning() {
         assert_eq!(warning_within(3600, "").await, None);
-        assert_eq!(warning_within(3600, "inner").await, None);
+    }
+
+    /// The outer lock may have another prefix or store, or be a permit.
+    #[tokio::test(start_paused = true)]
+    async fn a_nested_wait_for_the_same_name_has_a_warning() {
+        assert!(warning_within(61, "inner").await.is_some());
     }
 }
