@@ -33,6 +33,7 @@ mod owners;
 mod polling;
 mod recipes;
 mod records;
+mod reentry_programs;
 mod settings;
 mod shape;
 mod slow_poll;

@@ -146,7 +146,8 @@ pub(crate) struct Tracker {
     term: LeaseTerm,
     acquired_at: Timestamp,
     deadline: Timestamp,
-    /// When the latest request that confirmed the hold was sent.
+    /// When the latest request that confirmed the hold was sent. While the lease is renewed, only
+    /// a request that set the full TTL counts.
     confirmed_at: Timestamp,
     /// When the lease became uncertain, unless a later request has confirmed it.
     uncertain_since: Option<Timestamp>,
@@ -195,7 +196,10 @@ impl Tracker {
         if let Some(ttl) = ttl {
             self.deadline = self.deadline.max(sent_at.after(ttl.validity()));
         }
-        self.confirmed_at = self.confirmed_at.max(sent_at);
+        // A request that sets a shorter TTL, such as a re-entry, must not postpone the renewal.
+        if ttl >= self.renewal_ttl(now) {
+            self.confirmed_at = self.confirmed_at.max(sent_at);
+        }
         // The reply to an earlier request may come from a server that has since been replaced.
         self.uncertain_since = self.uncertain_since.filter(|&since| sent_at < since);
     }
