@@ -122,7 +122,7 @@ async fn a_hold_is_recorded_after_an_outage_that_prevented_it() {
     memory.set_available(false);
     sleep(MINUTE).await;
     memory.set_available(true);
-    sleep(MINUTE / 2).await;
+    sleep(Duration::from_secs(3)).await;
     assert_eq!(stopped(&client, "x").await, [Some(false)]);
 }
 

@@ -1,7 +1,7 @@
 //! Client records: creation, refresh and expiry. Locks work without them.
 
-use std::collections::BTreeMap;
-use std::time::Duration;
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::{Duration, Instant};
 
 use leasehold::testing::records;
 use leasehold::{Client, Memory};
@@ -232,6 +232,48 @@ async fn a_released_long_lease_causes_no_further_record_writes() {
     sleep(SECOND).await;
     let calls = server.calls("evalsha").await - before;
     assert!(calls < 5, "{calls} calls in an idle second");
+}
+
+#[tokio::test]
+async fn no_workload_causes_a_burst_of_record_writes() {
+    let server = Server::start().await;
+    let client = Client::connect(&server.url()).await.unwrap();
+    let mutex = client.mutex("m").owner(&client.owner());
+    let _guard = mutex.lock().await.unwrap();
+    let key = record(&server).await.unwrap();
+    let written_at = async || {
+        server
+            .query::<Option<u64>>(&["HGET", &key, "ages_at"])
+            .await
+    };
+    let started = Instant::now();
+    let mut writes = BTreeSet::new();
+    let mut lease = 60 * SECOND;
+    while writes.len() < 3 {
+        assert!(started.elapsed() < 60 * SECOND, "{writes:?}");
+        lease += SECOND;
+        drop(mutex.clone().ttl(lease).lock().await.unwrap());
+        let other = client.mutex(&format!("{lease:?}")).fixed_lease(lease);
+        let _hold = other.lock().await.unwrap().forget();
+        writes.extend(written_at().await);
+    }
+    assert!(started.elapsed() > 2 * SECOND, "{writes:?}");
+}
+
+#[tokio::test]
+async fn a_reconnect_restores_the_ages() {
+    let server = Server::start().await;
+    let client = Client::connect(&server.url()).await.unwrap();
+    let mutex = client.mutex("m").ttl(3_600 * SECOND);
+    let _guard = mutex.lock().await.unwrap();
+    let key = record(&server).await.unwrap();
+    let has_ages = async || server.query::<bool>(&["HEXISTS", &key, "ages"]).await;
+    eventually("the ages", has_ages).await;
+    server.query::<()>(&["DEL", &key]).await;
+    server
+        .query::<()>(&["CLIENT", "KILL", "TYPE", "normal"])
+        .await;
+    eventually("the ages again", has_ages).await;
 }
 
 #[tokio::test(start_paused = true)]

@@ -133,12 +133,12 @@ impl Status {
 ///
 /// The details (`host`, `pid`, `program`, `label` and `since`) come from a record that each
 /// Leasehold client writes to the store. They are `None` if the holder uses another library, if the
-/// record cannot be read, or if it expired after the client crashed. Records are not verified, so
-/// use them only for diagnostics.
+/// record cannot be read, or if it has expired, as it can once another client has adopted the lock.
+/// Records are not verified, so use them only for diagnostics.
 ///
 /// The client writes the record when it connects, refreshes it while it holds a lock, and deletes
-/// it on `close` unless a lock outlives the client. Its TTL is at least one minute, and outlasts
-/// the client's longest lease. The record of a killed process thus expires after its locks.
+/// it on `close` unless a lock outlives the client. Its TTL is at least one minute. The record of a
+/// killed process outlasts the locks that it had held for a few seconds, and then expires.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Holder {
@@ -164,9 +164,9 @@ pub struct Holder {
     /// How long ago the client acquired the lock, if it has recorded that.
     ///
     /// Each refresh of the client record stores how long the client has had its 100 oldest holds.
-    /// Refreshes are a third of the record's TTL apart, but one is sent early when a hold is 2 s
-    /// old and not recorded yet. A shorter hold causes no such request, and its age is usually
-    /// unknown.
+    /// Refreshes are a third of the record's TTL apart, but one is sent early when a hold is 2
+    /// to 3 s old and not recorded yet. A shorter hold causes no such request, and its age is
+    /// usually unknown.
     #[doc(alias = "age")]
     pub held_for: Option<Duration>,
     /// Whether the client has missed a renewal, or `None` if that is unknown.
@@ -181,8 +181,8 @@ pub struct Holder {
     /// It is unknown whenever [`held_for`](Self::held_for) is, and for a client older than 0.1.2.
     /// It is also unknown for a hold that has a minimum hold time or a hold file, or that its
     /// client has forgotten. It always describes the client that acquired the lock, not one that
-    /// has adopted it. So it can become `true` if that client exits without `close` right after
-    /// it forgets the hold.
+    /// has adopted it. So it can become `true` if that client is disconnected when it forgets the
+    /// hold, or exits without `close` right after that.
     #[doc(alias = "is_dead")]
     pub stopped_renewing: Option<bool>,
     /// On the local store, the file of a hold that does not expire while any process has that file

@@ -70,7 +70,6 @@ impl Reentry {
         let Some(hold) = self.entry.as_ref().and_then(OwnedHold::reentrant) else {
             return Outcome::Done(None);
         };
-        let old_term = hold.hold.term();
         let outcome = hold.increment(
             call.shared(),
             call.request.term,
@@ -89,9 +88,6 @@ impl Reentry {
                 return None;
             }
             recovery::on_reentry(&entry.hold().spec, call.request.term);
-            if entry.hold().term() != old_term {
-                call.engine.watchdog.mark_unrecorded(entry.hold());
-            }
             call.engine.watchdog.reschedule(entry.hold());
             Some(entry)
         })

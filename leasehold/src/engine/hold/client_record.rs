@@ -1,13 +1,15 @@
 //! Keeps the client record alive while the client has holds.
 //!
 //! The record tells operators which process holds a lock. No lock operation depends on it.
+//!
+//! While the holds change, the client compares them with its last write once per second. No change
+//! therefore has to report itself, and no workload can cause a burst of writes.
 
 use std::cmp::Reverse;
 use std::sync::Arc;
 use std::time::Duration;
 
 use super::granted::Hold;
-use super::schedule::Schedule;
 use crate::engine::base::request::MIN_REQUEST_TIME;
 use crate::engine::base::shared::Shared;
 use crate::model::{ClientId, HoldId, LeaseTerm, Timestamp, Ttl};
@@ -17,12 +19,13 @@ use crate::sync::Mutex;
 use crate::telemetry::log;
 
 const MIN_TTL: Duration = Duration::from_secs(60);
-/// A shorter hold causes no refresh, so that a lock/unlock cycle stays at two requests.
-const MIN_HOLD_TIME: Duration = Duration::from_secs(1);
-/// The age at which a hold causes a refresh, if the record lacks it. That refresh covers all younger
-/// holds too, so new holds add at most one request per such period.
+/// The time between two comparisons, and before the first. A shorter hold thus causes no refresh,
+/// so that a lock/unlock cycle stays at two requests.
+const COMPARE_INTERVAL: Duration = Duration::from_secs(1);
+/// The age at which a hold causes a refresh, if the record lacks it.
 const RECORDED_AGE: Duration = Duration::from_secs(2);
-/// The delay after a write that has failed because of an outage.
+const MIN_WRITE_INTERVAL: Duration = Duration::from_secs(2);
+/// The delay after a failed write, unless the client reconnects.
 const RETRY_DELAY: Duration = Duration::from_secs(20);
 /// The maximum number of characters in a host or program name.
 const MAX_NAME_LEN: usize = 64;
@@ -61,7 +64,8 @@ fn ttl_to_outlast(ttl: Ttl) -> Ttl {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ActivePeriod {
     pub(super) since: Timestamp,
-    pub(crate) max_ttl: Ttl,
+    /// When a hold was last acquired, re-entered, extended or renewed.
+    pub(super) changed_at: Timestamp,
 }
 
 /// What a refresh needs to know of the current holds.
@@ -98,7 +102,11 @@ pub(crate) struct RecordRefresher {
 
 #[derive(Debug)]
 struct State {
+    /// When to write the record even if no hold has changed.
     next_refresh: Timestamp,
+    compared_at: Timestamp,
+    /// Limits the rate of comparisons and writes.
+    not_before: Timestamp,
     /// The TTL of the last write.
     ttl: Ttl,
     /// The server rejected the record, so it is not sent again on this connection.
@@ -107,8 +115,8 @@ struct State {
     needed_until: Timestamp,
     /// Up to [`MAX_AGES`] of those holds.
     detached: Vec<Detached>,
-    /// When the ages were last written.
-    ages_at: Option<Timestamp>,
+    /// The holds of the last write.
+    written: Vec<RecordedHold>,
 }
 
 impl State {
@@ -117,7 +125,6 @@ impl State {
     fn holds(&mut self, holds: &[Arc<Hold>], now: Timestamp) -> Vec<RecordedHold> {
         let is_held = |id: &HoldId| holds.iter().any(|hold| hold.id() == id);
         (self.detached).retain(|hold| now < hold.expiry || is_held(&hold.id));
-        self.ages_at = Some(now);
         let held = holds.iter().map(|hold| RecordedHold {
             id: hold.id().clone(),
             age: now.since(hold.created_at),
@@ -134,6 +141,29 @@ impl State {
         all.truncate(MAX_AGES);
         all
     }
+
+    /// Returns `true` if the last write has `hold` with its current lease.
+    fn has_written(&self, hold: &RecordedHold) -> bool {
+        let is_same = |old: &RecordedHold| old.id == hold.id && old.renewal_ttl == hold.renewal_ttl;
+        self.written.iter().any(is_same)
+    }
+
+    /// Compares the holds with the last write. Returns `true` after preparing a new one.
+    fn prepare_write(&mut self, summary: &HoldSummary, now: Timestamp) -> bool {
+        self.compared_at = now;
+        let ttl = ttl_to_outlast(summary.max_ttl).max(record_ttl(self.needed_until.since(now)));
+        let holds = self.holds(&summary.oldest, now);
+        let is_missing = |hold: &RecordedHold| hold.age >= RECORDED_AGE && !self.has_written(hold);
+        if now < self.next_refresh && ttl <= self.ttl && !holds.iter().any(is_missing) {
+            self.not_before = now.after(COMPARE_INTERVAL);
+            return false;
+        }
+        self.not_before = now.after(MIN_WRITE_INTERVAL);
+        self.next_refresh = now.after(ttl.period());
+        self.ttl = ttl;
+        self.written = holds;
+        true
+    }
 }
 
 impl RecordRefresher {
@@ -143,11 +173,13 @@ impl RecordRefresher {
         let ttl = record_ttl(MIN_TTL);
         let state = Mutex::new(State {
             next_refresh: now.after(ttl.period()),
+            compared_at: now,
+            not_before: now,
             ttl,
             rejected: false,
             needed_until: now,
             detached: vec![],
-            ages_at: None,
+            written: vec![],
         });
         let shared = Arc::clone(shared);
         Arc::new(Self {
@@ -157,36 +189,40 @@ impl RecordRefresher {
         })
     }
 
-    /// Returns when the next refresh is due: never, if no hold needs the record.
-    pub(super) fn due(&self, schedule: &Schedule, now: Timestamp) -> Timestamp {
-        let active = schedule.active;
+    /// Returns when to call [`refresh`](Self::refresh): never, if no hold needs the record.
+    pub(crate) fn due(&self, active: Option<ActivePeriod>, now: Timestamp) -> Timestamp {
         let state = self.state.lock();
-        let earliest = active.map_or(now, |active| active.since.after(MIN_HOLD_TIME));
-        let detached = (now < state.needed_until).then(|| state.needed_until.since(now));
-        let needed = active.map(|active| ttl_to_outlast(active.max_ttl));
-        let unrecorded = schedule.oldest_unrecorded();
-        let aged = unrecorded.map_or(Timestamp::NEVER, |acquired| acquired.after(RECORDED_AGE));
-        match needed.max(detached.map(record_ttl)) {
-            Some(_) if state.rejected => Timestamp::NEVER,
-            Some(needed) if needed > state.ttl => now.max(earliest),
-            Some(_) => state.next_refresh.min(aged).max(earliest),
-            None => Timestamp::NEVER,
-        }
+        let due = match active {
+            _ if state.rejected => Timestamp::NEVER,
+            Some(active) if state.compared_at < active.changed_at.after(RECORDED_AGE) => {
+                active.since.after(COMPARE_INTERVAL)
+            }
+            None if state.needed_until <= now => Timestamp::NEVER,
+            _ => state.next_refresh,
+        };
+        due.max(state.not_before)
     }
 
-    /// Allows writes again, because a new connection may have other permissions.
+    /// Writes the holds again, because the new server may lack them or have other permissions.
     pub(super) fn on_reconnect(&self) {
-        self.state.lock().rejected = false;
+        let mut state = self.state.lock();
+        state.rejected = false;
+        // The handshake has written everything else.
+        if !state.written.is_empty() {
+            state.next_refresh = self.shared.clock.now();
+        }
     }
 
     /// Keeps the record until a detached hold expires.
     pub(crate) fn keep_for(&self, hold: &Hold) {
+        let now = self.shared.clock.now();
         let expiry = hold.expires_at();
         let mut state = self.state.lock();
         state.needed_until = state.needed_until.max(expiry);
         // The record must not keep announcing the renewals of this hold.
-        if Some(hold.created_at) <= state.ages_at {
-            state.next_refresh = self.shared.clock.now();
+        let is_written = state.written.iter().any(|written| written.id == *hold.id());
+        if is_written || record_ttl(expiry.since(now)) > state.ttl {
+            state.next_refresh = now;
         }
         if state.detached.len() < MAX_AGES {
             state.detached.push(Detached {
@@ -197,17 +233,18 @@ impl RecordRefresher {
         }
     }
 
-    /// Writes the record so that it outlasts every hold.
-    pub(crate) async fn refresh(&self, HoldSummary { max_ttl, oldest }: HoldSummary) {
+    /// Writes the record, unless it still describes and outlasts the holds.
+    pub(crate) async fn refresh(&self, summary: HoldSummary) {
         let now = self.shared.clock.now();
         let holds = {
             let mut state = self.state.lock();
-            state.ttl = ttl_to_outlast(max_ttl).max(record_ttl(state.needed_until.since(now)));
-            state.next_refresh = now.after(state.ttl.period());
+            if !state.prepare_write(&summary, now) {
+                return;
+            }
             self.info.set_ttl(state.ttl);
-            state.holds(&oldest, now)
+            state.written.clone()
         };
-        drop(oldest);
+        drop(summary);
         let Some(mut record) = self.info.record() else {
             return;
         };
@@ -231,7 +268,10 @@ impl RecordRefresher {
                 );
                 self.state.lock().rejected = true;
             }
-            Err(_) => self.state.lock().next_refresh = now.after(RETRY_DELAY),
+            Err(_) => {
+                let mut state = self.state.lock();
+                state.next_refresh = state.next_refresh.min(now.after(RETRY_DELAY));
+            }
         }
     }
 

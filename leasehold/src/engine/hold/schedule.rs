@@ -28,8 +28,6 @@ pub(super) struct Schedule {
     tracked_until: Option<Timestamp>,
     /// Those holds, by name.
     tracked: BTreeSet<(Name, Key)>,
-    /// The client record may lack the holds from here on, or have their old leases.
-    unrecorded_from: Key,
     /// `None` while no hold is watched.
     pub(super) active: Option<ActivePeriod>,
     /// When the watchdog's task wakes up next.
@@ -55,7 +53,6 @@ impl Schedule {
             watched: BTreeMap::new(),
             tracked_until: None,
             tracked: BTreeSet::new(),
-            unrecorded_from: FIRST_KEY,
             active: None,
             alarm: Timestamp::NEVER,
         }
@@ -68,10 +65,10 @@ impl Schedule {
     pub(super) fn insert(&mut self, hold: &Arc<Hold>, now: Timestamp) {
         let key = key(hold);
         let due = hold.due();
-        let max_ttl = hold.max_ttl();
-        let since = now;
-        let active = self.active.get_or_insert(ActivePeriod { since, max_ttl });
-        active.max_ttl = active.max_ttl.max(max_ttl);
+        self.active = Some(ActivePeriod {
+            since: self.active.map_or(now, |active| active.since),
+            changed_at: now,
+        });
         if let Some((_, Some(old))) = self.watched.insert(key, (Arc::clone(hold), Some(due))) {
             self.by_due_time.remove(&(old, key));
         }
@@ -101,27 +98,9 @@ impl Schedule {
         }
     }
 
-    pub(super) fn mark_unrecorded(&mut self, hold: &Hold) {
-        self.unrecorded_from = self.unrecorded_from.min(key(hold));
-    }
-
-    /// Returns when the oldest hold that the client record does not describe was acquired.
-    pub(super) fn oldest_unrecorded(&self) -> Option<Timestamp> {
-        let (&(created_at, _), _) = self.watched.range(self.unrecorded_from..).next()?;
-        Some(created_at)
-    }
-
-    /// Describes the current holds for the client record. Also updates the cached TTL, which
-    /// `insert` only ever raises.
-    pub(super) fn summarize(&mut self) -> HoldSummary {
+    pub(super) fn summarize(&self) -> HoldSummary {
         let max_ttl = self.holds().map(|hold| hold.max_ttl()).max();
         let max_ttl = max_ttl.unwrap_or(Ttl::DEFAULT);
-        if let Some(active) = &mut self.active {
-            active.max_ttl = max_ttl;
-        }
-        if let Some(&(created_at, number)) = self.watched.keys().next_back() {
-            self.unrecorded_from = (created_at, number + 1);
-        }
         let oldest = self.holds().take(MAX_AGES).cloned().collect();
         HoldSummary { max_ttl, oldest }
     }

@@ -98,12 +98,6 @@ impl Watchdog {
         self.advance_alarm(schedule, now);
     }
 
-    /// Makes the client record describe `hold` again, once the hold is
-    /// [rescheduled](Self::reschedule).
-    pub(crate) fn mark_unrecorded(&self, hold: &Hold) {
-        self.schedule.lock().mark_unrecorded(hold);
-    }
-
     /// Stops renewing `hold`. A batch in flight may still contain it.
     pub(crate) fn unwatch(&self, hold: &Hold) {
         self.schedule.lock().remove(hold);
@@ -121,7 +115,7 @@ impl Watchdog {
     /// Wakes the task if it would otherwise sleep past the next due time.
     fn advance_alarm(&self, mut schedule: MutexGuard<'_, Schedule>, now: Timestamp) {
         let next = schedule.next_due();
-        let next = next.min(self.record.due(&schedule, now));
+        let next = next.min(self.record.due(schedule.active, now));
         if next < schedule.alarm {
             schedule.alarm = next;
             drop(schedule);
@@ -193,7 +187,7 @@ impl Watchdog {
     fn set_alarm(&self, record_refresh: &mut JoinSet<()>) -> Timestamp {
         let now = self.shared.clock.now();
         let mut schedule = self.schedule.lock();
-        let mut refresh_at = self.record.due(&schedule, now);
+        let mut refresh_at = self.record.due(schedule.active, now);
         if record_refresh.is_empty() && refresh_at <= now {
             let record = Arc::clone(&self.record);
             let holds = schedule.summarize();
