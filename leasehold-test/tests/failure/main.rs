@@ -29,6 +29,7 @@ mod one_view;
 mod proxy;
 mod recovery;
 mod rediscovery;
+mod reentry;
 mod refused_batches;
 mod replicas;
 mod replication;

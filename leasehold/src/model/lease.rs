@@ -196,10 +196,11 @@ impl Tracker {
         if let Some(ttl) = ttl {
             self.deadline = self.deadline.max(sent_at.after(ttl.validity()));
         }
-        // A request that sets a shorter TTL, such as a re-entry, must not postpone the renewal.
-        if ttl >= self.renewal_ttl(now) {
-            self.confirmed_at = self.confirmed_at.max(sent_at);
+        // A request that sets a shorter TTL, such as a re-entry, does not replace a renewal.
+        if ttl < self.renewal_ttl(now) {
+            return;
         }
+        self.confirmed_at = self.confirmed_at.max(sent_at);
         // The reply to an earlier request may come from a server that has since been replaced.
         self.uncertain_since = self.uncertain_since.filter(|&since| sent_at < since);
     }
@@ -207,7 +208,12 @@ impl Tracker {
     /// Records that the store granted a reentrant acquisition with `term`.
     pub(crate) fn reenter(&mut self, term: LeaseTerm, sent_at: Timestamp, now: Timestamp) {
         if self.end(now).is_none() {
-            self.term = self.term.merge(term);
+            let merged = self.term.merge(term);
+            if merged != self.term {
+                self.term = merged;
+                // A request that was sent since has set only the old TTL.
+                self.confirmed_at = sent_at;
+            }
             self.confirm(sent_at, Some(term.ttl()), now);
         }
     }
@@ -305,7 +311,7 @@ mod tests {
         lease.confirm(at(102), None, at(103));
         assert_eq!(
             (lease.state(at(103)), lease.deadline()),
-            (LeaseState::Held, before)
+            (LeaseState::Uncertain, before)
         );
         lease.confirm(at(110), Some(Ttl::DEFAULT), at(111));
         assert_eq!(lease.deadline(), at(110).after(Ttl::DEFAULT.validity()));
@@ -318,7 +324,7 @@ mod tests {
         lease.confirm(at(104), Some(Ttl::DEFAULT), at(106));
         assert_eq!(lease.state(at(106)), LeaseState::Uncertain);
         assert_eq!(lease.deadline(), at(104).after(Ttl::DEFAULT.validity()));
-        lease.confirm(at(106), None, at(107));
+        lease.confirm(at(106), Some(Ttl::DEFAULT), at(107));
         assert_eq!(lease.state(at(107)), LeaseState::Held);
     }
 
@@ -352,6 +358,14 @@ mod tests {
         lease.reenter(fixed(90), at(102), at(102));
         assert!(lease.deadline() > before);
         assert_eq!(lease.term(), renewed().term());
+    }
+
+    #[test]
+    fn a_check_during_a_reentry_does_not_postpone_the_first_renewal() {
+        let mut lease = Tracker::granted(LeaseTerm::Fixed(Ttl::DEFAULT), at(100));
+        lease.confirm(at(110), None, at(110));
+        lease.reenter(renewed().term(), at(105), at(111));
+        assert_eq!(lease.due(Duration::MAX), at(115));
     }
 
     #[test]

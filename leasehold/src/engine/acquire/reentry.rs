@@ -88,7 +88,10 @@ impl Reentry {
                 return None;
             }
             recovery::on_reentry(&entry.hold().spec, call.request.term);
-            call.engine.watchdog.reschedule(entry.hold());
+            // A shorter lease leaves the next renewal due, and that may be in flight already.
+            if call.request.term.ttl() >= entry.hold().term().ttl() {
+                call.engine.watchdog.reschedule(entry.hold());
+            }
             Some(entry)
         })
     }
