@@ -141,6 +141,42 @@ async fn an_adopted_hold_is_not_judged_by_its_previous_ttl() {
     }
 }
 
+#[tokio::test(start_paused = true)]
+async fn the_renewal_of_a_forgotten_hold_is_soon_unknown() {
+    for has_short_holds in [false, true] {
+        let client = Client::builder().ttl(60 * MINUTE).memory(&Memory::new());
+        let guard = client.mutex("x").lock().await.unwrap();
+        sleep(MINUTE).await;
+        let _hold = guard.forget();
+        for _ in 0..10 {
+            let mut short_hold = None;
+            if has_short_holds {
+                short_hold = client.mutex("y").try_lock().await.unwrap();
+            }
+            sleep(Duration::from_millis(370)).await;
+            drop(short_hold);
+        }
+        assert_eq!(stopped(&client, "x").await, [None], "{has_short_holds}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn forgotten_holds_do_not_displace_a_current_one() {
+    let client = Client::builder().ttl(60 * MINUTE).memory(&Memory::new());
+    for number in 0..200 {
+        let _hold = client
+            .mutex(&number.to_string())
+            .lock()
+            .await
+            .unwrap()
+            .forget();
+    }
+    sleep(MINUTE).await;
+    let _guard = client.mutex("x").lock().await.unwrap();
+    sleep(MINUTE).await;
+    assert_eq!(stopped(&client, "x").await, [Some(false)]);
+}
+
 #[tokio::test]
 async fn each_waiting_client_counts_once_while_it_waits() {
     for kind in [Kind::Memory, Kind::Local, Kind::Redis] {

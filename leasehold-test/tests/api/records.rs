@@ -239,6 +239,7 @@ async fn no_workload_causes_a_burst_of_record_writes() {
     let server = Server::start().await;
     let client = Client::connect(&server.url()).await.unwrap();
     let mutex = client.mutex("m").owner(&client.owner());
+    let started = Instant::now();
     let _guard = mutex.lock().await.unwrap();
     let key = record(&server).await.unwrap();
     let written_at = async || {
@@ -246,7 +247,6 @@ async fn no_workload_causes_a_burst_of_record_writes() {
             .query::<Option<u64>>(&["HGET", &key, "ages_at"])
             .await
     };
-    let started = Instant::now();
     let mut writes = BTreeSet::new();
     let mut lease = 60 * SECOND;
     while writes.len() < 3 {
@@ -257,7 +257,7 @@ async fn no_workload_causes_a_burst_of_record_writes() {
         let _hold = other.lock().await.unwrap().forget();
         writes.extend(written_at().await);
     }
-    assert!(started.elapsed() > 2 * SECOND, "{writes:?}");
+    assert!(started.elapsed() > 4 * SECOND, "{writes:?}");
 }
 
 #[tokio::test]

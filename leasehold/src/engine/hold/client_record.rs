@@ -2,8 +2,8 @@
 //!
 //! The record tells operators which process holds a lock. No lock operation depends on it.
 //!
-//! While the holds change, the client compares them with its last write once per second. No change
-//! therefore has to report itself, and no workload can cause a burst of writes.
+//! While the holds change, the client compares them with its last write once per second, so no
+//! workload can cause a burst of writes.
 
 use std::cmp::Reverse;
 use std::sync::Arc;
@@ -125,7 +125,8 @@ impl State {
     fn holds(&mut self, holds: &[Arc<Hold>], now: Timestamp) -> Vec<RecordedHold> {
         let is_held = |id: &HoldId| holds.iter().any(|hold| hold.id() == id);
         (self.detached).retain(|hold| now < hold.expiry || is_held(&hold.id));
-        let held = holds.iter().map(|hold| RecordedHold {
+        let held = holds.iter().filter(|hold| !hold.is_detached());
+        let held = held.map(|hold| RecordedHold {
             id: hold.id().clone(),
             age: now.since(hold.created_at),
             renewal_ttl: renewal_ttl(hold),
@@ -136,9 +137,9 @@ impl State {
             // Another client may adopt it, with any TTL.
             renewal_ttl: None,
         });
-        let mut all = Vec::from_iter(held.chain(detached));
+        // A detached hold may have been released since, so it must not displace a current one.
+        let mut all = Vec::from_iter(held.chain(detached).take(MAX_AGES));
         all.sort_by_key(|hold| Reverse(hold.age));
-        all.truncate(MAX_AGES);
         all
     }
 
@@ -192,14 +193,19 @@ impl RecordRefresher {
     /// Returns when to call [`refresh`](Self::refresh): never, if no hold needs the record.
     pub(crate) fn due(&self, active: Option<ActivePeriod>, now: Timestamp) -> Timestamp {
         let state = self.state.lock();
-        let due = match active {
-            _ if state.rejected => Timestamp::NEVER,
+        if state.rejected {
+            return Timestamp::NEVER;
+        }
+        let mut due = match active {
             Some(active) if state.compared_at < active.changed_at.after(RECORDED_AGE) => {
                 active.since.after(COMPARE_INTERVAL)
             }
-            None if state.needed_until <= now => Timestamp::NEVER,
-            _ => state.next_refresh,
+            Some(_) => state.next_refresh,
+            None => Timestamp::NEVER,
         };
+        if now < state.needed_until {
+            due = due.min(state.next_refresh);
+        }
         due.max(state.not_before)
     }
 

@@ -164,6 +164,8 @@ impl OwnedHold {
         self.hold.detach();
         self.engine.record.keep_for(&self.hold);
         stop_renewal(&self.engine, &self.hold);
+        // The watchdog also writes the record, which may be due now.
+        self.engine.watchdog.reschedule(&self.hold);
     }
 
     /// Returns a descriptor of the hold file, if the store is local.
