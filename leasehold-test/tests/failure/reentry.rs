@@ -32,7 +32,10 @@ async fn a_short_reentry_does_not_hide_a_failing_renewal() {
     let guard = mutex.lock().await.unwrap();
     let _fault = proxy.reject(Trigger::matching(is_renewal).repeating(), "ERR not now");
     let lease = guard.lease();
-    eventually("a failed renewal", async || lease.renewal_error().is_some()).await;
+    eventually("a failed renewal", async || {
+        lease.renewal_error().is_some() && guard.state() == LeaseState::Uncertain
+    })
+    .await;
     for _ in 0..10 {
         enter_and_leave(&mutex).await;
         assert!(lease.renewal_error().is_some());

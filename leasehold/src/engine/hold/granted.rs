@@ -67,8 +67,8 @@ pub(crate) enum Until {
 }
 
 impl State {
-    fn clear_failure_if_confirmed(&mut self) {
-        if !self.lease.is_uncertain() {
+    fn clear_failure_if_confirmed(&mut self, sent_at: Timestamp) {
+        if self.lease.confirmed_at() >= sent_at && !self.lease.is_uncertain() {
             self.retry_at = None;
             self.renewal_error = None;
         }
@@ -291,15 +291,20 @@ impl Hold {
     pub(in crate::engine) fn confirm(&self, sent_at: Timestamp, ttl: Option<Ttl>) {
         self.update(|state, now| {
             state.lease.confirm(sent_at, ttl, now);
-            state.clear_failure_if_confirmed();
+            state.clear_failure_if_confirmed(sent_at);
         });
     }
 
     /// Records that the store granted a reentrant acquisition with `term`.
     pub(super) fn confirm_reentry(&self, sent_at: Timestamp, term: LeaseTerm) {
         self.update(|state, now| {
+            let old_term = state.lease.term();
             state.lease.reenter(term, sent_at, now);
-            state.clear_failure_if_confirmed();
+            if state.lease.term() != old_term {
+                // The delay was chosen for the old TTL, and may outlast the new one.
+                state.retry_at = state.retry_at.map(|at| at.min(now));
+            }
+            state.clear_failure_if_confirmed(sent_at);
         });
     }
 
