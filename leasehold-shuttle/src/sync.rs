@@ -97,6 +97,10 @@ pub(crate) mod task {
             self.0.push(spawn(task));
         }
 
+        pub(crate) fn detach_all(&mut self) {
+            self.0.clear();
+        }
+
         pub(crate) fn is_empty(&self) -> bool {
             self.0.is_empty()
         }

@@ -1,12 +1,13 @@
 //! Client records: creation, refresh and expiry. Locks work without them.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use leasehold::testing::records;
 use leasehold::{Client, Memory};
-use leasehold_test::{HolderProcess, Server, eventually};
-use tokio::time::sleep;
+use leasehold_test::proxy::{Action, Point, Trigger};
+use leasehold_test::{HolderProcess, Proxy, Server, eventually};
+use tokio::time::{Instant, sleep};
 
 const SECOND: Duration = Duration::from_secs(1);
 const HOLDER_BIN: &str = env!("CARGO_BIN_EXE_holder");
@@ -297,4 +298,46 @@ async fn the_age_of_a_hold_counts_from_its_acquisition() {
         (age("first").await, age("second").await),
         (Some(103), Some(100))
     );
+}
+
+#[tokio::test(start_paused = true)]
+async fn holds_that_are_adopted_again_keep_their_ages() {
+    let client = Client::builder().memory(&Memory::new());
+    let mut guards = vec![];
+    for number in 0..80 {
+        guards.push(client.mutex(&number.to_string()).lock().await.unwrap());
+    }
+    sleep(10 * SECOND).await;
+    for guard in std::mem::take(&mut guards) {
+        let mutex = client.mutex(guard.name());
+        guards.push(mutex.adopt(guard.forget()).await.unwrap());
+    }
+    sleep(5 * SECOND).await;
+    for guard in &guards {
+        let holders = client.mutex(guard.name()).holders().await.unwrap();
+        assert!(holders[0].held_for > Some(14 * SECOND), "{holders:?}");
+    }
+}
+
+#[tokio::test]
+async fn a_delayed_refresh_does_not_overwrite_the_record_of_a_closed_client() {
+    let server = Server::start().await;
+    let proxy = Proxy::start(server.port()).await;
+    let client = Client::connect(&proxy.url()).await.unwrap();
+    let key = record(&server).await.unwrap();
+    let before = server.calls("time").await;
+    let guard = client.mutex("m").lock().await.unwrap();
+    let age = format!("{}=", guard.hold_id());
+    let refresh = Trigger::matching(move |words| words.iter().any(|word| word.starts_with(&age)));
+    let fault = proxy.inject(refresh, Point::BeforeExecution, Action::Delay(SECOND / 10));
+    fault.fired().await;
+
+    let _hold = guard.forget();
+    client.close().await;
+    // Each write reads the server's clock.
+    eventually("both writes", async || {
+        server.calls("time").await >= before + 2
+    })
+    .await;
+    assert_eq!(server.query::<String>(&["HGET", &key, "ttls"]).await, "-");
 }

@@ -1,11 +1,12 @@
 //! Re-entries with a short lease, while the renewal of the lock is slow or failing.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use leasehold::{Client, LeaseState, Mutex};
 use leasehold_test::proxy::{Direction, Flow, Trigger};
 use leasehold_test::{Proxy, Server, eventually, within};
 use tokio::sync::watch;
+use tokio::time::Instant;
 
 const TTL: Duration = Duration::from_secs(12);
 

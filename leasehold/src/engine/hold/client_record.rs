@@ -98,6 +98,8 @@ pub(crate) struct RecordRefresher {
     shared: Arc<Shared>,
     info: Arc<SharedClientInfo>,
     state: Mutex<State>,
+    /// Locked while a refresh is in flight.
+    writing: tokio::sync::Mutex<()>,
 }
 
 #[derive(Debug)]
@@ -120,18 +122,22 @@ struct State {
 }
 
 impl State {
-    /// Returns the holds to write, oldest first. A detached hold that this client has adopted again
-    /// is thus first listed with its full age.
+    /// Returns the holds to write, oldest first.
     fn holds(&mut self, holds: &[Arc<Hold>], now: Timestamp) -> Vec<RecordedHold> {
+        let holds = Vec::from_iter(holds.iter().filter(|hold| !hold.is_detached()));
         let is_held = |id: &HoldId| holds.iter().any(|hold| hold.id() == id);
         (self.detached).retain(|hold| now < hold.expiry || is_held(&hold.id));
-        let held = holds.iter().filter(|hold| !hold.is_detached());
-        let held = held.map(|hold| RecordedHold {
-            id: hold.id().clone(),
-            age: now.since(hold.created_at),
-            renewal_ttl: renewal_ttl(hold),
+        let held = holds.iter().map(|hold| {
+            // A hold that this client has adopted again keeps its age.
+            let earlier = self.detached.iter().find(|old| old.id == *hold.id());
+            RecordedHold {
+                id: hold.id().clone(),
+                age: now.since(earlier.map_or(hold.created_at, |old| old.acquired_at)),
+                renewal_ttl: renewal_ttl(hold),
+            }
         });
-        let detached = self.detached.iter().map(|hold| RecordedHold {
+        let detached = self.detached.iter().filter(|hold| !is_held(&hold.id));
+        let detached = detached.map(|hold| RecordedHold {
             id: hold.id.clone(),
             age: now.since(hold.acquired_at),
             // Another client may adopt it, with any TTL.
@@ -187,6 +193,7 @@ impl RecordRefresher {
             shared,
             info,
             state,
+            writing: tokio::sync::Mutex::new(()),
         })
     }
 
@@ -251,6 +258,7 @@ impl RecordRefresher {
             state.written.clone()
         };
         drop(summary);
+        let _writing = self.writing.lock().await;
         let Some(mut record) = self.info.record() else {
             return;
         };
@@ -300,8 +308,12 @@ impl RecordRefresher {
             options.fail_fast = true;
             store.submit(DeleteRecord::of(&record), options).await;
         } else {
+            // A refresh on the other connection could arrive later, and announce renewals again.
+            let clock = self.shared.clock;
+            let wait = MIN_REQUEST_TIME.min(deadline.since(now) / 2);
+            clock.timeout_at(now.after(wait), self.writing.lock()).await;
             record.ttl = record_ttl(needed);
-            record.holds = self.state.lock().holds(&[], now);
+            record.holds = self.state.lock().holds(&[], clock.now());
             store.submit(record, options).await;
         }
     }

@@ -181,6 +181,8 @@ impl Watchdog {
                 checks.spawn(Arc::clone(&self).check(kind, batch));
             }
         }
+        // `close` orders the record's last write after the reply to this one.
+        record_refresh.detach_all();
     }
 
     /// Starts to refresh the client record if that is due. Returns when the task must wake up.
