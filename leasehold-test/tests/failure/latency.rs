@@ -157,3 +157,16 @@ async fn a_stalled_connection_is_replaced_despite_a_short_call_timeout() {
     drop(guard);
     eventually("the lock is free", async || server.keys().await.is_empty()).await;
 }
+
+#[tokio::test]
+async fn the_rollback_of_a_write_lease_shorter_than_the_round_trip_ends() {
+    let (_server, _proxy, client) = connect_with_latency(ms(200)).await;
+    let lock = client.rw_lock("x");
+    // While this reader exists, the client does not leave a write hold to its TTL.
+    let _reader = lock.read().await.unwrap();
+    let short = lock.clone().fixed_lease(ms(50));
+    let result = timeout(ms(20), short.write()).await;
+    assert!(!matches!(result, Ok(Ok(_))));
+    // This waits for the rollback before it reports a busy lock.
+    assert!(lock.try_write().await.unwrap().is_none());
+}

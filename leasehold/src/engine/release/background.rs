@@ -193,7 +193,8 @@ impl BackgroundRelease {
             }
             let next_attempt = clock.now().after(Backoff::RETRY.delay(u32::MAX));
             clock.sleep_until(next_attempt).await;
-            deadline = next_attempt.after(self.ttl);
+            // The TTL may be shorter than a round trip, and then no attempt would get its reply.
+            deadline = next_attempt.after(self.ttl.max(self.shared.call_timeout));
         };
         if matches!(result, Err(Error::Closed(_))) && !self.shared.store.is_disconnected() {
             // The runtime is shutting down, and is about to drop this task.
