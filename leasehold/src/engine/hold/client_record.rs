@@ -22,7 +22,7 @@ const MIN_TTL: Duration = Duration::from_secs(60);
 /// The time between two comparisons, and before the first. A shorter hold thus causes no refresh,
 /// so that a lock/unlock cycle stays at two requests.
 const COMPARE_INTERVAL: Duration = Duration::from_secs(1);
-/// The age at which a hold causes a refresh, if the record lacks it.
+/// The age at which a hold causes a refresh, if the record lacks it or would expire too soon.
 const RECORDED_AGE: Duration = Duration::from_secs(2);
 const MIN_WRITE_INTERVAL: Duration = Duration::from_secs(2);
 /// The delay after a failed write, unless the client reconnects.
@@ -160,8 +160,9 @@ impl State {
         self.compared_at = now;
         let ttl = ttl_to_outlast(summary.max_ttl).max(record_ttl(self.needed_until.since(now)));
         let holds = self.holds(&summary.oldest, now);
-        let is_missing = |hold: &RecordedHold| hold.age >= RECORDED_AGE && !self.has_written(hold);
-        if now < self.next_refresh && ttl <= self.ttl && !holds.iter().any(is_missing) {
+        let is_covered = |hold| ttl <= self.ttl && self.has_written(hold);
+        let mut aged = holds.iter().filter(|hold| hold.age >= RECORDED_AGE);
+        if now < self.next_refresh && aged.all(is_covered) {
             self.not_before = now.after(COMPARE_INTERVAL);
             return false;
         }
