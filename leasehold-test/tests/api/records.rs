@@ -319,6 +319,20 @@ async fn holds_that_are_adopted_again_keep_their_ages() {
     }
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_hold_that_is_forgotten_twice_keeps_its_age() {
+    let client = Client::builder().memory(&Memory::new());
+    let mutex = client.mutex("m");
+    let hold = mutex.lock().await.unwrap().forget();
+    sleep(20 * SECOND).await;
+    let guard = mutex.adopt(hold).await.unwrap();
+    sleep(20 * SECOND).await;
+    let _hold = guard.forget();
+    sleep(5 * SECOND).await;
+    let holders = mutex.holders().await.unwrap();
+    assert!(holders[0].held_for > Some(44 * SECOND), "{holders:?}");
+}
+
 #[tokio::test]
 async fn a_delayed_refresh_does_not_overwrite_the_record_of_a_closed_client() {
     let server = Server::start().await;
@@ -329,7 +343,7 @@ async fn a_delayed_refresh_does_not_overwrite_the_record_of_a_closed_client() {
     let guard = client.mutex("m").lock().await.unwrap();
     let age = format!("{}=", guard.hold_id());
     let refresh = Trigger::matching(move |words| words.iter().any(|word| word.starts_with(&age)));
-    let fault = proxy.inject(refresh, Point::BeforeExecution, Action::Delay(SECOND / 10));
+    let fault = proxy.inject(refresh, Point::BeforeExecution, Action::Delay(SECOND / 3));
     fault.fired().await;
 
     let _hold = guard.forget();

@@ -22,7 +22,7 @@ const MIN_TTL: Duration = Duration::from_secs(60);
 /// The time between two comparisons, and before the first. A shorter hold thus causes no refresh,
 /// so that a lock/unlock cycle stays at two requests.
 const COMPARE_INTERVAL: Duration = Duration::from_secs(1);
-/// The age at which a hold causes a refresh, if the record lacks it or would expire too soon.
+/// A hold of this age causes a refresh if the record lacks it, or could expire before any hold.
 const RECORDED_AGE: Duration = Duration::from_secs(2);
 const MIN_WRITE_INTERVAL: Duration = Duration::from_secs(2);
 /// The delay after a failed write, unless the client reconnects.
@@ -238,7 +238,9 @@ impl RecordRefresher {
         if is_written || record_ttl(expiry.since(now)) > state.ttl {
             state.next_refresh = now;
         }
-        if state.detached.len() < MAX_AGES {
+        if let Some(earlier) = state.detached.iter_mut().find(|old| old.id == *hold.id()) {
+            earlier.expiry = earlier.expiry.max(expiry);
+        } else if state.detached.len() < MAX_AGES {
             state.detached.push(Detached {
                 id: hold.id().clone(),
                 acquired_at: hold.created_at,
@@ -304,7 +306,8 @@ impl RecordRefresher {
         let now = self.shared.clock.now();
         let needed = self.state.lock().needed_until.since(now);
         if needed.is_zero() {
-            // The record expires anyway, so an outage need not delay the caller.
+            // The record expires anyway, so neither an outage nor a refresh that may create it
+            // again need delay the caller.
             options.deadline = deadline.min(now.after(MIN_REQUEST_TIME));
             options.fail_fast = true;
             store.submit(DeleteRecord::of(&record), options).await;
