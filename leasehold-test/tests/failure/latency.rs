@@ -168,5 +168,5 @@ async fn the_rollback_of_a_write_lease_shorter_than_the_round_trip_ends() {
     let result = timeout(ms(20), short.write()).await;
     assert!(!matches!(result, Ok(Ok(_))));
     // This waits for the rollback before it reports a busy lock.
-    assert!(lock.try_write().await.unwrap().is_none());
+    assert!(step("try_write", lock.try_write()).await.unwrap().is_none());
 }

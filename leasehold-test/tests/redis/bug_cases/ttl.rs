@@ -45,7 +45,8 @@ async fn a_waiter_acquires_a_lock_without_a_ttl_once_it_is_freed(backend: Backen
         assert_timed_out(kind_of(&backend), begun, WAIT);
         if let Some(scripts) = scripts {
             let scripts = backend.lock_commands().await.unwrap() - scripts;
-            assert!(scripts <= 3, "{scripts} calls");
+            // Three attempts, and the holder's client record if the test is slow.
+            assert!(scripts <= 4, "{scripts} calls");
         }
 
         let waiting = waiter(&c, &c.mutex("x")).await;
