@@ -351,21 +351,20 @@ impl Server {
         }
     }
 
-    /// Returns `true` if this process replies, as opposed to another one on the same port.
+    /// Returns `true` if this process replies, as opposed to another one on the same port, and has
+    /// loaded its data.
     async fn is_ready(&self) -> bool {
         let info = async {
             let client = redis::Client::open(self.url())?;
             let mut connection = client.get_multiplexed_async_connection().await?;
-            let info: RedisResult<String> = redis::cmd("INFO")
-                .arg("server")
-                .query_async(&mut connection)
-                .await;
+            let info: RedisResult<String> = redis::cmd("INFO").query_async(&mut connection).await;
             info
         };
         match tokio::time::timeout(Duration::from_secs(2), info).await {
             Ok(Ok(info)) => {
                 let own_pid = format!("process_id:{}", self.child.id());
-                info.lines().any(|line| line == own_pid)
+                let has_line = |wanted: &str| info.lines().any(|line| line == wanted);
+                has_line(&own_pid) && !has_line("loading:1")
             }
             Ok(Err(error)) => error.code() == Some("NOAUTH"),
             Err(_) => false,
@@ -497,5 +496,22 @@ fn spawn(port: u16, args: &[String], dir: &Path) -> Child {
             "tests need a Redis or Valkey server: {binary:?} cannot be started ({error}); \
              install redis-server, or name one in LEASEHOLD_REDIS_SERVER"
         ),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Server;
+
+    #[tokio::test]
+    async fn a_restarted_server_has_loaded_its_data() {
+        // The server replies to clients while it loads, which takes at least half a second.
+        let slow_load = "--key-load-delay 100 --loading-process-events-interval-bytes 1024";
+        let mut server = Server::start_with(&Vec::from_iter(slow_load.split(' '))).await;
+        let fill = "for key = 1, 5000 do redis.call('SET', 'key:' .. key, key) end";
+        let () = server.query(&["EVAL", fill, "0"]).await;
+        let () = server.query(&["SAVE"]).await;
+        server.restart().await;
+        assert_eq!(server.query::<u32>(&["GET", "key:5000"]).await, 5000);
     }
 }
