@@ -115,6 +115,29 @@ async fn a_disconnected_holder_is_identified_and_marked_until_its_lock_expires()
 }
 
 #[tokio::test(start_paused = true)]
+async fn an_abandoned_holder_is_identified_throughout_its_minimum_hold() {
+    for is_forgotten in [false, true] {
+        let memory = Memory::new();
+        let client = Client::builder().memory(&memory);
+        let guard = client.mutex("x").min_hold(60 * MINUTE).lock().await;
+        let guard = guard.unwrap();
+        sleep(Duration::from_secs(5)).await;
+        if is_forgotten {
+            let _hold = guard.forget();
+            client.close().await;
+        }
+        memory.set_available(false);
+        sleep(59 * MINUTE).await;
+        memory.set_available(true);
+        // This does not yield, so the holder cannot write its record first.
+        let observer = Client::builder().memory(&memory);
+        let status = status(&observer, "x").now_or_never().unwrap();
+        let pid = status.holders[0].pid;
+        assert_eq!(pid, Some(std::process::id()), "{is_forgotten}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_hold_is_recorded_after_an_outage_that_prevented_it() {
     let memory = Memory::new();
     let client = Client::builder().ttl(60 * MINUTE).memory(&memory);

@@ -138,7 +138,7 @@ impl Status {
 ///
 /// The client writes the record when it connects, refreshes it while it holds a lock, and deletes
 /// it on `close` unless a lock outlives the client. Its TTL is at least one minute. The record of a
-/// killed process outlasts the locks that it had held for a few seconds, and then expires.
+/// killed process outlasts each lock that was more than about 3 s old, and then expires.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Holder {

@@ -31,7 +31,7 @@ pub(crate) struct HoldSpec {
     pub(crate) term: LeaseTerm,
     pub(crate) settings: HoldSettings,
     /// The end of `min_hold`. It is set when the caller gets the hold, so a rollback ignores it.
-    pub(super) min_hold_end: OnceLock<Timestamp>,
+    pub(in crate::engine) min_hold_end: OnceLock<Timestamp>,
     /// The store may have a writer's intent under this ID, which a rollback must remove.
     pub(crate) records_intent: bool,
     /// Exists for a mutex with a value.

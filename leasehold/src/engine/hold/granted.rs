@@ -232,7 +232,11 @@ impl Hold {
 
     /// Estimates when the key expires in the store if it is neither renewed nor released.
     pub(super) fn expires_at(&self) -> Timestamp {
-        self.deadline().after(self.max_ttl().margin())
+        let lease_end = self.deadline().after(self.max_ttl().margin());
+        match self.spec.min_hold_end.get() {
+            Some(&min_hold_end) => lease_end.max(min_hold_end),
+            None => lease_end,
+        }
     }
 
     pub(crate) fn renewal_error(&self) -> Option<Error> {

@@ -99,7 +99,9 @@ impl Schedule {
     }
 
     pub(super) fn summarize(&self) -> HoldSummary {
-        let max_ttl = self.holds().map(|hold| hold.max_ttl()).max();
+        // After a crash, a key also lasts for its minimum hold time.
+        let key_ttl = |hold: &Arc<Hold>| hold.max_ttl().max(hold.spec.initial_ttl());
+        let max_ttl = self.holds().map(key_ttl).max();
         let max_ttl = max_ttl.unwrap_or(Ttl::DEFAULT);
         let oldest = self.holds().take(MAX_AGES).cloned().collect();
         HoldSummary { max_ttl, oldest }
