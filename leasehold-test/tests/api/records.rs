@@ -5,8 +5,7 @@ use std::time::Duration;
 
 use leasehold::testing::records;
 use leasehold::{Client, Memory};
-use leasehold_test::proxy::{Action, Point, Trigger};
-use leasehold_test::{HolderProcess, Proxy, Server, eventually};
+use leasehold_test::{HolderProcess, Server, eventually};
 use tokio::time::{Instant, sleep};
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -331,27 +330,4 @@ async fn a_hold_that_is_forgotten_twice_keeps_its_age() {
     sleep(5 * SECOND).await;
     let holders = mutex.holders().await.unwrap();
     assert!(holders[0].held_for > Some(44 * SECOND), "{holders:?}");
-}
-
-#[tokio::test]
-async fn a_delayed_refresh_does_not_overwrite_the_record_of_a_closed_client() {
-    let server = Server::start().await;
-    let proxy = Proxy::start(server.port()).await;
-    let client = Client::connect(&proxy.url()).await.unwrap();
-    let key = record(&server).await.unwrap();
-    let before = server.calls("time").await;
-    let guard = client.mutex("m").lock().await.unwrap();
-    let age = format!("{}=", guard.hold_id());
-    let refresh = Trigger::matching(move |words| words.iter().any(|word| word.starts_with(&age)));
-    let fault = proxy.inject(refresh, Point::BeforeExecution, Action::Delay(SECOND / 3));
-    fault.fired().await;
-
-    let _hold = guard.forget();
-    client.close().await;
-    // Each write reads the server's clock.
-    eventually("both writes", async || {
-        server.calls("time").await >= before + 2
-    })
-    .await;
-    assert_eq!(server.query::<String>(&["HGET", &key, "ttls"]).await, "-");
 }

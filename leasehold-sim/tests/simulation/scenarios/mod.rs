@@ -1,5 +1,6 @@
 //! Scripted simulations, each for one behavior.
 
+mod client_record;
 mod dead_connections;
 mod denied_wait;
 mod deployments;
