@@ -197,7 +197,9 @@ impl Tracker {
             self.deadline = self.deadline.max(sent_at.after(ttl.validity()));
         }
         // A request that sets a shorter TTL, such as a re-entry, does not replace a renewal.
-        if ttl < self.renewal_ttl(now) {
+        if let Some(full_ttl) = self.renewal_ttl(now)
+            && ttl.is_none_or(|ttl| ttl < full_ttl)
+        {
             return;
         }
         self.confirmed_at = self.confirmed_at.max(sent_at);
