@@ -146,7 +146,8 @@ fn state(status: &Status, describe: impl Fn(&Holder) -> String) -> String {
     };
     match (status.waiting, status.waiting_clients) {
         (0, _) => state + &waiting_clients(status),
-        (queued, None | Some(0)) => format!("{state}; {queued} waiting"),
+        (queued, None) => format!("{state}; {queued} waiting, others unknown"),
+        (queued, Some(0)) => format!("{state}; {queued} waiting"),
         (queued, Some(others)) => {
             format!("{state}; {queued} waiting, and {others} outside the queue")
         }

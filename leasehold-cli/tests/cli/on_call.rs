@@ -230,6 +230,19 @@ fn a_fair_waiter_does_not_hide_other_waiters(fixture: &Fixture) {
 }
 
 #[test]
+fn a_fair_waiter_does_not_hide_that_other_waiters_are_unknown() {
+    let fixture = &Fixture::redis();
+    acquire(fixture, "job");
+    let _fair = fixture.run(&["--kind=fair"], "true");
+    let denial = "ACL SETUSER default -pubsub";
+    fixture.server().command(denial);
+    eventually("the fair waiter", || {
+        let text = expect(fixture, "status job", 0).stdout;
+        text.contains("; 1 waiting, others unknown")
+    });
+}
+
+#[test]
 fn leader_prints_the_time_on_request() {
     let fixture = &Fixture::local();
     let line = expect(fixture, "leader e --timestamps", 1).stdout;

@@ -55,9 +55,7 @@ impl Column {
             Self::Label => lock.label(),
             Self::Ttl if lock.has_stopped_holder() => "stopped".to_owned(),
             Self::Ttl => lock.countdown(lock.ttl()),
-            Self::Waiters => lock
-                .waiting()
-                .map_or_else(|| "?".to_owned(), |count| count.to_string()),
+            Self::Waiters => lock.waiters().unwrap_or_else(|| "?".to_owned()),
             Self::Held => {
                 (lock.held_for(Instant::now())).map_or_else(|| "-".to_owned(), short_duration)
             }

@@ -73,11 +73,18 @@ impl Lock {
         }
     }
 
-    /// Returns the length of a fair lock's queue plus the number of other waiting clients.
-    pub(super) fn waiting(&self) -> Option<u64> {
-        match self.status.kind {
-            LockKind::Fair => Some(self.status.waiting + self.status.waiting_clients.unwrap_or(0)),
-            _ => self.status.waiting_clients,
+    /// Returns the length of a fair lock's queue plus the other waiting clients that are known.
+    pub(super) fn waiting(&self) -> u64 {
+        self.status.waiting + self.status.waiting_clients.unwrap_or(0)
+    }
+
+    /// Formats [`Self::waiting`], as a lower bound if the store cannot count the other clients.
+    /// Returns `None` if nothing is known.
+    pub(super) fn waiters(&self) -> Option<String> {
+        match (self.waiting(), self.status.waiting_clients) {
+            (count, Some(_)) => Some(count.to_string()),
+            (0, None) => None,
+            (queued, None) => Some(format!("{queued}+")),
         }
     }
 

@@ -21,6 +21,15 @@ fn each_lock_has_its_kind_holder_label_ttl_and_waiters() {
 }
 
 #[test]
+fn waiters_that_the_store_cannot_count_are_unknown() {
+    let fixture = four_locks();
+    fixture.server().command("ACL SETUSER default -pubsub");
+    let top = Top::start(&fixture, "");
+    top.wait_for("backup mutex web1 pid 11 nightly none ?");
+    top.wait_for("deploy fair web2 pid 22 checkout 2h 29m 2+");
+}
+
+#[test]
 fn the_ttl_counts_down_between_scans() {
     let fixture = Fixture::redis();
     Seed(&fixture).mutex("job", OTHER, 3_000);

@@ -58,7 +58,7 @@ impl Page {
         let is_permits = status.kind == LockKind::Permits;
         let holding = if is_permits { "Acquired" } else { "Holders" };
         self.field(holding, Some(number(status.holding)));
-        let waiters = lock.waiting().map_or_else(|| "unknown".to_owned(), number);
+        let waiters = lock.waiters().unwrap_or_else(|| "unknown".to_owned());
         self.field("Waiters", Some(waiters));
         for (holder, position) in status.holders.iter().zip(1..) {
             self.heading(&format!("Holder {position}"));

@@ -70,7 +70,7 @@ fn title(column: Column, table: &Table) -> (String, Style) {
 
 fn style(column: Column, lock: &Lock) -> Style {
     match column {
-        Column::Waiters if lock.waiting() > Some(0) => BUSY,
+        Column::Waiters if lock.waiting() > 0 => BUSY,
         Column::Waiters | Column::Kind => DIM,
         // Such a lock stays held if its holder crashes.
         Column::Ttl if lock.ttl().is_none() => BUSY,
