@@ -5,11 +5,11 @@ use std::time::Duration;
 
 use super::address::Address;
 use super::connect::address_map::AddressMap;
+use super::connect::master;
 use super::error::{self, Redirect};
 use super::reply::{info_fields, pairs, string};
 use super::resp::{self, Decoder, ServerError, Value, cmd};
 use super::session::epoch;
-use super::session::master;
 use super::slots::{SLOTS, Slots, preferred_endpoints};
 use super::topology::sentinel;
 use crate::model::Timestamp;

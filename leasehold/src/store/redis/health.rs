@@ -6,7 +6,7 @@ use super::connect::capabilities::PROBE_KEY;
 use super::error;
 use super::io::lanes::Priority;
 use super::resp::{Value, cmd};
-use super::session::master;
+use super::session::demotion;
 use super::session::state::Session;
 use super::topology::discovery::Discovery;
 use super::topology::router::Topology;
@@ -47,5 +47,5 @@ async fn ping(session: &Session, deadline: Timestamp) -> Result<()> {
     {
         return Err(error::classify(&rejection, "").error);
     }
-    master::verify(connection, Priority::High, deadline).await
+    demotion::verify(connection, Priority::High, deadline).await
 }

@@ -27,7 +27,7 @@ use super::pubsub_mode::PubSubMode;
 use super::resp::{Commands, Extent, ServerError, Value};
 use super::script;
 use super::script::ScriptMode;
-use super::session::master;
+use super::session::demotion;
 use super::session::native;
 use super::session::state::Session;
 use super::slots::hash_tag;
@@ -641,7 +641,7 @@ impl Request {
         if checks.reports_loss {
             // The other holds of a batch wait for this reply too, so it can become overdue.
             in_flight.sent(connection.id);
-            let verified = master::verify(connection, priority, deadline).await;
+            let verified = demotion::verify(connection, priority, deadline).await;
             in_flight.completed(connection.id);
             match verified {
                 Ok(()) => {}

@@ -5,6 +5,7 @@ pub(super) mod backoff;
 pub(super) mod capabilities;
 pub(super) mod dial;
 pub(super) mod identity;
+pub(super) mod master;
 pub(super) mod negotiation;
 pub(super) mod probe;
 pub(super) mod reauth;

@@ -1,8 +1,8 @@
 //! A command connection to a master, and the state that lasts as long as it does.
 
 pub(super) mod connection;
+pub(super) mod demotion;
 pub(super) mod epoch;
-pub(super) mod master;
 pub(super) mod native;
 pub(super) mod peers;
 pub(super) mod replicas;

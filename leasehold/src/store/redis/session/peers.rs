@@ -8,19 +8,13 @@ use std::collections::BTreeMap;
 use super::connection::Connection;
 use crate::error::Result;
 use crate::model::Timestamp;
+use crate::store::redis::connect::master::Peer;
 use crate::store::redis::io::lanes::Priority;
 use crate::store::redis::resp::{Commands, Value};
 use crate::sync::Mutex;
 
 /// The maximum number of connections to track. The oldest is evicted first.
 const MAX_PEERS: usize = 256;
-
-/// A connection's identity at the server, from `CLIENT INFO`.
-#[derive(Clone, Debug)]
-pub(crate) struct Peer {
-    pub(crate) id: String,
-    pub(crate) address: String,
-}
 
 /// The client id and address of each connection to one node, by connection ID.
 #[derive(Debug, Default)]

@@ -13,7 +13,7 @@ use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 
 use super::connection::Connection;
-use super::master;
+use super::demotion;
 use crate::error::{Error, Refusal, Result};
 use crate::model::Timestamp;
 use crate::store::redis::error;
@@ -189,7 +189,7 @@ async fn write_and_wait(
     let count = parse_count(replies.pop().unwrap_or_default());
     if let Err(Error::Protocol(_)) = count {
         // A server that has become a replica rejects or interrupts `WAIT`.
-        master::verify(connection, priority, Timestamp::NEVER).await?;
+        demotion::verify(connection, priority, Timestamp::NEVER).await?;
     }
     let count = count?;
     let unwritten = waiters.iter_mut().filter(|waiter| !waiter.is_written);

@@ -7,13 +7,13 @@ use tokio::task::JoinSet;
 
 use super::connection::Connection;
 use super::epoch;
-use super::master::Dialled;
 use super::native::DeleteIfEqualProbe;
 use super::peers::Peers;
 use super::replicas::Replication;
 use super::tracking::Tracking;
 use crate::model::{ServerEpoch, Timestamp};
 use crate::op::{SCRIPTS, Script};
+use crate::store::redis::connect::master::Dialled;
 use crate::store::redis::connect::settings::Runtimes;
 use crate::store::redis::io::lanes::Priority;
 use crate::store::redis::resp::Commands;

@@ -1,4 +1,4 @@
-//! Finds the master in a host list, and detects when it is demoted.
+//! Finds the master in a host list, and runs the handshake of a command connection.
 
 use std::fmt::Display;
 use std::sync::Arc;
@@ -8,20 +8,17 @@ use std::time::Duration;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 
-use super::connection::Connection;
-use super::peers::Peer;
+use super::capabilities::Capabilities;
+use super::dial::Endpoint;
+use super::identity::Identity;
+use super::negotiation::RawConnection;
 use crate::error::{Error, Refusal, Result};
 use crate::model::{ClientId, Timestamp};
 use crate::op::Operation;
 use crate::op::record::WriteRecord;
-use crate::store::redis::connect::capabilities::Capabilities;
-use crate::store::redis::connect::dial::Endpoint;
-use crate::store::redis::connect::identity::Identity;
-use crate::store::redis::connect::negotiation::RawConnection;
 use crate::store::redis::error;
 use crate::store::redis::io::codec::Pushes;
 use crate::store::redis::io::handle::Handle;
-use crate::store::redis::io::lanes::Priority;
 use crate::store::redis::pubsub_mode::PubSubMode;
 use crate::store::redis::reply::{info_fields, string};
 use crate::store::redis::resp::{Commands, Value, cmd};
@@ -32,8 +29,6 @@ use crate::telemetry::log;
 
 /// The delay before retrying a failed host while other hosts are still pending.
 const RETRY_DELAY: Duration = Duration::from_millis(250);
-/// How often the master of a host list is polled with `ROLE`.
-const ROLE_POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A connection that has completed the handshake.
 pub(crate) struct Dialled {
@@ -42,6 +37,13 @@ pub(crate) struct Dialled {
     pub(crate) capabilities: Capabilities,
     pub(crate) peer: Option<Peer>,
     pub(crate) pushes: mpsc::UnboundedReceiver<Vec<Value>>,
+}
+
+/// A connection's identity at the server, from `CLIENT INFO`.
+#[derive(Clone, Debug)]
+pub(crate) struct Peer {
+    pub(crate) id: String,
+    pub(crate) address: String,
 }
 
 /// Connects to the master among `masters`.
@@ -117,37 +119,6 @@ async fn dial_after(
     }
 }
 
-/// Completes once the server reports that it is a replica. A demotion does not always close client
-/// connections.
-pub(crate) async fn wait_for_demotion(connection: &Connection) {
-    loop {
-        Clock::Boot.sleep(ROLE_POLL_INTERVAL).await;
-        let role = connection
-            .send(&cmd(&["ROLE"]), Priority::Urgent, Timestamp::NEVER)
-            .await;
-        if role.is_ok_and(|role| is_replica(&role)) {
-            return;
-        }
-    }
-}
-
-/// Checks that the server is still a master, and closes the connection if it is not. A writable
-/// replica executes scripts too, but a key that it lacks may exist on the master.
-pub(crate) async fn verify(
-    connection: &Connection,
-    priority: Priority,
-    deadline: Timestamp,
-) -> Result<()> {
-    if is_replica(&connection.send(&cmd(&["ROLE"]), priority, deadline).await?) {
-        connection.close();
-        return Err(Error::unavailable(format!(
-            "{} was demoted to a replica during the request",
-            connection.server
-        )));
-    }
-    Ok(())
-}
-
 /// Runs the handshake of a command connection. On Redis, it is one pipeline.
 async fn handshake(endpoint: &Endpoint, handle: &Handle) -> Result<(Capabilities, Option<Peer>)> {
     let lost = |cause| {
@@ -195,16 +166,12 @@ fn on_record_reply(client_info: &SharedClientInfo, reply: Value) {
     }
 }
 
-/// Returns `true` if a reply to `ROLE` comes from a replica.
-fn is_replica(reply: &Value) -> bool {
-    matches!(
-        check_role(Some(reply), "", false),
-        Err(Error::Refused(Refusal::ReadOnly(_)))
-    )
-}
-
 /// Rejects any server but a master: a replica may be missing locks that are held.
-fn check_role(reply: Option<&Value>, server: impl Display, is_cluster_node: bool) -> Result<()> {
+pub(crate) fn check_role(
+    reply: Option<&Value>,
+    server: impl Display,
+    is_cluster_node: bool,
+) -> Result<()> {
     let role = match reply {
         // A KeyDB replica of several masters replies with one array for each.
         Some(Value::Array(items)) => match items.first() {

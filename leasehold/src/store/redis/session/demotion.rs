@@ -1,0 +1,53 @@
+//! Detects that a connection's master has become a replica.
+
+use std::time::Duration;
+
+use super::connection::Connection;
+use crate::error::{Error, Refusal, Result};
+use crate::model::Timestamp;
+use crate::store::Clock;
+use crate::store::redis::connect::master::check_role;
+use crate::store::redis::io::lanes::Priority;
+use crate::store::redis::resp::{Value, cmd};
+
+/// How often the master of a host list is polled with `ROLE`.
+const ROLE_POLL_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Completes once the server reports that it is a replica. A demotion does not always close client
+/// connections.
+pub(crate) async fn wait_for_demotion(connection: &Connection) {
+    loop {
+        Clock::Boot.sleep(ROLE_POLL_INTERVAL).await;
+        let role = connection
+            .send(&cmd(&["ROLE"]), Priority::Urgent, Timestamp::NEVER)
+            .await;
+        if role.is_ok_and(|role| is_replica(&role)) {
+            return;
+        }
+    }
+}
+
+/// Checks that the server is still a master, and closes the connection if it is not. A writable
+/// replica executes scripts too, but a key that it lacks may exist on the master.
+pub(crate) async fn verify(
+    connection: &Connection,
+    priority: Priority,
+    deadline: Timestamp,
+) -> Result<()> {
+    if is_replica(&connection.send(&cmd(&["ROLE"]), priority, deadline).await?) {
+        connection.close();
+        return Err(Error::unavailable(format!(
+            "{} was demoted to a replica during the request",
+            connection.server
+        )));
+    }
+    Ok(())
+}
+
+/// Returns `true` if a reply to `ROLE` comes from a replica.
+fn is_replica(reply: &Value) -> bool {
+    matches!(
+        check_role(Some(reply), "", false),
+        Err(Error::Refused(Refusal::ReadOnly(_)))
+    )
+}
