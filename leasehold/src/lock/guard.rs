@@ -225,7 +225,8 @@ impl<S: Side> Guard<S> {
     ///
     /// # Errors
     ///
-    /// Returns [`Error::Lost`] if the lock is lost before `work` completes.
+    /// Returns [`Error::Lost`] if `work` was canceled, or if the lock is no longer held when `work`
+    /// completes.
     ///
     /// # Examples
     ///
