@@ -12,11 +12,13 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use leasehold::{Client, escape_name};
+use tokio::time::sleep;
 
 type Result<T> = std::result::Result<T, Box<dyn Error + Send + Sync>>;
 
 /// Marks a payment that has started, but whose result is unknown.
 const PENDING: &[u8] = b"pending";
+const PROVIDER_LATENCY: Duration = Duration::from_millis(50);
 
 #[tokio::main]
 async fn main() -> Result<()> {
@@ -57,10 +59,14 @@ async fn pay(client: &Client, provider: &Provider, key: &str) -> Result<String> 
         Some(receipt) => receipt,
         None => {
             guard.store(PENDING.into()).await?;
-            guard.lease().while_held(provider.charge(key)).await??
+            // Canceling this when the lock is lost would not stop the charge, but hide its receipt.
+            provider.charge(key).await?
         }
     };
-    guard.commit(receipt.clone().into()).await?;
+    // The card is charged even if this fails. A retry then finds the marker, and asks the provider.
+    if let Err(error) = guard.commit(receipt.clone().into()).await {
+        eprintln!("cannot store the response for {key}: {error}");
+    }
     Ok(receipt)
 }
 
@@ -76,13 +82,31 @@ struct Provider {
 impl Provider {
     async fn charge(&self, key: &str) -> Result<String> {
         println!("charging payment {key}");
+        sleep(PROVIDER_LATENCY).await;
         self.has_charged.store(true, Ordering::Relaxed);
         Err("the provider timed out".into())
     }
 
     async fn find(&self, key: &str) -> Option<String> {
         println!("looking up payment {key}");
+        sleep(PROVIDER_LATENCY).await;
         let has_charged = self.has_charged.load(Ordering::Relaxed);
         has_charged.then(|| format!("receipt {key}"))
     }
+}
+
+// `start_paused` needs tokio's `test-util` feature.
+#[tokio::test(start_paused = true)]
+async fn an_outage_does_not_fail_a_finished_payment() {
+    let memory = leasehold::Memory::new();
+    let client = Client::builder().memory(&memory);
+    let provider = Provider::default();
+    assert!(pay(&client, &provider, "42").await.is_err());
+
+    let outage = async {
+        sleep(PROVIDER_LATENCY / 2).await;
+        memory.set_available(false);
+    };
+    let (response, ()) = tokio::join!(pay(&client, &provider, "42"), outage);
+    assert_eq!(response.ok().as_deref(), Some("receipt 42"));
 }
