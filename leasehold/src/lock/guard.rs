@@ -250,6 +250,9 @@ impl<S: Side> Guard<S> {
     /// Like [`with`](crate::Mutex::with), this cancels `work` if the lock is lost. Unlike `with`,
     /// it tells canceled work from finished work, and returns the output even if the lock was lost.
     ///
+    /// Canceled work can still take effect, as a query that the database has received does. During
+    /// an outage, this waits up to the call timeout for the release, unlike dropping the guard.
+    ///
     /// # Cancel safety
     ///
     /// Dropping the future cancels `work` and releases the lock.

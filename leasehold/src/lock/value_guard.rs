@@ -146,7 +146,8 @@ impl<T> ValueGuard<T> {
     ///
     /// # Errors
     ///
-    /// Returns [`Error::Lost`] if the lock is lost before `work` completes.
+    /// Returns [`Error::Lost`] if `work` was canceled, or if the lock is no longer held when `work`
+    /// completes.
     pub async fn while_held<R>(&self, work: impl Future<Output = R>) -> Result<R> {
         self.lease().while_held(work).await
     }
