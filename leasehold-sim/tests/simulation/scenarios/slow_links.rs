@@ -339,3 +339,30 @@ fn a_request_that_is_partly_read_with_wait_gets_its_reply() {
         assert!(guard.is_ok() && !is_locked.unwrap().unwrap());
     });
 }
+
+#[test]
+fn a_release_is_confirmed_although_its_reply_outlasts_the_lease() {
+    simulate(async {
+        let server = Server::start("").await;
+        for round_trip in [millis(1200), millis(2800), millis(3800)] {
+            for has_reader in [false, true] {
+                let app = App::connect(Client::builder(), &server.url()).await;
+                let lock = app.client.rw_lock(&format!("lock:{}", app.host));
+                let lock = lock.owner(&app.client.owner());
+                let writer = lock.clone().ttl(secs(1)).write().await.unwrap();
+                // While a reader exists, the client does not leave a write hold to its TTL.
+                let mut reader = None;
+                if has_reader {
+                    reader = Some(lock.read().await.unwrap());
+                }
+                sleep(millis(1500)).await;
+                let link = app.impair(Effect::Delay(round_trip));
+                drop(writer);
+                sleep(secs(30)).await;
+                let report = app.client.close().await;
+                assert_eq!(report.unreleased, 0, "{round_trip:?}, {has_reader}");
+                drop((link, reader));
+            }
+        }
+    });
+}

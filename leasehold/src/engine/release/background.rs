@@ -158,6 +158,8 @@ impl BackgroundRelease {
     fn submit(&self, hand_off: Option<&HandOff>, deadline: Timestamp) -> Response<Released> {
         let mut options = self.spec.options(deadline);
         options.purpose = Purpose::Release;
+        // On a slow link, the reply may take longer than the TTL, and so would that of a retry.
+        options.late_reply_until = Some(Timestamp::NEVER);
         if self.is_held {
             submit_granted(&self.shared, &self.spec, hand_off, options)
         } else {
@@ -193,7 +195,7 @@ impl BackgroundRelease {
             }
             let next_attempt = clock.now().after(Backoff::RETRY.delay(u32::MAX));
             clock.sleep_until(next_attempt).await;
-            // The TTL may be shorter than a round trip, and then no attempt would get its reply.
+            // The TTL may be too short to send another attempt.
             deadline = next_attempt.after(self.ttl.max(self.shared.call_timeout));
         };
         if matches!(result, Err(Error::Closed(_))) && !self.shared.store.is_disconnected() {
