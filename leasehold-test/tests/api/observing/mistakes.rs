@@ -164,6 +164,22 @@ async fn _discarded_outcomes(client: Client, run: leasehold::JobRun) -> leasehol
 }
 
 #[tokio::test(start_paused = true)]
+async fn each_held_lock_has_its_own_warning_of_a_long_wait() {
+    isolated_async(async {
+        let (capture, client) = Capture::run(async |_| Client::memory()).await;
+        let wanted = client.mutex("wanted");
+        let _busy = wanted.lock().await.unwrap();
+        let wait_under = async |name| {
+            let wait = async |_| tokio::time::timeout(Duration::from_secs(90), wanted.lock()).await;
+            client.mutex(name).with(wait).await.unwrap().unwrap_err();
+        };
+        tokio::join!(wait_under("a"), wait_under("b"));
+        assert_eq!(capture.traces.named("long_nested_wait").len(), 2);
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_long_wait_under_another_lock_warns_once_with_both_names() {
     isolated_async(async {
         let (capture, client) = Capture::run(async |_| Client::memory()).await;

@@ -78,7 +78,11 @@ pub(in crate::engine) async fn watch_nested_wait<T>(
             wanted.join(" and "),
             held.name().as_str()
         );
-        warn(shared, "long_nested_wait", &request.name, &message);
+        // Of several scopes that wait for this lock, any one may be in the deadlock.
+        let event = "long_nested_wait";
+        if shared.repeats.is_first((event, &request.name, held.name())) {
+            shared.telemetry.mistake(event, &request.name, &message);
+        }
     }
     wait.await
 }
