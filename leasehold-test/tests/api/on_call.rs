@@ -101,7 +101,9 @@ async fn a_disconnected_holder_is_identified_and_marked_until_its_lock_expires()
         };
         sleep(Duration::from_secs(2) + any_duration(random)).await;
         let live = status(&client, &name).await;
-        assert_eq!(live.holders[0].stopped_renewing, Some(false), "seed {seed}");
+        // A re-entry with a longer fixed lease hides the renewals.
+        let expected = (live.remaining.unwrap() <= ttl).then_some(false);
+        assert_eq!(live.holders[0].stopped_renewing, expected, "seed {seed}");
 
         memory.set_available(false);
         let left = ttl / 50 + random.up_to(ttl / 20 * 9);
@@ -181,6 +183,43 @@ async fn the_renewal_of_a_forgotten_hold_is_soon_unknown() {
         }
         assert_eq!(stopped(&client, "x").await, [None], "{has_short_holds}");
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_forgotten_hold_is_not_shown_as_stopped_whatever_its_client_does() {
+    for seed in 0..60 {
+        let random = &mut Random::fixed(seed);
+        let memory = Memory::new();
+        let [client, observer] = [(); 2].map(|()| Client::builder().memory(&memory));
+        let guard = client.mutex("x").lock().await.unwrap();
+        // These may fill the record, and expire before the hold is forgotten.
+        for number in 0..random.between(0, 3) * 100 {
+            let short = client.mutex(&number.to_string());
+            let short = short.fixed_lease(Duration::from_secs(3));
+            let _hold = short.lock().await.unwrap().forget();
+        }
+        sleep(Duration::from_secs(2) + random.up_to(Duration::from_secs(4))).await;
+        let _hold = guard.forget();
+        match seed % 3 {
+            0 => drop(client),
+            1 => assert_eq!(client.close().await.unreleased, 0),
+            _ => {}
+        }
+        sleep(Duration::from_secs(20)).await;
+        assert_eq!(stopped(&observer, "x").await, [None], "seed {seed}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_renewal_is_unknown_while_a_reentry_has_extended_the_lease() {
+    let client = Client::memory();
+    let mutex = client.mutex("x").owner(&client.owner());
+    let _guard = mutex.lock().await.unwrap();
+    drop(mutex.fixed_lease(10 * MINUTE).lock().await.unwrap());
+    sleep(9 * MINUTE).await;
+    assert_eq!(stopped(&client, "x").await, [None]);
+    sleep(MINUTE).await;
+    assert_eq!(stopped(&client, "x").await, [Some(false)]);
 }
 
 #[tokio::test(start_paused = true)]

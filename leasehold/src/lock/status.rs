@@ -60,8 +60,8 @@ impl Status {
 
     /// Reads a lock of any kind, with the details of its holders and waiters.
     pub(crate) async fn read(engine: &Engine, name: &str) -> Result<Option<Self>> {
-        let lock = admin::inspect(engine, &engine.name(name)?).await?;
-        Self::with_clients(engine, name, lock).await
+        let key = engine.name(name)?;
+        Self::with_clients(engine, name, admin::inspect(engine, &key)).await
     }
 
     /// Reads the status of a handle's lock, with client details. Fails unless it is one of `kinds`.
@@ -83,25 +83,27 @@ impl Status {
 
     /// Reads a mutex or a read-write lock, with the details of its holders. A writer comes first.
     pub(super) async fn read_as(options: &LockOptions, kind: Kind) -> Result<Option<Self>> {
-        let mut lock = options.inspect(kind).await?;
-        lock.holds.sort_by_key(|hold| !hold.exclusive);
-        let lock = Some(lock).filter(|lock| !lock.holds.is_empty());
-        Self::with_clients(&options.engine, &options.name, lock).await
+        let inspect = async {
+            let mut lock = options.inspect(kind).await?;
+            lock.holds.sort_by_key(|hold| !hold.exclusive);
+            Ok(Some(lock).filter(|lock| !lock.holds.is_empty()))
+        };
+        Self::with_clients(&options.engine, &options.name, inspect).await
     }
 
     async fn with_clients(
         engine: &Engine,
         name: &str,
-        lock: Option<Inspected>,
+        inspect: impl Future<Output = Result<Option<Inspected>>>,
     ) -> Result<Option<Self>> {
-        let Some(lock) = lock else {
-            return Ok(None);
+        let named = async {
+            let lock = inspect.await?.map(|lock| (name.to_owned(), lock));
+            Ok(Vec::from_iter(lock))
         };
         let mut records = Records::default();
-        let mut locks = [(name.to_owned(), lock)];
-        admin::read_clients(engine, &mut locks, &mut records).await?;
-        let [(name, lock)] = locks;
-        Ok(Some(Self::new(name, lock, engine, &records)))
+        let mut locks = admin::inspect_with_clients(engine, named, &mut records).await?;
+        let status = |(name, lock)| Self::new(name, lock, engine, &records);
+        Ok(locks.pop().map(status))
     }
 
     pub(super) fn new(name: String, lock: Inspected, engine: &Engine, records: &Records) -> Self {
@@ -179,10 +181,12 @@ pub struct Holder {
     /// `true` for a fixed lease.
     ///
     /// It is unknown whenever [`held_for`](Self::held_for) is, and for a client older than 0.1.2.
-    /// It is also unknown for a hold that has a minimum hold time or a hold file, or that its
-    /// client has forgotten. It always describes the client that acquired the lock, not one that
-    /// has adopted it. So it can become `true` if that client is disconnected when it forgets the
-    /// hold, or exits without `close` right after that.
+    /// It is also unknown for a hold that has a minimum hold time or a hold file, and while a
+    /// re-entry has extended the lease beyond its TTL.
+    ///
+    /// It always describes the client that acquired the lock, not one that has adopted it. That
+    /// client makes it unknown within 2 s of forgetting the hold, unless it is disconnected then, or
+    /// exits without `close`.
     #[doc(alias = "is_dead")]
     pub stopped_renewing: Option<bool>,
     /// On the local store, the file of a hold that does not expire while any process has that file

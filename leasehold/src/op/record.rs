@@ -43,8 +43,8 @@ pub(crate) struct WriteRecord {
     /// The client's start time in Unix ms, once the store has reported it.
     pub(crate) since: Option<u64>,
     pub(crate) ttl: Ttl,
-    /// If this is empty, the stored holds are kept.
-    pub(crate) holds: Vec<RecordedHold>,
+    /// `None` keeps the stored holds.
+    pub(crate) holds: Option<Vec<RecordedHold>>,
 }
 
 impl WriteRecord {
@@ -54,21 +54,19 @@ impl WriteRecord {
             info: Arc::new(info),
             since: None,
             ttl,
-            holds: vec![],
+            holds: None,
         }
     }
 
     /// Returns the fields `ages` and `ttls`.
     fn hold_fields(&self) -> Option<[String; 2]> {
-        if self.holds.is_empty() {
-            return None;
-        }
+        let holds = self.holds.as_ref()?;
         let age = |hold: &RecordedHold| format!("{}={}", hold.id, hold.age.as_millis());
         let ttl = |hold: &RecordedHold| match hold.renewal_ttl {
             Some(ttl) => ttl.as_millis().to_string(),
             None => "-".to_owned(),
         };
-        Some([age, ttl].map(|entry| Vec::from_iter(self.holds.iter().map(entry)).join(" ")))
+        Some([age, ttl].map(|entry| Vec::from_iter(holds.iter().map(entry)).join(" ")))
     }
 
     fn values(&self, since: &str) -> [String; 5] {
@@ -177,26 +175,32 @@ pub(crate) struct Record {
     pub(crate) since: Option<u64>,
     /// Their ages are those at the time of the read.
     holds: Vec<RecordedHold>,
+    /// How long before the read the holds were written.
+    pub(crate) holds_age: Duration,
 }
 
 /// Parses the stored ages, the TTLs, their time and the current time. Skips what is malformed.
-fn parse_holds(mut fields: impl Iterator<Item = String>) -> Option<Vec<RecordedHold>> {
+///
+/// Returns the holds, and how long ago they were written.
+fn parse_holds(mut fields: impl Iterator<Item = String>) -> Option<(Vec<RecordedHold>, Duration)> {
     let ages = fields.next()?;
     let ttls = fields.next()?;
     let written: u64 = fields.next()?.parse().ok()?;
     let now: u64 = fields.next()?.parse().ok()?;
+    let elapsed = now.saturating_sub(written);
     let mut ttls = ttls.split(' ').map(|ttl| ttl.parse().ok());
     let parse = |entry: &str| {
         let ttl = ttls.next().flatten();
         let (hold, age) = entry.split_once('=')?;
-        let age = now.saturating_sub(written).checked_add(age.parse().ok()?)?;
+        let age = elapsed.checked_add(age.parse().ok()?)?;
         Some(RecordedHold {
             id: HoldId::found(hold),
             age: Duration::from_millis(age),
             renewal_ttl: ttl.map(Duration::from_millis),
         })
     };
-    Some(ages.split(' ').take(MAX_AGES).filter_map(parse).collect())
+    let holds = ages.split(' ').take(MAX_AGES).filter_map(parse).collect();
+    Some((holds, Duration::from_millis(elapsed)))
 }
 
 impl Record {
@@ -208,14 +212,16 @@ impl Record {
         let bounded = |text: String| text.chars().take(MAX_FIELD_LEN).collect::<String>();
         let mut fields = fields.into_iter();
         let mut next = || fields.next().map(bounded).filter(|text| !text.is_empty());
-        Self {
+        let mut record = Self {
             host: next(),
             pid: next().and_then(|pid| pid.parse().ok()),
             program: next(),
             label: next(),
             since: next().and_then(|since| since.parse().ok()),
-            holds: parse_holds(fields).unwrap_or_default(),
-        }
+            ..Self::default()
+        };
+        (record.holds, record.holds_age) = parse_holds(fields).unwrap_or_default();
+        record
     }
 }
 

@@ -57,15 +57,19 @@ async fn omit_expired_readers(engine: &Engine, name: &Name, lock: &mut Inspected
     Ok(())
 }
 
-/// Loads the records of the named locks' clients, and counts the waiting ones, in one round trip.
-pub(crate) async fn read_clients(
+/// Awaits `inspect`, which returns locks with their names. Then loads the records of their clients,
+/// and counts the waiting ones, in one round trip.
+pub(crate) async fn inspect_with_clients(
     engine: &Engine,
-    locks: &mut [(String, Inspected)],
+    inspect: impl Future<Output = Result<Vec<(String, Inspected)>>>,
     records: &mut Records,
-) -> Result<()> {
+) -> Result<Vec<(String, Inspected)>> {
+    let inspected_at = engine.shared.clock.now();
+    let mut locks = inspect.await?;
     let clients = locks.iter().flat_map(|(_, lock)| lock.clients()).collect();
-    try_join(records.load(engine, clients), waiting::count(engine, locks)).await?;
-    Ok(())
+    let load = records.load(engine, clients, inspected_at);
+    try_join(load, waiting::count(engine, &mut locks)).await?;
+    Ok(locks)
 }
 
 /// Reads a mutex or a read-write lock. Fails if the key holds another kind.

@@ -18,19 +18,24 @@ const MAX_CACHED: usize = 10_000;
 /// A renewal that is this late counts as missed, however long the TTL is.
 const MAX_RENEWAL_DELAY: Duration = Duration::from_secs(10);
 
-/// The client records that have been read so far, each with the time of its reply.
+/// The client records that have been read so far.
 #[derive(Debug, Default)]
-pub(crate) struct Records(HashMap<ClientId, (Record, Timestamp)>);
+pub(crate) struct Records {
+    /// Each record, with the time of its reply.
+    by_client: HashMap<ClientId, (Record, Timestamp)>,
+    /// When the locks of the last [`load`](Self::load) were requested.
+    inspected_at: Option<Timestamp>,
+}
 
 impl Records {
     /// Returns the record of the client of `hold`, if it has been [loaded](Self::load).
     pub(crate) fn get(&self, hold: &HoldId) -> Option<&Record> {
-        Some(&self.0.get(&ClientId::of(hold)?)?.0)
+        Some(&self.by_client.get(&ClientId::of(hold)?)?.0)
     }
 
     /// Returns how long ago `hold` was acquired, if its client has recorded that.
     pub(crate) fn age(&self, engine: &Engine, hold: &HoldId) -> Option<Duration> {
-        let (record, read_at) = self.0.get(&ClientId::of(hold)?)?;
+        let (record, read_at) = self.by_client.get(&ClientId::of(hold)?)?;
         Some(record.hold(hold)?.age + engine.shared.clock.now().since(*read_at))
     }
 
@@ -45,23 +50,39 @@ impl Records {
         if super::sustaining_file(engine, &holder.id).is_some() {
             return None;
         }
-        let ttl = self.get(&holder.id)?.hold(&holder.id)?.renewal_ttl?;
+        let (record, read_at) = self.by_client.get(&ClientId::of(&holder.id)?)?;
+        let ttl = record.hold(&holder.id)?.renewal_ttl?;
+        let remaining = holder.remaining.or(lock.remaining)?;
+        // A lease that a re-entry has extended beyond its TTL shows no renewals.
+        if !ttl.is_zero() && remaining > ttl {
+            return None;
+        }
         // A renewal is due when two thirds of the TTL remain.
         let remaining_when_due = ttl / 3 * 2;
         let half_interval = ttl / 6;
         let least = remaining_when_due - half_interval.min(MAX_RENEWAL_DELAY);
-        let is_overdue = holder.remaining.or(lock.remaining)? < least;
+        if remaining < least {
+            // A re-entry may have raised the TTL after the lock was read.
+            let is_record_older = record.holds_age >= read_at.since(self.inspected_at?);
+            return is_record_older.then_some(true);
+        }
         // The TTL of a shared lock is that of its longest lease.
         let is_own_ttl = holder.remaining.is_some() || lock.holder_count == 1;
-        (is_overdue || is_own_ttl).then_some(is_overdue)
+        is_own_ttl.then_some(false)
     }
 
     /// Reads the records of those `clients` that are not cached, pipelined and without retries.
-    pub(super) async fn load(&mut self, engine: &Engine, clients: HashSet<ClientId>) -> Result<()> {
-        if self.0.len() > MAX_CACHED {
-            self.0.retain(|client, _| clients.contains(client));
+    pub(super) async fn load(
+        &mut self,
+        engine: &Engine,
+        clients: HashSet<ClientId>,
+        inspected_at: Timestamp,
+    ) -> Result<()> {
+        self.inspected_at = Some(inspected_at);
+        if self.by_client.len() > MAX_CACHED {
+            self.by_client.retain(|client, _| clients.contains(client));
         }
-        let is_missing = |client: &ClientId| !self.0.contains_key(client);
+        let is_missing = |client: &ClientId| !self.by_client.contains_key(client);
         let missing: Vec<_> = clients.into_iter().filter(is_missing).collect();
         for clients in missing.chunks(PAGE_SIZE) {
             let reads = join_all(clients.iter().map(|client| read(engine, *client)));
@@ -69,7 +90,7 @@ impl Records {
             let records = engine.shared.call(reads).await?;
             let now = engine.shared.clock.now();
             for (client, record) in records.into_iter().flatten() {
-                self.0.insert(client, (record, now));
+                self.by_client.insert(client, (record, now));
             }
         }
         Ok(())

@@ -166,10 +166,11 @@ async fn inspect_all(
     names: &[String],
     records: &mut Records,
 ) -> Result<Vec<Found>> {
-    let locks = try_join_all(names.iter().map(|name| inspect(engine, name))).await?;
-    let mut locks: Vec<_> = locks.into_iter().flatten().collect();
-    super::read_clients(engine, &mut locks, records).await?;
-    Ok(locks)
+    let locks = async {
+        let locks = try_join_all(names.iter().map(|name| inspect(engine, name))).await?;
+        Ok(locks.into_iter().flatten().collect())
+    };
+    super::inspect_with_clients(engine, locks, records).await
 }
 
 async fn inspect(engine: &Engine, name: &str) -> Result<Option<Found>> {

@@ -265,7 +265,7 @@ impl RecordRefresher {
         let Some(mut record) = self.info.record() else {
             return;
         };
-        record.holds = holds;
+        record.holds = Some(holds);
         let mut options = self.shared.renewal_options(self.shared.call_deadline());
         options.track = false;
         match self
@@ -290,6 +290,11 @@ impl RecordRefresher {
                 state.next_refresh = state.next_refresh.min(now.after(RETRY_DELAY));
             }
         }
+    }
+
+    /// Returns `true` if a detached hold may still be in the store.
+    pub(super) fn has_detached_holds(&self) -> bool {
+        self.shared.clock.is_before(self.state.lock().needed_until)
     }
 
     /// Deletes the record, or lets it expire together with the last detached hold.
@@ -317,7 +322,7 @@ impl RecordRefresher {
             let wait = MIN_REQUEST_TIME.min(deadline.since(now) / 2);
             clock.timeout_at(now.after(wait), self.writing.lock()).await;
             record.ttl = record_ttl(needed);
-            record.holds = self.state.lock().holds(&[], clock.now());
+            record.holds = Some(self.state.lock().holds(&[], clock.now()));
             store.submit(record, options).await;
         }
     }

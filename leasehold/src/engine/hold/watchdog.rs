@@ -23,6 +23,7 @@ use super::schedule::{MAX_EARLY_RENEWAL, Schedule};
 use crate::engine::base::dispatch;
 use crate::engine::base::kind::Kind;
 use crate::engine::base::shared::Shared;
+use crate::engine::lifecycle::shutdown::ShutdownReason;
 use crate::engine::value::holder_records;
 use crate::engine::wait::subscriptions::Subscriptions;
 use crate::error::Error;
@@ -134,7 +135,7 @@ impl Watchdog {
         let mut checks = JoinSet::<Vec<Arc<Hold>>>::new();
         let mut rounds = CheckRounds::default();
         let mut next_check = clock.now();
-        loop {
+        let reason = loop {
             let alarm = self.set_alarm(&mut record_refresh);
             let invalidations = &subscriptions.invalidations;
             let has_changes = rounds.has_changes();
@@ -148,7 +149,7 @@ impl Watchdog {
             };
             let mut changed = vec![];
             tokio::select! {
-                _ = self.shared.shutdown.triggered() => break,
+                reason = self.shared.shutdown.triggered() => break reason,
                 () = clock.sleep_until(alarm), if alarm < Timestamp::NEVER => {}
                 () = self.alarm_advanced.notified() => {}
                 Some(_) = requests.join_next() => {}
@@ -180,9 +181,15 @@ impl Watchdog {
                 }
                 checks.spawn(Arc::clone(&self).check(kind, batch));
             }
-        }
-        // `close` orders the record's last write after the reply to this one.
+        };
+        // The record's last write is ordered after the reply to this one.
         record_refresh.detach_all();
+        // `close` sends that write itself. Without it, the record may announce further renewals.
+        if reason == ShutdownReason::LastHandleDropped && self.record.has_detached_holds() {
+            let record = Arc::clone(&self.record);
+            let deadline = self.shared.call_deadline();
+            (self.shared).spawn_renewal(async move { record.withdraw(deadline).await });
+        }
     }
 
     /// Starts to refresh the client record if that is due. Returns when the task must wake up.
