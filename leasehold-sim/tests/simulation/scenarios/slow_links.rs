@@ -366,3 +366,21 @@ fn a_release_is_confirmed_although_its_reply_outlasts_the_lease() {
         }
     });
 }
+
+#[test]
+fn a_slow_decrement_does_not_count_as_unreleased_once_its_lock_is_released() {
+    simulate(async {
+        let server = Server::start("").await;
+        let app = App::connect(Client::builder().ttl(secs(1)), &server.url()).await;
+        let mutex = app.client.mutex("lock:x").owner(&app.client.owner());
+        let outer = mutex.lock().await.unwrap();
+        let inner = mutex.lock().await.unwrap();
+        let _link = app.impair(Effect::Delay(millis(1400)));
+        drop(inner);
+        sleep(millis(10)).await;
+        drop(outer);
+        sleep(secs(30)).await;
+        assert_eq!(app.client.close().await.unreleased, 0);
+        assert!(!server.query::<bool>(&["EXISTS", "lock:x"]).await);
+    });
+}

@@ -291,6 +291,8 @@ pub(super) fn reconcile_in_background(engine: &Engine, reentrant: Arc<ReentrantH
             biased;
             result = requests => match result {
                 Ok(()) => cleanup.confirm(),
+                // The final release ignores the count, and reports its own outcome.
+                Err(_) if hold.has_ended() => cleanup.confirm(),
                 Err(error) => log!(
                     warn,
                     decrement_failed,
