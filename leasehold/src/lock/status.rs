@@ -139,8 +139,9 @@ impl Status {
 /// Records are not verified, so use them only for diagnostics.
 ///
 /// The client writes the record when it connects, refreshes it while it holds a lock, and deletes
-/// it on `close` unless a lock outlives the client. Its TTL is at least one minute. The record of a
-/// killed process outlasts each lock that was more than about 3 s old, and then expires.
+/// it on `close` unless it still holds a lock or has forgotten one. Its TTL is at least one minute.
+/// The record of a killed process outlasts each lock that was more than about 3 s old, and then
+/// expires. A released lock that stays busy for its minimum hold time does not keep the record.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Holder {
@@ -182,7 +183,7 @@ pub struct Holder {
     ///
     /// It is unknown whenever [`held_for`](Self::held_for) is, and for a client older than 0.1.2.
     /// It is also unknown for a hold that has a minimum hold time or a hold file, and while a
-    /// re-entry has extended the lease beyond its TTL.
+    /// re-entry or another hold has extended the key beyond this hold's TTL.
     ///
     /// It always describes the client that acquired the lock, not one that has adopted it. That
     /// client makes it unknown within 2 s of forgetting the hold, unless it is disconnected then, or
