@@ -64,7 +64,7 @@ async fn long_nested_wait(names: &[String], inherited: &str) -> String {
     sleep(LONG_WAIT).await;
     format!(
         "warning: waiting for {} for a minute inside a run of {}, which may be a deadlock; \
-         use --wait, or give different locks to one `leasehold run`",
+         if the locks differ, give all names to one `leasehold run`",
         quoted(names, " and "),
         quoted(&held, " and ")
     )
