@@ -291,7 +291,7 @@ pub(super) fn reconcile_in_background(engine: &Engine, reentrant: Arc<ReentrantH
             biased;
             result = requests => match result {
                 Ok(()) => cleanup.confirm(),
-                // The final release ignores the count, and reports its own outcome.
+                // The hold expires, or its final release ignores the count and has its own outcome.
                 Err(_) if hold.has_ended() => cleanup.confirm(),
                 Err(error) => log!(
                     warn,
