@@ -4,6 +4,7 @@ mod column;
 mod draw;
 mod keys;
 mod lock;
+mod numbers;
 mod purpose;
 mod refresh;
 mod screen;

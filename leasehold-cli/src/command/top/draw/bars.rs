@@ -2,8 +2,9 @@
 
 use ratatui::text::{Line, Span};
 
-use super::text::{ACCENT, BAD, BOLD, DIM, GOOD, PLAIN, clip, count, number, width, wrap};
+use super::text::{ACCENT, BAD, BOLD, DIM, GOOD, PLAIN, clip, width, wrap};
 use crate::command::top::lock::short_duration;
+use crate::command::top::numbers::{count, number};
 use crate::command::top::snapshot::Snapshot;
 use crate::command::top::state::{Notice, State, View};
 use crate::output::escaped;

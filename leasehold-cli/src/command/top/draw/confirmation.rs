@@ -10,7 +10,8 @@ use ratatui::widgets::{Block, Clear, Padding};
 use tokio::time::Instant;
 
 use super::bars::hints;
-use super::text::{BAD, BOLD, DIM, PLAIN, clip, count, draw_lines, wrap};
+use super::text::{BAD, BOLD, DIM, PLAIN, clip, draw_lines, wrap};
+use crate::command::top::numbers::count;
 use crate::command::top::state::Confirmation;
 use crate::output::escaped;
 use crate::view;

@@ -8,8 +8,9 @@ use ratatui::layout::Rect;
 use ratatui::text::{Line, Span};
 use tokio::time::Instant;
 
-use super::text::{ACCENT, BOLD, DIM, PLAIN, draw_lines, number, wrap};
+use super::text::{ACCENT, BOLD, DIM, PLAIN, draw_lines, wrap};
 use crate::command::top::lock::{Lock, own_ttl, short_duration};
+use crate::command::top::numbers::number;
 use crate::command::top::purpose::Purpose;
 use crate::output::{escaped, format_time};
 use crate::view;
