@@ -5,6 +5,7 @@ use std::time::Duration;
 use leasehold::{Holder, LockKind, Status};
 use tokio::time::Instant;
 
+use super::numbers::number;
 use super::purpose::Purpose;
 use super::width::width;
 use crate::output::escaped;
@@ -82,9 +83,9 @@ impl Lock {
     /// Returns `None` if nothing is known.
     pub(super) fn waiters(&self) -> Option<String> {
         match (self.waiting(), self.status.waiting_clients) {
-            (count, Some(_)) => Some(count.to_string()),
+            (count, Some(_)) => Some(number(count)),
             (0, None) => None,
-            (queued, None) => Some(format!("{queued}+")),
+            (queued, None) => Some(format!("{}+", number(queued))),
         }
     }
 

@@ -30,6 +30,21 @@ fn waiters_that_the_store_cannot_count_are_unknown() {
 }
 
 #[test]
+fn a_long_queue_is_counted_with_a_thousands_separator() {
+    let fixture = Fixture::redis();
+    let seed = Seed(&fixture);
+    seed.mutex("job", OTHER, 0);
+    seed.send(
+        "EVAL \"for i = 1, 1200 do redis.call('rpush', KEYS[1], 'client:' .. i) end\" \
+         1 redisson_lock_queue:{job}",
+    );
+    let mut top = Top::start(&fixture, "");
+    top.wait_for("none 1,200");
+    top.press(ENTER);
+    top.wait_for("Waiters 1,200");
+}
+
+#[test]
 fn the_ttl_counts_down_between_scans() {
     let fixture = Fixture::redis();
     Seed(&fixture).mutex("job", OTHER, 3_000);
