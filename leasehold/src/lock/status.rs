@@ -100,7 +100,7 @@ impl Status {
             let lock = inspect.await?.map(|lock| (name.to_owned(), lock));
             Ok(Vec::from_iter(lock))
         };
-        let mut records = Records::default();
+        let mut records = Records::new(engine);
         let mut locks = admin::inspect_with_clients(engine, named, &mut records).await?;
         let status = |(name, lock)| Self::new(name, lock, engine, &records);
         Ok(locks.pop().map(status))

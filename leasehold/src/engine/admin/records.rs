@@ -19,15 +19,22 @@ const MAX_CACHED: usize = 10_000;
 const MAX_RENEWAL_DELAY: Duration = Duration::from_secs(10);
 
 /// The client records that have been read so far.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct Records {
     /// Each record, with the time of its reply.
     by_client: HashMap<ClientId, (Record, Timestamp)>,
-    /// When the locks of the last [`load`](Self::load) were requested.
-    inspected_at: Option<Timestamp>,
+    /// The locks of the last [`load`](Self::load) were read after this time.
+    inspected_at: Timestamp,
 }
 
 impl Records {
+    pub(crate) fn new(engine: &Engine) -> Self {
+        Self {
+            by_client: HashMap::new(),
+            inspected_at: engine.shared.clock.now(),
+        }
+    }
+
     /// Returns the record of the client of `hold`, if it has been [loaded](Self::load).
     pub(crate) fn get(&self, hold: &HoldId) -> Option<&Record> {
         Some(&self.by_client.get(&ClientId::of(hold)?)?.0)
@@ -63,7 +70,7 @@ impl Records {
         let least = remaining_when_due - half_interval.min(MAX_RENEWAL_DELAY);
         if remaining < least {
             // A re-entry may have raised the TTL after the lock was read.
-            let is_record_older = record.holds_age >= read_at.since(self.inspected_at?);
+            let is_record_older = record.holds_age >= read_at.since(self.inspected_at);
             return is_record_older.then_some(true);
         }
         // The TTL of a shared lock is that of its longest lease.
@@ -78,7 +85,7 @@ impl Records {
         clients: HashSet<ClientId>,
         inspected_at: Timestamp,
     ) -> Result<()> {
-        self.inspected_at = Some(inspected_at);
+        self.inspected_at = inspected_at;
         if self.by_client.len() > MAX_CACHED {
             self.by_client.retain(|client, _| clients.contains(client));
         }

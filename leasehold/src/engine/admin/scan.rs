@@ -41,7 +41,7 @@ impl Scanner {
             cursor: Some(Cursor::Start),
             pending: vec![],
             keys_scanned: 0,
-            records: Records::default(),
+            records: Records::new(engine),
         }
     }
 
