@@ -11,6 +11,7 @@ mod inspect;
 mod maintain;
 mod node;
 mod release;
+mod round;
 
 pub(crate) use acquire::acquire;
 pub(crate) use fan_out::query;
