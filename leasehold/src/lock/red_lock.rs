@@ -283,8 +283,10 @@ impl RedLock {
     /// than zero, and is capped at the TTL minus the clock drift margin.
     ///
     /// As long as a majority replies, an unresponsive server does not delay acquisition, apart from
-    /// the [check for duplicate servers](Self#servers). An attempt without a quorum allows at
-    /// least 100 ms more for the remaining replies, so that the error has each server's result.
+    /// the [check for duplicate servers](Self#servers). If the replies are split between grants and
+    /// busy, the attempt repeats its requests for up to this long. An attempt without a quorum
+    /// allows at least 100 ms more for the remaining replies, so that the error has each server's
+    /// result.
     #[doc(alias = "node_timeout")]
     #[must_use]
     pub fn answer_timeout(mut self, longest: Duration) -> Self {

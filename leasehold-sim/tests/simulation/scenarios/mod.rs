@@ -8,6 +8,7 @@ mod fault_points;
 mod memory;
 mod one_connection;
 mod overload;
+mod red_lock;
 mod single_flight;
 mod slow_links;
 mod support;

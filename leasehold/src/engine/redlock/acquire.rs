@@ -2,11 +2,10 @@
 //!
 //! A round requests the lock from all servers concurrently, and ends as soon as the remaining votes
 //! cannot change the result. After a failed round, the caller releases its grants and waits at one
-//! busy server. Every caller picks the same one, so the winner there usually finds the others free.
+//! busy server. Most callers pick the same one, so the winner there usually finds the others free.
 //! While other clients are known to be waiting, a caller joins them there before its first round.
 //! One server says nothing about the others, so a wait that expires there ends with another round.
 
-use std::future::poll_fn;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,6 +18,7 @@ use super::fan_out::{finish_in_background, finish_releases};
 use super::maintain::QuorumHold;
 use super::node::{Nodes, RoundSlot, Vote};
 use super::round::Round;
+use super::tie::{SPLIT_VOTE_BACKOFF, break_tie};
 use crate::engine::acquire::mistakes::watch_nested_wait;
 use crate::engine::base::request::{MIN_REQUEST_TIME, WaitLimit, WaitTimer};
 use crate::engine::release::owned_hold::OwnedHold;
@@ -29,9 +29,6 @@ use crate::model::{Backoff, Timestamp, Token};
 /// the lock on every server but that one.
 const SINGLE_NODE_WAIT: Backoff =
     Backoff::exponential(Duration::from_secs(1), Duration::from_secs(16), 2);
-/// The delay after concurrent callers have split the votes.
-const SPLIT_VOTE_BACKOFF: Backoff =
-    Backoff::exponential(Duration::from_millis(2), Duration::from_millis(200), 2);
 /// The delay after a round in which too many servers were unreachable or quarantined.
 const NO_QUORUM_BACKOFF: Backoff =
     Backoff::exponential(Duration::from_millis(50), Duration::from_millis(500), 2);
@@ -161,8 +158,17 @@ impl QuorumAcquisition<'_> {
         });
         let mut round = Round(slots.collect());
         let clock = self.nodes.clock;
+        let started = clock.now();
         let deadline = self.round_deadline();
-        let decided = poll_fn(|context| round.poll_decided(context));
+        let decided = async {
+            round
+                .until(|round| round.is_decided() || round.has_definite_majority())
+                .await;
+            if !round.is_decided() {
+                let round_trip = clock.now().since(started);
+                Box::pin(break_tie(self.nodes, &mut round, round_trip)).await;
+            }
+        };
         let timed_out = clock.timeout_at(deadline, decided).await.is_none();
         (round, timed_out)
     }

@@ -12,6 +12,7 @@ mod maintain;
 mod node;
 mod release;
 mod round;
+mod tie;
 
 pub(crate) use acquire::acquire;
 pub(crate) use fan_out::query;

@@ -1,6 +1,7 @@
 //! The votes of one round, and what they amount to.
 
-use std::task::{Context, Poll};
+use std::future::poll_fn;
+use std::task::Poll;
 
 use super::node::{RoundSlot, Vote};
 use crate::engine::release::owned_hold::OwnedHold;
@@ -11,23 +12,38 @@ use crate::model::{Tally, majority, tally};
 pub(super) struct Round(pub(super) Vec<RoundSlot>);
 
 impl Round {
-    /// Polls the pending votes. The first poll sends their requests.
-    pub(super) fn poll_decided(&mut self, context: &mut Context<'_>) -> Poll<()> {
-        for slot in &mut self.0 {
-            if let RoundSlot::Pending(vote) = slot
-                && let Poll::Ready(vote) = vote.as_mut().poll(context)
-            {
-                *slot = RoundSlot::Voted(vote);
+    /// Collects votes until `is_done` returns `true`. The first poll sends their requests.
+    pub(super) async fn until(&mut self, is_done: impl Fn(&Self) -> bool) {
+        poll_fn(|context| {
+            for slot in &mut self.0 {
+                if let RoundSlot::Pending(vote) = slot
+                    && let Poll::Ready(vote) = vote.as_mut().poll(context)
+                {
+                    *slot = RoundSlot::Voted(vote);
+                }
             }
-        }
-        let size = self.0.len();
-        let replies = self.votes().count();
-        let result = |votes: usize| tally(size, votes, replies - votes);
+            if is_done(self) {
+                Poll::Ready(())
+            } else {
+                Poll::Pending
+            }
+        })
+        .await;
+    }
+
+    /// Returns `true` if the pending votes cannot change the result.
+    pub(super) fn is_decided(&self) -> bool {
+        let result = |votes: usize| tally(self.0.len(), votes, self.replies() - votes);
         // A lost round must also tell a busy lock from an outage.
-        match (result(self.grants()), result(self.definite_votes())) {
-            (Tally::Open, _) | (Tally::Lost, Tally::Open) => Poll::Pending,
-            (Tally::Won | Tally::Lost, _) => Poll::Ready(()),
+        match (result(self.grants()), result(self.definite_nodes().count())) {
+            (Tally::Open, _) | (Tally::Lost, Tally::Open) => false,
+            (Tally::Won | Tally::Lost, _) => true,
         }
+    }
+
+    /// Returns `true` if a majority has said who holds the lock.
+    pub(super) fn has_definite_majority(&self) -> bool {
+        self.definite_nodes().count() >= majority(self.0.len())
     }
 
     fn votes(&self) -> impl Iterator<Item = (usize, &Vote)> {
@@ -35,14 +51,24 @@ impl Round {
         votes.filter_map(|(index, slot)| Some((index, slot.vote()?)))
     }
 
+    pub(super) fn replies(&self) -> usize {
+        self.votes().count()
+    }
+
     pub(super) fn grants(&self) -> usize {
         self.votes().filter(|(_, vote)| vote.is_grant()).count()
     }
 
-    /// Counts the servers whose vote says who holds the lock.
-    fn definite_votes(&self) -> usize {
+    /// Returns `true` if the server at `index` has granted the lock.
+    pub(super) fn holds(&self, index: usize) -> bool {
+        self.0[index].vote().is_some_and(Vote::is_grant)
+    }
+
+    /// Returns the servers whose vote says who holds the lock.
+    pub(super) fn definite_nodes(&self) -> impl Iterator<Item = usize> {
         let is_definite = |vote: &Vote| matches!(vote.answer, Answer::Given | Answer::Busy);
-        self.votes().filter(|(_, vote)| is_definite(vote)).count()
+        let definite = self.votes().filter(move |(_, vote)| is_definite(vote));
+        definite.map(|(index, _)| index)
     }
 
     /// Returns the holds that count toward the quorum, with their servers.
@@ -68,7 +94,7 @@ impl Round {
             .votes()
             .filter(|(_, vote)| matches!(vote.answer, Answer::Busy));
         let busy: Vec<_> = busy.map(|(index, _)| index).collect();
-        if !busy.is_empty() && self.definite_votes() >= majority(self.0.len()) {
+        if !busy.is_empty() && self.has_definite_majority() {
             return Ok(busy);
         }
         for (_, vote) in self.votes() {

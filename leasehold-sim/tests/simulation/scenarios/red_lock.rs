@@ -1,0 +1,170 @@
+//! Clients compete for a RedLock while a minority of its servers does not reply.
+
+use std::time::Duration;
+
+use futures_util::future::try_join_all;
+use leasehold_sim::sim::Host;
+use leasehold_sim::sim::time::{now, sleep};
+use leasehold_sim::{Client, RedLock};
+
+use super::support::{millis, secs};
+use crate::world::link::{Effect, Scope};
+use crate::world::runner::simulate;
+use crate::world::server::{DURABLE, Server};
+use crate::world::wire;
+
+const NAME: &str = "lock:x";
+const OTHER_HOLD: &str = "00000000-0000-4000-8000-000000000000:1";
+const HOLD: Duration = millis(20);
+/// The default per-node timeout.
+const NODE_TIMEOUT: Duration = secs(1);
+
+/// A RedLock with its own clients, on a host of its own.
+struct Caller {
+    host: Host,
+    lock: RedLock,
+}
+
+impl Caller {
+    async fn connect(servers: &[Server]) -> Self {
+        let host = Host::start();
+        let urls: Vec<_> = servers.iter().map(|server| server.url()).collect();
+        let lock = host.spawn(async move {
+            let clients = try_join_all(urls.iter().map(|url| Client::connect(url)));
+            let lock = RedLock::new(clients.await.unwrap(), NAME);
+            lock.lock().await.unwrap().release().await.unwrap();
+            lock
+        });
+        let lock = lock.await.unwrap();
+        Self { host, lock }
+    }
+
+    /// Adds `round_trip` to its open connections to `server`.
+    fn delay(&self, server: Server, round_trip: Duration) -> Vec<wire::Impairment> {
+        let connections = wire::open_connections(self.host).into_iter();
+        connections
+            .filter(|connection| connection.server == server.port)
+            .map(|connection| Scope::Connection(connection.id))
+            .map(|scope| wire::impair(scope, Effect::Delay(round_trip)))
+            .collect()
+    }
+}
+
+async fn start_servers(count: usize) -> Vec<Server> {
+    let mut servers = vec![];
+    for _ in 0..count {
+        servers.push(Server::start(DURABLE).await);
+    }
+    servers
+}
+
+#[derive(Clone, Copy, Debug)]
+enum Method {
+    Wait,
+    Poll,
+}
+
+/// Lets `callers` compete for `duration`, and returns the longest time without a new holder.
+async fn longest_gap(callers: &[Caller], method: Method, duration: Duration) -> Duration {
+    let (start, end) = (now(), now() + duration);
+    let compete = |caller: &Caller| {
+        let lock = caller.lock.clone();
+        caller.host.spawn(async move {
+            let mut acquired_at = vec![];
+            while now() < end {
+                let guard = match method {
+                    Method::Wait => lock.try_lock_for(secs(10)).await,
+                    Method::Poll => lock.try_lock().await,
+                };
+                if let Some(guard) = guard.unwrap() {
+                    acquired_at.push(now().min(end));
+                    sleep(HOLD).await;
+                    guard.release().await.unwrap();
+                }
+                sleep(millis(fastrand::u64(1..20))).await;
+            }
+            acquired_at
+        })
+    };
+    let acquired_at = try_join_all(callers.iter().map(compete)).await.unwrap();
+    let mut times = [acquired_at.concat(), vec![start, end]].concat();
+    times.sort();
+    let gaps = times.windows(2).map(|pair| pair[1] - pair[0]);
+    gaps.max().unwrap()
+}
+
+/// Every caller is nearest to another server, so that concurrent requests split the votes.
+fn callers_make_progress(size: usize, failed: &'static [usize], fail: fn(Server)) {
+    simulate(async move {
+        let servers = start_servers(size).await;
+        let (mut callers, mut links) = (vec![], vec![]);
+        for position in 0..6 {
+            let caller = Caller::connect(&servers).await;
+            for (index, server) in servers.iter().enumerate() {
+                let distance = u32::try_from((position + index) % size).unwrap();
+                links.push(caller.delay(*server, millis(3) * distance));
+            }
+            callers.push(caller);
+        }
+        failed.iter().for_each(|&index| fail(servers[index]));
+        for method in [Method::Wait, Method::Poll] {
+            let gap = longest_gap(&callers, method, secs(5)).await;
+            assert!(gap < NODE_TIMEOUT / 2, "{method:?}: no holder for {gap:?}");
+        }
+    });
+}
+
+#[test]
+fn callers_make_progress_without_the_first_of_three_servers() {
+    callers_make_progress(3, &[0], Server::kill);
+}
+
+#[test]
+fn callers_make_progress_while_the_last_of_three_servers_is_paused() {
+    callers_make_progress(3, &[2], |server| server.set_paused(true));
+}
+
+#[test]
+fn callers_make_progress_without_one_of_five_servers() {
+    callers_make_progress(5, &[1], Server::kill);
+}
+
+#[test]
+fn callers_make_progress_while_two_of_five_servers_are_paused() {
+    callers_make_progress(5, &[0, 3], |server| server.set_paused(true));
+}
+
+#[test]
+fn a_slow_server_outvotes_one_with_a_stale_key() {
+    simulate(async {
+        let servers = start_servers(3).await;
+        let caller = Caller::connect(&servers).await;
+        let _link = caller.delay(servers[2], millis(900));
+        for stale in &servers[..2] {
+            let () = stale.query(&["HSET", NAME, OTHER_HOLD, "1"]).await;
+            let guard = caller.lock.try_lock().await.unwrap();
+            guard.expect("two are free").release().await.unwrap();
+            sleep(secs(1)).await;
+            let () = stale.query(&["DEL", NAME]).await;
+        }
+    });
+}
+
+#[test]
+fn a_split_that_nobody_can_win_is_reported_as_busy_in_time() {
+    simulate(async {
+        let servers = start_servers(3).await;
+        let caller = Caller::connect(&servers).await;
+        let _links = [0, 1].map(|index| caller.delay(servers[index], millis(150)));
+        servers[2].kill();
+        for (busy, free) in [(0, 1), (1, 0)] {
+            let () = servers[busy].query(&["HSET", NAME, OTHER_HOLD, "1"]).await;
+            let started = now();
+            assert!(caller.lock.try_lock().await.unwrap().is_none());
+            assert!(now() - started < NODE_TIMEOUT + millis(200));
+            sleep(millis(200)).await;
+            assert!(!servers[free].query::<bool>(&["EXISTS", NAME]).await);
+            let () = servers[busy].query(&["DEL", NAME]).await;
+        }
+    });
+}
