@@ -5,7 +5,7 @@ use std::time::Duration;
 use leasehold_sim::sim::Host;
 use leasehold_sim::sim::time::{now, sleep, timeout};
 
-use super::draw::{any_scale, one_in, one_of, up_to};
+use super::draw::{any_scale, one_in, one_of, some_of, up_to};
 use super::journal::{ActiveFault, Fault, record_deletion};
 use super::plan::{ClientFault, Plan, Rhythm, ServerFault};
 use super::worker::{Shared, next_round};
@@ -210,7 +210,7 @@ async fn disturb_servers(shared: &Shared, fault: ServerFault, length: Duration) 
             .for_each(cut_renewal_connection);
         sleep(length).await;
     }
-    let _fault = ActiveFault::begin(consequence(plan, fault), None);
+    let active = ActiveFault::begin(consequence(plan, fault), None);
     match fault {
         ServerFault::FlushScripts => return master.query(&["SCRIPT", "FLUSH"]).await,
         ServerFault::DeleteKeys => {
@@ -254,6 +254,11 @@ async fn disturb_servers(shared: &Shared, fault: ServerFault, length: Duration) 
             deployment.migrate(&key, length / 16).await;
         }
         ServerFault::SecondMaster => follow(master, replica.unwrap()).await,
+        ServerFault::LastingOutage => {
+            // Only its start and its end count as faults, so the time between must look healthy.
+            drop(active);
+            return lose_minority(shared).await;
+        }
     }
     deployment.settle().await;
 }
@@ -265,6 +270,16 @@ fn cut_renewal_connection(host: Host) {
     if let [_main, renewal] = &connections[..] {
         wire::cut(Scope::Connection(renewal.id));
     }
+}
+
+/// Stops a minority of the servers until the clients have had a long time to recover.
+async fn lose_minority(shared: &Shared) {
+    let servers = shared.deployment.servers();
+    let lost = some_of(&servers, fastrand::usize(1..=(servers.len() - 1) / 2));
+    lost.iter().for_each(|server| server.kill());
+    sleep(shared.plan.duration() * 2).await;
+    let _fault = ActiveFault::begin(Fault::Minority, None);
+    lost.iter().for_each(|server| server.launch(&[]));
 }
 
 /// Restarts `master`, and sometimes all other servers of a RedLock with it.
@@ -289,7 +304,9 @@ fn consequence(plan: &Plan, fault: ServerFault) -> Fault {
     match (fault, plan.topology) {
         (ServerFault::FlushScripts, _) => Fault::FlushScripts,
         (ServerFault::Restart, _) if plan.is_durable => Fault::Outage,
-        (ServerFault::Pause, Topology::RedLock) => Fault::Minority,
+        (ServerFault::Pause, Topology::RedLock) | (ServerFault::LastingOutage, _) => {
+            Fault::Minority
+        }
         (ServerFault::DeleteKeys, _) => Fault::Deletion,
         (ServerFault::Restart | ServerFault::SecondMaster, _) => Fault::DataLoss,
         (ServerFault::Failover, _)

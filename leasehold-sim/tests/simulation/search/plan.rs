@@ -112,6 +112,8 @@ pub(super) enum ServerFault {
     Migration,
     /// The address moves to the promoted replica, while the old master keeps running.
     SecondMaster,
+    /// A minority of a RedLock's servers is down for so long that it no longer excuses anything.
+    LastingOutage,
 }
 
 const TOPOLOGIES: [Topology; 6] = [
@@ -182,6 +184,7 @@ impl Plan {
     pub(super) fn new(seed: u64) -> Self {
         let mut plan = Self::any(seed);
         match fastrand::u32(..9) {
+            0..4 if plan.topology == Topology::RedLock => plan.split_votes(),
             _ if plan.topology == Topology::RedLock => {}
             0 => plan.load_renewals(),
             1 => plan.delay_waiters(),
@@ -294,6 +297,16 @@ impl Plan {
         if one_in(2) {
             self.server_faults = vec![ServerFault::DeleteKeys];
         }
+    }
+
+    /// Combines contention with servers that cannot decide a split vote.
+    fn split_votes(&mut self) {
+        self.ttl = Duration::from_secs(one_of(&[12, 30]));
+        self.hosts = 3;
+        self.tasks = one_of(&[2, 5]);
+        self.rhythm = Rhythm::Bursts;
+        self.client_faults.clear();
+        self.server_faults = vec![ServerFault::LastingOutage];
     }
 
     pub(super) fn has_faults(&self) -> bool {
