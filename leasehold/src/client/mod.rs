@@ -185,6 +185,8 @@ impl RedLock {
 }
 
 /// Release statistics returned by [`Client::close`].
+///
+/// A reentrant lock counts once: dropping one of its guards releases nothing while another remains.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize))]
 #[non_exhaustive]
@@ -194,6 +196,7 @@ pub struct CloseReport {
     /// The number of unconfirmed releases. Those locks may stay held until their TTL expires.
     pub unreleased: usize,
     /// The number of locks that were left held because they still had a guard. Their leases are no
-    /// longer renewed. Locks released by [`Client::close_and_release`] are not counted.
+    /// longer renewed. Locks that were lost, or released by [`Client::close_and_release`], are not
+    /// counted.
     pub outstanding: usize,
 }

@@ -76,7 +76,7 @@ pub struct Stats {
     pub lines: usize,
     /// The number of owners that hold or are acquiring a lock.
     pub owners: usize,
-    /// The number of background releases that have not received a reply.
+    /// The number of background releases and other writes that have not received a reply.
     pub owed: usize,
 }
 
@@ -94,6 +94,7 @@ pub(crate) fn stats(engine: &Engine) -> Stats {
     let read = |count: &AtomicU64| count.load(Ordering::Relaxed);
     let woken_by = |cause: WakeCause| read(&counters.wakeups[cause as usize]);
     let (listening, live) = engine.subscriptions.counts();
+    let background = engine.shared.reaper.stats();
     Stats {
         woken_by_message: woken_by(WakeCause::Message),
         woken_by_gap: woken_by(WakeCause::Gap),
@@ -108,6 +109,6 @@ pub(crate) fn stats(engine: &Engine) -> Stats {
         live,
         lines: engine.wait_queues.len() + engine.heartbeats.len(),
         owners: engine.owners.len(),
-        owed: engine.shared.reaper.stats().pending,
+        owed: background.pending + background.other_writes,
     }
 }

@@ -368,19 +368,24 @@ fn a_release_is_confirmed_although_its_reply_outlasts_the_lease() {
 }
 
 #[test]
-fn a_slow_decrement_does_not_count_as_unreleased_once_its_lock_is_released() {
+fn a_failed_decrement_does_not_count_as_a_release() {
     simulate(async {
         let server = Server::start("").await;
-        let app = App::connect(Client::builder().ttl(secs(1)), &server.url()).await;
-        let mutex = app.client.mutex("lock:x").owner(&app.client.owner());
-        let outer = mutex.lock().await.unwrap();
-        let inner = mutex.lock().await.unwrap();
-        let _link = app.impair(Effect::Delay(millis(1400)));
-        drop(inner);
-        sleep(millis(10)).await;
-        drop(outer);
-        sleep(secs(30)).await;
-        assert_eq!(app.client.close().await.unreleased, 0);
-        assert!(!server.query::<bool>(&["EXISTS", "lock:x"]).await);
+        // The decrement times out after the outer guard is dropped, or before.
+        for outer_lasts in [millis(10), secs(2)] {
+            let app = App::connect(Client::builder().ttl(secs(1)), &server.url()).await;
+            let mutex = app.client.mutex("lock:x").owner(&app.client.owner());
+            let outer = mutex.lock().await.unwrap();
+            let inner = mutex.lock().await.unwrap();
+            sleep(millis(950)).await;
+            let _link = wire::impair(app.connection(0), Effect::Delay(millis(1400)));
+            drop(inner);
+            sleep(outer_lasts).await;
+            drop(outer);
+            sleep(secs(30)).await;
+            let report = app.client.close().await;
+            assert_eq!((report.released, report.unreleased), (1, 0));
+            assert!(!server.query::<bool>(&["EXISTS", "lock:x"]).await);
+        }
     });
 }

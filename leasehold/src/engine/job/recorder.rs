@@ -175,7 +175,7 @@ impl Recorder {
             recorder: Arc::clone(self),
             shared: Arc::clone(shared),
             pending: Some((
-                shared.reaper.begin(Work::JobOutcome, self.hold.name(), now),
+                shared.reaper.begin(Work::OtherWrite, self.hold.name(), now),
                 sender,
             )),
         };

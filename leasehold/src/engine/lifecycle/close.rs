@@ -59,7 +59,7 @@ pub(crate) async fn close(engine: &Engine, live: LiveHolds) -> (ReleaseStats, us
 pub(crate) fn flush_releases(engine: &Engine, may_log: bool) {
     let reaper = &engine.shared.reaper;
     let stats = reaper.stats();
-    if stats.pending + stats.outcomes == 0 {
+    if stats.pending + stats.other_writes == 0 {
         return;
     }
     let all = crate::engine::lifecycle::exit::Awaited::All { may_log };

@@ -31,8 +31,8 @@ pub(crate) struct ReleaseStats {
     pub(crate) pending: usize,
     /// Awaited requests that would need a background release if their caller were canceled.
     pub(crate) in_flight: usize,
-    /// Outcomes of jobs that are being written in the background.
-    pub(crate) outcomes: usize,
+    /// Background writes that release no lock.
+    pub(crate) other_writes: usize,
     pub(crate) released: usize,
     /// Background releases that the store never confirmed.
     pub(crate) abandoned: usize,
@@ -74,7 +74,7 @@ impl Reaper {
         let mut stats = self.stats.lock();
         match work {
             Work::Release => stats.pending += 1,
-            Work::JobOutcome => stats.outcomes += 1,
+            Work::OtherWrite => stats.other_writes += 1,
         }
         Cleanup {
             work,
@@ -88,7 +88,7 @@ impl Reaper {
 
     pub(crate) fn stats(&self) -> ReleaseStats {
         let stats = self.stats.lock();
-        let in_flight = self.in_flight.load(Ordering::Acquire) - stats.pending - stats.outcomes;
+        let in_flight = self.in_flight.load(Ordering::Acquire) - stats.pending - stats.other_writes;
         ReleaseStats {
             in_flight,
             ..*stats
@@ -123,10 +123,11 @@ impl Drop for InFlightGuard {
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Work {
     Release,
-    JobOutcome,
+    /// The outcome of a job, or the decrement of a hold count.
+    OtherWrite,
 }
 
-/// Unfinished background work. On drop it counts as abandoned, unless it was confirmed.
+/// Unfinished background work. On drop, a release counts as abandoned unless it was confirmed.
 #[derive(Debug)]
 pub(crate) struct Cleanup {
     work: Work,
@@ -165,7 +166,7 @@ impl Drop for Cleanup {
                     stats.abandoned += 1;
                 }
             }
-            Work::JobOutcome => stats.outcomes -= 1,
+            Work::OtherWrite => stats.other_writes -= 1,
         }
     }
 }

@@ -279,29 +279,33 @@ async fn release_at_exit(
 pub(super) fn reconcile_in_background(engine: &Engine, reentrant: Arc<ReentrantHold>) {
     let shared = Arc::clone(&engine.shared);
     let name = reentrant.hold.name();
-    let cleanup = shared.reaper.begin(Work::Release, name, shared.clock.now());
+    // A failure keeps no lock held, because the final release ignores the count.
+    let cleanup = shared
+        .reaper
+        .begin(Work::OtherWrite, name, shared.clock.now());
     engine.shared.reaper.spawn(async move {
+        let _cleanup = cleanup;
         let hold = &reentrant.hold;
         let deadline = shared.clock.now().after(hold.max_ttl().as_duration());
         let requests = async {
             reentrant.reconcile(&shared, deadline).await?;
             reentrant.recheck_stale_requests(&shared, deadline).await
         };
-        tokio::select! {
+        let result = tokio::select! {
             biased;
-            result = requests => match result {
-                Ok(()) => cleanup.confirm(),
-                // The hold expires, or its final release ignores the count and has its own outcome.
-                Err(_) if hold.has_ended() => cleanup.confirm(),
-                Err(error) => log!(
-                    warn,
-                    decrement_failed,
-                    "cannot decrement the hold count; the final release will clear it",
-                    lock = hold.name().as_str(),
-                    error
-                ),
-            },
-            () = close_timeout(&shared) => {}
+            result = requests => result,
+            () = close_timeout(&shared) => return,
+        };
+        if let Err(error) = result
+            && !hold.has_ended()
+        {
+            log!(
+                warn,
+                decrement_failed,
+                "cannot decrement the hold count; the final release will clear it",
+                lock = hold.name().as_str(),
+                error
+            );
         }
     });
 }
