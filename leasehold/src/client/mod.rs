@@ -186,7 +186,7 @@ impl RedLock {
 
 /// Release statistics returned by [`Client::close`].
 ///
-/// A reentrant lock counts once: dropping one of its guards releases nothing while another remains.
+/// Dropping a guard of a reentrant lock does not count as a release while another guard remains.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize))]
 #[non_exhaustive]

@@ -377,6 +377,7 @@ fn a_failed_decrement_does_not_count_as_a_release() {
             let mutex = app.client.mutex("lock:x").owner(&app.client.owner());
             let outer = mutex.lock().await.unwrap();
             let inner = mutex.lock().await.unwrap();
+            // Renewals then have their own connection, so the hold outlasts the delay.
             sleep(millis(950)).await;
             let _link = wire::impair(app.connection(0), Effect::Delay(millis(1400)));
             drop(inner);

@@ -296,9 +296,7 @@ pub(super) fn reconcile_in_background(engine: &Engine, reentrant: Arc<ReentrantH
             result = requests => result,
             () = close_timeout(&shared) => return,
         };
-        if let Err(error) = result
-            && !hold.has_ended()
-        {
+        if let Err(error) = result {
             log!(
                 warn,
                 decrement_failed,
