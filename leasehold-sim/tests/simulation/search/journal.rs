@@ -49,7 +49,7 @@ pub(super) enum Fault {
     /// Removes the keys of locks, but neither values nor counts.
     Deletion,
     SecondMaster,
-    /// One server of a RedLock does not answer.
+    /// A minority of a RedLock's servers does not answer.
     Minority,
 }
 

@@ -112,7 +112,7 @@ pub(super) enum ServerFault {
     Migration,
     /// The address moves to the promoted replica, while the old master keeps running.
     SecondMaster,
-    /// A minority of a RedLock's servers is down for so long that it no longer excuses anything.
+    /// A minority of a RedLock's servers is down for so long that the checkers expect progress.
     LastingOutage,
 }
 
