@@ -135,7 +135,8 @@ impl RedLock {
     /// Tries to acquire the lock without waiting. Returns `None` if it is busy.
     ///
     /// This method also returns `None` if concurrent attempts split the servers so that no caller
-    /// gets a majority.
+    /// gets a majority. If a server is unresponsive, that can take the
+    /// [per-node timeout](Self::answer_timeout).
     ///
     /// Always match on the `Option`: `let Some(guard) = lock.try_lock().await? else {..};`.
     ///
@@ -283,10 +284,11 @@ impl RedLock {
     /// than zero, and is capped at the TTL minus the clock drift margin.
     ///
     /// As long as a majority replies, an unresponsive server does not delay acquisition, apart from
-    /// the [check for duplicate servers](Self#servers). If the replies are split between grants and
-    /// busy, the attempt repeats its requests for up to this long. An attempt without a quorum
-    /// allows at least 100 ms more for the remaining replies, so that the error has each server's
-    /// result.
+    /// the [check for duplicate servers](Self#servers). An attempt without a quorum allows at
+    /// least 100 ms more for the remaining replies, so that the error has each server's result.
+    ///
+    /// If concurrent callers split the servers that reply, they repeat their requests within this
+    /// time until one wins. That needs a timeout of at least four round trips.
     #[doc(alias = "node_timeout")]
     #[must_use]
     pub fn answer_timeout(mut self, longest: Duration) -> Self {

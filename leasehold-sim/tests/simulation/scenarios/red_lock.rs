@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use futures_util::future::try_join_all;
 use leasehold_sim::sim::Host;
-use leasehold_sim::sim::time::{now, sleep};
+use leasehold_sim::sim::time::{now, sleep, timeout};
 use leasehold_sim::{Client, RedLock};
 
 use super::support::{millis, secs};
@@ -87,13 +87,17 @@ async fn longest_gap(callers: &[Caller], method: Method, duration: Duration) -> 
         })
     };
     let acquired_at = try_join_all(callers.iter().map(compete)).await.unwrap();
+    if let Method::Wait = method {
+        let is_served = |times: &Vec<_>| times.iter().any(|&at| at < end);
+        assert!(acquired_at.iter().all(is_served), "a caller has starved");
+    }
     let mut times = [acquired_at.concat(), vec![start, end]].concat();
     times.sort();
     let gaps = times.windows(2).map(|pair| pair[1] - pair[0]);
     gaps.max().unwrap()
 }
 
-/// Every caller is nearest to another server, so that concurrent requests split the votes.
+/// Every caller is nearest to a different server, so that concurrent requests split the votes.
 fn callers_make_progress(size: usize, failed: &'static [usize], fail: fn(Server)) {
     simulate(async move {
         let servers = start_servers(size).await;
@@ -135,17 +139,83 @@ fn callers_make_progress_while_two_of_five_servers_are_paused() {
 }
 
 #[test]
+fn distant_callers_make_progress_without_one_server() {
+    simulate(async {
+        let servers = start_servers(3).await;
+        let (mut callers, mut links) = (vec![], vec![]);
+        for position in 0..4 {
+            let caller = Caller::connect(&servers).await;
+            links.push(caller.delay(servers[position % 2], NODE_TIMEOUT / 4));
+            callers.push(caller);
+        }
+        servers[2].kill();
+        let gap = longest_gap(&callers, Method::Wait, secs(30)).await;
+        assert!(gap < NODE_TIMEOUT * 3, "no holder for {gap:?}");
+    });
+}
+
+#[test]
 fn a_slow_server_outvotes_one_with_a_stale_key() {
     simulate(async {
         let servers = start_servers(3).await;
         let caller = Caller::connect(&servers).await;
-        let _link = caller.delay(servers[2], millis(900));
+        for (near, slow) in [(0, 20), (0, 990), (150, 900), (300, 400), (400, 700)] {
+            let _links = [(0, near), (1, near), (2, slow)]
+                .map(|(index, round_trip)| caller.delay(servers[index], millis(round_trip)));
+            for stale in &servers[..2] {
+                let () = stale.query(&["HSET", NAME, OTHER_HOLD, "1"]).await;
+                let guard = caller.lock.try_lock().await.unwrap();
+                let guard = guard.unwrap_or_else(|| panic!("busy at {near} and {slow} ms"));
+                guard.release().await.unwrap();
+                sleep(secs(1)).await;
+                let () = stale.query(&["DEL", NAME]).await;
+            }
+        }
+    });
+}
+
+#[test]
+fn a_late_grant_counts_while_a_repeated_request_is_unanswered() {
+    simulate(async {
+        let servers = start_servers(3).await;
+        let caller = Caller::connect(&servers).await;
+        let _link = caller.delay(servers[2], millis(50));
         for stale in &servers[..2] {
             let () = stale.query(&["HSET", NAME, OTHER_HOLD, "1"]).await;
-            let guard = caller.lock.try_lock().await.unwrap();
-            guard.expect("two are free").release().await.unwrap();
+            let started = now();
+            let pause = async {
+                sleep(millis(10)).await;
+                stale.set_paused(true);
+            };
+            let (guard, ()) = tokio::join!(caller.lock.try_lock(), pause);
+            assert!(now() - started < millis(100));
+            guard.unwrap().unwrap().release().await.unwrap();
+            stale.set_paused(false);
             sleep(secs(1)).await;
             let () = stale.query(&["DEL", NAME]).await;
+        }
+    });
+}
+
+#[test]
+fn a_call_that_is_canceled_during_a_tie_leaves_no_key() {
+    simulate(async {
+        let servers = start_servers(3).await;
+        let caller = Caller::connect(&servers).await;
+        let _links = [0, 1].map(|index| caller.delay(servers[index], millis(4)));
+        servers[2].kill();
+        for (busy, free) in [(0, 1), (1, 0)] {
+            let () = servers[busy].query(&["HSET", NAME, OTHER_HOLD, "1"]).await;
+            for patience in 1..30 {
+                assert!(
+                    timeout(millis(patience), caller.lock.lock())
+                        .await
+                        .is_none()
+                );
+                sleep(millis(20)).await;
+                assert!(!servers[free].query::<bool>(&["EXISTS", NAME]).await);
+            }
+            let () = servers[busy].query(&["DEL", NAME]).await;
         }
     });
 }

@@ -1,8 +1,10 @@
 //! Acquires a RedLock in rounds.
 //!
 //! A round requests the lock from all servers concurrently, and ends as soon as the remaining votes
-//! cannot change the result. After a failed round, the caller releases its grants and waits at one
-//! busy server. Most callers pick the same one, so the winner there usually finds the others free.
+//! cannot change the result. If the votes are [tied](tie), it repeats some of its requests.
+//!
+//! After a failed round, the caller releases its grants and waits at one busy server. Most callers
+//! pick the same one, so the winner there usually finds the others free.
 //! While other clients are known to be waiting, a caller joins them there before its first round.
 //! One server says nothing about the others, so a wait that expires there ends with another round.
 
@@ -18,7 +20,7 @@ use super::fan_out::{finish_in_background, finish_releases};
 use super::maintain::QuorumHold;
 use super::node::{Nodes, RoundSlot, Vote};
 use super::round::Round;
-use super::tie::{SPLIT_VOTE_BACKOFF, break_tie};
+use super::tie::{self, SPLIT_VOTE_BACKOFF};
 use crate::engine::acquire::mistakes::watch_nested_wait;
 use crate::engine::base::request::{MIN_REQUEST_TIME, WaitLimit, WaitTimer};
 use crate::engine::release::owned_hold::OwnedHold;
@@ -158,17 +160,8 @@ impl QuorumAcquisition<'_> {
         });
         let mut round = Round(slots.collect());
         let clock = self.nodes.clock;
-        let started = clock.now();
         let deadline = self.round_deadline();
-        let decided = async {
-            round
-                .until(|round| round.is_decided() || round.has_definite_majority())
-                .await;
-            if !round.is_decided() {
-                let round_trip = clock.now().since(started);
-                Box::pin(break_tie(self.nodes, &mut round, round_trip)).await;
-            }
-        };
+        let decided = tie::decide(self.nodes, &mut round, deadline);
         let timed_out = clock.timeout_at(deadline, decided).await.is_none();
         (round, timed_out)
     }

@@ -178,8 +178,8 @@ impl Node {
         self.classify(result.map_err(Error::from)).await
     }
 
-    /// Runs one attempt. A round has one per server, so it bypasses the acquire loop, whose queue,
-    /// subscription and owner it does not need.
+    /// Runs one attempt. A round does not wait for a busy lock, so it bypasses the acquire loop,
+    /// whose queue, subscription and owner it does not need.
     async fn try_acquire(&self) -> Result<Option<Grant>> {
         let engine = &self.engine;
         let shared = &engine.shared;

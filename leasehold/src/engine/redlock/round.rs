@@ -1,4 +1,4 @@
-//! The votes of one round, and what they amount to.
+//! The votes of one round, and their result.
 
 use std::future::poll_fn;
 use std::task::Poll;
@@ -33,7 +33,8 @@ impl Round {
 
     /// Returns `true` if the pending votes cannot change the result.
     pub(super) fn is_decided(&self) -> bool {
-        let result = |votes: usize| tally(self.0.len(), votes, self.replies() - votes);
+        let replies = self.votes().count();
+        let result = |votes: usize| tally(self.0.len(), votes, replies - votes);
         // A lost round must also tell a busy lock from an outage.
         match (result(self.grants()), result(self.definite_nodes().count())) {
             (Tally::Open, _) | (Tally::Lost, Tally::Open) => false,
@@ -41,7 +42,7 @@ impl Round {
         }
     }
 
-    /// Returns `true` if a majority has said who holds the lock.
+    /// Returns `true` if a majority has replied with a grant or busy.
     pub(super) fn has_definite_majority(&self) -> bool {
         self.definite_nodes().count() >= majority(self.0.len())
     }
@@ -51,12 +52,12 @@ impl Round {
         votes.filter_map(|(index, slot)| Some((index, slot.vote()?)))
     }
 
-    pub(super) fn replies(&self) -> usize {
-        self.votes().count()
-    }
-
     pub(super) fn grants(&self) -> usize {
         self.votes().filter(|(_, vote)| vote.is_grant()).count()
+    }
+
+    pub(super) fn has_reply(&self, index: usize) -> bool {
+        self.0[index].vote().is_some()
     }
 
     /// Returns `true` if the server at `index` has granted the lock.

@@ -1,19 +1,16 @@
-//! Breaks a tie: a majority has replied, some with a grant and some with busy, and the others,
-//! which would decide the round, may never reply.
+//! Breaks a tie: a majority has replied, some with a grant and some with busy, and the servers that
+//! would decide the round may never reply.
 //!
-//! If every caller kept its grants until it timed out, each would block the others for that long,
-//! and its next round would meet those that have not timed out yet. The caller that holds the first
-//! server therefore keeps its grants, and the others release theirs. All of them repeat their
-//! requests, and keep waiting for the late votes, because a busy server may have only a stale key.
+//! Callers that all keep their grants until they time out can livelock. A caller therefore keeps
+//! its grants only if they include the first of the servers that have replied, and otherwise
+//! releases them. Each caller repeats its requests, and keeps waiting for the late votes, because a
+//! busy server may have only a stale key.
 
 use std::time::Duration;
 
-use futures_util::future::join_all;
-
-use super::node::{Nodes, RoundSlot, Vote};
+use super::node::{Nodes, RoundSlot};
 use super::round::Round;
-use crate::error::Answer;
-use crate::model::Backoff;
+use crate::model::{Backoff, Timestamp};
 
 /// How long the other votes may take before a round counts as tied.
 const GRACE: Duration = Duration::from_millis(1);
@@ -21,47 +18,50 @@ const GRACE: Duration = Duration::from_millis(1);
 /// callers may leave a server free only briefly.
 const KEEPER_BACKOFF: Backoff =
     Backoff::exponential(Duration::from_millis(1), Duration::from_millis(8), 2);
-/// The delay after concurrent callers have split the votes.
+/// The delay of a caller that has released its grants, so that another caller can take them.
 pub(super) const SPLIT_VOTE_BACKOFF: Backoff =
     Backoff::exponential(Duration::from_millis(2), Duration::from_millis(200), 2);
 
-/// Returns once `round` is decided. A majority must have replied, which took `round_trip`.
-///
-/// If the future is dropped, the round counts the grants that it has released as busy.
-pub(super) async fn break_tie(nodes: &Nodes, round: &mut Round, round_trip: Duration) {
+/// Collects votes until `round` is decided. Repeats no request that would reply after `deadline`,
+/// which the caller must enforce.
+pub(super) async fn decide(nodes: &Nodes, round: &mut Round, deadline: Timestamp) {
     let clock = nodes.clock;
+    let started = clock.now();
+    round
+        .until(|round| round.is_decided() || round.has_definite_majority())
+        .await;
+    if round.is_decided() {
+        return;
+    }
+    let round_trip = clock.now().since(started);
     for retries in 0.. {
-        let decided = round.until(Round::is_decided);
-        if clock
-            .timeout_at(clock.now().after(GRACE), decided)
-            .await
-            .is_some()
-        {
-            return;
-        }
-        let mut missing: Vec<_> = round.definite_nodes().collect();
-        let delay = if missing.first().is_some_and(|&first| round.holds(first)) {
-            missing.retain(|&index| !round.holds(index));
+        let grace_end = clock.now().after(GRACE);
+        clock
+            .timeout_at(grace_end, round.until(Round::is_decided))
+            .await;
+        let mut to_repeat: Vec<_> = round.definite_nodes().collect();
+        let delay = if to_repeat.first().is_some_and(|&first| round.holds(first)) {
+            to_repeat.retain(|&index| !round.holds(index));
             KEEPER_BACKOFF.delay(retries)
         } else {
-            for &index in &missing {
-                round.0[index] = RoundSlot::Voted(Vote {
-                    answer: Answer::Busy,
-                    hold: None,
-                });
-            }
-            // The caller that keeps its grants needs this time to take the released servers.
-            round_trip * 2 + SPLIT_VOTE_BACKOFF.delay(retries)
+            round_trip + SPLIT_VOTE_BACKOFF.delay(retries)
         };
-        let replies = round.replies();
-        let late_vote = round.until(|round| round.replies() > replies);
-        clock.timeout_at(clock.now().after(delay), late_vote).await;
-        if round.grants() >= nodes.quorum() {
-            return;
+        let send_at = clock.now().after(delay);
+        if round.is_decided() || send_at.after(round_trip) >= deadline {
+            break;
         }
-        let votes = join_all(missing.iter().map(|&index| nodes.all[index].vote())).await;
-        for (index, vote) in missing.into_iter().zip(votes) {
-            round.0[index] = RoundSlot::Voted(vote);
+        for &index in &to_repeat {
+            let vote = nodes.all[index].vote();
+            // This drops the previous vote, which releases its grant.
+            round.0[index] = RoundSlot::Pending(Box::pin(async move {
+                clock.sleep_until(send_at).await;
+                vote.await
+            }));
         }
+        let has_replies = |round: &Round| to_repeat.iter().all(|&index| round.has_reply(index));
+        round
+            .until(|round| round.is_decided() || has_replies(round))
+            .await;
     }
+    round.until(Round::is_decided).await;
 }
