@@ -37,7 +37,8 @@ const DEFAULT_MAX_TTL: Duration = Duration::from_secs(30);
 ///
 /// Pass one client per server, for 1 to 9 servers that do not replicate each other. Prefer an odd
 /// number: four servers tolerate no more failures than three. Every process that uses a lock name
-/// must use the same set of servers.
+/// must use the same set of servers. List them in the same order too, or competing callers can
+/// delay each other for seconds while a server is down.
 ///
 /// Two clients of the same server and database are an error. Two databases of one server are
 /// accepted with a [warning](crate::StoreUrl#warnings), because they fail together. To recognize
