@@ -175,6 +175,46 @@ fn a_slow_server_outvotes_one_with_a_stale_key() {
 }
 
 #[test]
+fn two_slow_servers_outvote_two_with_a_stale_key() {
+    simulate(async {
+        let servers = start_servers(5).await;
+        let caller = Caller::connect(&servers).await;
+        for stale in &servers[..2] {
+            let () = stale.query(&["HSET", NAME, OTHER_HOLD, "1"]).await;
+        }
+        for (slow, slowest) in [(20, 900), (300, 700), (400, 900), (600, 990)] {
+            let _links = [(3, slow), (4, slowest)]
+                .map(|(index, round_trip)| caller.delay(servers[index], millis(round_trip)));
+            let guard = caller.lock.try_lock().await.unwrap();
+            let guard = guard.unwrap_or_else(|| panic!("busy at {slow} and {slowest} ms"));
+            guard.release().await.unwrap();
+            sleep(secs(1)).await;
+        }
+    });
+}
+
+#[test]
+fn a_repeated_request_that_times_out_does_not_turn_busy_into_an_outage() {
+    simulate(async {
+        let servers = start_servers(3).await;
+        let caller = Caller::connect(&servers).await;
+        servers[2].kill();
+        for busy in &servers[..2] {
+            let () = busy.query(&["HSET", NAME, OTHER_HOLD, "1"]).await;
+            let slow_down = async {
+                sleep(millis(300)).await;
+                caller.delay(*busy, millis(900))
+            };
+            let (guard, link) = tokio::join!(caller.lock.try_lock(), slow_down);
+            assert!(guard.unwrap().is_none());
+            drop(link);
+            sleep(secs(1)).await;
+            let () = busy.query(&["DEL", NAME]).await;
+        }
+    });
+}
+
+#[test]
 fn a_late_grant_counts_while_a_repeated_request_is_unanswered() {
     simulate(async {
         let servers = start_servers(3).await;

@@ -159,10 +159,7 @@ impl QuorumAcquisition<'_> {
             }
         });
         let mut round = Round(slots.collect());
-        let clock = self.nodes.clock;
-        let deadline = self.round_deadline();
-        let decided = tie::decide(self.nodes, &mut round, deadline);
-        let timed_out = clock.timeout_at(deadline, decided).await.is_none();
+        let timed_out = !tie::decide(self.nodes, &mut round, self.round_deadline()).await;
         (round, timed_out)
     }
 

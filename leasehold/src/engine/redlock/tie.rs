@@ -8,8 +8,9 @@
 
 use std::time::Duration;
 
-use super::node::{Nodes, RoundSlot};
+use super::node::{Nodes, RoundSlot, Vote};
 use super::round::Round;
+use crate::error::Answer;
 use crate::model::{Backoff, Timestamp};
 
 /// How long the other votes may take before a round counts as tied.
@@ -22,24 +23,27 @@ const KEEPER_BACKOFF: Backoff =
 pub(super) const SPLIT_VOTE_BACKOFF: Backoff =
     Backoff::exponential(Duration::from_millis(2), Duration::from_millis(200), 2);
 
-/// Collects votes until `round` is decided. Repeats no request that would reply after `deadline`,
-/// which the caller must enforce.
-pub(super) async fn decide(nodes: &Nodes, round: &mut Round, deadline: Timestamp) {
+/// Collects votes until `round` is decided. Returns `false` if `deadline` passes first.
+pub(super) async fn decide(nodes: &Nodes, round: &mut Round, deadline: Timestamp) -> bool {
     let clock = nodes.clock;
     let started = clock.now();
-    round
-        .until(|round| round.is_decided() || round.has_definite_majority())
-        .await;
-    if round.is_decided() {
-        return;
-    }
-    let round_trip = clock.now().since(started);
+    let majority = round.until(|round| round.is_decided() || round.has_definite_majority());
+    clock.timeout_at(deadline, majority).await;
+    // The number of servers that have replied, and how long the slowest of them took at most.
+    let (mut responsive, mut round_trip) = (0, Duration::ZERO);
     for retries in 0.. {
-        let grace_end = clock.now().after(GRACE);
-        clock
+        let grace_end = clock.now().after(GRACE).min(deadline);
+        if clock
             .timeout_at(grace_end, round.until(Round::is_decided))
-            .await;
+            .await
+            .is_some()
+        {
+            return true;
+        }
         let mut to_repeat: Vec<_> = round.definite_nodes().collect();
+        if to_repeat.len() > responsive {
+            (responsive, round_trip) = (to_repeat.len(), clock.now().since(started));
+        }
         let delay = if to_repeat.first().is_some_and(|&first| round.holds(first)) {
             to_repeat.retain(|&index| !round.holds(index));
             KEEPER_BACKOFF.delay(retries)
@@ -47,21 +51,47 @@ pub(super) async fn decide(nodes: &Nodes, round: &mut Round, deadline: Timestamp
             round_trip + SPLIT_VOTE_BACKOFF.delay(retries)
         };
         let send_at = clock.now().after(delay);
-        if round.is_decided() || send_at.after(round_trip) >= deadline {
+        if to_repeat.is_empty() || send_at.after(round_trip) >= deadline {
             break;
         }
-        for &index in &to_repeat {
-            let vote = nodes.all[index].vote();
-            // This drops the previous vote, which releases its grant.
-            round.0[index] = RoundSlot::Pending(Box::pin(async move {
-                clock.sleep_until(send_at).await;
-                vote.await
-            }));
+        if !repeat(nodes, round, &to_repeat, send_at, deadline).await {
+            return false;
         }
-        let has_replies = |round: &Round| to_repeat.iter().all(|&index| round.has_reply(index));
-        round
-            .until(|round| round.is_decided() || has_replies(round))
-            .await;
     }
-    round.until(Round::is_decided).await;
+    let decided = round.until(Round::is_decided);
+    clock.timeout_at(deadline, decided).await.is_some()
+}
+
+/// Releases the grants of `servers` now, and requests their votes again at `send_at`. Waits until
+/// they have replied or the round is decided, and returns `false` if `deadline` passes first.
+async fn repeat(
+    nodes: &Nodes,
+    round: &mut Round,
+    servers: &[usize],
+    send_at: Timestamp,
+    deadline: Timestamp,
+) -> bool {
+    let clock = nodes.clock;
+    for &index in servers {
+        let vote = nodes.all[index].vote();
+        round.0[index] = RoundSlot::Pending(Box::pin(async move {
+            clock.sleep_until(send_at).await;
+            vote.await
+        }));
+    }
+    let has_replies = |round: &Round| servers.iter().all(|&index| round.has_reply(index));
+    let replies = round.until(|round| round.is_decided() || has_replies(round));
+    if clock.timeout_at(deadline, replies).await.is_some() {
+        return true;
+    }
+    // These servers have replied before, so the round failed on a busy lock and not in an outage.
+    for &index in servers {
+        if !round.has_reply(index) {
+            round.0[index] = RoundSlot::Voted(Vote {
+                answer: Answer::Busy,
+                hold: None,
+            });
+        }
+    }
+    false
 }
