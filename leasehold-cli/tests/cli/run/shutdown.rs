@@ -14,12 +14,14 @@ use crate::support::{Fixture, Process, SHORT_TTL, alive, eventually, kill, reape
 
 /// Logs each signal, and runs until `worker.sh` is deleted. Its last act is to check the lock.
 /// The subshell avoids vfork, during which Ctrl-Z would stop the child but not the worker.
+/// If a test signals the worker itself, the signal from `run` can come late and end that check.
 const WORKER: &str = r#"exec > /dev/null 2>&1
     for name in TERM INT HUP QUIT; do trap "echo $name >> signals" $name; done
     trap '' USR1
     echo $$ > worker
     while [ -e worker.sh ]; do (sleep 0.02); done
-    $LEASEHOLD status job; echo $? > status"#;
+    while $LEASEHOLD status job; code=$?; [ $code -gt 128 ]; do :; done
+    echo $code > status"#;
 
 /// A wrapper that dies of the signal at once.
 pub(crate) const PLAIN: &str = "dash worker.sh; true";
