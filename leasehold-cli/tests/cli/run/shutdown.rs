@@ -20,7 +20,7 @@ const WORKER: &str = r#"exec > /dev/null 2>&1
     trap '' USR1
     echo $$ > worker
     while [ -e worker.sh ]; do (sleep 0.02); done
-    while $LEASEHOLD status job; code=$?; [ $code -gt 128 ]; do :; done
+    while $LEASEHOLD status job; code=$?; [ $code = 143 ]; do :; done
     echo $code > status"#;
 
 /// A wrapper that dies of the signal at once.
