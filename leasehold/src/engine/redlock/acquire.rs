@@ -108,7 +108,9 @@ impl QuorumAcquisition<'_> {
             }
             let busy = if round.grants() >= self.nodes.quorum() {
                 match self.confirm(round.granted()).await {
-                    Ok(token) => return Ok(Some(QuorumHold::start(self.nodes, round.0, token))),
+                    Ok(token) => {
+                        return Ok(Some(QuorumHold::start(self.nodes, round.slots, token)));
+                    }
                     Err(error) => Err(error),
                 }
             } else {
@@ -158,14 +160,17 @@ impl QuorumAcquisition<'_> {
                 None => RoundSlot::Pending(node.vote()),
             }
         });
-        let mut round = Round(slots.collect());
-        let timed_out = !tie::decide(self.nodes, &mut round, self.round_deadline()).await;
+        let mut round = Round::new(slots.collect());
+        let clock = self.nodes.clock;
+        let deadline = self.round_deadline();
+        let decided = tie::decide(self.nodes, &mut round, deadline);
+        let timed_out = clock.timeout_at(deadline, decided).await.is_none();
         (round, timed_out)
     }
 
     /// Counts the servers that timed out, and those that are down although a quorum replied.
     fn count_missing_votes(&self, round: &Round, timed_out: bool) {
-        for (slot, node) in round.0.iter().zip(&self.nodes.all) {
+        for (slot, node) in round.slots.iter().zip(&self.nodes.all) {
             if cfg!(feature = "metrics")
                 && slot.vote().is_none()
                 && (timed_out || node.engine.shared.store.is_down(&node.request.name))
@@ -182,7 +187,7 @@ impl QuorumAcquisition<'_> {
         let timeout = started.after(self.node_timeout.min(MIN_REQUEST_TIME));
         let timeout = timeout.min(self.round_deadline());
         let mut votes = vec![];
-        for (slot, node) in round.0.iter_mut().zip(&self.nodes.all) {
+        for (slot, node) in round.slots.iter_mut().zip(&self.nodes.all) {
             let deadline = if self.unresponsive.contains(&node.index) {
                 soon
             } else {
@@ -191,7 +196,7 @@ impl QuorumAcquisition<'_> {
             votes.push(node.finish_vote(slot, deadline));
         }
         join_all(votes).await;
-        let is_pending = |index: &usize| round.0[*index].vote().is_none();
+        let is_pending = |index: &usize| round.slots[*index].vote().is_none();
         self.unresponsive = (0..self.nodes.len()).filter(is_pending).collect();
     }
 
@@ -251,7 +256,7 @@ impl QuorumAcquisition<'_> {
 
     /// Releases the grants of a failed round, and cancels its pending votes.
     async fn roll_back(&self, round: Round) {
-        let holds = round.0.into_iter().filter_map(|slot| match slot {
+        let holds = round.slots.into_iter().filter_map(|slot| match slot {
             RoundSlot::Voted(vote) => vote.hold,
             RoundSlot::Pending(_) => None,
         });

@@ -3,19 +3,38 @@
 use std::future::poll_fn;
 use std::task::Poll;
 
-use super::node::{RoundSlot, Vote};
+use super::node::{PendingVote, RoundSlot, Vote};
 use crate::engine::release::owned_hold::OwnedHold;
 use crate::error::{Answer, Error, Result};
 use crate::model::{Tally, majority, tally};
 
 /// One vote per server. Dropping it rolls back every request.
-pub(super) struct Round(pub(super) Vec<RoundSlot>);
+pub(super) struct Round {
+    pub(super) slots: Vec<RoundSlot>,
+    /// The servers that were busy before the last repeat. That result stands if the repeat fails.
+    busy_before_repeat: Option<Vec<usize>>,
+}
 
 impl Round {
+    pub(super) fn new(slots: Vec<RoundSlot>) -> Self {
+        Self {
+            slots,
+            busy_before_repeat: None,
+        }
+    }
+
+    /// Replaces the votes of `servers` with pending ones, which releases their grants.
+    pub(super) fn repeat(&mut self, servers: &[usize], request: impl Fn(usize) -> PendingVote) {
+        self.busy_before_repeat = self.busy_nodes().ok();
+        for &index in servers {
+            self.slots[index] = RoundSlot::Pending(request(index));
+        }
+    }
+
     /// Collects votes until `is_done` returns `true`. The first poll sends their requests.
     pub(super) async fn until(&mut self, is_done: impl Fn(&Self) -> bool) {
         poll_fn(|context| {
-            for slot in &mut self.0 {
+            for slot in &mut self.slots {
                 if let RoundSlot::Pending(vote) = slot
                     && let Poll::Ready(vote) = vote.as_mut().poll(context)
                 {
@@ -34,7 +53,7 @@ impl Round {
     /// Returns `true` if the pending votes cannot change the result.
     pub(super) fn is_decided(&self) -> bool {
         let replies = self.votes().count();
-        let result = |votes: usize| tally(self.0.len(), votes, replies - votes);
+        let result = |votes: usize| tally(self.slots.len(), votes, replies - votes);
         // A lost round must also tell a busy lock from an outage.
         match (result(self.grants()), result(self.definite_nodes().count())) {
             (Tally::Open, _) | (Tally::Lost, Tally::Open) => false,
@@ -44,11 +63,11 @@ impl Round {
 
     /// Returns `true` if a majority has replied with a grant or busy.
     pub(super) fn has_definite_majority(&self) -> bool {
-        self.definite_nodes().count() >= majority(self.0.len())
+        self.definite_nodes().count() >= majority(self.slots.len())
     }
 
     fn votes(&self) -> impl Iterator<Item = (usize, &Vote)> {
-        let votes = self.0.iter().enumerate();
+        let votes = self.slots.iter().enumerate();
         votes.filter_map(|(index, slot)| Some((index, slot.vote()?)))
     }
 
@@ -57,12 +76,12 @@ impl Round {
     }
 
     pub(super) fn has_reply(&self, index: usize) -> bool {
-        self.0[index].vote().is_some()
+        self.slots[index].vote().is_some()
     }
 
     /// Returns `true` if the server at `index` has granted the lock.
     pub(super) fn holds(&self, index: usize) -> bool {
-        self.0[index].vote().is_some_and(Vote::is_grant)
+        self.slots[index].vote().is_some_and(Vote::is_grant)
     }
 
     /// Returns the servers whose vote says who holds the lock.
@@ -82,7 +101,7 @@ impl Round {
     /// Returns for each server whether it has replied without an error.
     pub(super) fn replied_ok(&self) -> Vec<bool> {
         let succeeded = |vote: &Vote| !matches!(vote.answer, Answer::Failed(_));
-        let slots = self.0.iter();
+        let slots = self.slots.iter();
         slots
             .map(|slot| slot.vote().is_some_and(succeeded))
             .collect()
@@ -103,7 +122,10 @@ impl Round {
                 return Err(closed.clone());
             }
         }
+        if let Some(busy) = &self.busy_before_repeat {
+            return Ok(busy.clone());
+        }
         let answer = |slot: &RoundSlot| slot.vote().map_or(Answer::Silent, |v| v.answer.clone());
-        Err(Error::NoQuorum(self.0.iter().map(answer).collect()))
+        Err(Error::NoQuorum(self.slots.iter().map(answer).collect()))
     }
 }

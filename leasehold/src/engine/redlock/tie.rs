@@ -8,9 +8,8 @@
 
 use std::time::Duration;
 
-use super::node::{Nodes, RoundSlot, Vote};
+use super::node::Nodes;
 use super::round::Round;
-use crate::error::Answer;
 use crate::model::{Backoff, Timestamp};
 
 /// How long the other votes may take before a round counts as tied.
@@ -23,22 +22,24 @@ const KEEPER_BACKOFF: Backoff =
 pub(super) const SPLIT_VOTE_BACKOFF: Backoff =
     Backoff::exponential(Duration::from_millis(2), Duration::from_millis(200), 2);
 
-/// Collects votes until `round` is decided. Returns `false` if `deadline` passes first.
-pub(super) async fn decide(nodes: &Nodes, round: &mut Round, deadline: Timestamp) -> bool {
+/// Collects votes until `round` is decided. Repeats no request whose reply is expected after
+/// `deadline`, which the caller must enforce.
+pub(super) async fn decide(nodes: &Nodes, round: &mut Round, deadline: Timestamp) {
     let clock = nodes.clock;
     let started = clock.now();
-    let majority = round.until(|round| round.is_decided() || round.has_definite_majority());
-    clock.timeout_at(deadline, majority).await;
+    round
+        .until(|round| round.is_decided() || round.has_definite_majority())
+        .await;
     // The number of servers that have replied, and how long the slowest of them took at most.
     let (mut responsive, mut round_trip) = (0, Duration::ZERO);
     for retries in 0.. {
-        let grace_end = clock.now().after(GRACE).min(deadline);
+        let grace_end = clock.now().after(GRACE);
         if clock
             .timeout_at(grace_end, round.until(Round::is_decided))
             .await
             .is_some()
         {
-            return true;
+            return;
         }
         let mut to_repeat: Vec<_> = round.definite_nodes().collect();
         if to_repeat.len() > responsive {
@@ -54,44 +55,17 @@ pub(super) async fn decide(nodes: &Nodes, round: &mut Round, deadline: Timestamp
         if to_repeat.is_empty() || send_at.after(round_trip) >= deadline {
             break;
         }
-        if !repeat(nodes, round, &to_repeat, send_at, deadline).await {
-            return false;
-        }
+        round.repeat(&to_repeat, |index| {
+            let vote = nodes.all[index].vote();
+            Box::pin(async move {
+                clock.sleep_until(send_at).await;
+                vote.await
+            })
+        });
+        let has_replies = |round: &Round| to_repeat.iter().all(|&index| round.has_reply(index));
+        round
+            .until(|round| round.is_decided() || has_replies(round))
+            .await;
     }
-    let decided = round.until(Round::is_decided);
-    clock.timeout_at(deadline, decided).await.is_some()
-}
-
-/// Releases the grants of `servers` now, and requests their votes again at `send_at`. Waits until
-/// they have replied or the round is decided, and returns `false` if `deadline` passes first.
-async fn repeat(
-    nodes: &Nodes,
-    round: &mut Round,
-    servers: &[usize],
-    send_at: Timestamp,
-    deadline: Timestamp,
-) -> bool {
-    let clock = nodes.clock;
-    for &index in servers {
-        let vote = nodes.all[index].vote();
-        round.0[index] = RoundSlot::Pending(Box::pin(async move {
-            clock.sleep_until(send_at).await;
-            vote.await
-        }));
-    }
-    let has_replies = |round: &Round| servers.iter().all(|&index| round.has_reply(index));
-    let replies = round.until(|round| round.is_decided() || has_replies(round));
-    if clock.timeout_at(deadline, replies).await.is_some() {
-        return true;
-    }
-    // These servers have replied before, so the round failed on a busy lock and not in an outage.
-    for &index in servers {
-        if !round.has_reply(index) {
-            round.0[index] = RoundSlot::Voted(Vote {
-                answer: Answer::Busy,
-                hold: None,
-            });
-        }
-    }
-    false
+    round.until(Round::is_decided).await;
 }
