@@ -58,6 +58,16 @@ async fn start_servers(count: usize) -> Vec<Server> {
     servers
 }
 
+/// Stores an abandoned hold on the servers at the `stale` positions, and frees the others.
+async fn set_stale_keys(servers: &[Server], stale: &[usize]) {
+    for (index, server) in servers.iter().enumerate() {
+        let () = server.query(&["DEL", NAME]).await;
+        if stale.contains(&index) {
+            let () = server.query(&["HSET", NAME, OTHER_HOLD, "1"]).await;
+        }
+    }
+}
+
 #[derive(Clone, Copy, Debug)]
 enum Method {
     Wait,
@@ -162,13 +172,12 @@ fn a_slow_server_outvotes_one_with_a_stale_key() {
         for (near, slow) in [(0, 20), (0, 990), (150, 900), (300, 400), (400, 700)] {
             let _links = [(0, near), (1, near), (2, slow)]
                 .map(|(index, round_trip)| caller.delay(servers[index], millis(round_trip)));
-            for stale in &servers[..2] {
-                let () = stale.query(&["HSET", NAME, OTHER_HOLD, "1"]).await;
+            for stale in 0..2 {
+                set_stale_keys(&servers[..2], &[stale]).await;
                 let guard = caller.lock.try_lock().await.unwrap();
                 let guard = guard.unwrap_or_else(|| panic!("busy at {near} and {slow} ms"));
                 guard.release().await.unwrap();
                 sleep(secs(1)).await;
-                let () = stale.query(&["DEL", NAME]).await;
             }
         }
     });
@@ -179,9 +188,7 @@ fn two_slow_servers_outvote_two_with_a_stale_key() {
     simulate(async {
         let servers = start_servers(5).await;
         let caller = Caller::connect(&servers).await;
-        for stale in &servers[..2] {
-            let () = stale.query(&["HSET", NAME, OTHER_HOLD, "1"]).await;
-        }
+        set_stale_keys(&servers[..2], &[0, 1]).await;
         for (slow, slowest) in [(20, 900), (300, 700), (400, 900), (600, 990)] {
             let _links = [(3, slow), (4, slowest)]
                 .map(|(index, round_trip)| caller.delay(servers[index], millis(round_trip)));
@@ -199,17 +206,16 @@ fn a_repeated_request_that_times_out_does_not_turn_busy_into_an_outage() {
         let servers = start_servers(3).await;
         let caller = Caller::connect(&servers).await;
         servers[2].kill();
-        for busy in &servers[..2] {
-            let () = busy.query(&["HSET", NAME, OTHER_HOLD, "1"]).await;
+        for busy in 0..2 {
+            set_stale_keys(&servers[..2], &[busy]).await;
             let slow_down = async {
                 sleep(millis(300)).await;
-                caller.delay(*busy, millis(900))
+                caller.delay(servers[busy], millis(900))
             };
             let (guard, link) = tokio::join!(caller.lock.try_lock(), slow_down);
             assert!(guard.unwrap().is_none());
             drop(link);
             sleep(secs(1)).await;
-            let () = busy.query(&["DEL", NAME]).await;
         }
     });
 }
@@ -220,19 +226,18 @@ fn a_late_grant_counts_while_a_repeated_request_is_unanswered() {
         let servers = start_servers(3).await;
         let caller = Caller::connect(&servers).await;
         let _link = caller.delay(servers[2], millis(50));
-        for stale in &servers[..2] {
-            let () = stale.query(&["HSET", NAME, OTHER_HOLD, "1"]).await;
+        for stale in 0..2 {
+            set_stale_keys(&servers[..2], &[stale]).await;
             let started = now();
             let pause = async {
                 sleep(millis(10)).await;
-                stale.set_paused(true);
+                servers[stale].set_paused(true);
             };
             let (guard, ()) = tokio::join!(caller.lock.try_lock(), pause);
             assert!(now() - started < millis(100));
             guard.unwrap().unwrap().release().await.unwrap();
-            stale.set_paused(false);
+            servers[stale].set_paused(false);
             sleep(secs(1)).await;
-            let () = stale.query(&["DEL", NAME]).await;
         }
     });
 }
@@ -245,7 +250,7 @@ fn a_call_that_is_canceled_during_a_tie_leaves_no_key() {
         let _links = [0, 1].map(|index| caller.delay(servers[index], millis(4)));
         servers[2].kill();
         for (busy, free) in [(0, 1), (1, 0)] {
-            let () = servers[busy].query(&["HSET", NAME, OTHER_HOLD, "1"]).await;
+            set_stale_keys(&servers[..2], &[busy]).await;
             for patience in 1..30 {
                 assert!(
                     timeout(millis(patience), caller.lock.lock())
@@ -255,7 +260,6 @@ fn a_call_that_is_canceled_during_a_tie_leaves_no_key() {
                 sleep(millis(20)).await;
                 assert!(!servers[free].query::<bool>(&["EXISTS", NAME]).await);
             }
-            let () = servers[busy].query(&["DEL", NAME]).await;
         }
     });
 }
@@ -268,13 +272,12 @@ fn a_split_that_nobody_can_win_is_reported_as_busy_in_time() {
         let _links = [0, 1].map(|index| caller.delay(servers[index], millis(150)));
         servers[2].kill();
         for (busy, free) in [(0, 1), (1, 0)] {
-            let () = servers[busy].query(&["HSET", NAME, OTHER_HOLD, "1"]).await;
+            set_stale_keys(&servers[..2], &[busy]).await;
             let started = now();
             assert!(caller.lock.try_lock().await.unwrap().is_none());
             assert!(now() - started < NODE_TIMEOUT + millis(200));
             sleep(millis(200)).await;
             assert!(!servers[free].query::<bool>(&["EXISTS", NAME]).await);
-            let () = servers[busy].query(&["DEL", NAME]).await;
         }
     });
 }
