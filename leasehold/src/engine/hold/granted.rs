@@ -221,6 +221,11 @@ impl Hold {
         self.state.lock().lease.deadline()
     }
 
+    /// Returns when the latest request that confirmed the hold was sent.
+    pub(in crate::engine) fn confirmed_at(&self) -> Timestamp {
+        self.state.lock().lease.confirmed_at()
+    }
+
     /// Returns the lease term, which a reentrant acquisition may have extended.
     pub(in crate::engine) fn term(&self) -> LeaseTerm {
         self.state.lock().lease.term()

@@ -73,6 +73,8 @@ pub(super) struct Vote {
     pub(super) answer: Answer,
     /// The granted hold. A quarantined server has one too.
     pub(super) hold: Option<OwnedHold>,
+    /// How long a grant or a busy reply took, without any wait for the lock.
+    pub(super) round_trip: Duration,
 }
 
 /// A vote that has not arrived. Dropping it rolls the request back.
@@ -130,11 +132,12 @@ impl Node {
     pub(super) fn vote(self: &Arc<Self>) -> PendingVote {
         let node = Arc::clone(self);
         Box::pin(async move {
+            let sent_at = node.engine.shared.clock.now();
             let trace = AcquireTrace::start(&node.engine.shared, &node.request.name);
             let acquire = pin!(node.try_acquire().instrument(trace.span.clone()));
             let result = node.with_epoch(acquire).await;
             trace.finish(&result);
-            node.classify(result).await
+            node.classify(result, sent_at).await
         })
     }
 
@@ -148,7 +151,11 @@ impl Node {
             Err(Answer::Silent) => {}
             Err(answer) => {
                 self.counters.count(&answer);
-                *slot = RoundSlot::Voted(Vote { answer, hold: None });
+                *slot = RoundSlot::Voted(Vote {
+                    answer,
+                    hold: None,
+                    round_trip: Duration::ZERO,
+                });
             }
         }
     }
@@ -175,7 +182,11 @@ impl Node {
     /// Waits for the lock on this server, like a mutex.
     pub(super) async fn wait_for_grant(&self, outage: Duration) -> Vote {
         let result = acquire(&self.engine, &self.request, WaitLimit::Unbounded { outage }).await;
-        self.classify(result.map_err(Error::from)).await
+        let sent_at = match &result {
+            Ok(Some(grant)) => grant.hold.hold().confirmed_at(),
+            Ok(None) | Err(_) => self.engine.shared.clock.now(),
+        };
+        self.classify(result.map_err(Error::from), sent_at).await
     }
 
     /// Runs one attempt. A round does not wait for a busy lock, so it bypasses the acquire loop,
@@ -219,14 +230,18 @@ impl Node {
         answer.clone()
     }
 
-    async fn classify(&self, result: Result<Option<Grant>>) -> Vote {
+    async fn classify(&self, result: Result<Option<Grant>>, sent_at: Timestamp) -> Vote {
         let (answer, hold) = match result {
             Ok(Some(grant)) => (self.classify_grant().await, Some(grant.hold)),
             Ok(None) => (Answer::Busy, None),
             Err(error) => (Answer::Failed(error), None),
         };
         self.counters.count(&answer);
-        Vote { answer, hold }
+        Vote {
+            answer,
+            hold,
+            round_trip: self.engine.shared.clock.now().since(sent_at),
+        }
     }
 
     /// Makes a new connection cache its epoch during `request`, so that the request and

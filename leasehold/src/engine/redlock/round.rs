@@ -2,6 +2,7 @@
 
 use std::future::poll_fn;
 use std::task::Poll;
+use std::time::Duration;
 
 use super::node::{PendingVote, RoundSlot, Vote};
 use crate::engine::release::owned_hold::OwnedHold;
@@ -77,6 +78,12 @@ impl Round {
 
     pub(super) fn has_reply(&self, index: usize) -> bool {
         self.slots[index].vote().is_some()
+    }
+
+    /// Returns how long the slowest vote of `servers` took.
+    pub(super) fn longest_round_trip(&self, servers: &[usize]) -> Duration {
+        let votes = servers.iter().filter_map(|&index| self.slots[index].vote());
+        votes.map(|vote| vote.round_trip).max().unwrap_or_default()
     }
 
     /// Returns `true` if the server at `index` has granted the lock.

@@ -26,12 +26,9 @@ pub(super) const SPLIT_VOTE_BACKOFF: Backoff =
 /// `deadline`, which the caller must enforce.
 pub(super) async fn decide(nodes: &Nodes, round: &mut Round, deadline: Timestamp) {
     let clock = nodes.clock;
-    let started = clock.now();
     round
         .until(|round| round.is_decided() || round.has_definite_majority())
         .await;
-    // The number of servers that have replied, and how long the slowest of them took at most.
-    let (mut responsive, mut round_trip) = (0, Duration::ZERO);
     for retries in 0.. {
         let grace_end = clock.now().after(GRACE);
         if clock
@@ -42,17 +39,15 @@ pub(super) async fn decide(nodes: &Nodes, round: &mut Round, deadline: Timestamp
             return;
         }
         let mut to_repeat: Vec<_> = round.definite_nodes().collect();
-        if to_repeat.len() > responsive {
-            (responsive, round_trip) = (to_repeat.len(), clock.now().since(started));
-        }
         let delay = if to_repeat.first().is_some_and(|&first| round.holds(first)) {
             to_repeat.retain(|&index| !round.holds(index));
             KEEPER_BACKOFF.delay(retries)
         } else {
-            round_trip + SPLIT_VOTE_BACKOFF.delay(retries)
+            round.longest_round_trip(&to_repeat) + SPLIT_VOTE_BACKOFF.delay(retries)
         };
         let send_at = clock.now().after(delay);
-        if to_repeat.is_empty() || send_at.after(round_trip) >= deadline {
+        let expected_at = send_at.after(round.longest_round_trip(&to_repeat));
+        if to_repeat.is_empty() || expected_at >= deadline {
             break;
         }
         round.repeat(&to_repeat, |index| {
