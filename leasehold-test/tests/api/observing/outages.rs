@@ -85,6 +85,28 @@ async fn a_red_lock_server_that_is_still_connecting_is_not_silent() {
     .await;
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_red_lock_server_that_replied_during_a_tie_is_not_silent() {
+    isolated_async(async {
+        let (capture, ()) = Capture::run(async |_| ()).await;
+        let stores = [Memory::new(), Memory::new(), Memory::new()];
+        let connect = |store| Client::builder().memory(store);
+        let _busy = connect(&stores[1]).mutex("r").lock().await.unwrap();
+        stores[2].set_available(false);
+        let red_lock = RedLock::new(stores.iter().map(connect), "r");
+        let delay_last_reply = async {
+            sleep(Duration::from_millis(950)).await;
+            stores[1].lose_replies(usize::MAX);
+        };
+        let (guard, ()) = tokio::join!(red_lock.try_lock(), delay_last_reply);
+        assert!(guard.unwrap().is_none());
+        let silent =
+            |server| (capture.metrics).labelled("leasehold_votes_total", &["silent", server]);
+        assert_eq!(["1", "2", "3"].map(silent), [0.0, 0.0, 1.0]);
+    })
+    .await;
+}
+
 #[tokio::test]
 async fn a_second_outage_on_the_same_connection_is_reported() {
     isolated_async(async {

@@ -160,20 +160,34 @@ impl QuorumAcquisition<'_> {
                 None => RoundSlot::Pending(node.vote()),
             }
         });
-        let mut round = Round::new(slots.collect());
+        let mut round = Round {
+            slots: slots.collect(),
+        };
         let clock = self.nodes.clock;
         let deadline = self.round_deadline();
         let decided = tie::decide(self.nodes, &mut round, deadline);
         let timed_out = clock.timeout_at(deadline, decided).await.is_none();
+        if timed_out {
+            self.discard_outdated_votes(&mut round);
+        }
         (round, timed_out)
+    }
+
+    /// Discards the votes of servers that have gone down since, which would hide a lost quorum.
+    fn discard_outdated_votes(&self, round: &mut Round) {
+        for (slot, node) in round.slots.iter_mut().zip(&self.nodes.all) {
+            if matches!(slot.answer(), Answer::Given | Answer::Busy) && node.is_down() {
+                *slot = RoundSlot::Pending(node.vote());
+            }
+        }
     }
 
     /// Counts the servers that timed out, and those that are down although a quorum replied.
     fn count_missing_votes(&self, round: &Round, timed_out: bool) {
         for (slot, node) in round.slots.iter().zip(&self.nodes.all) {
             if cfg!(feature = "metrics")
-                && slot.vote().is_none()
-                && (timed_out || node.engine.shared.store.is_down(&node.request.name))
+                && matches!(slot.answer(), Answer::Silent)
+                && (timed_out || node.is_down())
             {
                 node.counters.count(&Answer::Silent);
             }
@@ -258,7 +272,7 @@ impl QuorumAcquisition<'_> {
     async fn roll_back(&self, round: Round) {
         let holds = round.slots.into_iter().filter_map(|slot| match slot {
             RoundSlot::Voted(vote) => vote.hold,
-            RoundSlot::Pending(_) => None,
+            RoundSlot::Pending(_) | RoundSlot::Repeated(_) => None,
         });
         let mut releases: FuturesUnordered<_> = holds.map(OwnedHold::release).collect();
         let all = async { while releases.next().await.is_some() {} };

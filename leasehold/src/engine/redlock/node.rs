@@ -83,6 +83,8 @@ pub(super) type PendingVote = BoxFuture<'static, Vote>;
 /// A server's state in a round of votes.
 pub(super) enum RoundSlot {
     Pending(PendingVote),
+    /// The server has voted in a [tie](super::tie), and its next vote has not arrived.
+    Repeated(PendingVote),
     Voted(Vote),
 }
 
@@ -90,7 +92,18 @@ impl RoundSlot {
     pub(super) fn vote(&self) -> Option<&Vote> {
         match self {
             Self::Voted(vote) => Some(vote),
-            Self::Pending(_) => None,
+            Self::Pending(_) | Self::Repeated(_) => None,
+        }
+    }
+
+    /// Returns the server's result if the round ends now.
+    pub(super) fn answer(&self) -> &Answer {
+        match self {
+            Self::Voted(vote) => &vote.answer,
+            Self::Pending(_) => &Answer::Silent,
+            // The server was busy, or this caller left it to another one. It has not timed out,
+            // because a repeat gets only the rest of the round.
+            Self::Repeated(_) => &Answer::Busy,
         }
     }
 }
@@ -128,6 +141,11 @@ impl Node {
         (shared.turns).is_contended(&self.request.name, || shared.clock.now())
     }
 
+    /// Returns `true` if the latest attempt to connect to this server has failed.
+    pub(super) fn is_down(&self) -> bool {
+        self.engine.shared.store.is_down(&self.request.name)
+    }
+
     /// Requests the lock without waiting for it, once the future is polled.
     pub(super) fn vote(self: &Arc<Self>) -> PendingVote {
         let node = Arc::clone(self);
@@ -143,7 +161,7 @@ impl Node {
 
     /// Waits until `deadline` for a pending vote, or for the reason why the server is unreachable.
     pub(super) async fn finish_vote(&self, slot: &mut RoundSlot, deadline: Timestamp) {
-        let RoundSlot::Pending(vote) = slot else {
+        let (RoundSlot::Pending(vote) | RoundSlot::Repeated(vote)) = slot else {
             return;
         };
         match self.await_reply(deadline, vote).await {

@@ -12,23 +12,13 @@ use crate::model::{Tally, majority, tally};
 /// One vote per server. Dropping it rolls back every request.
 pub(super) struct Round {
     pub(super) slots: Vec<RoundSlot>,
-    /// The servers that were busy before the last repeat. That result stands if the repeat fails.
-    busy_before_repeat: Option<Vec<usize>>,
 }
 
 impl Round {
-    pub(super) fn new(slots: Vec<RoundSlot>) -> Self {
-        Self {
-            slots,
-            busy_before_repeat: None,
-        }
-    }
-
     /// Replaces the votes of `servers` with pending ones, which releases their grants.
     pub(super) fn repeat(&mut self, servers: &[usize], request: impl Fn(usize) -> PendingVote) {
-        self.busy_before_repeat = self.busy_nodes().ok();
         for &index in servers {
-            self.slots[index] = RoundSlot::Pending(request(index));
+            self.slots[index] = RoundSlot::Repeated(request(index));
         }
     }
 
@@ -36,7 +26,7 @@ impl Round {
     pub(super) async fn until(&mut self, is_done: impl Fn(&Self) -> bool) {
         poll_fn(|context| {
             for slot in &mut self.slots {
-                if let RoundSlot::Pending(vote) = slot
+                if let RoundSlot::Pending(vote) | RoundSlot::Repeated(vote) = slot
                     && let Poll::Ready(vote) = vote.as_mut().poll(context)
                 {
                     *slot = RoundSlot::Voted(vote);
@@ -117,11 +107,9 @@ impl Round {
     /// Returns the servers on which the lock is busy, or an error if the round failed for another
     /// reason.
     pub(super) fn busy_nodes(&self) -> Result<Vec<usize>> {
-        let busy = self
-            .votes()
-            .filter(|(_, vote)| matches!(vote.answer, Answer::Busy));
-        let busy: Vec<_> = busy.map(|(index, _)| index).collect();
-        if !busy.is_empty() && self.has_definite_majority() {
+        let is_busy = |&index: &usize| matches!(self.slots[index].answer(), Answer::Busy);
+        let busy: Vec<_> = (0..self.slots.len()).filter(is_busy).collect();
+        if !busy.is_empty() && busy.len() + self.grants() >= majority(self.slots.len()) {
             return Ok(busy);
         }
         for (_, vote) in self.votes() {
@@ -129,10 +117,7 @@ impl Round {
                 return Err(closed.clone());
             }
         }
-        if let Some(busy) = &self.busy_before_repeat {
-            return Ok(busy.clone());
-        }
-        let answer = |slot: &RoundSlot| slot.vote().map_or(Answer::Silent, |v| v.answer.clone());
-        Err(Error::NoQuorum(self.slots.iter().map(answer).collect()))
+        let answers = self.slots.iter().map(RoundSlot::answer);
+        Err(Error::NoQuorum(answers.cloned().collect()))
     }
 }
