@@ -40,7 +40,7 @@ mod sync;
 mod threads;
 
 pub use client::{Client, ClientBuilder};
-pub use error::{Error, Result};
+pub use error::{Answer, Error, Result};
 pub use lock::{
     FairMutex, JobOutcome, Leadership, Lease, Mutex, MutexGuard, OldValue, RedLock, guard,
 };

@@ -5,7 +5,7 @@ use std::time::Duration;
 use futures_util::future::try_join_all;
 use leasehold_sim::sim::Host;
 use leasehold_sim::sim::time::{now, sleep, timeout};
-use leasehold_sim::{Client, RedLock};
+use leasehold_sim::{Answer, Client, Error, RedLock};
 
 use super::support::{millis, secs};
 use crate::world::link::{Effect, Scope};
@@ -218,6 +218,118 @@ fn a_repeated_request_that_times_out_does_not_turn_busy_into_an_outage() {
             sleep(secs(1)).await;
         }
     });
+}
+
+#[test]
+fn a_server_that_dies_during_a_tie_is_an_outage_after_one_timeout() {
+    simulate(async {
+        for (busy, dying) in [(0, 0), (0, 1), (1, 0), (1, 1)] {
+            for wait in [None, Some(NODE_TIMEOUT)] {
+                let servers = start_servers(3).await;
+                let caller = Caller::connect(&servers).await;
+                servers[2].kill();
+                sleep(millis(100)).await;
+                // A new handle cannot identify the dead server, so each round compares the others.
+                let lock = caller.lock.answer_timeout(NODE_TIMEOUT);
+                lock.with(async |_| ()).await.unwrap();
+                set_stale_keys(&servers[..2], &[busy]).await;
+                let started = now();
+                let acquire = async {
+                    match wait {
+                        Some(wait) => lock.try_lock_for(wait).await,
+                        None => lock.try_lock().await,
+                    }
+                };
+                let kill = async {
+                    sleep(millis(300)).await;
+                    servers[dying].kill();
+                };
+                let (result, ()) = tokio::join!(acquire, kill);
+                let elapsed = now() - started;
+                let case = format!("busy {busy}, dying {dying}: {result:?} after {elapsed:?}");
+                let Err(Error::NoQuorum(answers)) = result else {
+                    panic!("{case}");
+                };
+                assert!(matches!(answers[dying], Answer::Failed(_)), "{case}");
+                let survivor = &answers[1 - dying];
+                assert!(matches!(survivor, Answer::Given | Answer::Busy), "{case}");
+                assert!(elapsed < NODE_TIMEOUT + millis(200), "{case}");
+            }
+        }
+    });
+}
+
+#[test]
+fn a_waiter_keeps_a_grant_that_it_could_not_regain_in_time() {
+    simulate(async {
+        let servers = start_servers(3).await;
+        let caller = Caller::connect(&servers).await;
+        let _links = [(0, 150), (1, 400), (2, 580)]
+            .map(|(index, round_trip)| caller.delay(servers[index], millis(round_trip)));
+        let lock = caller.lock.answer_timeout(millis(600));
+        set_stale_keys(&servers, &[1, 2]).await;
+        let move_keys = async {
+            // The first round finds both keys, so the caller waits at the second server.
+            sleep(millis(700)).await;
+            set_stale_keys(&servers, &[0]).await;
+        };
+        let (guard, ()) = tokio::join!(lock.try_lock_for(millis(1200)), move_keys);
+        guard.unwrap().unwrap().release().await.unwrap();
+    });
+}
+
+#[test]
+fn a_caller_keeps_the_grant_of_a_server_that_has_become_slow() {
+    simulate(async {
+        let servers = start_servers(3).await;
+        let caller = Caller::connect(&servers).await;
+        let _link = caller.delay(servers[2], millis(900));
+        set_stale_keys(&servers, &[0]).await;
+        let slow_down = async {
+            sleep(millis(50)).await;
+            caller.delay(servers[1], millis(600))
+        };
+        let (guard, _link) = tokio::join!(caller.lock.try_lock(), slow_down);
+        guard.unwrap().unwrap().release().await.unwrap();
+    });
+}
+
+/// Without a competitor, the result follows from the servers' states, whatever their distances.
+#[test]
+fn a_lone_caller_gets_the_result_of_the_servers_that_reply_in_time() {
+    simulate(async {
+        for size in [3, 4, 5] {
+            let servers = start_servers(size).await;
+            let caller = Caller::connect(&servers).await;
+            for _ in 0..100 {
+                let stale: Vec<_> = (0..size).filter(|_| fastrand::u8(..3) == 0).collect();
+                set_stale_keys(&servers, &stale).await;
+                let round_trips: Vec<_> = (0..size).map(|_| random_round_trip()).collect();
+                let _links: Vec<_> = (0..size)
+                    .map(|index| caller.delay(servers[index], round_trips[index]))
+                    .collect();
+                let in_time = (0..size).filter(|&index| round_trips[index] < NODE_TIMEOUT);
+                let free = in_time.clone().filter(|index| !stale.contains(index));
+                let result = caller.lock.try_lock().await;
+                let is_expected = if free.count() > size / 2 {
+                    matches!(result, Ok(Some(_)))
+                } else if in_time.count() > size / 2 {
+                    matches!(result, Ok(None))
+                } else {
+                    matches!(result, Err(Error::NoQuorum(_)))
+                };
+                assert!(is_expected, "{round_trips:?}, stale {stale:?}: {result:?}");
+                drop(result);
+                sleep(secs(3)).await;
+            }
+        }
+    });
+}
+
+/// Avoids the times around the per-node timeout, for which either result is correct.
+fn random_round_trip() -> Duration {
+    let range = fastrand::choice([1..20, 20..300, 300..990, 1200..1400]).unwrap();
+    millis(fastrand::u64(range))
 }
 
 #[test]
