@@ -37,8 +37,8 @@ const DEFAULT_MAX_TTL: Duration = Duration::from_secs(30);
 ///
 /// Pass one client per server, for 1 to 9 servers that do not replicate each other. Prefer an odd
 /// number: four servers tolerate no more failures than three. Every process that uses a lock name
-/// must use the same set of servers. List them in the same order too, so that competing callers
-/// do not [delay each other](crate::manual::guarantees#limits) while a server is down.
+/// must use the same set of servers. List them in the same order too, to reduce
+/// [delays](crate::manual::guarantees#limits) while a server is down.
 ///
 /// Two clients of the same server and database are an error. Two databases of one server are
 /// accepted with a [warning](crate::StoreUrl#warnings), because they fail together. To recognize
@@ -161,8 +161,8 @@ impl RedLock {
     /// See [`lock`](Self::lock). If too few servers are available for a quorum when `wait` elapses,
     /// this method returns an error instead of `None`. Finding that out can take up to the
     /// [per-node timeout](Self::answer_timeout) longer than `wait`, and about a second at most.
-    /// Releasing a minority of grants can add 250 ms. A server that keeps its connection open can
-    /// count as available until it has been silent for the per-node timeout.
+    /// Releasing a minority of grants can add 250 ms. A server that fails after replying can count
+    /// as available for up to the per-node timeout.
     ///
     /// # Cancel safety
     ///

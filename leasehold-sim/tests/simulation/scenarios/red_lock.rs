@@ -230,7 +230,7 @@ fn a_server_that_dies_during_a_tie_is_an_outage_after_one_timeout() {
                 servers[2].kill();
                 sleep(millis(100)).await;
                 // A new handle cannot identify the dead server, so each round compares the others.
-                let lock = caller.lock.answer_timeout(NODE_TIMEOUT);
+                let lock = caller.lock.longest_lease(secs(30));
                 lock.with(async |_| ()).await.unwrap();
                 set_stale_keys(&servers[..2], &[busy]).await;
                 let started = now();
@@ -246,16 +246,38 @@ fn a_server_that_dies_during_a_tie_is_an_outage_after_one_timeout() {
                 };
                 let (result, ()) = tokio::join!(acquire, kill);
                 let elapsed = now() - started;
-                let case = format!("busy {busy}, dying {dying}: {result:?} after {elapsed:?}");
+                let case = format!("busy {busy}, dying {dying}, {wait:?}: {result:?}, {elapsed:?}");
                 let Err(Error::NoQuorum(answers)) = result else {
                     panic!("{case}");
                 };
                 assert!(matches!(answers[dying], Answer::Failed(_)), "{case}");
                 let survivor = &answers[1 - dying];
-                assert!(matches!(survivor, Answer::Given | Answer::Busy), "{case}");
+                let is_expected = if busy == dying {
+                    matches!(survivor, Answer::Given)
+                } else {
+                    matches!(survivor, Answer::Busy)
+                };
+                assert!(is_expected, "{case}");
                 assert!(elapsed < NODE_TIMEOUT + millis(200), "{case}");
             }
         }
+    });
+}
+
+#[test]
+fn the_grant_of_a_dead_server_does_not_hide_an_outage_in_a_decided_round() {
+    simulate(async {
+        let servers = start_servers(3).await;
+        let caller = Caller::connect(&servers).await;
+        let _link = caller.delay(servers[2], millis(800));
+        set_stale_keys(&servers, &[1]).await;
+        let () = servers[2].query(&["RPUSH", NAME, "not a lock"]).await;
+        let kill = async {
+            sleep(millis(300)).await;
+            servers[0].kill();
+        };
+        let (result, ()) = tokio::join!(caller.lock.try_lock(), kill);
+        assert!(matches!(result, Err(Error::NoQuorum(_))), "{result:?}");
     });
 }
 
@@ -279,6 +301,28 @@ fn a_waiter_keeps_a_grant_that_it_could_not_regain_in_time() {
 }
 
 #[test]
+fn a_long_wait_does_not_make_a_caller_keep_its_grant() {
+    simulate(async {
+        let servers = start_servers(3).await;
+        let caller = Caller::connect(&servers).await;
+        let _link = caller.delay(servers[0], millis(20));
+        let lock = caller.lock.answer_timeout(millis(200));
+        set_stale_keys(&servers, &[1]).await;
+        servers[2].kill();
+        let _waiter = caller.host.spawn(async move { lock.lock().await });
+        sleep(millis(600)).await;
+        set_stale_keys(&servers[..2], &[0]).await;
+        let channel = format!("redisson_lock__channel:{{{NAME}}}");
+        let () = servers[1].query(&["PUBLISH", &channel, "0"]).await;
+        sleep(millis(10)).await;
+        assert!(servers[1].query::<bool>(&["EXISTS", NAME]).await);
+        // The busy reply of the first server arrives.
+        sleep(millis(20)).await;
+        assert!(!servers[1].query::<bool>(&["EXISTS", NAME]).await);
+    });
+}
+
+#[test]
 fn a_caller_keeps_the_grant_of_a_server_that_has_become_slow() {
     simulate(async {
         let servers = start_servers(3).await;
@@ -294,7 +338,7 @@ fn a_caller_keeps_the_grant_of_a_server_that_has_become_slow() {
     });
 }
 
-/// Without a competitor, the result follows from the servers' states, whatever their distances.
+/// Without a competitor, the result follows from the servers' states, whatever their latencies.
 #[test]
 fn a_lone_caller_gets_the_result_of_the_servers_that_reply_in_time() {
     simulate(async {

@@ -94,11 +94,11 @@ async fn a_red_lock_server_that_replied_during_a_tie_is_not_silent() {
         let _busy = connect(&stores[1]).mutex("r").lock().await.unwrap();
         stores[2].set_available(false);
         let red_lock = RedLock::new(stores.iter().map(connect), "r");
-        let delay_last_reply = async {
+        let lose_replies = async {
             sleep(Duration::from_millis(950)).await;
             stores[1].lose_replies(usize::MAX);
         };
-        let (guard, ()) = tokio::join!(red_lock.try_lock(), delay_last_reply);
+        let (guard, ()) = tokio::join!(red_lock.try_lock(), lose_replies);
         assert!(guard.unwrap().is_none());
         let silent =
             |server| (capture.metrics).labelled("leasehold_votes_total", &["silent", server]);

@@ -157,7 +157,7 @@ impl QuorumAcquisition<'_> {
         let slots = self.nodes.all.iter().map(|node| {
             match first_grant.take_if(|(index, _)| *index == node.index) {
                 Some((_, vote)) => RoundSlot::Voted(vote),
-                None => RoundSlot::Pending(node.vote()),
+                None => RoundSlot::awaiting(node.vote()),
             }
         });
         let mut round = Round {
@@ -167,17 +167,18 @@ impl QuorumAcquisition<'_> {
         let deadline = self.round_deadline();
         let decided = tie::decide(self.nodes, &mut round, deadline);
         let timed_out = clock.timeout_at(deadline, decided).await.is_none();
-        if timed_out {
-            self.discard_outdated_votes(&mut round);
+        if round.grants() < self.nodes.quorum() {
+            self.replace_outdated_votes(&mut round);
         }
         (round, timed_out)
     }
 
-    /// Discards the votes of servers that have gone down since, which would hide a lost quorum.
-    fn discard_outdated_votes(&self, round: &mut Round) {
+    /// Requests a new vote from each server that has gone down since its reply. The old vote could
+    /// hide a lost quorum.
+    fn replace_outdated_votes(&self, round: &mut Round) {
         for (slot, node) in round.slots.iter_mut().zip(&self.nodes.all) {
-            if matches!(slot.answer(), Answer::Given | Answer::Busy) && node.is_down() {
-                *slot = RoundSlot::Pending(node.vote());
+            if is_reachable(slot.answer()) && node.is_down() {
+                *slot = RoundSlot::awaiting(node.vote());
             }
         }
     }
@@ -186,8 +187,8 @@ impl QuorumAcquisition<'_> {
     fn count_missing_votes(&self, round: &Round, timed_out: bool) {
         for (slot, node) in round.slots.iter().zip(&self.nodes.all) {
             if cfg!(feature = "metrics")
-                && matches!(slot.answer(), Answer::Silent)
-                && (timed_out || node.is_down())
+                && let RoundSlot::Pending { fallback, .. } = slot
+                && (node.is_down() || (timed_out && matches!(fallback, Answer::Silent)))
             {
                 node.counters.count(&Answer::Silent);
             }
@@ -210,8 +211,8 @@ impl QuorumAcquisition<'_> {
             votes.push(node.finish_vote(slot, deadline));
         }
         join_all(votes).await;
-        let is_pending = |index: &usize| round.slots[*index].vote().is_none();
-        self.unresponsive = (0..self.nodes.len()).filter(is_pending).collect();
+        let is_silent = |index: &usize| matches!(round.slots[*index].answer(), Answer::Silent);
+        self.unresponsive = (0..self.nodes.len()).filter(is_silent).collect();
     }
 
     /// Completes a round that has a majority of grants. Returns the fencing token, if there is one.
@@ -272,7 +273,7 @@ impl QuorumAcquisition<'_> {
     async fn roll_back(&self, round: Round) {
         let holds = round.slots.into_iter().filter_map(|slot| match slot {
             RoundSlot::Voted(vote) => vote.hold,
-            RoundSlot::Pending(_) | RoundSlot::Repeated(_) => None,
+            RoundSlot::Pending { .. } => None,
         });
         let mut releases: FuturesUnordered<_> = holds.map(OwnedHold::release).collect();
         let all = async { while releases.next().await.is_some() {} };
@@ -299,14 +300,13 @@ impl QuorumAcquisition<'_> {
     }
 
     /// Returns `error` if it is permanent, or if too few servers have been reachable for the outage
-    /// timeout. A quarantined server is reachable.
+    /// timeout.
     fn check_outage(&mut self, error: &Error) -> Result<()> {
         if !error.is_retryable() {
             return Err(error.clone());
         }
-        let is_reachable = |answer: &&Answer| !matches!(answer, Answer::Failed(_) | Answer::Silent);
         if let Error::NoQuorum(answers) = error
-            && answers.iter().filter(is_reachable).count() >= self.nodes.quorum()
+            && answers.iter().filter(|answer| is_reachable(answer)).count() >= self.nodes.quorum()
         {
             self.failing_since = None;
             return Ok(());
@@ -321,4 +321,9 @@ impl QuorumAcquisition<'_> {
     async fn sleep(&self, backoff: &Backoff) {
         self.timer.sleep(backoff.delay(self.failed_rounds)).await;
     }
+}
+
+/// Returns `true` if the server replied without an error, even if it is quarantined.
+fn is_reachable(answer: &Answer) -> bool {
+    !matches!(answer, Answer::Failed(_) | Answer::Silent)
 }

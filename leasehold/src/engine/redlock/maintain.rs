@@ -75,9 +75,7 @@ impl QuorumHold {
         let now = nodes.clock.now();
         let caller = Runtime::current();
         let member = |slot| match slot {
-            RoundSlot::Pending(vote) | RoundSlot::Repeated(vote) => {
-                QuorumMember::Pending(vote, caller.clone())
-            }
+            RoundSlot::Pending { vote, .. } => QuorumMember::Pending(vote, caller.clone()),
             RoundSlot::Voted(vote) => QuorumMember::of(vote, now),
         };
         let members: Vec<_> = slots.into_iter().map(member).collect();

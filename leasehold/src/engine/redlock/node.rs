@@ -73,7 +73,7 @@ pub(super) struct Vote {
     pub(super) answer: Answer,
     /// The granted hold. A quarantined server has one too.
     pub(super) hold: Option<OwnedHold>,
-    /// How long a grant or a busy reply took, without any wait for the lock.
+    /// How long a grant or busy reply took. That includes connecting, but not waiting for the lock.
     pub(super) round_trip: Duration,
 }
 
@@ -82,17 +82,25 @@ pub(super) type PendingVote = BoxFuture<'static, Vote>;
 
 /// A server's state in a round of votes.
 pub(super) enum RoundSlot {
-    Pending(PendingVote),
-    /// The server has voted in a [tie](super::tie), and its next vote has not arrived.
-    Repeated(PendingVote),
+    Pending {
+        vote: PendingVote,
+        /// The server's result if the round ends before the vote arrives.
+        fallback: Answer,
+    },
     Voted(Vote),
 }
 
 impl RoundSlot {
+    /// Returns the state of a server that has yet to reply.
+    pub(super) fn awaiting(vote: PendingVote) -> Self {
+        let fallback = Answer::Silent;
+        Self::Pending { vote, fallback }
+    }
+
     pub(super) fn vote(&self) -> Option<&Vote> {
         match self {
             Self::Voted(vote) => Some(vote),
-            Self::Pending(_) | Self::Repeated(_) => None,
+            Self::Pending { .. } => None,
         }
     }
 
@@ -100,10 +108,7 @@ impl RoundSlot {
     pub(super) fn answer(&self) -> &Answer {
         match self {
             Self::Voted(vote) => &vote.answer,
-            Self::Pending(_) => &Answer::Silent,
-            // The server was busy, or this caller left it to another one. It has not timed out,
-            // because a repeat gets only the rest of the round.
-            Self::Repeated(_) => &Answer::Busy,
+            Self::Pending { fallback, .. } => fallback,
         }
     }
 }
@@ -161,7 +166,7 @@ impl Node {
 
     /// Waits until `deadline` for a pending vote, or for the reason why the server is unreachable.
     pub(super) async fn finish_vote(&self, slot: &mut RoundSlot, deadline: Timestamp) {
-        let (RoundSlot::Pending(vote) | RoundSlot::Repeated(vote)) = slot else {
+        let RoundSlot::Pending { vote, .. } = slot else {
             return;
         };
         match self.await_reply(deadline, vote).await {

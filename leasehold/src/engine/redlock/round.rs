@@ -18,7 +18,14 @@ impl Round {
     /// Replaces the votes of `servers` with pending ones, which releases their grants.
     pub(super) fn repeat(&mut self, servers: &[usize], request: impl Fn(usize) -> PendingVote) {
         for &index in servers {
-            self.slots[index] = RoundSlot::Repeated(request(index));
+            // A retry gets less than a full timeout, so the server's last known state stands.
+            let fallback = if self.holds(index) {
+                Answer::Free
+            } else {
+                Answer::Busy
+            };
+            let vote = request(index);
+            self.slots[index] = RoundSlot::Pending { vote, fallback };
         }
     }
 
@@ -26,7 +33,7 @@ impl Round {
     pub(super) async fn until(&mut self, is_done: impl Fn(&Self) -> bool) {
         poll_fn(|context| {
             for slot in &mut self.slots {
-                if let RoundSlot::Pending(vote) | RoundSlot::Repeated(vote) = slot
+                if let RoundSlot::Pending { vote, .. } = slot
                     && let Poll::Ready(vote) = vote.as_mut().poll(context)
                 {
                     *slot = RoundSlot::Voted(vote);
@@ -104,10 +111,11 @@ impl Round {
             .collect()
     }
 
-    /// Returns the servers on which the lock is busy, or an error if the round failed for another
-    /// reason.
+    /// Returns the servers on which the lock is busy or was left to another caller, or an error if
+    /// the round failed for another reason.
     pub(super) fn busy_nodes(&self) -> Result<Vec<usize>> {
-        let is_busy = |&index: &usize| matches!(self.slots[index].answer(), Answer::Busy);
+        let is_busy =
+            |&index: &usize| matches!(self.slots[index].answer(), Answer::Busy | Answer::Free);
         let busy: Vec<_> = (0..self.slots.len()).filter(is_busy).collect();
         if !busy.is_empty() && busy.len() + self.grants() >= majority(self.slots.len()) {
             return Ok(busy);
