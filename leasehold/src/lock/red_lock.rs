@@ -42,7 +42,7 @@ const DEFAULT_MAX_TTL: Duration = Duration::from_secs(30);
 ///
 /// Two clients of the same server and database are an error. Two databases of one server are
 /// accepted with a [warning](crate::StoreUrl#warnings), because they fail together. To recognize
-/// one server under two addresses, a client's first acquisition waits up to 250 ms for a server
+/// one server under two addresses, one acquisition per client waits up to 250 ms for a server
 /// that replies later than the others.
 ///
 /// # Restarts
@@ -236,9 +236,9 @@ impl RedLock {
         /// earlier ones.
         ///
         /// The token is written to a majority of the servers before the guard is returned, which
-        /// adds one round trip. Tokens keep increasing as long as a majority of the servers retain
-        /// their data, or the server clocks do not move backward. See
-        /// [fencing](crate::manual::fencing).
+        /// adds one round trip with its own per-node timeout. Tokens keep increasing as long as a
+        /// majority of the servers retain their data, or the server clocks do not move backward.
+        /// See [fencing](crate::manual::fencing).
         ///
         /// Each server has its own counter. The client takes the highest token from the servers
         /// that granted the lock, and updates the remaining servers when they reply. Any two
@@ -289,8 +289,9 @@ impl RedLock {
     /// the [check for duplicate servers](Self#servers). An attempt without a quorum allows at
     /// least 100 ms more for the remaining replies, so that the error has each server's result.
     ///
-    /// If concurrent callers split the servers that reply, they repeat their requests within this
-    /// time until one wins. That needs a timeout of at least four round trips.
+    /// If concurrent callers split the servers that reply, they retry within this time until one
+    /// wins. Allow at least four round trips to the slowest server, plus the time to connect.
+    /// Otherwise an attempt can fail although the lock is busy on only a minority of the servers.
     #[doc(alias = "node_timeout")]
     #[must_use]
     pub fn answer_timeout(mut self, longest: Duration) -> Self {

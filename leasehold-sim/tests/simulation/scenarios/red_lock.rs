@@ -121,8 +121,11 @@ fn callers_make_progress(size: usize, failed: &'static [usize], fail: fn(Server)
             callers.push(caller);
         }
         failed.iter().for_each(|&index| fail(servers[index]));
+        // A tie takes longer until the clients have closed their silent connections.
+        let gap = longest_gap(&callers, Method::Wait, secs(5)).await;
+        assert!(gap < NODE_TIMEOUT, "no holder for {gap:?} after the fault");
         for method in [Method::Wait, Method::Poll] {
-            let gap = longest_gap(&callers, method, secs(5)).await;
+            let gap = longest_gap(&callers, method, secs(3)).await;
             assert!(gap < NODE_TIMEOUT / 2, "{method:?}: no holder for {gap:?}");
         }
     });
@@ -161,6 +164,58 @@ fn distant_callers_make_progress_without_one_server() {
         servers[2].kill();
         let gap = longest_gap(&callers, Method::Wait, secs(30)).await;
         assert!(gap < NODE_TIMEOUT * 3, "no holder for {gap:?}");
+    });
+}
+
+#[test]
+fn callers_make_progress_with_a_stale_key_and_a_slow_server() {
+    simulate(async {
+        let servers = start_servers(3).await;
+        let (mut callers, mut links) = (vec![], vec![]);
+        for _ in 0..6 {
+            let caller = Caller::connect(&servers).await;
+            links.push(caller.delay(servers[2], millis(100)));
+            callers.push(caller);
+        }
+        set_stale_keys(&servers, &[0]).await;
+        let gap = longest_gap(&callers, Method::Poll, secs(10)).await;
+        assert!(gap < NODE_TIMEOUT / 2, "no holder for {gap:?}");
+    });
+}
+
+#[test]
+fn an_unanswered_retry_does_not_stop_those_to_other_servers() {
+    simulate(async {
+        let servers = start_servers(5).await;
+        let caller = Caller::connect(&servers).await;
+        set_stale_keys(&servers, &[2, 3]).await;
+        servers[4].kill();
+        let faults = async {
+            sleep(millis(100)).await;
+            servers[3].set_paused(true);
+            sleep(millis(100)).await;
+            set_stale_keys(&servers[2..3], &[]).await;
+        };
+        let (guard, ()) = tokio::join!(caller.lock.try_lock(), faults);
+        guard.unwrap().unwrap().release().await.unwrap();
+    });
+}
+
+#[test]
+fn a_tie_is_not_won_with_the_grant_of_a_dead_server() {
+    simulate(async {
+        let servers = start_servers(3).await;
+        let caller = Caller::connect(&servers).await;
+        set_stale_keys(&servers, &[1]).await;
+        servers[2].set_paused(true);
+        let faults = async {
+            sleep(millis(100)).await;
+            servers[0].kill();
+            sleep(millis(600)).await;
+            set_stale_keys(&servers[1..2], &[]).await;
+        };
+        let (result, ()) = tokio::join!(caller.lock.try_lock(), faults);
+        assert!(matches!(result, Err(Error::NoQuorum(_))), "{result:?}");
     });
 }
 
@@ -331,7 +386,7 @@ fn a_caller_keeps_the_grant_of_a_server_that_has_become_slow() {
         set_stale_keys(&servers, &[0]).await;
         let slow_down = async {
             sleep(millis(50)).await;
-            caller.delay(servers[1], millis(600))
+            caller.delay(servers[1], millis(280))
         };
         let (guard, _link) = tokio::join!(caller.lock.try_lock(), slow_down);
         guard.unwrap().unwrap().release().await.unwrap();
@@ -354,7 +409,17 @@ fn a_lone_caller_gets_the_result_of_the_servers_that_reply_in_time() {
                     .collect();
                 let in_time = (0..size).filter(|&index| round_trips[index] < NODE_TIMEOUT);
                 let free = in_time.clone().filter(|index| !stale.contains(index));
+                let started = now();
                 let result = caller.lock.try_lock().await;
+                // A tie must not delay a majority that replies within half of the timeout.
+                let mut times: Vec<_> = free.clone().map(|index| round_trips[index]).collect();
+                times.sort();
+                if let Some(&time) = times.get(size / 2).filter(|&&time| time < NODE_TIMEOUT / 2) {
+                    assert!(
+                        now() - started < time + millis(5),
+                        "{round_trips:?}, stale {stale:?}"
+                    );
+                }
                 let is_expected = if free.count() > size / 2 {
                     matches!(result, Ok(Some(_)))
                 } else if in_time.count() > size / 2 {

@@ -19,7 +19,7 @@ use super::distinct;
 use super::fan_out::{finish_in_background, finish_releases};
 use super::maintain::QuorumHold;
 use super::node::{Nodes, RoundSlot, Vote};
-use super::round::Round;
+use super::round::{Round, is_reachable};
 use super::tie::{self, SPLIT_VOTE_BACKOFF};
 use crate::engine::acquire::mistakes::watch_nested_wait;
 use crate::engine::base::request::{MIN_REQUEST_TIME, WaitLimit, WaitTimer};
@@ -168,19 +168,9 @@ impl QuorumAcquisition<'_> {
         let decided = tie::decide(self.nodes, &mut round, deadline);
         let timed_out = clock.timeout_at(deadline, decided).await.is_none();
         if round.grants() < self.nodes.quorum() {
-            self.replace_outdated_votes(&mut round);
+            round.replace_outdated_votes(self.nodes);
         }
         (round, timed_out)
-    }
-
-    /// Requests a new vote from each server that has gone down since its reply. The old vote could
-    /// hide a lost quorum.
-    fn replace_outdated_votes(&self, round: &mut Round) {
-        for (slot, node) in round.slots.iter_mut().zip(&self.nodes.all) {
-            if is_reachable(slot.answer()) && node.is_down() {
-                *slot = RoundSlot::awaiting(node.vote());
-            }
-        }
     }
 
     /// Counts the servers that timed out, and those that are down although a quorum replied.
@@ -211,8 +201,7 @@ impl QuorumAcquisition<'_> {
             votes.push(node.finish_vote(slot, deadline));
         }
         join_all(votes).await;
-        let is_silent = |index: &usize| matches!(round.slots[*index].answer(), Answer::Silent);
-        self.unresponsive = (0..self.nodes.len()).filter(is_silent).collect();
+        self.unresponsive = round.silent_nodes().collect();
     }
 
     /// Completes a round that has a majority of grants. Returns the fencing token, if there is one.
@@ -321,9 +310,4 @@ impl QuorumAcquisition<'_> {
     async fn sleep(&self, backoff: &Backoff) {
         self.timer.sleep(backoff.delay(self.failed_rounds)).await;
     }
-}
-
-/// Returns `true` if the server replied without an error, even if it is quarantined.
-fn is_reachable(answer: &Answer) -> bool {
-    !matches!(answer, Answer::Failed(_) | Answer::Silent)
 }

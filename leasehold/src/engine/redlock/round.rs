@@ -4,7 +4,7 @@ use std::future::poll_fn;
 use std::task::Poll;
 use std::time::Duration;
 
-use super::node::{PendingVote, RoundSlot, Vote};
+use super::node::{Nodes, RoundSlot, Vote};
 use crate::engine::release::owned_hold::OwnedHold;
 use crate::error::{Answer, Error, Result};
 use crate::model::{Tally, majority, tally};
@@ -15,17 +15,37 @@ pub(super) struct Round {
 }
 
 impl Round {
-    /// Replaces the votes of `servers` with pending ones, which releases their grants.
-    pub(super) fn repeat(&mut self, servers: &[usize], request: impl Fn(usize) -> PendingVote) {
-        for &index in servers {
+    /// Requests the selected grants and busy votes again after `delay`. Releases those grants now.
+    pub(super) fn retry(&mut self, nodes: &Nodes, delay: Duration, select: impl Fn(&Vote) -> bool) {
+        let clock = nodes.clock;
+        let send_at = clock.now().after(delay);
+        for (slot, node) in self.slots.iter_mut().zip(&nodes.all) {
+            if !is_definite(slot.answer()) || !slot.vote().is_some_and(&select) {
+                continue;
+            }
             // A retry gets less than a full timeout, so the server's last known state stands.
-            let fallback = if self.holds(index) {
-                Answer::Free
-            } else {
-                Answer::Busy
+            let fallback = match slot.answer() {
+                Answer::Given => Answer::Free,
+                other => other.clone(),
             };
-            let vote = request(index);
-            self.slots[index] = RoundSlot::Pending { vote, fallback };
+            let request = node.vote();
+            let vote = Box::pin(async move {
+                clock.sleep_until(send_at).await;
+                request.await
+            });
+            *slot = RoundSlot::Pending { vote, fallback };
+        }
+    }
+
+    /// Requests a new vote from each server that has gone down or lost its grant since it replied.
+    /// The old vote could hide a lost quorum.
+    pub(super) fn replace_outdated_votes(&mut self, nodes: &Nodes) {
+        for (slot, node) in self.slots.iter_mut().zip(&nodes.all) {
+            let held = slot.vote().and_then(|vote| vote.hold.as_ref());
+            let is_lost = held.is_some_and(|held| held.hold().has_ended());
+            if is_reachable(slot.answer()) && (is_lost || node.is_down()) {
+                *slot = RoundSlot::awaiting(node.vote());
+            }
         }
     }
 
@@ -48,12 +68,16 @@ impl Round {
         .await;
     }
 
-    /// Returns `true` if the pending votes cannot change the result.
+    /// Returns `true` if the pending votes cannot change the result. A busy server counts against
+    /// the caller even during a retry.
     pub(super) fn is_decided(&self) -> bool {
-        let replies = self.votes().count();
-        let result = |votes: usize| tally(self.slots.len(), votes, replies - votes);
+        let size = self.slots.len();
+        let result = |votes: usize, open: usize| tally(size, votes, size - votes - open);
+        let silent = self.silent_nodes().count();
+        let released = self.nodes_with(|answer| matches!(answer, Answer::Free));
+        let grants = result(self.grants(), silent + released.count());
         // A lost round must also tell a busy lock from an outage.
-        match (result(self.grants()), result(self.definite_nodes().count())) {
+        match (grants, result(self.definite_nodes().count(), silent)) {
             (Tally::Open, _) | (Tally::Lost, Tally::Open) => false,
             (Tally::Won | Tally::Lost, _) => true,
         }
@@ -73,13 +97,11 @@ impl Round {
         self.votes().filter(|(_, vote)| vote.is_grant()).count()
     }
 
-    pub(super) fn has_reply(&self, index: usize) -> bool {
-        self.slots[index].vote().is_some()
-    }
-
-    /// Returns how long the slowest vote of `servers` took.
-    pub(super) fn longest_round_trip(&self, servers: &[usize]) -> Duration {
-        let votes = servers.iter().filter_map(|&index| self.slots[index].vote());
+    /// Returns how long the slowest grant or busy reply took.
+    pub(super) fn longest_round_trip(&self) -> Duration {
+        let votes = self
+            .definite_nodes()
+            .filter_map(|index| self.slots[index].vote());
         votes.map(|vote| vote.round_trip).max().unwrap_or_default()
     }
 
@@ -88,11 +110,18 @@ impl Round {
         self.slots[index].vote().is_some_and(Vote::is_grant)
     }
 
-    /// Returns the servers whose vote says who holds the lock.
+    fn nodes_with(&self, select: impl Fn(&Answer) -> bool) -> impl Iterator<Item = usize> {
+        (0..self.slots.len()).filter(move |&index| select(self.slots[index].answer()))
+    }
+
+    /// Returns the servers that have replied with a grant or busy.
     pub(super) fn definite_nodes(&self) -> impl Iterator<Item = usize> {
-        let is_definite = |vote: &Vote| matches!(vote.answer, Answer::Given | Answer::Busy);
-        let definite = self.votes().filter(move |(_, vote)| is_definite(vote));
-        definite.map(|(index, _)| index)
+        self.nodes_with(is_definite)
+    }
+
+    /// Returns the servers that have yet to reply.
+    pub(super) fn silent_nodes(&self) -> impl Iterator<Item = usize> {
+        self.nodes_with(|answer| matches!(answer, Answer::Silent))
     }
 
     /// Returns the holds that count toward the quorum, with their servers.
@@ -114,10 +143,11 @@ impl Round {
     /// Returns the servers on which the lock is busy or was left to another caller, or an error if
     /// the round failed for another reason.
     pub(super) fn busy_nodes(&self) -> Result<Vec<usize>> {
-        let is_busy =
-            |&index: &usize| matches!(self.slots[index].answer(), Answer::Busy | Answer::Free);
-        let busy: Vec<_> = (0..self.slots.len()).filter(is_busy).collect();
-        if !busy.is_empty() && busy.len() + self.grants() >= majority(self.slots.len()) {
+        let busy: Vec<_> = self
+            .definite_nodes()
+            .filter(|&index| !self.holds(index))
+            .collect();
+        if !busy.is_empty() && self.has_definite_majority() {
             return Ok(busy);
         }
         for (_, vote) in self.votes() {
@@ -128,4 +158,14 @@ impl Round {
         let answers = self.slots.iter().map(RoundSlot::answer);
         Err(Error::NoQuorum(answers.cloned().collect()))
     }
+}
+
+/// Returns `true` if the answer says who holds the lock.
+fn is_definite(answer: &Answer) -> bool {
+    matches!(answer, Answer::Given | Answer::Busy | Answer::Free)
+}
+
+/// Returns `true` if the server replied without an error, even if it is quarantined.
+pub(super) fn is_reachable(answer: &Answer) -> bool {
+    !matches!(answer, Answer::Failed(_) | Answer::Silent)
 }

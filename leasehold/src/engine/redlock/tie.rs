@@ -1,9 +1,9 @@
 //! Breaks a tie: a majority has replied, some with a grant and some with busy, and the servers that
 //! would decide the round may never reply.
 //!
-//! Callers that all keep their grants until they time out can livelock. A caller therefore keeps
-//! its grants only if they include the first of the servers that have replied, and otherwise
-//! releases them. Each caller repeats its requests, and keeps waiting for the late votes, because a
+//! Each caller retries the busy servers. Callers that all keep their grants until they time out can
+//! livelock, so a caller releases its grants unless they include the first of the servers that have
+//! replied. It requests them again after a delay, and keeps waiting for the late votes, because a
 //! busy server may have only a stale key.
 
 use std::time::Duration;
@@ -12,55 +12,55 @@ use super::node::Nodes;
 use super::round::Round;
 use crate::model::{Backoff, Timestamp};
 
-/// How long the other votes may take before a round counts as tied.
-const GRACE: Duration = Duration::from_millis(1);
-/// The delay between the requests of the caller that keeps its grants. It stays short, because new
-/// callers may leave a server free only briefly.
-const KEEPER_BACKOFF: Backoff =
+/// The delay between retries. It stays short, because new callers may leave a server free only
+/// briefly.
+const RETRY_BACKOFF: Backoff =
     Backoff::exponential(Duration::from_millis(1), Duration::from_millis(8), 2);
 /// The delay of a caller that has released its grants, so that another caller can take them.
 pub(super) const SPLIT_VOTE_BACKOFF: Backoff =
     Backoff::exponential(Duration::from_millis(2), Duration::from_millis(200), 2);
 
-/// Collects votes until `round` is decided. Repeats no request whose reply is expected after
+/// Collects votes until `round` is decided. Sends no retry whose reply is expected after
 /// `deadline`, which the caller must enforce.
 pub(super) async fn decide(nodes: &Nodes, round: &mut Round, deadline: Timestamp) {
     let clock = nodes.clock;
+    let halfway = deadline.before(deadline.since(clock.now()) / 2);
     round
         .until(|round| round.is_decided() || round.has_definite_majority())
         .await;
-    for retries in 0.. {
-        let grace_end = clock.now().after(GRACE);
-        if clock
-            .timeout_at(grace_end, round.until(Round::is_decided))
-            .await
-            .is_some()
-        {
-            return;
+    let (mut retries, mut releases) = (0, 0);
+    while !is_decided_within(nodes, round, RETRY_BACKOFF.delay(retries)).await {
+        retries = retries.saturating_add(1);
+        round.replace_outdated_votes(nodes);
+        if must_release(nodes, round, halfway) {
+            let round_trip = round.longest_round_trip();
+            let delay = round_trip + SPLIT_VOTE_BACKOFF.delay(releases);
+            if clock.now().after(delay + round_trip) < deadline {
+                releases = releases.saturating_add(1);
+                round.retry(nodes, delay, |_| true);
+                is_decided_within(nodes, round, delay + round_trip).await;
+                continue;
+            }
         }
-        let mut to_repeat: Vec<_> = round.definite_nodes().collect();
-        let delay = if to_repeat.first().is_some_and(|&first| round.holds(first)) {
-            to_repeat.retain(|&index| !round.holds(index));
-            KEEPER_BACKOFF.delay(retries)
-        } else {
-            round.longest_round_trip(&to_repeat) + SPLIT_VOTE_BACKOFF.delay(retries)
-        };
-        let send_at = clock.now().after(delay);
-        let expected_at = send_at.after(round.longest_round_trip(&to_repeat));
-        if to_repeat.is_empty() || expected_at >= deadline {
-            break;
-        }
-        round.repeat(&to_repeat, |index| {
-            let vote = nodes.all[index].vote();
-            Box::pin(async move {
-                clock.sleep_until(send_at).await;
-                vote.await
-            })
+        round.retry(nodes, Duration::ZERO, |vote| {
+            !vote.is_grant() && clock.now().after(vote.round_trip) < deadline
         });
-        let has_replies = |round: &Round| to_repeat.iter().all(|&index| round.has_reply(index));
-        round
-            .until(|round| round.is_decided() || has_replies(round))
-            .await;
     }
-    round.until(Round::is_decided).await;
+}
+
+/// Returns `true` if the caller must leave its grants to another caller.
+fn must_release(nodes: &Nodes, round: &Round, halfway: Timestamp) -> bool {
+    // A connected server is more likely slow than dead, and its vote may end the tie.
+    let is_overdue = |index: usize| {
+        !nodes.clock.is_before(halfway) || !nodes.all[index].engine.shared.store.is_connected()
+    };
+    let is_stalled = round.silent_nodes().count() > 0 && round.silent_nodes().all(is_overdue);
+    let first = round.definite_nodes().next();
+    is_stalled && round.grants() > 0 && first.is_some_and(|first| !round.holds(first))
+}
+
+async fn is_decided_within(nodes: &Nodes, round: &mut Round, timeout: Duration) -> bool {
+    let deadline = nodes.clock.now().after(timeout);
+    let decided = round.until(Round::is_decided);
+    nodes.clock.timeout_at(deadline, decided).await.is_some()
 }
