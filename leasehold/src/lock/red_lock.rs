@@ -290,7 +290,7 @@ impl RedLock {
     /// least 100 ms more for the remaining replies, so that the error has each server's result.
     ///
     /// If concurrent callers split the servers that reply, they retry within this time until one
-    /// wins. Allow at least four round trips to the slowest server, plus the time to connect.
+    /// wins. Allow at least five round trips to the slowest server, plus the time to connect.
     /// Otherwise an attempt can fail although the lock is busy on only a minority of the servers.
     #[doc(alias = "node_timeout")]
     #[must_use]

@@ -220,6 +220,52 @@ fn a_tie_is_not_won_with_the_grant_of_a_dead_server() {
 }
 
 #[test]
+fn a_grant_that_is_lost_during_a_tie_is_requested_again() {
+    simulate(async {
+        let servers = start_servers(3).await;
+        let caller = Caller::connect(&servers).await;
+        set_stale_keys(&servers, &[1]).await;
+        let _link = caller.delay(servers[2], millis(900));
+        let lose_grant = async {
+            sleep(millis(100)).await;
+            set_stale_keys(&servers[..1], &[]).await;
+            // A client checks its holds when it reconnects.
+            let () = servers[0]
+                .query(&["CLIENT", "KILL", "TYPE", "normal"])
+                .await;
+        };
+        let (guard, ()) = tokio::join!(caller.lock.try_lock(), lose_grant);
+        let _guard = guard.unwrap().unwrap();
+        assert!(servers[0].query::<bool>(&["EXISTS", NAME]).await);
+    });
+}
+
+#[test]
+fn one_of_two_tied_callers_wins_within_five_round_trips() {
+    simulate(async {
+        let servers = start_servers(3).await;
+        let callers = [
+            Caller::connect(&servers).await,
+            Caller::connect(&servers).await,
+        ];
+        for near in (0..200).step_by(20) {
+            let _links = [0, 1].map(|own| {
+                [
+                    callers[own].delay(servers[own], millis(near)),
+                    callers[own].delay(servers[1 - own], NODE_TIMEOUT / 5),
+                ]
+            });
+            servers[2].set_paused(true);
+            let calls = callers.iter().map(|caller| caller.lock.try_lock());
+            let guards = try_join_all(calls).await.unwrap();
+            assert_eq!(guards.into_iter().flatten().count(), 1, "at {near} ms");
+            servers[2].set_paused(false);
+            sleep(secs(1)).await;
+        }
+    });
+}
+
+#[test]
 fn a_slow_server_outvotes_one_with_a_stale_key() {
     simulate(async {
         let servers = start_servers(3).await;
@@ -256,7 +302,7 @@ fn two_slow_servers_outvote_two_with_a_stale_key() {
 }
 
 #[test]
-fn a_repeated_request_that_times_out_does_not_turn_busy_into_an_outage() {
+fn a_retry_that_times_out_does_not_turn_busy_into_an_outage() {
     simulate(async {
         let servers = start_servers(3).await;
         let caller = Caller::connect(&servers).await;
@@ -320,13 +366,13 @@ fn a_server_that_dies_during_a_tie_is_an_outage_after_one_timeout() {
 }
 
 #[test]
-fn the_grant_of_a_dead_server_does_not_hide_an_outage_in_a_decided_round() {
+fn the_vote_of_a_dead_server_does_not_hide_an_outage_in_a_decided_round() {
     simulate(async {
         let servers = start_servers(3).await;
         let caller = Caller::connect(&servers).await;
-        let _link = caller.delay(servers[2], millis(800));
-        set_stale_keys(&servers, &[1]).await;
-        let () = servers[2].query(&["RPUSH", NAME, "not a lock"]).await;
+        let _link = caller.delay(servers[1], millis(800));
+        set_stale_keys(&servers, &[0, 1]).await;
+        servers[2].kill();
         let kill = async {
             sleep(millis(300)).await;
             servers[0].kill();
@@ -378,7 +424,7 @@ fn a_long_wait_does_not_make_a_caller_keep_its_grant() {
 }
 
 #[test]
-fn a_caller_keeps_the_grant_of_a_server_that_has_become_slow() {
+fn a_caller_keeps_a_grant_once_a_retry_has_found_its_server_slow() {
     simulate(async {
         let servers = start_servers(3).await;
         let caller = Caller::connect(&servers).await;
@@ -442,7 +488,7 @@ fn random_round_trip() -> Duration {
 }
 
 #[test]
-fn a_late_grant_counts_while_a_repeated_request_is_unanswered() {
+fn a_late_grant_counts_while_a_retry_is_unanswered() {
     simulate(async {
         let servers = start_servers(3).await;
         let caller = Caller::connect(&servers).await;

@@ -1,7 +1,7 @@
 //! Acquires a RedLock in rounds.
 //!
 //! A round requests the lock from all servers concurrently, and ends as soon as the remaining votes
-//! cannot change the result. If the votes are [tied](tie), it repeats some of its requests.
+//! cannot change the result. If the votes are [tied](tie), it retries some of its requests.
 //!
 //! After a failed round, the caller releases its grants and waits at one busy server. Most callers
 //! pick the same one, so the winner there usually finds the others free.

@@ -86,6 +86,8 @@ pub(super) enum RoundSlot {
         vote: PendingVote,
         /// The server's result if the round ends before the vote arrives.
         fallback: Answer,
+        /// The round trip of the server's previous vote, or zero.
+        round_trip: Duration,
     },
     Voted(Vote),
 }
@@ -93,14 +95,23 @@ pub(super) enum RoundSlot {
 impl RoundSlot {
     /// Returns the state of a server that has yet to reply.
     pub(super) fn awaiting(vote: PendingVote) -> Self {
-        let fallback = Answer::Silent;
-        Self::Pending { vote, fallback }
+        Self::Pending {
+            vote,
+            fallback: Answer::Silent,
+            round_trip: Duration::ZERO,
+        }
     }
 
     pub(super) fn vote(&self) -> Option<&Vote> {
         match self {
             Self::Voted(vote) => Some(vote),
             Self::Pending { .. } => None,
+        }
+    }
+
+    pub(super) fn round_trip(&self) -> Duration {
+        match self {
+            Self::Voted(Vote { round_trip, .. }) | Self::Pending { round_trip, .. } => *round_trip,
         }
     }
 

@@ -15,7 +15,7 @@ pub(super) struct Round {
 }
 
 impl Round {
-    /// Requests the selected grants and busy votes again after `delay`. Releases those grants now.
+    /// Retries the selected servers after `delay`, and releases their grants now.
     pub(super) fn retry(&mut self, nodes: &Nodes, delay: Duration, select: impl Fn(&Vote) -> bool) {
         let clock = nodes.clock;
         let send_at = clock.now().after(delay);
@@ -33,7 +33,11 @@ impl Round {
                 clock.sleep_until(send_at).await;
                 request.await
             });
-            *slot = RoundSlot::Pending { vote, fallback };
+            *slot = RoundSlot::Pending {
+                vote,
+                fallback,
+                round_trip: slot.round_trip(),
+            };
         }
     }
 
@@ -68,8 +72,8 @@ impl Round {
         .await;
     }
 
-    /// Returns `true` if the pending votes cannot change the result. A busy server counts against
-    /// the caller even during a retry.
+    /// Returns `true` if the caller has won, or cannot win without a server that was busy or has
+    /// failed.
     pub(super) fn is_decided(&self) -> bool {
         let size = self.slots.len();
         let result = |votes: usize, open: usize| tally(size, votes, size - votes - open);
@@ -99,10 +103,10 @@ impl Round {
 
     /// Returns how long the slowest grant or busy reply took.
     pub(super) fn longest_round_trip(&self) -> Duration {
-        let votes = self
+        let round_trips = self
             .definite_nodes()
-            .filter_map(|index| self.slots[index].vote());
-        votes.map(|vote| vote.round_trip).max().unwrap_or_default()
+            .map(|index| self.slots[index].round_trip());
+        round_trips.max().unwrap_or_default()
     }
 
     /// Returns `true` if the server at `index` has granted the lock.

@@ -2,9 +2,9 @@
 //! would decide the round may never reply.
 //!
 //! Each caller retries the busy servers. Callers that all keep their grants until they time out can
-//! livelock, so a caller releases its grants unless they include the first of the servers that have
-//! replied. It requests them again after a delay, and keeps waiting for the late votes, because a
-//! busy server may have only a stale key.
+//! livelock. Once the missing votes are overdue, a caller therefore releases its grants, unless it
+//! holds the lock on the first listed server that replied. It retries after a delay, and keeps
+//! waiting for the missing votes, because a busy server may have only a stale key.
 
 use std::time::Duration;
 
