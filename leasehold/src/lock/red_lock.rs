@@ -290,8 +290,8 @@ impl RedLock {
     /// least 100 ms more for the remaining replies, so that the error has each server's result.
     ///
     /// If concurrent callers split the servers that reply, they retry within this time until one
-    /// wins. Allow at least five round trips to the slowest server, plus the time to connect.
-    /// Otherwise an attempt can fail although the lock is busy on only a minority of the servers.
+    /// wins. Allow at least five round trips to the slowest server, plus 40 ms and the time to
+    /// connect. Otherwise an attempt can fail although only a minority of the servers is busy.
     #[doc(alias = "node_timeout")]
     #[must_use]
     pub fn answer_timeout(mut self, longest: Duration) -> Self {

@@ -12,10 +12,10 @@ use super::node::Nodes;
 use super::round::Round;
 use crate::model::{Backoff, Timestamp};
 
-/// The delay between retries. It stays short, because new callers may leave a server free only
+/// The longest delay between retries. It is short, because new callers may leave a server free only
 /// briefly.
-const RETRY_BACKOFF: Backoff =
-    Backoff::exponential(Duration::from_millis(1), Duration::from_millis(8), 2);
+const MAX_RETRY_DELAY: Duration = Duration::from_millis(8);
+const RETRY_BACKOFF: Backoff = Backoff::exponential(Duration::from_millis(1), MAX_RETRY_DELAY, 2);
 /// The delay of a caller that has released its grants, so that another caller can take them.
 pub(super) const SPLIT_VOTE_BACKOFF: Backoff =
     Backoff::exponential(Duration::from_millis(2), Duration::from_millis(200), 2);
@@ -34,7 +34,8 @@ pub(super) async fn decide(nodes: &Nodes, round: &mut Round, deadline: Timestamp
         round.replace_outdated_votes(nodes);
         if must_release(nodes, round, halfway) {
             let round_trip = round.longest_round_trip();
-            let delay = round_trip + SPLIT_VOTE_BACKOFF.delay(releases);
+            // Long enough for one of the other caller's retries to arrive.
+            let delay = round_trip + MAX_RETRY_DELAY + SPLIT_VOTE_BACKOFF.delay(releases);
             if clock.now().after(delay + round_trip) < deadline {
                 releases = releases.saturating_add(1);
                 round.retry(nodes, delay, |_| true);
