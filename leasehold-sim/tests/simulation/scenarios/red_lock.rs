@@ -241,6 +241,27 @@ fn a_grant_that_is_lost_during_a_tie_is_requested_again() {
 }
 
 #[test]
+fn a_discarded_grant_does_not_make_its_restarted_server_busy() {
+    simulate(async {
+        let servers = start_servers(3).await;
+        let caller = Caller::connect(&servers).await;
+        let _link = caller.delay(servers[2], millis(950));
+        set_stale_keys(&servers, &[1]).await;
+        for _ in 0..20 {
+            let restart = async {
+                sleep(millis(50)).await;
+                servers[0].kill();
+                sleep(millis(fastrand::u64(100..200))).await;
+                servers[0].launch(&[]);
+            };
+            let (guard, ()) = tokio::join!(caller.lock.try_lock(), restart);
+            guard.unwrap().unwrap().release().await.unwrap();
+            sleep(secs(5)).await;
+        }
+    });
+}
+
+#[test]
 fn one_of_two_tied_callers_wins_within_five_round_trips() {
     simulate(async {
         let servers = start_servers(3).await;
@@ -248,17 +269,23 @@ fn one_of_two_tied_callers_wins_within_five_round_trips() {
             Caller::connect(&servers).await,
             Caller::connect(&servers).await,
         ];
-        for near in (0..200).step_by(20) {
+        for _ in 0..100 {
+            let far = fastrand::u64(20..190);
+            let near = fastrand::u64(..far - 5);
             let _links = [0, 1].map(|own| {
                 [
                     callers[own].delay(servers[own], millis(near)),
-                    callers[own].delay(servers[1 - own], NODE_TIMEOUT / 5),
+                    callers[own].delay(servers[1 - own], millis(far)),
                 ]
             });
             servers[2].set_paused(true);
             let calls = callers.iter().map(|caller| caller.lock.try_lock());
             let guards = try_join_all(calls).await.unwrap();
-            assert_eq!(guards.into_iter().flatten().count(), 1, "at {near} ms");
+            assert_eq!(
+                guards.into_iter().flatten().count(),
+                1,
+                "at {near} and {far} ms"
+            );
             servers[2].set_paused(false);
             sleep(secs(1)).await;
         }

@@ -234,6 +234,12 @@ impl Node {
         let mut sent_at = shared.clock.now();
         let mut retry = Retry::default();
         let deadline = sent_at.after(shared.call_timeout);
+        // Requests that wait for a connection can be sent in any order, so the lock may be busy
+        // only because of a hold that this client is releasing.
+        let delayed = &shared.reaper.delayed;
+        let mut own_release = delayed
+            .last_if_any(self.request.names())
+            .filter(|_| !shared.store.is_connected());
         loop {
             let error = match attempt
                 .send(None, attempt.options(deadline))
@@ -243,7 +249,15 @@ impl Node {
                 Ok(Acquired::Held(token)) => {
                     return attempt.accept(sent_at, token).map(Some);
                 }
-                Ok(_) => return Ok(None),
+                Ok(_) => {
+                    let Some(last) = own_release.take() else {
+                        return Ok(None);
+                    };
+                    let released = delayed.finished(self.request.names(), last);
+                    Box::pin(shared.clock.timeout_at(deadline, released)).await;
+                    sent_at = shared.clock.now();
+                    continue;
+                }
                 Err(error) if !is_transient(&error) => return Err(error),
                 Err(error) => error,
             };
