@@ -262,6 +262,27 @@ fn a_discarded_grant_does_not_make_its_restarted_server_busy() {
 }
 
 #[test]
+fn a_vote_does_not_overtake_a_release_when_both_are_sent_again() {
+    simulate(async {
+        let servers = start_servers(1).await;
+        let caller = Caller::connect(&servers).await;
+        for _ in 0..20 {
+            let guard = caller.lock.lock().await.unwrap();
+            servers[0].set_paused(true);
+            drop(guard);
+            let restart = async {
+                sleep(millis(50)).await;
+                servers[0].kill();
+                servers[0].launch(&[]);
+            };
+            let (guard, ()) = tokio::join!(caller.lock.try_lock(), restart);
+            guard.unwrap().unwrap().release().await.unwrap();
+            sleep(secs(5)).await;
+        }
+    });
+}
+
+#[test]
 fn one_of_two_tied_callers_wins_within_five_round_trips() {
     simulate(async {
         let servers = start_servers(3).await;
@@ -270,8 +291,8 @@ fn one_of_two_tied_callers_wins_within_five_round_trips() {
             Caller::connect(&servers).await,
         ];
         for _ in 0..100 {
-            let far = fastrand::u64(20..190);
-            let near = fastrand::u64(..far - 5);
+            let far = fastrand::u64(fastrand::choice([3..20, 20..190]).unwrap());
+            let near = fastrand::u64(..far - 1);
             let _links = [0, 1].map(|own| {
                 [
                     callers[own].delay(servers[own], millis(near)),
@@ -279,7 +300,11 @@ fn one_of_two_tied_callers_wins_within_five_round_trips() {
                 ]
             });
             servers[2].set_paused(true);
-            let calls = callers.iter().map(|caller| caller.lock.try_lock());
+            let node_timeout = millis(5 * far + 40);
+            let locks = callers
+                .each_ref()
+                .map(|caller| caller.lock.clone().answer_timeout(node_timeout));
+            let calls = locks.iter().map(RedLock::try_lock);
             let guards = try_join_all(calls).await.unwrap();
             assert_eq!(
                 guards.into_iter().flatten().count(),

@@ -234,12 +234,11 @@ impl Node {
         let mut sent_at = shared.clock.now();
         let mut retry = Retry::default();
         let deadline = sent_at.after(shared.call_timeout);
-        // Requests that wait for a connection can be sent in any order, so the lock may be busy
-        // only because of a hold that this client is releasing.
+        // A request that waits for a connection or is sent again can overtake this client's
+        // release. Only then is a busy reply worth another round trip of the per-node timeout.
         let delayed = &shared.reaper.delayed;
-        let mut own_release = delayed
-            .last_if_any(self.request.names())
-            .filter(|_| !shared.store.is_connected());
+        let mut own_release = delayed.last_if_any(self.request.names());
+        let mut may_overtake = !shared.store.is_connected();
         loop {
             let error = match attempt
                 .send(None, attempt.options(deadline))
@@ -250,17 +249,20 @@ impl Node {
                     return attempt.accept(sent_at, token).map(Some);
                 }
                 Ok(_) => {
-                    let Some(last) = own_release.take() else {
+                    let Some(last) = own_release.take_if(|_| may_overtake) else {
                         return Ok(None);
                     };
                     let released = delayed.finished(self.request.names(), last);
-                    Box::pin(shared.clock.timeout_at(deadline, released)).await;
+                    Box::pin(shared.clock.timeout_at(deadline, released))
+                        .await
+                        .ok_or(Error::Timeout(shared.call_timeout))?;
                     sent_at = shared.clock.now();
                     continue;
                 }
                 Err(error) if !is_transient(&error) => return Err(error),
                 Err(error) => error,
             };
+            may_overtake = true;
             retry.back_off(shared.clock, deadline, error)?.await;
             shared.shutdown.check()?;
             sent_at = shared.clock.now();
