@@ -264,12 +264,20 @@ fn a_discarded_grant_does_not_make_its_restarted_server_busy() {
 #[test]
 fn a_vote_does_not_overtake_a_release_when_both_are_sent_again() {
     simulate(async {
-        let servers = start_servers(1).await;
+        let servers = start_servers(3).await;
         let caller = Caller::connect(&servers).await;
-        for _ in 0..20 {
+        for is_dropped in [true, false].repeat(15) {
+            set_stale_keys(&servers, &[]).await;
             let guard = caller.lock.lock().await.unwrap();
+            sleep(millis(1)).await;
             servers[0].set_paused(true);
-            drop(guard);
+            if is_dropped {
+                drop(guard);
+            } else {
+                // On another runtime, the unanswered release would continue as a dropped guard's.
+                caller.host.spawn(guard.release()).await.unwrap().unwrap();
+            }
+            set_stale_keys(&servers[1..2], &[0]).await;
             let restart = async {
                 sleep(millis(50)).await;
                 servers[0].kill();

@@ -16,7 +16,7 @@ use futures_util::future::join_all;
 use futures_util::stream::{FuturesUnordered, StreamExt};
 
 use super::distinct;
-use super::fan_out::{finish_in_background, finish_releases};
+use super::fan_out::{finish_in_background, finish_releases, release_on_node};
 use super::maintain::QuorumHold;
 use super::node::{Nodes, RoundSlot, Vote};
 use super::round::{Round, is_reachable};
@@ -264,7 +264,7 @@ impl QuorumAcquisition<'_> {
             RoundSlot::Voted(vote) => vote.hold,
             RoundSlot::Pending { .. } => None,
         });
-        let mut releases: FuturesUnordered<_> = holds.map(OwnedHold::release).collect();
+        let mut releases: FuturesUnordered<_> = holds.map(release_on_node).collect();
         let all = async { while releases.next().await.is_some() {} };
         let timeout = self.nodes.clock.now().after(self.node_timeout);
         let deadline = timeout.min(self.timer.rollback_deadline());

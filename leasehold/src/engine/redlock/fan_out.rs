@@ -1,10 +1,12 @@
 //! Sends a request to every server, and returns once enough have replied.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::stream::{FuturesUnordered, StreamExt};
 
 use super::node::Nodes;
+use crate::engine::release::owned_hold::OwnedHold;
 use crate::engine::state::Engine;
 use crate::error::{Answer, Error, Result};
 use crate::model::{Timestamp, majority};
@@ -23,6 +25,15 @@ where
     if !requests.is_empty() {
         task::spawn(async move { while requests.next().await.is_some() {} });
     }
+}
+
+/// Releases one server's hold. The caller may stop waiting for it, so this lists the release for a
+/// later vote that overtakes it.
+pub(super) async fn release_on_node(held: OwnedHold) -> Result<()> {
+    let reaper = Arc::clone(&held.engine.shared.reaper);
+    let name = held.hold().name().clone();
+    let _listed = reaper.delayed.list(&name);
+    held.release().await
 }
 
 /// Finishes the releases that the caller no longer waits for.

@@ -4,10 +4,9 @@ use std::time::Duration;
 
 use futures_util::stream::{FuturesUnordered, StreamExt};
 
-use super::fan_out::{STRAGGLER_TIMEOUT, finish_in_background, finish_releases};
+use super::fan_out::{STRAGGLER_TIMEOUT, finish_in_background, finish_releases, release_on_node};
 use super::maintain::QuorumHold;
 use crate::engine::acquire::existing_hold;
-use crate::engine::release::owned_hold::OwnedHold;
 use crate::error::{Error, Result};
 use crate::model::Timestamp;
 use crate::model::lease::LossReason;
@@ -23,7 +22,7 @@ pub(crate) async fn release(lock: &QuorumHold) -> Result<()> {
     let clock = lock.nodes.clock;
     let quorum = lock.nodes.quorum();
     let minority = lock.nodes.len() - quorum;
-    let mut releases: FuturesUnordered<_> = holds.into_iter().map(OwnedHold::release).collect();
+    let mut releases: FuturesUnordered<_> = holds.into_iter().map(release_on_node).collect();
     let total = releases.len();
     let mut freed = 0;
     let mut lost = 0;

@@ -1,4 +1,4 @@
-//! The background releases that a later acquire of the same client can overtake.
+//! The releases that a later acquire of the same client can overtake.
 //!
 //! A release can lose its place until its reply arrives: it may wait for a connection or a file
 //! lock, or be sent again after an error, a redirect or a missing script.
@@ -10,10 +10,10 @@ use tokio::sync::Notify;
 use crate::model::Name;
 use crate::sync::Mutex;
 
-/// Rises with each background release of a client.
+/// Rises with each release that a client lists.
 pub(crate) type ReleaseNumber = u64;
 
-/// The background releases that have no reply yet.
+/// The background and RedLock releases that have no reply yet.
 #[derive(Debug, Default)]
 pub(crate) struct DelayedReleases {
     state: Mutex<State>,
@@ -46,6 +46,15 @@ impl DelayedReleases {
         self.removed.notify_waiters();
     }
 
+    /// Lists a release of `name` until the result is dropped.
+    pub(in crate::engine) fn list<'a>(&'a self, name: &'a Name) -> Listed<'a> {
+        Listed {
+            all: self,
+            name,
+            number: self.add(name),
+        }
+    }
+
     /// Returns the number of the client's last release, if any of `names` has a delayed one.
     pub(crate) fn last_if_any<'a>(
         &self,
@@ -72,5 +81,18 @@ impl DelayedReleases {
                 removed.await;
             }
         }
+    }
+}
+
+/// Removes a release from [`DelayedReleases`] when dropped.
+pub(in crate::engine) struct Listed<'a> {
+    all: &'a DelayedReleases,
+    name: &'a Name,
+    number: ReleaseNumber,
+}
+
+impl Drop for Listed<'_> {
+    fn drop(&mut self) {
+        self.all.remove(self.name, self.number);
     }
 }
