@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use tokio::sync::Notify;
 
 use super::exit::ExitFlush;
-use crate::engine::release::delayed::{DelayedReleases, ReleaseNumber};
+use crate::engine::release::delayed::{DelayedReleases, ListedRelease};
 use crate::model::{Name, Timestamp};
 use crate::sync::{Mutex, Runtime};
 
@@ -20,7 +20,7 @@ pub(crate) struct Reaper {
     in_flight: AtomicUsize,
     idle: Notify,
     stats: Mutex<ReleaseStats>,
-    pub(crate) delayed: DelayedReleases,
+    pub(crate) delayed: Arc<DelayedReleases>,
     pub(crate) exit: Arc<ExitFlush>,
 }
 
@@ -46,7 +46,7 @@ impl Reaper {
             in_flight: AtomicUsize::new(0),
             idle: Notify::new(),
             stats: Mutex::default(),
-            delayed: DelayedReleases::default(),
+            delayed: Arc::default(),
         })
     }
 
@@ -134,7 +134,7 @@ pub(crate) struct Cleanup {
     pub(crate) name: Name,
     pub(crate) started_at: Timestamp,
     is_confirmed: bool,
-    delayed: Option<ReleaseNumber>,
+    delayed: Option<ListedRelease>,
     in_flight: InFlightGuard,
 }
 
@@ -146,16 +146,12 @@ impl Cleanup {
     /// Sets whether a later acquire of the lock can overtake this release.
     pub(crate) fn set_delayed(&mut self, is_delayed: bool) {
         let all = &self.in_flight.0.delayed;
-        let number = is_delayed.then(|| all.add(&self.name));
-        if let Some(previous) = std::mem::replace(&mut self.delayed, number) {
-            all.remove(&self.name, previous);
-        }
+        self.delayed = is_delayed.then(|| all.list(&self.name));
     }
 }
 
 impl Drop for Cleanup {
     fn drop(&mut self) {
-        self.set_delayed(false);
         let mut stats = self.in_flight.0.stats.lock();
         match self.work {
             Work::Release => {

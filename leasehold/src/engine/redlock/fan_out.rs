@@ -1,6 +1,5 @@
 //! Sends a request to every server, and returns once enough have replied.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::stream::{FuturesUnordered, StreamExt};
@@ -30,9 +29,7 @@ where
 /// Releases one server's hold. The caller may stop waiting for it, so this lists the release for a
 /// later vote that overtakes it.
 pub(super) async fn release_on_node(held: OwnedHold) -> Result<()> {
-    let reaper = Arc::clone(&held.engine.shared.reaper);
-    let name = held.hold().name().clone();
-    let _listed = reaper.delayed.list(&name);
+    let _listed = held.engine.shared.reaper.delayed.list(held.hold().name());
     held.release().await
 }
 

@@ -4,6 +4,7 @@
 //! lock, or be sent again after an error, a redirect or a missing script.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use tokio::sync::Notify;
 
@@ -34,24 +35,15 @@ impl State {
 }
 
 impl DelayedReleases {
-    pub(in crate::engine) fn add(&self, name: &Name) -> ReleaseNumber {
+    /// Lists a release of `name` until the result is dropped.
+    pub(in crate::engine) fn list(self: &Arc<Self>, name: &Name) -> ListedRelease {
         let state = &mut *self.state.lock();
         state.last += 1;
-        state.releases.insert((name.clone(), state.last));
-        state.last
-    }
-
-    pub(in crate::engine) fn remove(&self, name: &Name, number: ReleaseNumber) {
-        self.state.lock().releases.remove(&(name.clone(), number));
-        self.removed.notify_waiters();
-    }
-
-    /// Lists a release of `name` until the result is dropped.
-    pub(in crate::engine) fn list<'a>(&'a self, name: &'a Name) -> Listed<'a> {
-        Listed {
-            all: self,
-            name,
-            number: self.add(name),
+        let entry = (name.clone(), state.last);
+        state.releases.insert(entry.clone());
+        ListedRelease {
+            all: Arc::clone(self),
+            entry,
         }
     }
 
@@ -85,14 +77,15 @@ impl DelayedReleases {
 }
 
 /// Removes a release from [`DelayedReleases`] when dropped.
-pub(in crate::engine) struct Listed<'a> {
-    all: &'a DelayedReleases,
-    name: &'a Name,
-    number: ReleaseNumber,
+#[derive(Debug)]
+pub(in crate::engine) struct ListedRelease {
+    all: Arc<DelayedReleases>,
+    entry: (Name, ReleaseNumber),
 }
 
-impl Drop for Listed<'_> {
+impl Drop for ListedRelease {
     fn drop(&mut self) {
-        self.all.remove(self.name, self.number);
+        self.all.state.lock().releases.remove(&self.entry);
+        self.all.removed.notify_waiters();
     }
 }
