@@ -194,9 +194,13 @@ impl Maintainer {
         for (member, node) in lock.members.lock().iter_mut().zip(&lock.nodes.all) {
             if let QuorumMember::Pending(vote, runtime) = member
                 && *runtime == self.runtime
-                && let Poll::Ready(vote) = vote.as_mut().poll(context)
+                && let Poll::Ready(next) = vote.as_mut().poll(context)
             {
-                *member = lock.on_late_vote(node, vote);
+                *member = match next {
+                    RoundSlot::Voted(vote) => lock.on_late_vote(node, vote),
+                    // `retry_missing` retries every busy server.
+                    RoundSlot::Pending { .. } => QuorumMember::Missing,
+                };
             }
         }
         Poll::Pending

@@ -13,6 +13,7 @@ use crate::engine::acquire::attempt::{Attempt, Grant, is_transient};
 use crate::engine::acquire::trace::AcquireTrace;
 use crate::engine::base::request::{AcquireRequest, WaitLimit};
 use crate::engine::base::retry::Retry;
+use crate::engine::release::delayed::ReleaseNumber;
 use crate::engine::release::owned_hold::OwnedHold;
 use crate::engine::state::Engine;
 use crate::error::{Answer, Error, Result};
@@ -77,8 +78,8 @@ pub(super) struct Vote {
     pub(super) round_trip: Duration,
 }
 
-/// A vote that has not arrived. Dropping it rolls the request back.
-pub(super) type PendingVote = BoxFuture<'static, Vote>;
+/// A request that returns the server's next state. Dropping it rolls the request back.
+pub(super) type PendingVote = BoxFuture<'static, RoundSlot>;
 
 /// A server's state in a round of votes.
 pub(super) enum RoundSlot {
@@ -86,6 +87,8 @@ pub(super) enum RoundSlot {
         vote: PendingVote,
         /// The server's result if the round ends before the vote arrives.
         fallback: Answer,
+        /// `false` if the server's previous vote showed another caller's hold.
+        may_be_free: bool,
         /// The round trip of the server's previous vote, or zero.
         round_trip: Duration,
     },
@@ -98,6 +101,7 @@ impl RoundSlot {
         Self::Pending {
             vote,
             fallback: Answer::Silent,
+            may_be_free: true,
             round_trip: Duration::ZERO,
         }
     }
@@ -107,6 +111,11 @@ impl RoundSlot {
             Self::Voted(vote) => Some(vote),
             Self::Pending { .. } => None,
         }
+    }
+
+    /// Returns `true` if the round must expect a grant from the pending vote.
+    pub(super) fn may_be_free(&self) -> bool {
+        matches!(self, Self::Pending { may_be_free, .. } if *may_be_free)
     }
 
     pub(super) fn round_trip(&self) -> Duration {
@@ -163,16 +172,41 @@ impl Node {
     }
 
     /// Requests the lock without waiting for it, once the future is polled.
+    ///
+    /// The request can overtake a release of this client. A busy reply is then retried after that
+    /// release. It stands if the round times out first, or a slow link would look like an outage.
     pub(super) fn vote(self: &Arc<Self>) -> PendingVote {
         let node = Arc::clone(self);
         Box::pin(async move {
-            let sent_at = node.engine.shared.clock.now();
-            let trace = AcquireTrace::start(&node.engine.shared, &node.request.name);
-            let acquire = pin!(node.try_acquire().instrument(trace.span.clone()));
-            let result = node.with_epoch(acquire).await;
-            trace.finish(&result);
-            node.classify(result, sent_at).await
+            let delayed = &node.engine.shared.reaper.delayed;
+            let own_release = delayed.last_if_any(node.request.names());
+            let vote = node.request_vote().await;
+            let (Some(last), Answer::Busy) = (own_release, &vote.answer) else {
+                return RoundSlot::Voted(vote);
+            };
+            RoundSlot::Pending {
+                vote: Box::pin(node.vote_after_release(last)),
+                fallback: Answer::Busy,
+                may_be_free: true,
+                round_trip: vote.round_trip,
+            }
         })
+    }
+
+    async fn vote_after_release(self: Arc<Self>, last: ReleaseNumber) -> RoundSlot {
+        let delayed = &self.engine.shared.reaper.delayed;
+        delayed.finished(self.request.names(), last).await;
+        RoundSlot::Voted(self.request_vote().await)
+    }
+
+    async fn request_vote(&self) -> Vote {
+        let shared = &self.engine.shared;
+        let sent_at = shared.clock.now();
+        let trace = AcquireTrace::start(shared, &self.request.name);
+        let acquire = pin!(self.try_acquire(sent_at).instrument(trace.span.clone()));
+        let result = self.with_epoch(acquire).await;
+        trace.finish(&result);
+        self.classify(result, sent_at).await
     }
 
     /// Waits until `deadline` for a pending vote, or for the reason why the server is unreachable.
@@ -181,7 +215,7 @@ impl Node {
             return;
         };
         match self.await_reply(deadline, vote).await {
-            Ok(vote) => *slot = RoundSlot::Voted(vote),
+            Ok(next) => *slot = next,
             Err(Answer::Silent) => {}
             Err(answer) => {
                 self.counters.count(&answer);
@@ -225,20 +259,14 @@ impl Node {
 
     /// Runs one attempt. A round does not wait for a busy lock, so it bypasses the acquire loop,
     /// whose queue, subscription and owner it does not need.
-    async fn try_acquire(&self) -> Result<Option<Grant>> {
+    async fn try_acquire(&self, mut sent_at: Timestamp) -> Result<Option<Grant>> {
         let engine = &self.engine;
         let shared = &engine.shared;
         let _in_flight = engine.shared.reaper.in_flight();
         shared.shutdown.check()?;
         let mut attempt = Attempt::new(engine, &self.request, &self.request.name, None);
-        let mut sent_at = shared.clock.now();
         let mut retry = Retry::default();
         let deadline = sent_at.after(shared.call_timeout);
-        // A request that waits for a connection or is sent again can overtake this client's
-        // release. Only then is a busy reply worth another round trip of the per-node timeout.
-        let delayed = &shared.reaper.delayed;
-        let mut own_release = delayed.last_if_any(self.request.names());
-        let mut may_overtake = !shared.store.is_connected();
         loop {
             let error = match attempt
                 .send(None, attempt.options(deadline))
@@ -248,21 +276,10 @@ impl Node {
                 Ok(Acquired::Held(token)) => {
                     return attempt.accept(sent_at, token).map(Some);
                 }
-                Ok(_) => {
-                    let Some(last) = own_release.take_if(|_| may_overtake) else {
-                        return Ok(None);
-                    };
-                    let released = delayed.finished(self.request.names(), last);
-                    Box::pin(shared.clock.timeout_at(deadline, released))
-                        .await
-                        .ok_or(Error::Timeout(shared.call_timeout))?;
-                    sent_at = shared.clock.now();
-                    continue;
-                }
+                Ok(_) => return Ok(None),
                 Err(error) if !is_transient(&error) => return Err(error),
                 Err(error) => error,
             };
-            may_overtake = true;
             retry.back_off(shared.clock, deadline, error)?.await;
             shared.shutdown.check()?;
             sent_at = shared.clock.now();

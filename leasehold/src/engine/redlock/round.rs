@@ -35,6 +35,7 @@ impl Round {
             });
             *slot = RoundSlot::Pending {
                 vote,
+                may_be_free: matches!(fallback, Answer::Free),
                 fallback,
                 round_trip: slot.round_trip(),
             };
@@ -57,10 +58,10 @@ impl Round {
     pub(super) async fn until(&mut self, is_done: impl Fn(&Self) -> bool) {
         poll_fn(|context| {
             for slot in &mut self.slots {
-                if let RoundSlot::Pending { vote, .. } = slot
-                    && let Poll::Ready(vote) = vote.as_mut().poll(context)
+                while let RoundSlot::Pending { vote, .. } = slot
+                    && let Poll::Ready(next) = vote.as_mut().poll(context)
                 {
-                    *slot = RoundSlot::Voted(vote);
+                    *slot = next;
                 }
             }
             if is_done(self) {
@@ -78,8 +79,8 @@ impl Round {
         let size = self.slots.len();
         let result = |votes: usize, open: usize| tally(size, votes, size - votes - open);
         let silent = self.silent_nodes().count();
-        let released = self.nodes_with(|answer| matches!(answer, Answer::Free));
-        let grants = result(self.grants(), silent + released.count());
+        let open = self.slots.iter().filter(|slot| slot.may_be_free());
+        let grants = result(self.grants(), open.count());
         // A lost round must also tell a busy lock from an outage.
         match (grants, result(self.definite_nodes().count(), silent)) {
             (Tally::Open, _) | (Tally::Lost, Tally::Open) => false,
@@ -137,7 +138,7 @@ impl Round {
 
     /// Returns for each server whether it has replied without an error.
     pub(super) fn replied_ok(&self) -> Vec<bool> {
-        let succeeded = |vote: &Vote| !matches!(vote.answer, Answer::Failed(_));
+        let succeeded = |vote: &Vote| is_reachable(&vote.answer);
         let slots = self.slots.iter();
         slots
             .map(|slot| slot.vote().is_some_and(succeeded))

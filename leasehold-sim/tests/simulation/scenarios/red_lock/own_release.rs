@@ -1,10 +1,26 @@
 //! A hold that the caller has released must not make a server busy for its next vote.
 
-use leasehold_sim::sim::time::sleep;
+use std::time::Duration;
+
+use leasehold_sim::sim::time::{sleep, timeout};
 
 use super::{Caller, set_stale_keys, start_servers};
 use crate::scenarios::support::{millis, secs};
 use crate::world::runner::simulate;
+use crate::world::server::Server;
+
+/// Requires `try_lock` to succeed although `server` is killed during the call.
+async fn acquire_across_restart(caller: &Caller, server: Server, downtime: Duration) {
+    let restart = async {
+        sleep(millis(50)).await;
+        server.kill();
+        sleep(downtime).await;
+        server.launch(&[]);
+    };
+    let (guard, ()) = tokio::join!(caller.lock.try_lock(), restart);
+    guard.unwrap().unwrap().release().await.unwrap();
+    sleep(secs(5)).await;
+}
 
 #[test]
 fn a_discarded_grant_does_not_make_its_restarted_server_busy() {
@@ -14,15 +30,8 @@ fn a_discarded_grant_does_not_make_its_restarted_server_busy() {
         let _link = caller.delay(servers[2], millis(950));
         set_stale_keys(&servers, &[1]).await;
         for _ in 0..20 {
-            let restart = async {
-                sleep(millis(50)).await;
-                servers[0].kill();
-                sleep(millis(fastrand::u64(100..200))).await;
-                servers[0].launch(&[]);
-            };
-            let (guard, ()) = tokio::join!(caller.lock.try_lock(), restart);
-            guard.unwrap().unwrap().release().await.unwrap();
-            sleep(secs(5)).await;
+            let downtime = millis(fastrand::u64(100..200));
+            acquire_across_restart(&caller, servers[0], downtime).await;
         }
     });
 }
@@ -44,14 +53,67 @@ fn a_vote_does_not_overtake_a_release_when_both_are_sent_again() {
                 caller.host.spawn(guard.release()).await.unwrap().unwrap();
             }
             set_stale_keys(&servers[1..2], &[0]).await;
-            let restart = async {
-                sleep(millis(50)).await;
-                servers[0].kill();
-                servers[0].launch(&[]);
-            };
-            let (guard, ()) = tokio::join!(caller.lock.try_lock(), restart);
-            guard.unwrap().unwrap().release().await.unwrap();
-            sleep(secs(5)).await;
+            acquire_across_restart(&caller, servers[0], Duration::ZERO).await;
+        }
+    });
+}
+
+#[test]
+fn a_vote_does_not_overtake_the_rollback_of_a_failed_round() {
+    simulate(async {
+        let servers = start_servers(3).await;
+        let caller = Caller::connect(&servers).await;
+        let _link = caller.delay(servers[2], millis(20));
+        for _ in 0..15 {
+            set_stale_keys(&servers, &[1, 2]).await;
+            let lock = caller.lock.clone();
+            let failed = caller.host.spawn(async move { lock.try_lock().await });
+            sleep(millis(10)).await;
+            servers[0].set_paused(true);
+            assert!(failed.await.unwrap().unwrap().is_none());
+            set_stale_keys(&servers[2..], &[]).await;
+            acquire_across_restart(&caller, servers[0], Duration::ZERO).await;
+        }
+    });
+}
+
+#[test]
+fn a_vote_does_not_overtake_a_release_that_was_rejected() {
+    simulate(async {
+        let servers = start_servers(3).await;
+        let caller = Caller::connect(&servers).await;
+        let require_replicas = async |count| {
+            let command = ["CONFIG", "SET", "min-replicas-to-write", count];
+            servers[0].query::<()>(&command).await;
+        };
+        // The longer outages end around the call timeout, when the reaper takes the release over.
+        for outage in [100, 4900, 4950, 4990, 5100] {
+            set_stale_keys(&servers, &[]).await;
+            let guard = caller.lock.lock().await.unwrap();
+            sleep(millis(1)).await;
+            require_replicas("1").await;
+            caller.host.spawn(guard.release()).await.unwrap().unwrap();
+            sleep(millis(outage)).await;
+            require_replicas("0").await;
+            set_stale_keys(&servers[1..2], &[0]).await;
+            let guard = caller.lock.try_lock().await.unwrap();
+            let guard = guard.unwrap_or_else(|| panic!("busy after {outage} ms"));
+            guard.release().await.unwrap();
+        }
+    });
+}
+
+#[test]
+fn a_pending_release_does_not_turn_busy_into_an_outage_on_slow_links() {
+    simulate(async {
+        let servers = start_servers(3).await;
+        let caller = Caller::connect(&servers).await;
+        let _links = [0, 1, 2].map(|index| caller.delay(servers[index], millis(700)));
+        set_stale_keys(&servers, &[0, 1, 2]).await;
+        // Each call leaves the rollback of its unanswered requests to the next one.
+        assert!(timeout(millis(10), caller.lock.try_lock()).await.is_none());
+        for _ in 0..5 {
+            assert!(caller.lock.try_lock().await.unwrap().is_none());
         }
     });
 }
