@@ -1,7 +1,9 @@
 //! Servers that cannot be used as configured. The error must give the cause.
 
+use std::time::Duration;
+
 use leasehold::{ClientBuilder, Error, RedLock, Refusal};
-use leasehold_test::{LONG, Server, long_timeouts, step};
+use leasehold_test::{DURABLE, LONG, Server, long_timeouts, step};
 
 use crate::service::raw_connection;
 use crate::{fronts, profiles};
@@ -87,6 +89,27 @@ async fn a_red_lock_is_refused_behind_a_proxy_that_hides_restarts() {
         client.close().await;
         assert!(service.keys().await.concat().is_empty());
     }
+}
+
+#[tokio::test]
+async fn a_server_behind_a_proxy_does_not_keep_a_red_lock_held() {
+    let service = profiles::twemproxy().await;
+    let [proxied, _] = service.clients().await;
+    let mut servers = [
+        Server::start_with(&DURABLE).await,
+        Server::start_with(&DURABLE).await,
+    ];
+    let mut clients = vec![proxied];
+    for server in &servers {
+        clients.push(long_timeouts().connect(&server.url()).await.unwrap());
+    }
+    let lock = RedLock::new(&clients, "lock:a").ttl(Duration::from_secs(2));
+    let guard = step("the acquire", lock.answer_timeout(LONG).lock())
+        .await
+        .unwrap();
+    servers[0].kill();
+    step("the loss", guard.lost()).await;
+    assert!(matches!(guard.release().await, Err(Error::Lost(_))));
 }
 
 #[tokio::test]

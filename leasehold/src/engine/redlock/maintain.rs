@@ -41,8 +41,8 @@ impl QuorumMember {
     fn of(vote: Vote, now: Timestamp) -> Self {
         match (vote.hold, vote.answer) {
             (Some(held), Answer::Forgetful(left)) => Self::Quarantined(held, now.after(left)),
-            (Some(held), _) => Self::Counted(held),
-            (None, _) => Self::Missing,
+            (Some(held), Answer::Given) => Self::Counted(held),
+            _ => Self::Missing,
         }
     }
 

@@ -72,7 +72,7 @@ pub(crate) struct Node {
 /// A server's result for one acquire request.
 pub(super) struct Vote {
     pub(super) answer: Answer,
-    /// The granted hold. A quarantined server has one too.
+    /// The granted hold. A server that is quarantined or behind a proxy has one too.
     pub(super) hold: Option<OwnedHold>,
     /// How long a grant or busy reply took. That includes connecting, but not waiting for the lock.
     pub(super) round_trip: Duration,
