@@ -112,6 +112,10 @@ impl Server {
         with_network(|network| network.servers.get_mut(&self.port).unwrap().is_paused = is_paused);
     }
 
+    pub(crate) async fn set_config(self, setting: &str, value: &str) {
+        let () = self.query(&["CONFIG", "SET", setting, value]).await;
+    }
+
     /// Runs a command that must succeed.
     pub(crate) async fn query<T: FromRedisValue>(self, command: &[&str]) -> T {
         let reply = self.try_query(command).await;

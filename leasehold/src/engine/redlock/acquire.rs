@@ -3,7 +3,7 @@
 //! A round requests the lock from all servers concurrently, and ends as soon as the remaining votes
 //! cannot change the result. If the votes are [tied](tie), it retries some of its requests.
 //!
-//! After a failed round, the caller releases its grants and waits at one busy server. Most callers
+//! After a failed round, the caller releases its grants and waits at one server. Most callers
 //! pick the same one, so the winner there usually finds the others free.
 //! While other clients are known to be waiting, a caller joins them there before its first round.
 //! One server says nothing about the others, so a wait that expires there ends with another round.
@@ -34,6 +34,8 @@ const SINGLE_NODE_WAIT: Backoff =
 /// The delay after a round in which too many servers were unreachable or quarantined.
 const NO_QUORUM_BACKOFF: Backoff =
     Backoff::exponential(Duration::from_millis(50), Duration::from_millis(500), 2);
+/// How often in a row a caller waits at the first server although that was free.
+const MAX_LOSSES_WITH_FIRST: u32 = 2;
 /// The least time that a round without a quorum waits for the remaining votes.
 const MIN_FINISH_TIME: Duration = Duration::from_millis(100);
 
@@ -51,6 +53,7 @@ pub(crate) async fn acquire(
         timer: WaitTimer::start(nodes.clock, limit),
         failing_since: None,
         failed_rounds: 0,
+        losses_with_first: 0,
         avoided: None,
         unresponsive: vec![],
     };
@@ -75,6 +78,9 @@ struct QuorumAcquisition<'a> {
     /// Since when too few servers have been reachable.
     failing_since: Option<Timestamp>,
     failed_rounds: u32,
+    /// How many rounds in a row the caller has lost although it [held](Round::holds_first) the
+    /// first server.
+    losses_with_first: u32,
     /// The server at which the last wait failed.
     avoided: Option<usize>,
     /// The servers that timed out in the last round without a quorum.
@@ -94,9 +100,7 @@ impl QuorumAcquisition<'_> {
             let has_waited = first_grant.is_some();
             let started = self.nodes.clock.now();
             let (mut round, timed_out) = self.run_round(first_grant.take()).await;
-            if round.grants() < self.nodes.quorum()
-                && let Err(Error::NoQuorum(_)) = round.busy_nodes()
-            {
+            if let Err(Error::NoQuorum(_)) = round.check_quorum() {
                 Box::pin(self.finish_round(&mut round, started)).await;
             }
             self.count_missing_votes(&round, timed_out);
@@ -106,7 +110,7 @@ impl QuorumAcquisition<'_> {
                 self.roll_back(round).await;
                 return Err(error);
             }
-            let busy = if round.grants() >= self.nodes.quorum() {
+            let wait_at = if round.grants() >= self.nodes.quorum() {
                 match self.confirm(round.granted()).await {
                     Ok(token) => {
                         return Ok(Some(QuorumHold::start(self.nodes, round.slots, token)));
@@ -114,19 +118,21 @@ impl QuorumAcquisition<'_> {
                     Err(error) => Err(error),
                 }
             } else {
-                round.busy_nodes()
+                round
+                    .check_quorum()
+                    .map(|()| self.choose_nodes_to_wait_at(&round))
             };
             self.roll_back(round).await;
             if self.timer.is_expired() {
-                return busy.map(|_| None);
+                return wait_at.map(|_| None);
             }
-            match busy {
-                Ok(busy) => {
+            match wait_at {
+                Ok(candidates) => {
                     self.failing_since = None;
                     if has_waited {
                         self.sleep(&SPLIT_VOTE_BACKOFF).await;
                     }
-                    first_grant = self.wait_at_one_node(&busy).await;
+                    first_grant = self.wait_at_one_node(&candidates).await;
                 }
                 Err(error) => {
                     self.check_outage(&error)?;
@@ -272,10 +278,30 @@ impl QuorumAcquisition<'_> {
         finish_releases(self.nodes, releases);
     }
 
-    /// Waits for the lock on the first of the `busy` servers, while holding it on none.
-    async fn wait_at_one_node(&mut self, busy: &[usize]) -> Option<(usize, Vote)> {
-        let preferred = busy.iter().find(|&&index| Some(index) != self.avoided);
-        let index = *preferred.or_else(|| busy.first())?;
+    /// Returns the servers at which to wait after losing `round`, the best one first.
+    ///
+    /// A server that granted the lock is a candidate too: two callers that waited at each other's
+    /// servers would swap them, and both lose again. If the caller keeps losing, the other servers
+    /// have a holder that lacks the first one, so it waits for that holder.
+    fn choose_nodes_to_wait_at(&mut self, round: &Round) -> Vec<usize> {
+        self.losses_with_first = if round.holds_first() {
+            self.losses_with_first.saturating_add(1)
+        } else {
+            0
+        };
+        let mut candidates: Vec<_> = round.definite_nodes().collect();
+        if self.losses_with_first > MAX_LOSSES_WITH_FIRST {
+            candidates.retain(|&index| !round.holds(index));
+        }
+        candidates
+    }
+
+    /// Waits for the lock on the first of the `candidates`, while holding it on none.
+    async fn wait_at_one_node(&mut self, candidates: &[usize]) -> Option<(usize, Vote)> {
+        let preferred = candidates
+            .iter()
+            .find(|&&index| Some(index) != self.avoided);
+        let index = *preferred.or_else(|| candidates.first())?;
         let vote = self.nodes.all[index].wait_for_grant(self.node_timeout);
         let deadline = self.timer.after(SINGLE_NODE_WAIT.delay(self.failed_rounds));
         let vote = self.nodes.clock.timeout_at(deadline, vote).await?;

@@ -115,6 +115,14 @@ impl Round {
         self.slots[index].vote().is_some_and(Vote::is_grant)
     }
 
+    /// Returns `true` if the caller has the grant of the first listed server that has replied with
+    /// a grant or busy. Callers that split the votes leave the lock to this one.
+    pub(super) fn holds_first(&self) -> bool {
+        self.definite_nodes()
+            .next()
+            .is_some_and(|first| self.holds(first))
+    }
+
     fn nodes_with(&self, select: impl Fn(&Answer) -> bool) -> impl Iterator<Item = usize> {
         (0..self.slots.len()).filter(move |&index| select(self.slots[index].answer()))
     }
@@ -145,15 +153,10 @@ impl Round {
             .collect()
     }
 
-    /// Returns the servers on which the lock is busy or was left to another caller, or an error if
-    /// the round failed for another reason.
-    pub(super) fn busy_nodes(&self) -> Result<Vec<usize>> {
-        let busy: Vec<_> = self
-            .definite_nodes()
-            .filter(|&index| !self.holds(index))
-            .collect();
-        if !busy.is_empty() && self.has_definite_majority() {
-            return Ok(busy);
+    /// Fails unless a majority has replied with a grant or busy.
+    pub(super) fn check_quorum(&self) -> Result<()> {
+        if self.has_definite_majority() {
+            return Ok(());
         }
         for (_, vote) in self.votes() {
             if let Answer::Failed(closed @ Error::Closed(_)) = &vote.answer {

@@ -56,8 +56,7 @@ fn must_release(nodes: &Nodes, round: &Round, halfway: Timestamp) -> bool {
         !nodes.clock.is_before(halfway) || !nodes.all[index].engine.shared.store.is_connected()
     };
     let is_stalled = round.silent_nodes().count() > 0 && round.silent_nodes().all(is_overdue);
-    let first = round.definite_nodes().next();
-    is_stalled && round.grants() > 0 && first.is_some_and(|first| !round.holds(first))
+    is_stalled && round.grants() > 0 && !round.holds_first()
 }
 
 async fn is_decided_within(nodes: &Nodes, round: &mut Round, timeout: Duration) -> bool {

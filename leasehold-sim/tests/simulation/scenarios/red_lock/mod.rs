@@ -68,3 +68,8 @@ async fn set_stale_keys(servers: &[Server], stale: &[usize]) {
         }
     }
 }
+
+async fn notify_waiters(server: Server) {
+    let channel = format!("redisson_lock__channel:{{{NAME}}}");
+    let () = server.query(&["PUBLISH", &channel, "0"]).await;
+}

@@ -82,19 +82,15 @@ fn a_vote_does_not_overtake_a_release_that_was_rejected() {
     simulate(async {
         let servers = start_servers(3).await;
         let caller = Caller::connect(&servers).await;
-        let require_replicas = async |count| {
-            let command = ["CONFIG", "SET", "min-replicas-to-write", count];
-            servers[0].query::<()>(&command).await;
-        };
         // The longer outages end around the call timeout, when the reaper takes the release over.
         for outage in [100, 4900, 4950, 4990, 5100] {
             set_stale_keys(&servers, &[]).await;
             let guard = caller.lock.lock().await.unwrap();
             sleep(millis(1)).await;
-            require_replicas("1").await;
+            servers[0].set_config("min-replicas-to-write", "1").await;
             caller.host.spawn(guard.release()).await.unwrap().unwrap();
             sleep(millis(outage)).await;
-            require_replicas("0").await;
+            servers[0].set_config("min-replicas-to-write", "0").await;
             set_stale_keys(&servers[1..2], &[0]).await;
             let guard = caller.lock.try_lock().await.unwrap();
             let guard = guard.unwrap_or_else(|| panic!("busy after {outage} ms"));

@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use futures_util::future::try_join_all;
-use leasehold_sim::sim::time::{now, sleep};
+use leasehold_sim::sim::time::{now, sleep, timeout};
 
-use super::{Caller, NODE_TIMEOUT, set_stale_keys, start_servers};
+use super::{Caller, NODE_TIMEOUT, notify_waiters, set_stale_keys, start_servers};
 use crate::scenarios::support::{millis, secs};
 use crate::world::runner::simulate;
 use crate::world::server::Server;
@@ -51,8 +51,43 @@ async fn longest_gap(callers: &[Caller], method: Method, duration: Duration) -> 
     gaps.max().unwrap()
 }
 
+#[derive(Clone, Copy, Debug)]
+enum Fault {
+    Kill,
+    Pause,
+    /// The server returns an error that ends a vote.
+    OutOfMemory,
+    /// The server returns an error that a vote retries.
+    NoReplicas,
+    /// The server is quarantined for the rest of the test.
+    RestartWithoutData,
+}
+
+impl Fault {
+    const ALL: [Self; 5] = [
+        Self::Kill,
+        Self::Pause,
+        Self::OutOfMemory,
+        Self::NoReplicas,
+        Self::RestartWithoutData,
+    ];
+
+    async fn inject(self, server: Server) {
+        match self {
+            Self::Kill => server.kill(),
+            Self::Pause => server.set_paused(true),
+            Self::OutOfMemory => server.set_config("maxmemory", "1").await,
+            Self::NoReplicas => server.set_config("min-replicas-to-write", "1").await,
+            Self::RestartWithoutData => {
+                server.kill();
+                server.launch(&["--appendonly", "no"]);
+            }
+        }
+    }
+}
+
 /// Every caller is nearest to a different server, so that concurrent requests split the votes.
-fn callers_make_progress(size: usize, failed: &'static [usize], fail: fn(Server)) {
+fn callers_make_progress(size: usize, failed: &'static [usize], fault: Fault) {
     simulate(async move {
         let servers = start_servers(size).await;
         let (mut callers, mut links) = (vec![], vec![]);
@@ -64,12 +99,14 @@ fn callers_make_progress(size: usize, failed: &'static [usize], fail: fn(Server)
             }
             callers.push(caller);
         }
-        failed.iter().for_each(|&index| fail(servers[index]));
+        for &index in failed {
+            fault.inject(servers[index]).await;
+        }
         // A tie takes longer until the clients have closed their silent connections.
         let gap = longest_gap(&callers, Method::Wait, secs(5)).await;
         assert!(gap < NODE_TIMEOUT, "no holder for {gap:?} after the fault");
         for method in [Method::Wait, Method::Poll] {
-            let gap = longest_gap(&callers, method, secs(3)).await;
+            let gap = longest_gap(&callers, method, secs(5)).await;
             assert!(gap < NODE_TIMEOUT / 2, "{method:?}: no holder for {gap:?}");
         }
     });
@@ -77,22 +114,58 @@ fn callers_make_progress(size: usize, failed: &'static [usize], fail: fn(Server)
 
 #[test]
 fn callers_make_progress_without_the_first_of_three_servers() {
-    callers_make_progress(3, &[0], Server::kill);
+    callers_make_progress(3, &[0], Fault::Kill);
 }
 
 #[test]
 fn callers_make_progress_while_the_last_of_three_servers_is_paused() {
-    callers_make_progress(3, &[2], |server| server.set_paused(true));
+    callers_make_progress(3, &[2], Fault::Pause);
 }
 
 #[test]
 fn callers_make_progress_without_one_of_five_servers() {
-    callers_make_progress(5, &[1], Server::kill);
+    callers_make_progress(5, &[1], Fault::Kill);
 }
 
 #[test]
 fn callers_make_progress_while_two_of_five_servers_are_paused() {
-    callers_make_progress(5, &[0, 3], |server| server.set_paused(true));
+    callers_make_progress(5, &[0, 3], Fault::Pause);
+}
+
+#[test]
+fn callers_make_progress_while_the_last_of_three_servers_is_out_of_memory() {
+    callers_make_progress(3, &[2], Fault::OutOfMemory);
+}
+
+#[test]
+fn callers_make_progress_while_the_first_of_three_servers_is_quarantined() {
+    callers_make_progress(3, &[0], Fault::RestartWithoutData);
+}
+
+#[test]
+fn callers_make_progress_at_random_distances_with_any_fault() {
+    simulate(async {
+        for fault in Fault::ALL {
+            let servers = start_servers(fastrand::usize(3..=5)).await;
+            // Clients take turns only while their round trips differ by less than 50 ms.
+            let round_trips = fastrand::choice([0..20, 20..70, 100..150]).unwrap();
+            let (mut callers, mut links) = (vec![], vec![]);
+            for _ in 0..fastrand::u8(2..=4) {
+                let caller = Caller::connect(&servers).await;
+                for server in &servers {
+                    let round_trip = millis(fastrand::u64(round_trips.clone()));
+                    links.push(caller.delay(*server, round_trip));
+                }
+                callers.push(caller);
+            }
+            for server in fastrand::choose_multiple(&servers, (servers.len() - 1) / 2) {
+                fault.inject(*server).await;
+            }
+            let gap = longest_gap(&callers, Method::Wait, secs(20)).await;
+            assert!(gap < NODE_TIMEOUT * 3, "{fault:?}: no holder for {gap:?}");
+            servers.into_iter().for_each(Server::kill);
+        }
+    });
 }
 
 #[test]
@@ -108,6 +181,45 @@ fn distant_callers_make_progress_without_one_server() {
         servers[2].kill();
         let gap = longest_gap(&callers, Method::Wait, secs(30)).await;
         assert!(gap < NODE_TIMEOUT * 3, "no holder for {gap:?}");
+    });
+}
+
+#[test]
+fn two_callers_that_split_the_usable_servers_do_not_keep_swapping_them() {
+    simulate(async {
+        for fault in [Fault::OutOfMemory, Fault::RestartWithoutData] {
+            let servers = start_servers(3).await;
+            let (mut callers, mut links) = (vec![], vec![]);
+            for round_trips in [[180, 190], [190, 180]] {
+                let caller = Caller::connect(&servers).await;
+                for (server, round_trip) in servers.iter().zip(round_trips) {
+                    links.push(caller.delay(*server, millis(round_trip)));
+                }
+                callers.push(caller);
+            }
+            fault.inject(servers[2]).await;
+            let gap = longest_gap(&callers, Method::Wait, secs(10)).await;
+            assert!(gap < NODE_TIMEOUT * 2, "{fault:?}: no holder for {gap:?}");
+        }
+    });
+}
+
+#[test]
+fn a_waiter_does_not_poll_a_holder_that_lacks_the_first_server() {
+    simulate(async {
+        let servers = start_servers(3).await;
+        let Caller { host, lock } = Caller::connect(&servers).await;
+        set_stale_keys(&servers, &[1, 2]).await;
+        let waiter = host.spawn(async move { lock.lock().await });
+        let scripts = async || servers[0].info("commandstats", "cmdstat_evalsha").await;
+        sleep(millis(100)).await;
+        let before = scripts().await;
+        sleep(millis(400)).await;
+        assert_eq!(scripts().await, before);
+
+        set_stale_keys(&servers, &[]).await;
+        notify_waiters(servers[1]).await;
+        let _guard = timeout(millis(5), waiter).await.unwrap().unwrap().unwrap();
     });
 }
 

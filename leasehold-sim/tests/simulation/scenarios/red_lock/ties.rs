@@ -6,7 +6,7 @@ use futures_util::future::try_join_all;
 use leasehold_sim::sim::time::{now, sleep, timeout};
 use leasehold_sim::{Answer, Error, RedLock};
 
-use super::{Caller, NAME, NODE_TIMEOUT, set_stale_keys, start_servers};
+use super::{Caller, NAME, NODE_TIMEOUT, notify_waiters, set_stale_keys, start_servers};
 use crate::scenarios::support::{millis, secs};
 use crate::world::runner::simulate;
 
@@ -228,9 +228,11 @@ fn a_waiter_keeps_a_grant_that_it_could_not_regain_in_time() {
             .map(|(index, round_trip)| caller.delay(servers[index], millis(round_trip)));
         let lock = caller.lock.answer_timeout(millis(600));
         set_stale_keys(&servers, &[1, 2]).await;
+        servers[0].set_config("maxmemory", "1").await;
         let move_keys = async {
-            // The first round finds both keys, so the caller waits at the second server.
+            // The first server fails in the first round, so the caller waits at the second.
             sleep(millis(700)).await;
+            servers[0].set_config("maxmemory", "0").await;
             set_stale_keys(&servers, &[0]).await;
         };
         let (guard, ()) = tokio::join!(lock.try_lock_for(millis(1200)), move_keys);
@@ -248,10 +250,10 @@ fn a_long_wait_does_not_make_a_caller_keep_its_grant() {
         set_stale_keys(&servers, &[1]).await;
         servers[2].kill();
         let _waiter = caller.host.spawn(async move { lock.lock().await });
-        sleep(millis(600)).await;
+        // After a few rounds, the caller waits at the second server.
+        sleep(millis(1500)).await;
         set_stale_keys(&servers[..2], &[0]).await;
-        let channel = format!("redisson_lock__channel:{{{NAME}}}");
-        let () = servers[1].query(&["PUBLISH", &channel, "0"]).await;
+        notify_waiters(servers[1]).await;
         sleep(millis(10)).await;
         assert!(servers[1].query::<bool>(&["EXISTS", NAME]).await);
         // The busy reply of the first server arrives.
