@@ -11,7 +11,8 @@ use std::time::Duration;
 
 use tokio::sync::SetOnce;
 
-use super::node::{Node, Nodes, PendingVote, RoundSlot, Vote};
+use super::node::{Node, Nodes};
+use super::vote::{PendingVote, RoundSlot, Vote};
 use crate::engine::hold::Until;
 use crate::engine::hold::lease_set::LeaseSet;
 use crate::engine::release::owned_hold::OwnedHold;

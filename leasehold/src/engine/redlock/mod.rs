@@ -13,6 +13,7 @@ mod node;
 mod release;
 mod round;
 mod tie;
+mod vote;
 
 pub(crate) use acquire::acquire;
 pub(crate) use fan_out::query;

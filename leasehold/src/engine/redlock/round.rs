@@ -4,7 +4,8 @@ use std::future::poll_fn;
 use std::task::Poll;
 use std::time::Duration;
 
-use super::node::{Nodes, RoundSlot, Vote};
+use super::node::Nodes;
+use super::vote::{RoundSlot, Vote};
 use crate::engine::release::owned_hold::OwnedHold;
 use crate::error::{Answer, Error, Result};
 use crate::model::{Tally, majority, tally};
