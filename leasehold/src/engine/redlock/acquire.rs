@@ -164,7 +164,7 @@ impl QuorumAcquisition<'_> {
         let slots = self.nodes.all.iter().map(|node| {
             match first_grant.take_if(|(index, _)| *index == node.index) {
                 Some((_, vote)) => RoundSlot::Voted(vote),
-                None => RoundSlot::awaiting(node.vote()),
+                None => RoundSlot::Pending(node.vote()),
             }
         });
         let mut round = Round {
@@ -184,8 +184,8 @@ impl QuorumAcquisition<'_> {
     fn count_missing_votes(&self, round: &Round, timed_out: bool) {
         for (slot, node) in round.slots.iter().zip(&self.nodes.all) {
             if cfg!(feature = "metrics")
-                && let RoundSlot::Pending { fallback, .. } = slot
-                && (node.is_down() || (timed_out && matches!(fallback, Answer::Silent)))
+                && let RoundSlot::Pending(_) = slot
+                && (node.is_down() || (timed_out && matches!(slot.answer(), Answer::Silent)))
             {
                 node.counters.count(&Answer::Silent);
             }
@@ -269,7 +269,7 @@ impl QuorumAcquisition<'_> {
     async fn roll_back(&self, round: Round) {
         let holds = round.slots.into_iter().filter_map(|slot| match slot {
             RoundSlot::Voted(vote) => vote.hold,
-            RoundSlot::Pending { .. } => None,
+            RoundSlot::Pending(_) => None,
         });
         let mut releases: FuturesUnordered<_> = holds.map(release_on_node).collect();
         let all = async { while releases.next().await.is_some() {} };

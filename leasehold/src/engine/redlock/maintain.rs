@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+use futures_util::FutureExt;
 use tokio::sync::SetOnce;
 
 use super::node::{Node, Nodes};
@@ -43,6 +44,7 @@ impl QuorumMember {
         match (vote.hold, vote.answer) {
             (Some(held), Answer::Forgetful(left)) => Self::Quarantined(held, now.after(left)),
             (Some(held), Answer::Given) => Self::Counted(held),
+            // This releases the grant of a server behind a proxy, which is retried like any other.
             _ => Self::Missing,
         }
     }
@@ -76,7 +78,7 @@ impl QuorumHold {
         let now = nodes.clock.now();
         let caller = Runtime::current();
         let member = |slot| match slot {
-            RoundSlot::Pending { vote, .. } => QuorumMember::Pending(vote, caller.clone()),
+            RoundSlot::Pending(vote) => QuorumMember::Pending(vote, caller.clone()),
             RoundSlot::Voted(vote) => QuorumMember::of(vote, now),
         };
         let members: Vec<_> = slots.into_iter().map(member).collect();
@@ -195,13 +197,9 @@ impl Maintainer {
         for (member, node) in lock.members.lock().iter_mut().zip(&lock.nodes.all) {
             if let QuorumMember::Pending(vote, runtime) = member
                 && *runtime == self.runtime
-                && let Poll::Ready(next) = vote.as_mut().poll(context)
+                && let Poll::Ready(vote) = vote.poll_unpin(context)
             {
-                *member = match next {
-                    RoundSlot::Voted(vote) => lock.on_late_vote(node, vote),
-                    // `retry_missing` retries every busy server.
-                    RoundSlot::Pending { .. } => QuorumMember::Missing,
-                };
+                *member = lock.on_late_vote(node, vote);
             }
         }
         Poll::Pending

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use tracing::Instrument;
 
-use super::vote::{PendingVote, RoundSlot, Vote};
+use super::vote::{PendingVote, Previous, RoundSlot, Vote};
 use crate::engine::acquire::acquisition::acquire;
 use crate::engine::acquire::attempt::{Attempt, Grant, is_transient};
 use crate::engine::acquire::trace::AcquireTrace;
@@ -100,24 +100,26 @@ impl Node {
     }
 
     /// Requests the lock without waiting for it, once the future is polled.
-    ///
-    /// The request can overtake a release of this client. A busy reply is then retried after that
-    /// release. It stands if the round times out first, or a slow link would look like an outage.
     pub(super) fn vote(self: &Arc<Self>) -> PendingVote {
-        let node = Arc::clone(self);
-        Box::pin(async move {
-            let delayed = &node.engine.shared.reaper.delayed;
-            let own_release = delayed.last_if_any(node.request.names());
-            let vote = node.request_vote().await;
-            let (Some(last), Answer::Busy) = (own_release, &vote.answer) else {
-                return RoundSlot::Voted(vote);
-            };
-            RoundSlot::Pending {
-                vote: Box::pin(node.vote_after_release(last)),
-                fallback: Answer::Busy,
-                may_be_free: true,
-                round_trip: vote.round_trip,
-            }
+        PendingVote {
+            request: Box::pin(Arc::clone(self).vote_or_retry()),
+            previous: Previous::None,
+            round_trip: Duration::ZERO,
+        }
+    }
+
+    /// A request can overtake a release of this client, so a busy reply is retried after that.
+    async fn vote_or_retry(self: Arc<Self>) -> RoundSlot {
+        let delayed = &self.engine.shared.reaper.delayed;
+        let own_release = delayed.last_if_any(self.request.names());
+        let vote = self.request_vote().await;
+        let (Some(last), Answer::Busy) = (own_release, &vote.answer) else {
+            return RoundSlot::Voted(vote);
+        };
+        RoundSlot::Pending(PendingVote {
+            request: Box::pin(self.vote_after_release(last)),
+            previous: Previous::BusyDuringRelease,
+            round_trip: vote.round_trip,
         })
     }
 
@@ -139,11 +141,11 @@ impl Node {
 
     /// Waits until `deadline` for a pending vote, or for the reason why the server is unreachable.
     pub(super) async fn finish_vote(&self, slot: &mut RoundSlot, deadline: Timestamp) {
-        let RoundSlot::Pending { vote, .. } = slot else {
+        let RoundSlot::Pending(vote) = slot else {
             return;
         };
         match self.await_reply(deadline, vote).await {
-            Ok(next) => *slot = next,
+            Ok(vote) => *slot = RoundSlot::Voted(vote),
             Err(Answer::Silent) => {}
             Err(answer) => {
                 self.counters.count(&answer);

@@ -4,8 +4,10 @@ use std::future::poll_fn;
 use std::task::Poll;
 use std::time::Duration;
 
+use futures_util::FutureExt;
+
 use super::node::Nodes;
-use super::vote::{RoundSlot, Vote};
+use super::vote::{PendingVote, Previous, RoundSlot, Vote};
 use crate::engine::release::owned_hold::OwnedHold;
 use crate::error::{Answer, Error, Result};
 use crate::model::{Tally, majority, tally};
@@ -24,22 +26,19 @@ impl Round {
             if !is_definite(slot.answer()) || !slot.vote().is_some_and(&select) {
                 continue;
             }
-            // A retry gets less than a full timeout, so the server's last known state stands.
-            let fallback = match slot.answer() {
-                Answer::Given => Answer::Free,
-                other => other.clone(),
+            let previous = match slot.answer() {
+                Answer::Given => Previous::Released,
+                _ => Previous::Busy,
             };
-            let request = node.vote();
-            let vote = Box::pin(async move {
-                clock.sleep_until(send_at).await;
-                request.await
-            });
-            *slot = RoundSlot::Pending {
-                vote,
-                may_be_free: matches!(fallback, Answer::Free),
-                fallback,
+            let request = node.vote().request;
+            *slot = RoundSlot::Pending(PendingVote {
+                request: Box::pin(async move {
+                    clock.sleep_until(send_at).await;
+                    request.await
+                }),
+                previous,
                 round_trip: slot.round_trip(),
-            };
+            });
         }
     }
 
@@ -50,7 +49,7 @@ impl Round {
             let held = slot.vote().and_then(|vote| vote.hold.as_ref());
             let is_lost = held.is_some_and(|held| held.hold().has_ended());
             if is_reachable(slot.answer()) && (is_lost || node.is_down()) {
-                *slot = RoundSlot::awaiting(node.vote());
+                *slot = RoundSlot::Pending(node.vote());
             }
         }
     }
@@ -59,10 +58,10 @@ impl Round {
     pub(super) async fn until(&mut self, is_done: impl Fn(&Self) -> bool) {
         poll_fn(|context| {
             for slot in &mut self.slots {
-                while let RoundSlot::Pending { vote, .. } = slot
-                    && let Poll::Ready(next) = vote.as_mut().poll(context)
+                if let RoundSlot::Pending(vote) = slot
+                    && let Poll::Ready(vote) = vote.poll_unpin(context)
                 {
-                    *slot = next;
+                    *slot = RoundSlot::Voted(vote);
                 }
             }
             if is_done(self) {
@@ -117,7 +116,7 @@ impl Round {
     }
 
     /// Returns `true` if the caller has the grant of the first listed server that has replied with
-    /// a grant or busy. Callers that split the votes leave the lock to this one.
+    /// a grant or busy. After a split vote, the other callers yield to this caller.
     pub(super) fn holds_first(&self) -> bool {
         self.definite_nodes()
             .next()
@@ -145,7 +144,7 @@ impl Round {
         holds.collect()
     }
 
-    /// Returns for each server whether it has replied without an error.
+    /// Returns for each server whether its latest request has succeeded.
     pub(super) fn replied_ok(&self) -> Vec<bool> {
         let succeeded = |vote: &Vote| is_reachable(&vote.answer);
         let slots = self.slots.iter();

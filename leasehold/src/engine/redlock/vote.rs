@@ -1,5 +1,7 @@
 //! One server's vote, before and after it arrives.
 
+use std::pin::Pin;
+use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
@@ -16,64 +18,82 @@ pub(super) struct Vote {
     pub(super) round_trip: Duration,
 }
 
-/// A request that returns the server's next state. Dropping it rolls the request back.
-pub(super) type PendingVote = BoxFuture<'static, RoundSlot>;
-
-/// A server's state in a round of votes.
-pub(super) enum RoundSlot {
-    Pending {
-        vote: PendingVote,
-        /// The server's result if the round ends before the vote arrives.
-        fallback: Answer,
-        /// `false` if the server's previous vote showed another caller's hold.
-        may_be_free: bool,
-        /// The round trip of the server's previous vote, or zero.
-        round_trip: Duration,
-    },
-    Voted(Vote),
-}
-
-impl RoundSlot {
-    /// Returns the state of a server that has yet to reply.
-    pub(super) fn awaiting(vote: PendingVote) -> Self {
-        Self::Pending {
-            vote,
-            fallback: Answer::Silent,
-            may_be_free: true,
-            round_trip: Duration::ZERO,
-        }
-    }
-
-    pub(super) fn vote(&self) -> Option<&Vote> {
-        match self {
-            Self::Voted(vote) => Some(vote),
-            Self::Pending { .. } => None,
-        }
-    }
-
-    /// Returns `true` if the round must expect a grant from the pending vote.
-    pub(super) fn may_be_free(&self) -> bool {
-        matches!(self, Self::Pending { may_be_free, .. } if *may_be_free)
-    }
-
-    pub(super) fn round_trip(&self) -> Duration {
-        match self {
-            Self::Voted(Vote { round_trip, .. }) | Self::Pending { round_trip, .. } => *round_trip,
-        }
-    }
-
-    /// Returns the server's result if the round ends now.
-    pub(super) fn answer(&self) -> &Answer {
-        match self {
-            Self::Voted(vote) => &vote.answer,
-            Self::Pending { fallback, .. } => fallback,
-        }
-    }
-}
-
 impl Vote {
     /// Returns `true` if the vote counts toward the quorum.
     pub(super) fn is_grant(&self) -> bool {
         matches!(self.answer, Answer::Given)
+    }
+}
+
+/// A vote that has not arrived. Dropping it rolls the request back.
+pub(super) struct PendingVote {
+    /// Returns the vote, or the retry that it needs.
+    pub(super) request: BoxFuture<'static, RoundSlot>,
+    pub(super) previous: Previous,
+    /// The round trip of the previous vote, or zero.
+    pub(super) round_trip: Duration,
+}
+
+/// The vote that a pending one replaces.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Previous {
+    None,
+    /// A grant that the caller has released.
+    Released,
+    Busy,
+    /// Busy, but possibly with a hold that this client was releasing.
+    BusyDuringRelease,
+}
+
+impl Future for PendingVote {
+    type Output = Vote;
+
+    fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Vote> {
+        loop {
+            match ready!(self.request.as_mut().poll(context)) {
+                RoundSlot::Pending(retry) => *self = retry,
+                RoundSlot::Voted(vote) => return Poll::Ready(vote),
+            }
+        }
+    }
+}
+
+/// A server's state in a round of votes.
+pub(super) enum RoundSlot {
+    Pending(PendingVote),
+    Voted(Vote),
+}
+
+impl RoundSlot {
+    pub(super) fn vote(&self) -> Option<&Vote> {
+        match self {
+            Self::Voted(vote) => Some(vote),
+            Self::Pending(_) => None,
+        }
+    }
+
+    /// Returns `true` if the vote is pending, and no other holder is known on the server.
+    pub(super) fn may_be_free(&self) -> bool {
+        matches!(self, Self::Pending(vote) if vote.previous != Previous::Busy)
+    }
+
+    pub(super) fn round_trip(&self) -> Duration {
+        match self {
+            Self::Voted(vote) => vote.round_trip,
+            Self::Pending(vote) => vote.round_trip,
+        }
+    }
+
+    /// Returns the server's result if the round ends now. A retry gets less than a full timeout,
+    /// so its server keeps its last known state. Otherwise a slow link would look like an outage.
+    pub(super) fn answer(&self) -> &Answer {
+        match self {
+            Self::Voted(vote) => &vote.answer,
+            Self::Pending(vote) => match vote.previous {
+                Previous::None => &Answer::Silent,
+                Previous::Released => &Answer::Free,
+                Previous::Busy | Previous::BusyDuringRelease => &Answer::Busy,
+            },
+        }
     }
 }

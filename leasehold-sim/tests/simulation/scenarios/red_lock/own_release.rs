@@ -37,7 +37,7 @@ fn a_discarded_grant_does_not_make_its_restarted_server_busy() {
 }
 
 #[test]
-fn a_vote_does_not_overtake_a_release_when_both_are_sent_again() {
+fn a_release_that_is_sent_again_does_not_make_its_server_busy() {
     simulate(async {
         let servers = start_servers(3).await;
         let caller = Caller::connect(&servers).await;
@@ -59,7 +59,7 @@ fn a_vote_does_not_overtake_a_release_when_both_are_sent_again() {
 }
 
 #[test]
-fn a_vote_does_not_overtake_the_rollback_of_a_failed_round() {
+fn the_rollback_of_a_failed_round_does_not_make_its_server_busy() {
     simulate(async {
         let servers = start_servers(3).await;
         let caller = Caller::connect(&servers).await;
@@ -78,7 +78,7 @@ fn a_vote_does_not_overtake_the_rollback_of_a_failed_round() {
 }
 
 #[test]
-fn a_vote_does_not_overtake_a_release_that_was_rejected() {
+fn a_rejected_release_does_not_make_its_server_busy() {
     simulate(async {
         let servers = start_servers(3).await;
         let caller = Caller::connect(&servers).await;
