@@ -61,9 +61,9 @@ const DEFAULT_MAX_TTL: Duration = Duration::from_secs(30);
 ///
 /// # Fairness
 ///
-/// A waiter waits for a release notification from the first server that reports the lock as busy,
-/// or for its poll there to succeed, then tries the other servers again. Waiters are not served in
-/// FIFO order, but clients [take turns](crate::manual::choosing#waiting-and-fairness).
+/// A waiter waits for the lock on one server, usually the first available one in the list, then
+/// tries the other servers again. Waiters are not served in FIFO order, but clients
+/// [take turns](crate::manual::choosing#waiting-and-fairness).
 ///
 /// # Reentrancy
 ///

@@ -35,7 +35,7 @@ const SINGLE_NODE_WAIT: Backoff =
 /// The delay after a round in which too many servers were unreachable or quarantined.
 const NO_QUORUM_BACKOFF: Backoff =
     Backoff::exponential(Duration::from_millis(50), Duration::from_millis(500), 2);
-/// How often in a row a caller waits at the first server although that was free.
+/// How many rounds in a row a caller may lose with the first server's grant, and still wait there.
 const MAX_LOSSES_WITH_FIRST: u32 = 2;
 /// The least time that a round without a quorum waits for the remaining votes.
 const MIN_FINISH_TIME: Duration = Duration::from_millis(100);
@@ -54,6 +54,7 @@ pub(crate) async fn acquire(
         timer: WaitTimer::start(nodes.clock, limit),
         failing_since: None,
         failed_rounds: 0,
+        expired_waits: 0,
         losses_with_first: 0,
         avoided: None,
         unresponsive: vec![],
@@ -79,6 +80,7 @@ struct QuorumAcquisition<'a> {
     /// Since when too few servers have been reachable.
     failing_since: Option<Timestamp>,
     failed_rounds: u32,
+    expired_waits: u32,
     /// How many rounds in a row the caller has lost although it [held](Round::holds_first) the
     /// first server.
     losses_with_first: u32,
@@ -281,20 +283,19 @@ impl QuorumAcquisition<'_> {
 
     /// Returns the servers at which to wait after losing `round`, the best one first.
     ///
-    /// A server that granted the lock is a candidate too: two callers that waited at each other's
-    /// servers would swap them, and both lose again. If the caller keeps losing, the other servers
-    /// have a holder that lacks the first one, so it waits for that holder.
+    /// The first server is a candidate even if it granted the lock: two callers that waited at each
+    /// other's servers would swap them, and both lose again. Repeated losses suggest that another
+    /// caller holds a majority without it, so only the busy servers remain.
     fn choose_nodes_to_wait_at(&mut self, round: &Round) -> Vec<usize> {
         self.losses_with_first = if round.holds_first() {
             self.losses_with_first.saturating_add(1)
         } else {
             0
         };
-        let mut candidates: Vec<_> = round.definite_nodes().collect();
-        if self.losses_with_first > MAX_LOSSES_WITH_FIRST {
-            candidates.retain(|&index| !round.holds(index));
-        }
-        candidates
+        let mut definite = round.definite_nodes().peekable();
+        let first = definite.next_if(|_| self.losses_with_first <= MAX_LOSSES_WITH_FIRST);
+        let busy = definite.filter(|&index| !round.holds(index));
+        first.into_iter().chain(busy).collect()
     }
 
     /// Waits for the lock on the first of the `candidates`, while holding it on none.
@@ -304,8 +305,11 @@ impl QuorumAcquisition<'_> {
             .find(|&&index| Some(index) != self.avoided);
         let index = *preferred.or_else(|| candidates.first())?;
         let vote = self.nodes.all[index].wait_for_grant(self.node_timeout);
-        let deadline = self.timer.after(SINGLE_NODE_WAIT.delay(self.failed_rounds));
-        let vote = self.nodes.clock.timeout_at(deadline, vote).await?;
+        let deadline = self.timer.after(SINGLE_NODE_WAIT.delay(self.expired_waits));
+        let Some(vote) = self.nodes.clock.timeout_at(deadline, vote).await else {
+            self.expired_waits = self.expired_waits.saturating_add(1);
+            return None;
+        };
         if vote.hold.is_some() {
             self.avoided = None;
             Some((index, vote))

@@ -214,12 +214,26 @@ fn a_waiter_does_not_poll_a_holder_that_lacks_the_first_server() {
         let scripts = async || servers[0].info("commandstats", "cmdstat_evalsha").await;
         sleep(millis(100)).await;
         let before = scripts().await;
+        assert!(before.contains("calls="), "{before}");
         sleep(millis(400)).await;
         assert_eq!(scripts().await, before);
 
         set_stale_keys(&servers, &[]).await;
         notify_waiters(servers[1]).await;
         let _guard = timeout(millis(5), waiter).await.unwrap().unwrap().unwrap();
+    });
+}
+
+#[test]
+fn a_waiter_soon_notices_a_release_that_misses_its_server() {
+    simulate(async {
+        let servers = start_servers(3).await;
+        let Caller { host, lock } = Caller::connect(&servers).await;
+        set_stale_keys(&servers, &[1, 2]).await;
+        let waiter = host.spawn(async move { lock.lock().await });
+        sleep(millis(100)).await;
+        set_stale_keys(&servers[2..], &[]).await;
+        let _guard = timeout(secs(1), waiter).await.unwrap().unwrap().unwrap();
     });
 }
 
