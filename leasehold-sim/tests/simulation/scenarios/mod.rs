@@ -12,4 +12,5 @@ mod red_lock;
 mod single_flight;
 mod slow_links;
 mod support;
+mod turns;
 mod upgrade;

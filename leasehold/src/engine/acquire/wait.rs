@@ -167,11 +167,12 @@ impl<'a> Wait<'a> {
         let deadline = self.call.deadline();
         let _yielding = shared.counters.count_yield();
         let mut subscription = self.subscribe(None);
+        // A call that polls must assume a release.
         if subscription
             .as_deref()
-            .is_some_and(Subscription::has_message_from_other_client)
+            .is_none_or(Subscription::has_message_from_other_client)
         {
-            shared.turns.on_other_release(name);
+            shared.turns.on_other_release(name, shared.clock.now());
         }
         let pauses = async {
             while let Some(pause) = shared.turns.next_pause(name, shared.clock.now()) {
@@ -183,7 +184,7 @@ impl<'a> Wait<'a> {
                 if shared.clock.timeout_at(end, released).await.is_none() {
                     return;
                 }
-                shared.turns.on_other_release(name);
+                shared.turns.on_other_release(name, shared.clock.now());
             }
         };
         shared.telemetry.waiting(name, pin!(pauses)).await;

@@ -19,7 +19,7 @@ const TURN: Duration = Duration::from_millis(50);
 /// How long a client hands a lock between its tasks without publishing. It learns of other waiters
 /// only from `PUBLISH`, and they count turns by its notifications.
 pub(crate) const MAX_SILENCE: Duration = Duration::from_millis(20);
-/// The time that a yielding client gives the others, beyond two of its own round trips.
+/// The time that a yielding client gives the others, beyond two to four of its own round trips.
 const MIN_ALLOWANCE: Duration = Duration::from_millis(2);
 /// The allowance doubles at most this often, to 128 ms.
 const MAX_DOUBLINGS: u32 = 6;
@@ -51,6 +51,9 @@ pub(crate) struct WaitHistory {
 struct Turn {
     /// When the current turn began, whichever client has it. Moves forward by any time for which
     /// a client had the lock out of turn.
+    ///
+    /// A turn lasts from one release to another. This client times its own turn by when it sends,
+    /// and those of others by when it is notified, which is one round trip later.
     started: Timestamp,
     /// The length of this client's own turn.
     length: Duration,
@@ -85,6 +88,14 @@ impl Turn {
             self.started = now;
         }
         is_over
+    }
+
+    fn count_other_turn(&mut self, now: Timestamp) {
+        if self.advance(now, TURN)
+            && let Some(yielding) = &mut self.yielding
+        {
+            yielding.turns += 1;
+        }
     }
 
     /// Adapts the allowance and the next turn's length to the result of a yield.
@@ -122,6 +133,7 @@ impl Turns {
             }
         } else if turn.advance(now, turn.length) {
             turn.yielding = Some(Yield::default());
+            turn.started = now.after(turn.round_trip);
         }
         !turn.is_yielding()
     }
@@ -182,21 +194,25 @@ impl Turns {
                 let is_served = turn.other_clients == 1 && history.has_seen_other_client;
                 turn.adapt(is_complete || is_served);
                 turn.yielding = None;
-                turn.started = sent_at;
+                turn.started = sent_at.before(turn.round_trip);
             }
             Some(yielding) => yielding.bypassed_at = Some(sent_at),
-            None if unused >= turn.length => turn.started = sent_at,
-            // Two clients that alternate must take two turns, because the others wait for two.
-            None if history.has_seen_other_client => turn.started = turn.started.after(unused),
+            // Clients that alternate must each use up a turn, or none of them would ever yield.
+            None if history.has_seen_other_client || unused >= turn.length => {
+                turn.started = turn.started.after(unused);
+            }
             None => {}
         }
     }
 
-    /// Records that another client has released the lock.
-    pub(crate) fn on_other_release(&self, name: &Name) {
+    /// Records that another client has released the lock, which may end its turn.
+    pub(crate) fn on_other_release(&self, name: &Name, now: Timestamp) {
         let mut turns = self.0.lock();
-        if let Some(yielding) = turns.get_mut(name).and_then(|turn| turn.yielding.as_mut()) {
+        if let Some(turn) = turns.get_mut(name)
+            && let Some(yielding) = &mut turn.yielding
+        {
             yielding.bypassed_at = None;
+            turn.count_other_turn(now);
         }
     }
 
@@ -205,10 +221,15 @@ impl Turns {
         let mut turns = self.0.lock();
         let turn = turns.get_mut(name).filter(|turn| turn.is_yielding())?;
         turn.last_used = now;
-        if turn.yielding.as_ref()?.bypassed_at.is_none() && turn.advance(now, TURN) {
-            turn.yielding.as_mut()?.turns += 1;
+        // A client misses notifications between its calls, so the last turn ends without one. An
+        // earlier turn must not: its release would count again, and skip a client.
+        let yielding = turn.yielding.as_ref()?;
+        if yielding.bypassed_at.is_none() && yielding.turns + 1 == turn.other_clients {
+            turn.count_other_turn(now);
         }
-        let pause = turn.round_trip * 2 + turn.allowance();
+        // A constant pause could always end between a release and its notification.
+        let round_trips = 2.0 + 2.0 * fastrand::f64();
+        let pause = turn.round_trip.mul_f64(round_trips) + turn.allowance();
         turn.is_yielding().then_some(pause)
     }
 
@@ -252,6 +273,7 @@ mod tests {
         assert!(!release(&turns, &name, 50, 2));
         // One long hold is one turn, and many short ones are another.
         for millis in [50, 5_000, 5_010, 5_049] {
+            turns.on_other_release(&name, at(millis));
             assert_eq!(turns.next_pause(&name, at(millis)), Some(MIN_ALLOWANCE));
         }
         assert_eq!(turns.next_pause(&name, at(5_050)), None);
@@ -318,7 +340,7 @@ mod tests {
         release(&turns, &name, 0, 1);
         release(&turns, &name, 50, 1);
         turns.on_grant(&name, at(51), WaitHistory::default());
-        turns.on_other_release(&name);
+        turns.on_other_release(&name, at(100));
         assert_eq!(turns.next_pause(&name, at(100)), None);
     }
 

@@ -147,8 +147,8 @@ fn callers_make_progress_at_random_distances_with_any_fault() {
     simulate(async {
         for fault in Fault::ALL {
             let servers = start_servers(fastrand::usize(3..=5)).await;
-            // Clients take turns only while their round trips differ by less than 50 ms.
-            let round_trips = fastrand::choice([0..20, 20..70, 100..150]).unwrap();
+            // Clients take turns only while their round trips differ by less than 130 ms.
+            let round_trips = fastrand::choice([0..20, 0..120, 100..150]).unwrap();
             let (mut callers, mut links) = (vec![], vec![]);
             for _ in 0..fastrand::u8(2..=4) {
                 let caller = Caller::connect(&servers).await;

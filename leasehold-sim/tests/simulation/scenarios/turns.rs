@@ -1,0 +1,140 @@
+//! Clients at different distances compete for a mutex, and none may starve.
+
+use std::time::Duration;
+
+use futures_util::future::{join_all, try_join_all};
+use leasehold_sim::sim::Host;
+use leasehold_sim::sim::time::{now, sleep};
+use leasehold_sim::{Client, Mutex};
+
+use super::support::millis;
+use crate::world::link::{Effect, Scope};
+use crate::world::runner::simulate;
+use crate::world::server::Server;
+use crate::world::wire;
+
+/// The shortest turn of a client.
+const TURN: Duration = millis(50);
+/// A run has time for this many turns of each client.
+const TURNS: u32 = 30;
+
+#[derive(Clone, Copy, Debug)]
+struct Workload {
+    tasks: usize,
+    hold: Duration,
+    /// The time between a task's release and its next call.
+    rest: Duration,
+    release: Release,
+}
+
+#[derive(Clone, Copy, Debug)]
+enum Release {
+    Await,
+    Drop,
+}
+
+impl Workload {
+    /// Runs one task until `end`, and returns how often it acquired the lock.
+    async fn run(self, lock: &Mutex, end: Duration) -> u32 {
+        let mut count = 0;
+        while now() < end {
+            let guard = lock.lock().await.unwrap();
+            count += u32::from(now() < end);
+            sleep(self.hold).await;
+            match self.release {
+                Release::Await => guard.release().await.unwrap(),
+                Release::Drop => drop(guard),
+            }
+            sleep(self.rest).await;
+        }
+        count
+    }
+}
+
+/// Runs `workload` on one client per round trip. Each must get a sixth of its turns.
+async fn assert_none_starves(server: Server, round_trips: &[Duration], workload: Workload) {
+    let turn = |&round_trip| TURN.max(workload.hold + round_trip * 2);
+    let cycle = round_trips.iter().map(turn).sum::<Duration>() + workload.rest;
+    let end = now() + cycle * TURNS;
+    let clients = round_trips.iter().map(|&round_trip| {
+        let host = Host::start();
+        host.spawn(async move {
+            let _link = wire::impair(Scope::Host(host), Effect::Delay(round_trip));
+            let client = Client::connect(&server.url()).await.unwrap();
+            let lock = client.mutex("lock:x");
+            let tasks = (0..workload.tasks).map(|_| workload.run(&lock, end));
+            let count: u32 = join_all(tasks).await.iter().sum();
+            client.close().await;
+            count
+        })
+    });
+    let counts = try_join_all(clients).await.unwrap();
+    assert!(
+        counts.iter().all(|&count| count >= TURNS / 6),
+        "{counts:?} acquisitions at {round_trips:?} with {workload:?}"
+    );
+}
+
+/// Simulates one task per client. All times are in milliseconds.
+fn compete(round_trips: &[u64], hold: u64, rest: u64, release: Release) {
+    let round_trips: Vec<_> = round_trips.iter().copied().map(millis).collect();
+    let workload = Workload {
+        tasks: 1,
+        hold: millis(hold),
+        rest: millis(rest),
+        release,
+    };
+    simulate(async move {
+        assert_none_starves(Server::start("").await, &round_trips, workload).await;
+    });
+}
+
+#[test]
+fn a_rest_between_holds_does_not_skip_a_client() {
+    compete(&[1, 5, 9], 200, 60, Release::Await);
+}
+
+#[test]
+fn a_slow_release_does_not_count_as_the_turn_of_another_client() {
+    compete(&[100, 104], 200, 0, Release::Await);
+}
+
+#[test]
+fn the_holder_and_the_waiters_agree_on_the_length_of_a_turn() {
+    compete(&[30, 34, 38], 15, 0, Release::Await);
+}
+
+#[test]
+fn short_holds_with_long_rests_use_up_a_turn() {
+    compete(&[4, 15, 3, 6, 35], 19, 55, Release::Await);
+}
+
+#[test]
+fn a_pause_does_not_always_end_just_after_a_release() {
+    compete(&[86, 85, 90, 101, 80], 48, 0, Release::Drop);
+}
+
+#[test]
+fn no_client_starves_at_random_distances_and_hold_times() {
+    simulate(async {
+        let server = Server::start("").await;
+        for _ in 0..20 {
+            let nearest = millis(1) + random_time([2, 40, 150]);
+            let round_trips: Vec<_> = (0..fastrand::u8(2..=5))
+                .map(|_| nearest + random_time([2, 10, 40]))
+                .collect();
+            let workload = Workload {
+                tasks: fastrand::choice([1, 1, 3]).unwrap(),
+                hold: millis(2) + random_time([10, 60, 300]),
+                rest: random_time([0, 60, 300]),
+                release: fastrand::choice([Release::Await, Release::Drop]).unwrap(),
+            };
+            assert_none_starves(server, &round_trips, workload).await;
+        }
+    });
+}
+
+/// Returns a time up to one of `limits`, which are in milliseconds.
+fn random_time(limits: [u64; 3]) -> Duration {
+    millis(fastrand::u64(..=fastrand::choice(limits).unwrap()))
+}
