@@ -100,6 +100,15 @@ impl Store {
         }
     }
 
+    /// Returns `true` if the store knows that it has neither reconnected nor received an error
+    /// since `time`. Either can move a request behind later ones.
+    pub(crate) fn is_steady_since(&self, time: Timestamp) -> bool {
+        match self {
+            Self::Memory(_) | Self::Local(_) => false,
+            Self::Redis(store) => store.get().is_ok_and(|store| store.is_steady_since(time)),
+        }
+    }
+
     /// Returns `true` if a request has been executed when [`Store::submit`] returns.
     pub(crate) fn executes_at_once(&self) -> bool {
         matches!(self, Self::Memory(_)) && self.is_connected()

@@ -23,6 +23,10 @@ use crate::store::{Clock, RequestOptions};
 use crate::sync::Runtime;
 use crate::telemetry::VoteCounters;
 
+/// A release is sent again within this time after an error or a reconnect. It is twice the longest
+/// [backoff](crate::model::Backoff::RETRY).
+const MAX_RESEND_DELAY: Duration = Duration::from_secs(1);
+
 /// All servers of a RedLock handle.
 pub(crate) struct Nodes {
     pub(super) all: Vec<Arc<Node>>,
@@ -108,14 +112,22 @@ impl Node {
         }
     }
 
-    /// A request can overtake a release of this client, so a busy reply is retried after that.
+    /// Retries a busy reply if the request may have overtaken a release of this client.
     async fn vote_or_retry(self: Arc<Self>) -> RoundSlot {
-        let delayed = &self.engine.shared.reaper.delayed;
-        let own_release = delayed.last_if_any(self.request.names());
+        let shared = &self.engine.shared;
+        let own_release = shared.reaper.delayed.last_if_any(self.request.names());
         let vote = self.request_vote().await;
         let (Some(last), Answer::Busy) = (own_release, &vote.answer) else {
             return RoundSlot::Voted(vote);
         };
+        // Most rounds leave a release behind, so retrying after each would slow every poller.
+        let sent_at = shared.clock.now().before(vote.round_trip);
+        if shared
+            .store
+            .is_steady_since(sent_at.before(MAX_RESEND_DELAY))
+        {
+            return RoundSlot::Voted(vote);
+        }
         RoundSlot::Pending(PendingVote {
             request: Box::pin(self.vote_after_release(last)),
             previous: Previous::BusyDuringRelease,

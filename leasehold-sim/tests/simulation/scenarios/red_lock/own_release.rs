@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use leasehold_sim::sim::time::{sleep, timeout};
+use leasehold_sim::sim::time::{now, sleep, timeout};
 
 use super::{Caller, set_stale_keys, start_servers};
 use crate::scenarios::support::{millis, secs};
@@ -84,6 +84,8 @@ fn a_rejected_release_does_not_make_its_server_busy() {
         let caller = Caller::connect(&servers).await;
         // The longer outages end around the call timeout, when the reaper takes the release over.
         for outage in [100, 4900, 4950, 4990, 5100] {
+            // Votes on a new connection are retried in any case.
+            sleep(secs(2)).await;
             set_stale_keys(&servers, &[]).await;
             let guard = caller.lock.lock().await.unwrap();
             sleep(millis(1)).await;
@@ -110,6 +112,23 @@ fn a_pending_release_does_not_turn_busy_into_an_outage_on_slow_links() {
         assert!(timeout(millis(10), caller.lock.try_lock()).await.is_none());
         for _ in 0..5 {
             assert!(caller.lock.try_lock().await.unwrap().is_none());
+        }
+    });
+}
+
+#[test]
+fn polling_a_busy_lock_takes_one_round_trip() {
+    simulate(async {
+        let servers = start_servers(3).await;
+        let caller = Caller::connect(&servers).await;
+        let _links = [0, 1, 2].map(|index| caller.delay(servers[index], millis(100)));
+        set_stale_keys(&servers, &[0, 1, 2]).await;
+        sleep(secs(2)).await;
+        assert!(timeout(millis(10), caller.lock.try_lock()).await.is_none());
+        for _ in 0..5 {
+            let started = now();
+            assert!(caller.lock.try_lock().await.unwrap().is_none());
+            assert!(now() - started < millis(110));
         }
     });
 }

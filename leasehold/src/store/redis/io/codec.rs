@@ -53,6 +53,12 @@ pub(crate) struct Reply {
 }
 
 impl Reply {
+    pub(super) fn has_error(&self) -> bool {
+        self.values
+            .iter()
+            .any(|value| matches!(value, Value::ServerError(_)))
+    }
+
     pub(crate) fn into_last(mut self) -> Value {
         self.values.pop().unwrap_or_default()
     }

@@ -16,7 +16,9 @@ use super::merge::Mergeable;
 use super::queue::{IoResult, Ticket};
 use super::silence::{Monitor, Silence, Unresponsive};
 use super::task::{Stream, Task};
+use crate::model::Timestamp;
 use crate::store::redis::resp::{Commands, Value};
+use crate::sync::Mutex;
 use crate::threads::is_renewal_thread;
 
 /// A handle to a connection's task. A server error is an ordinary reply.
@@ -26,6 +28,7 @@ pub(crate) struct Handle {
     pub(crate) driver: Arc<IoDriver>,
     pub(crate) silence: Arc<Silence>,
     pub(crate) dialect: Dialect,
+    last_error: Arc<Mutex<Option<Timestamp>>>,
 }
 
 impl Handle {
@@ -34,8 +37,10 @@ impl Handle {
         let queue = Arc::new(Queue::new());
         let silence = Arc::default();
         let monitor = Monitor::new(Arc::clone(&silence));
+        let task = Task::new(stream, Arc::clone(&queue), monitor, pushes);
         Self {
-            driver: IoDriver::new(Task::new(stream, Arc::clone(&queue), monitor, pushes).run()),
+            last_error: Arc::clone(&task.last_error),
+            driver: IoDriver::new(task.run()),
             silence,
             queue,
             dialect,
@@ -113,6 +118,11 @@ impl Handle {
             .receive(&mut self.submit(commands, Priority::Urgent))
             .await?;
         Ok(reply.values.into_vec())
+    }
+
+    /// Returns `true` if an error reply has arrived since `time`, even if its caller has not seen it.
+    pub(crate) fn has_error_since(&self, time: Timestamp) -> bool {
+        self.last_error.lock().is_some_and(|at| at >= time)
     }
 
     pub(crate) fn has_in_flight(&self) -> bool {

@@ -26,6 +26,7 @@ use super::window::{Window, Write};
 use crate::model::Timestamp;
 use crate::store::Clock;
 use crate::store::redis::resp::Decoder;
+use crate::sync::Mutex;
 
 /// The size of a full batch. With larger ones, the callers and the server would wait for each other
 /// instead of working in parallel.
@@ -49,6 +50,8 @@ pub(super) struct Task {
     answered: usize,
     taken: Vec<Queued<Request>>,
     silence: Monitor,
+    /// When the server last replied with an error.
+    pub(super) last_error: Arc<Mutex<Option<Timestamp>>>,
     unwritten: BytesMut,
     decoder: Decoder,
     codec: Codec,
@@ -77,6 +80,7 @@ impl Task {
             answered: 0,
             taken: vec![],
             silence,
+            last_error: Arc::default(),
             unwritten: BytesMut::new(),
             decoder: Decoder::default(),
             codec: Codec::new(pushes),
@@ -189,6 +193,14 @@ impl Task {
             self.batches.pop_front();
             self.answered -= requests;
             self.window.on_replies(load, write, now);
+        }
+        if self
+            .codec
+            .complete
+            .iter()
+            .any(|(_, reply)| reply.has_error())
+        {
+            *self.last_error.lock() = Some(now);
         }
         let replies = self.codec.complete.drain(..);
         self.queue
