@@ -284,16 +284,19 @@ impl QuorumAcquisition<'_> {
     /// Returns the servers at which to wait after losing `round`, the best one first.
     ///
     /// The first server is a candidate even if it granted the lock: two callers that waited at each
-    /// other's servers would swap them, and both lose again. Repeated losses suggest that another
-    /// caller holds a majority without it, so only the busy servers remain.
+    /// other's servers would swap them, and both lose again. A busy majority or repeated losses
+    /// suggest a holder that lacks the first server, so only the busy servers remain.
     fn choose_nodes_to_wait_at(&mut self, round: &Round) -> Vec<usize> {
         self.losses_with_first = if round.holds_first() {
             self.losses_with_first.saturating_add(1)
         } else {
             0
         };
+        let has_busy_majority =
+            round.definite_nodes().count() - round.grants() >= self.nodes.quorum();
+        let is_split = !has_busy_majority && self.losses_with_first <= MAX_LOSSES_WITH_FIRST;
         let mut definite = round.definite_nodes().peekable();
-        let first = definite.next_if(|_| self.losses_with_first <= MAX_LOSSES_WITH_FIRST);
+        let first = definite.next_if(|_| is_split);
         let busy = definite.filter(|&index| !round.holds(index));
         first.into_iter().chain(busy).collect()
     }

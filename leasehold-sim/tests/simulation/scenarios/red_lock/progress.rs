@@ -5,7 +5,7 @@ use std::time::Duration;
 use futures_util::future::try_join_all;
 use leasehold_sim::sim::time::{now, sleep, timeout};
 
-use super::{Caller, NODE_TIMEOUT, notify_waiters, set_stale_keys, start_servers};
+use super::{Caller, NAME, NODE_TIMEOUT, notify_waiters, set_stale_keys, start_servers};
 use crate::scenarios::support::{millis, secs};
 use crate::world::runner::simulate;
 use crate::world::server::Server;
@@ -209,7 +209,9 @@ fn a_waiter_does_not_poll_a_holder_that_lacks_the_first_server() {
     simulate(async {
         let servers = start_servers(3).await;
         let Caller { host, lock } = Caller::connect(&servers).await;
-        set_stale_keys(&servers, &[1, 2]).await;
+        // The waiter cannot see that a majority is busy.
+        set_stale_keys(&servers, &[1]).await;
+        Fault::OutOfMemory.inject(servers[2]).await;
         let waiter = host.spawn(async move { lock.lock().await });
         let scripts = async || servers[0].info("commandstats", "cmdstat_evalsha").await;
         sleep(millis(100)).await;
@@ -225,14 +227,29 @@ fn a_waiter_does_not_poll_a_holder_that_lacks_the_first_server() {
 }
 
 #[test]
-fn a_waiter_soon_notices_a_release_that_misses_its_server() {
+fn a_waiter_leaves_the_first_server_to_the_holder_of_a_majority() {
+    simulate(async {
+        let servers = start_servers(3).await;
+        let caller = Caller::connect(&servers).await;
+        let _link = caller.delay(servers[1], millis(50));
+        set_stale_keys(&servers, &[1, 2]).await;
+        let _waiter = caller.host.spawn(async move { caller.lock.lock().await });
+        // The first round has ended, and a second one would hold the server.
+        sleep(millis(75)).await;
+        assert!(!servers[0].query::<bool>(&["EXISTS", NAME]).await);
+    });
+}
+
+#[test]
+fn a_waiter_soon_notices_a_free_majority_without_its_server() {
     simulate(async {
         let servers = start_servers(3).await;
         let Caller { host, lock } = Caller::connect(&servers).await;
-        set_stale_keys(&servers, &[1, 2]).await;
+        set_stale_keys(&servers, &[1]).await;
+        Fault::OutOfMemory.inject(servers[2]).await;
         let waiter = host.spawn(async move { lock.lock().await });
         sleep(millis(100)).await;
-        set_stale_keys(&servers[2..], &[]).await;
+        servers[2].set_config("maxmemory", "0").await;
         let _guard = timeout(secs(1), waiter).await.unwrap().unwrap().unwrap();
     });
 }
