@@ -1,5 +1,6 @@
 //! Clients at different distances compete for a mutex, and none may starve.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use futures_util::future::{join_all, try_join_all};
@@ -15,8 +16,8 @@ use crate::world::wire;
 
 /// The shortest turn of a client.
 const TURN: Duration = millis(50);
-/// A run has time for this many turns of each client.
-const TURNS: u32 = 30;
+/// The length of a run. A cycle has time for one turn of each client.
+const CYCLES: u32 = 30;
 
 #[derive(Clone, Copy, Debug)]
 struct Workload {
@@ -34,12 +35,12 @@ enum Release {
 }
 
 impl Workload {
-    /// Runs one task until `end`, and returns how often it acquired the lock.
-    async fn run(self, lock: &Mutex, end: Duration) -> u32 {
-        let mut count = 0;
+    /// Runs one task until `end`, and returns when it acquired the lock.
+    async fn run(self, lock: &Mutex, end: Duration) -> Vec<Duration> {
+        let mut times = vec![];
         while now() < end {
             let guard = lock.lock().await.unwrap();
-            count += u32::from(now() < end);
+            times.push(now());
             sleep(self.hold).await;
             match self.release {
                 Release::Await => guard.release().await.unwrap(),
@@ -47,15 +48,15 @@ impl Workload {
             }
             sleep(self.rest).await;
         }
-        count
+        times
     }
 }
 
-/// Runs `workload` on one client per round trip. Each must get a sixth of its turns.
+/// Runs `workload` on one client per round trip. Each must acquire in a sixth of the cycles.
 async fn assert_none_starves(server: Server, round_trips: &[Duration], workload: Workload) {
     let turn = |&round_trip| TURN.max(workload.hold + round_trip * 2);
     let cycle = round_trips.iter().map(turn).sum::<Duration>() + workload.rest;
-    let end = now() + cycle * TURNS;
+    let end = now() + cycle * CYCLES;
     let clients = round_trips.iter().map(|&round_trip| {
         let host = Host::start();
         host.spawn(async move {
@@ -63,15 +64,17 @@ async fn assert_none_starves(server: Server, round_trips: &[Duration], workload:
             let client = Client::connect(&server.url()).await.unwrap();
             let lock = client.mutex("lock:x");
             let tasks = (0..workload.tasks).map(|_| workload.run(&lock, end));
-            let count: u32 = join_all(tasks).await.iter().sum();
+            let times = join_all(tasks).await.concat();
             client.close().await;
-            count
+            let in_time = times.iter().filter(|&&time| time < end);
+            let cycles = in_time.map(|time| time.as_millis() / cycle.as_millis());
+            cycles.collect::<BTreeSet<_>>().len()
         })
     });
     let counts = try_join_all(clients).await.unwrap();
     assert!(
-        counts.iter().all(|&count| count >= TURNS / 6),
-        "{counts:?} acquisitions at {round_trips:?} with {workload:?}"
+        counts.iter().all(|&count| count >= CYCLES as usize / 6),
+        "served in {counts:?} cycles at {round_trips:?} with {workload:?}"
     );
 }
 

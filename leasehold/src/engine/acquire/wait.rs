@@ -167,15 +167,20 @@ impl<'a> Wait<'a> {
         let deadline = self.call.deadline();
         let _yielding = shared.counters.count_yield();
         let mut subscription = self.subscribe(None);
-        // A call that polls must assume a release.
-        if subscription
+        let is_notified = subscription
             .as_deref()
-            .is_none_or(Subscription::has_message_from_other_client)
-        {
-            shared.turns.on_other_release(name, shared.clock.now());
+            .is_some_and(Subscription::has_message_from_other_client);
+        if is_notified {
+            shared.turns.on_other_release(name);
         }
+        // A call that polls must assume a release.
+        let mut follows_release = is_notified || subscription.is_none();
         let pauses = async {
-            while let Some(pause) = shared.turns.next_pause(name, shared.clock.now()) {
+            while let Some(pause) =
+                shared
+                    .turns
+                    .next_pause(name, shared.clock.now(), follows_release)
+            {
                 let end = shared.clock.now().after(pause).min(deadline);
                 let Some(subscription) = &mut subscription else {
                     return shared.clock.sleep_until(end).await;
@@ -184,7 +189,8 @@ impl<'a> Wait<'a> {
                 if shared.clock.timeout_at(end, released).await.is_none() {
                     return;
                 }
-                shared.turns.on_other_release(name, shared.clock.now());
+                shared.turns.on_other_release(name);
+                follows_release = true;
             }
         };
         shared.telemetry.waiting(name, pin!(pauses)).await;

@@ -90,14 +90,6 @@ impl Turn {
         is_over
     }
 
-    fn count_other_turn(&mut self, now: Timestamp) {
-        if self.advance(now, TURN)
-            && let Some(yielding) = &mut self.yielding
-        {
-            yielding.turns += 1;
-        }
-    }
-
     /// Adapts the allowance and the next turn's length to the result of a yield.
     fn adapt(&mut self, is_complete: bool) {
         if !is_complete {
@@ -129,7 +121,8 @@ impl Turns {
         turn.last_used = now;
         if let Some(yielding) = &mut turn.yielding {
             if let Some(acquired_at) = yielding.bypassed_at.take() {
-                turn.started = turn.started.after(now.since(acquired_at)).min(now);
+                let latest = now.after(turn.round_trip);
+                turn.started = turn.started.after(now.since(acquired_at)).min(latest);
             }
         } else if turn.advance(now, turn.length) {
             turn.yielding = Some(Yield::default());
@@ -197,7 +190,7 @@ impl Turns {
                 turn.started = sent_at.before(turn.round_trip);
             }
             Some(yielding) => yielding.bypassed_at = Some(sent_at),
-            // Clients that alternate must each use up a turn, or none of them would ever yield.
+            // Other clients' holds and long gaps neither count toward this turn nor restart it.
             None if history.has_seen_other_client || unused >= turn.length => {
                 turn.started = turn.started.after(unused);
             }
@@ -205,27 +198,31 @@ impl Turns {
         }
     }
 
-    /// Records that another client has released the lock, which may end its turn.
-    pub(crate) fn on_other_release(&self, name: &Name, now: Timestamp) {
+    /// Records that another client has released the lock.
+    pub(crate) fn on_other_release(&self, name: &Name) {
         let mut turns = self.0.lock();
-        if let Some(turn) = turns.get_mut(name)
-            && let Some(yielding) = &mut turn.yielding
-        {
+        if let Some(yielding) = turns.get_mut(name).and_then(|turn| turn.yielding.as_mut()) {
             yielding.bypassed_at = None;
-            turn.count_other_turn(now);
         }
     }
 
-    /// Returns how long a waiter must pause, now that the lock may have been released.
-    pub(crate) fn next_pause(&self, name: &Name, now: Timestamp) -> Option<Duration> {
+    /// Returns how long a waiter must pause. `follows_release` says whether another client has just
+    /// released the lock, which may end that client's turn.
+    pub(crate) fn next_pause(
+        &self,
+        name: &Name,
+        now: Timestamp,
+        follows_release: bool,
+    ) -> Option<Duration> {
         let mut turns = self.0.lock();
         let turn = turns.get_mut(name).filter(|turn| turn.is_yielding())?;
         turn.last_used = now;
-        // A client misses notifications between its calls, so the last turn ends without one. An
-        // earlier turn must not: its release would count again, and skip a client.
         let yielding = turn.yielding.as_ref()?;
-        if yielding.bypassed_at.is_none() && yielding.turns + 1 == turn.other_clients {
-            turn.count_other_turn(now);
+        // A client misses notifications between its calls, so the last turn may end without one. An
+        // earlier turn must not: its release would count again, and skip a client.
+        let may_end = follows_release || yielding.turns + 1 == turn.other_clients;
+        if may_end && yielding.bypassed_at.is_none() && turn.advance(now, TURN) {
+            turn.yielding.as_mut()?.turns += 1;
         }
         // A constant pause could always end between a release and its notification.
         let round_trips = 2.0 + 2.0 * fastrand::f64();
@@ -273,10 +270,12 @@ mod tests {
         assert!(!release(&turns, &name, 50, 2));
         // One long hold is one turn, and many short ones are another.
         for millis in [50, 5_000, 5_010, 5_049] {
-            turns.on_other_release(&name, at(millis));
-            assert_eq!(turns.next_pause(&name, at(millis)), Some(MIN_ALLOWANCE));
+            assert_eq!(
+                turns.next_pause(&name, at(millis), true),
+                Some(MIN_ALLOWANCE)
+            );
         }
-        assert_eq!(turns.next_pause(&name, at(5_050)), None);
+        assert_eq!(turns.next_pause(&name, at(5_050), true), None);
     }
 
     #[test]
@@ -285,7 +284,7 @@ mod tests {
         let name = Name::new("a").unwrap();
         release(&turns, &name, 0, 1);
         assert!(!release(&turns, &name, 60, 0));
-        assert_eq!(turns.next_pause(&name, at(60)), None);
+        assert_eq!(turns.next_pause(&name, at(60), true), None);
         assert!(turns.0.lock().is_empty());
     }
 
@@ -297,7 +296,7 @@ mod tests {
         let pauses = (1..10).map(|round| {
             let now = round * 2_000;
             release(&turns, &name, now, 1);
-            let pause = turns.next_pause(&name, at(now)).unwrap();
+            let pause = turns.next_pause(&name, at(now), true).unwrap();
             turns.on_grant(&name, at(now).after(pause), PAUSED);
             pause.as_millis()
         });
@@ -312,13 +311,13 @@ mod tests {
         release(&turns, &name, 0, 1);
         assert!(!release(&turns, &name, 50, 1));
         turns.on_grant(&name, at(51), WaitHistory::default());
-        assert_eq!(turns.next_pause(&name, at(200)), Some(MIN_ALLOWANCE));
+        assert_eq!(turns.next_pause(&name, at(200), true), Some(MIN_ALLOWANCE));
         assert!(!release(&turns, &name, 500, 1));
-        assert_eq!(turns.next_pause(&name, at(540)), Some(MIN_ALLOWANCE));
+        assert_eq!(turns.next_pause(&name, at(540), true), Some(MIN_ALLOWANCE));
         // The time between such holds does count.
         turns.on_grant(&name, at(541), WaitHistory::default());
         release(&turns, &name, 542, 1);
-        assert_eq!(turns.next_pause(&name, at(550)), None);
+        assert_eq!(turns.next_pause(&name, at(550), true), None);
     }
 
     #[test]
@@ -327,7 +326,7 @@ mod tests {
         let name = Name::new("a").unwrap();
         release(&turns, &name, 0, 1);
         assert!(!release(&turns, &name, 50, 1));
-        assert_eq!(turns.next_pause(&name, at(100)), None);
+        assert_eq!(turns.next_pause(&name, at(100), true), None);
         turns.on_grant(&name, at(110), WaitHistory::default());
         assert!(release(&turns, &name, 159, 1));
         assert!(!release(&turns, &name, 160, 1));
@@ -340,8 +339,8 @@ mod tests {
         release(&turns, &name, 0, 1);
         release(&turns, &name, 50, 1);
         turns.on_grant(&name, at(51), WaitHistory::default());
-        turns.on_other_release(&name, at(100));
-        assert_eq!(turns.next_pause(&name, at(100)), None);
+        turns.on_other_release(&name);
+        assert_eq!(turns.next_pause(&name, at(100), true), None);
     }
 
     #[test]
@@ -370,7 +369,7 @@ mod tests {
         assert!(release(&turns, &name, 10_511, 1));
         assert!(!release(&turns, &name, 10_512, 1));
         // The other client's turn counts at its normal length.
-        assert_eq!(turns.next_pause(&name, at(10_562)), None);
+        assert_eq!(turns.next_pause(&name, at(10_562), true), None);
         turns.on_grant(&name, at(10_562), PAUSED);
         assert!(!release(&turns, &name, 10_612, 1));
     }
