@@ -117,7 +117,8 @@ impl Backoff {
 
     /// The delays between retries of a failed request or connection.
     pub(crate) const RETRY: Self =
-        Self::exponential(Duration::from_millis(20), Duration::from_millis(500), 2);
+        Self::exponential(Duration::from_millis(20), Self::MAX_RETRY_DELAY, 2);
+    pub(crate) const MAX_RETRY_DELAY: Duration = Duration::from_millis(500);
 
     /// Returns the delay before the zero-based `attempt`, with random jitter.
     pub(crate) fn delay(&self, attempt: u32) -> Duration {

@@ -100,12 +100,14 @@ impl Store {
         }
     }
 
-    /// Returns `true` if the store knows that it has neither reconnected nor received an error
-    /// since `time`. Either can move a request behind later ones.
-    pub(crate) fn is_steady_since(&self, time: Timestamp) -> bool {
+    /// Returns `true` if a reconnect or an error since `time` may have moved a request behind later
+    /// ones. Only the Redis store can rule that out.
+    pub(crate) fn may_have_reordered_since(&self, time: Timestamp) -> bool {
         match self {
-            Self::Memory(_) | Self::Local(_) => false,
-            Self::Redis(store) => store.get().is_ok_and(|store| store.is_steady_since(time)),
+            Self::Memory(_) | Self::Local(_) => true,
+            Self::Redis(store) => store
+                .get()
+                .map_or(true, |store| store.may_have_reordered_since(time)),
         }
     }
 

@@ -44,7 +44,7 @@ impl QuorumMember {
         match (vote.hold, vote.answer) {
             (Some(held), Answer::Forgetful(left)) => Self::Quarantined(held, now.after(left)),
             (Some(held), Answer::Given) => Self::Counted(held),
-            // This releases the grant of a server behind a proxy, which is retried like any other.
+            // This releases any grant from behind a proxy. `retry_missing` retries the server.
             _ => Self::Missing,
         }
     }

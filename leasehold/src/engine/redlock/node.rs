@@ -16,16 +16,15 @@ use crate::engine::base::retry::Retry;
 use crate::engine::release::delayed::ReleaseNumber;
 use crate::engine::state::Engine;
 use crate::error::{Answer, Error, Result};
-use crate::model::{LeaseTerm, ServerEpoch, Timestamp, Token, Ttl, majority};
+use crate::model::{Backoff, LeaseTerm, ServerEpoch, Timestamp, Token, Ttl, majority};
 use crate::op::fence::{Raise, TokenKey};
 use crate::op::reply::Acquired;
 use crate::store::{Clock, RequestOptions};
 use crate::sync::Runtime;
 use crate::telemetry::VoteCounters;
 
-/// A release is sent again within this time after an error or a reconnect. It is twice the longest
-/// [backoff](crate::model::Backoff::RETRY).
-const MAX_RESEND_DELAY: Duration = Duration::from_secs(1);
+/// How soon after an error or a reconnect a release is sent again, with a margin for scheduling.
+const MAX_RESEND_DELAY: Duration = Backoff::MAX_RETRY_DELAY.saturating_mul(2);
 
 /// All servers of a RedLock handle.
 pub(crate) struct Nodes {
@@ -120,12 +119,12 @@ impl Node {
         let (Some(last), Answer::Busy) = (own_release, &vote.answer) else {
             return RoundSlot::Voted(vote);
         };
-        // Most rounds leave a release behind, so retrying after each would slow every poller.
-        let sent_at = shared.clock.now().before(vote.round_trip);
-        if shared
-            .store
-            .is_steady_since(sent_at.before(MAX_RESEND_DELAY))
-        {
+        // Most rounds roll back a canceled vote, so always retrying would slow `try_lock` in a loop.
+        let since = shared
+            .clock
+            .now()
+            .before(vote.round_trip + MAX_RESEND_DELAY);
+        if !shared.store.may_have_reordered_since(since) {
             return RoundSlot::Voted(vote);
         }
         RoundSlot::Pending(PendingVote {

@@ -123,16 +123,16 @@ impl RedisStore {
         (self.discovery.get()).is_some_and(|topology| !topology.open_sessions().is_empty())
     }
 
-    pub(super) fn is_steady_since(&self, time: Timestamp) -> bool {
+    pub(super) fn may_have_reordered_since(&self, time: Timestamp) -> bool {
         let sessions = self
             .discovery
             .get()
             .map(|topology| topology.open_sessions())
             .unwrap_or_default();
         let mut connections = sessions.iter().map(|session| &session.connection);
-        !sessions.is_empty()
-            && connections.all(|connection| {
-                connection.opened_at < time && !connection.handle.has_error_since(time)
+        sessions.is_empty()
+            || connections.any(|connection| {
+                connection.opened_at >= time || connection.handle.has_error_since(time)
             })
     }
 

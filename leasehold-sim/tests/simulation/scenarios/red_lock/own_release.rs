@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use leasehold_sim::sim::time::{now, sleep, timeout};
 
-use super::{Caller, set_stale_keys, start_servers};
+use super::{Caller, NODE_TIMEOUT, set_stale_keys, start_servers};
 use crate::scenarios::support::{millis, secs};
 use crate::world::runner::simulate;
 use crate::world::server::Server;
@@ -108,11 +108,11 @@ fn a_pending_release_does_not_turn_busy_into_an_outage_on_slow_links() {
         let caller = Caller::connect(&servers).await;
         let _links = [0, 1, 2].map(|index| caller.delay(servers[index], millis(700)));
         set_stale_keys(&servers, &[0, 1, 2]).await;
-        // Each call leaves the rollback of its unanswered requests to the next one.
+        // The connections are new, so the second call retries after the rollback of the first.
         assert!(timeout(millis(10), caller.lock.try_lock()).await.is_none());
-        for _ in 0..5 {
-            assert!(caller.lock.try_lock().await.unwrap().is_none());
-        }
+        let started = now();
+        assert!(caller.lock.try_lock().await.unwrap().is_none());
+        assert!(now() - started >= NODE_TIMEOUT);
     });
 }
 
