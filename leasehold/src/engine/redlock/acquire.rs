@@ -35,8 +35,9 @@ const SINGLE_NODE_WAIT: Backoff =
 /// The delay after a round in which too many servers were unreachable or quarantined.
 const NO_QUORUM_BACKOFF: Backoff =
     Backoff::exponential(Duration::from_millis(50), Duration::from_millis(500), 2);
-/// How many rounds in a row a caller may lose with the first server's grant, and still wait there.
-const MAX_LOSSES_WITH_FIRST: u32 = 2;
+/// How often a caller waits at a free first server after a split. Without a limit, it would poll a
+/// holder that lacks that server.
+const RETURNS_TO_FIRST: u32 = 2;
 /// The least time that a round without a quorum waits for the remaining votes.
 const MIN_FINISH_TIME: Duration = Duration::from_millis(100);
 
@@ -55,7 +56,7 @@ pub(crate) async fn acquire(
         failing_since: None,
         failed_rounds: 0,
         expired_waits: 0,
-        losses_with_first: 0,
+        returns_to_first: 0,
         avoided: None,
         unresponsive: vec![],
     };
@@ -81,9 +82,8 @@ struct QuorumAcquisition<'a> {
     failing_since: Option<Timestamp>,
     failed_rounds: u32,
     expired_waits: u32,
-    /// How many rounds in a row the caller has lost although it [held](Round::holds_first) the
-    /// first server.
-    losses_with_first: u32,
+    /// What is left of [`RETURNS_TO_FIRST`].
+    returns_to_first: u32,
     /// The server at which the last wait failed.
     avoided: Option<usize>,
     /// The servers that timed out in the last round without a quorum.
@@ -283,22 +283,21 @@ impl QuorumAcquisition<'_> {
 
     /// Returns the servers at which to wait after losing `round`, the best one first.
     ///
-    /// The first server is a candidate even if it granted the lock: two callers that waited at each
-    /// other's servers would swap them, and both lose again. A busy majority or repeated losses
-    /// suggest a holder that lacks the first server, so only the busy servers remain.
+    /// Those are normally the busy servers. But two callers that wait at each other's servers swap
+    /// them, and both lose again. A caller that has seen such a split therefore returns to the first
+    /// server a few times, even if that granted the lock.
     fn choose_nodes_to_wait_at(&mut self, round: &Round) -> Vec<usize> {
-        self.losses_with_first = if round.holds_first() {
-            self.losses_with_first.saturating_add(1)
-        } else {
-            0
-        };
-        let has_busy_majority =
-            round.definite_nodes().count() - round.grants() >= self.nodes.quorum();
-        let is_split = !has_busy_majority && self.losses_with_first <= MAX_LOSSES_WITH_FIRST;
-        let mut definite = round.definite_nodes().peekable();
-        let first = definite.next_if(|_| is_split);
-        let busy = definite.filter(|&index| !round.holds(index));
-        first.into_iter().chain(busy).collect()
+        if round.holds_first() && self.returns_to_first > 0 {
+            self.returns_to_first -= 1;
+            return round.definite_nodes().collect();
+        }
+        if !round.holds_first() && round.has_free_node() {
+            self.returns_to_first = RETURNS_TO_FIRST;
+        }
+        round
+            .definite_nodes()
+            .filter(|&index| !round.holds(index))
+            .collect()
     }
 
     /// Waits for the lock on the first of the `candidates`, while holding it on none.

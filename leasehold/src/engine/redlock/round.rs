@@ -123,6 +123,13 @@ impl Round {
             .is_some_and(|first| self.holds(first))
     }
 
+    /// Returns `true` if any server has granted the lock, even if the caller has released it again.
+    pub(super) fn has_free_node(&self) -> bool {
+        self.slots
+            .iter()
+            .any(|slot| matches!(slot.answer(), Answer::Given | Answer::Free))
+    }
+
     fn nodes_with(&self, select: impl Fn(&Answer) -> bool) -> impl Iterator<Item = usize> {
         (0..self.slots.len()).filter(move |&index| select(self.slots[index].answer()))
     }

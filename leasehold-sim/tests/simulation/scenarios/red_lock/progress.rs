@@ -61,10 +61,12 @@ enum Fault {
     NoReplicas,
     /// The server is quarantined for the rest of the test.
     RestartWithoutData,
+    StaleKey,
 }
 
 impl Fault {
-    const ALL: [Self; 5] = [
+    /// Leaves out a stale key, which delays the callers that wait at its server by many seconds.
+    const OUTAGES: [Self; 5] = [
         Self::Kill,
         Self::Pause,
         Self::OutOfMemory,
@@ -74,6 +76,7 @@ impl Fault {
 
     async fn inject(self, server: Server) {
         match self {
+            Self::StaleKey => set_stale_keys(&[server], &[0]).await,
             Self::Kill => server.kill(),
             Self::Pause => server.set_paused(true),
             Self::OutOfMemory => server.set_config("maxmemory", "1").await,
@@ -145,7 +148,7 @@ fn callers_make_progress_while_the_first_of_three_servers_is_quarantined() {
 #[test]
 fn callers_make_progress_at_random_distances_with_any_fault() {
     simulate(async {
-        for fault in Fault::ALL {
+        for fault in Fault::OUTAGES {
             let servers = start_servers(fastrand::usize(3..=5)).await;
             // Clients take turns only while their round trips differ by less than 130 ms.
             let round_trips = fastrand::choice([0..20, 0..120, 100..150]).unwrap();
@@ -187,7 +190,11 @@ fn distant_callers_make_progress_without_one_server() {
 #[test]
 fn two_callers_that_split_the_usable_servers_do_not_keep_swapping_them() {
     simulate(async {
-        for fault in [Fault::OutOfMemory, Fault::RestartWithoutData] {
+        for fault in [
+            Fault::OutOfMemory,
+            Fault::RestartWithoutData,
+            Fault::StaleKey,
+        ] {
             let servers = start_servers(3).await;
             let (mut callers, mut links) = (vec![], vec![]);
             for round_trips in [[180, 190], [190, 180]] {
@@ -204,17 +211,25 @@ fn two_callers_that_split_the_usable_servers_do_not_keep_swapping_them() {
     });
 }
 
+/// Starts a waiter that loses a split vote, and then finds only the second server busy.
+async fn wait_after_split(servers: &[Server]) -> impl Future<Output = ()> {
+    let Caller { host, lock } = Caller::connect(servers).await;
+    set_stale_keys(servers, &[0]).await;
+    Fault::OutOfMemory.inject(servers[2]).await;
+    let waiter = host.spawn(async move { lock.lock().await });
+    sleep(millis(10)).await;
+    set_stale_keys(&servers[..2], &[1]).await;
+    notify_waiters(servers[0]).await;
+    sleep(millis(100)).await;
+    async { drop(waiter.await.unwrap().unwrap()) }
+}
+
 #[test]
 fn a_waiter_does_not_poll_a_holder_that_lacks_the_first_server() {
     simulate(async {
         let servers = start_servers(3).await;
-        let Caller { host, lock } = Caller::connect(&servers).await;
-        // The waiter cannot see that a majority is busy.
-        set_stale_keys(&servers, &[1]).await;
-        Fault::OutOfMemory.inject(servers[2]).await;
-        let waiter = host.spawn(async move { lock.lock().await });
+        let waiter = wait_after_split(&servers).await;
         let scripts = async || servers[0].info("commandstats", "cmdstat_evalsha").await;
-        sleep(millis(100)).await;
         let before = scripts().await;
         assert!(before.contains("calls="), "{before}");
         sleep(millis(400)).await;
@@ -222,7 +237,7 @@ fn a_waiter_does_not_poll_a_holder_that_lacks_the_first_server() {
 
         set_stale_keys(&servers, &[]).await;
         notify_waiters(servers[1]).await;
-        let _guard = timeout(millis(5), waiter).await.unwrap().unwrap().unwrap();
+        assert!(timeout(millis(5), waiter).await.is_some());
     });
 }
 
@@ -241,16 +256,12 @@ fn a_waiter_leaves_the_first_server_to_the_holder_of_a_majority() {
 }
 
 #[test]
-fn a_waiter_soon_notices_a_free_majority_without_its_server() {
+fn the_first_wait_at_a_busy_server_ends_within_a_second() {
     simulate(async {
         let servers = start_servers(3).await;
-        let Caller { host, lock } = Caller::connect(&servers).await;
-        set_stale_keys(&servers, &[1]).await;
-        Fault::OutOfMemory.inject(servers[2]).await;
-        let waiter = host.spawn(async move { lock.lock().await });
-        sleep(millis(100)).await;
+        let waiter = wait_after_split(&servers).await;
         servers[2].set_config("maxmemory", "0").await;
-        let _guard = timeout(secs(1), waiter).await.unwrap().unwrap().unwrap();
+        assert!(timeout(secs(1), waiter).await.is_some());
     });
 }
 

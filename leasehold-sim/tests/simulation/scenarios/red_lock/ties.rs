@@ -228,11 +228,9 @@ fn a_waiter_keeps_a_grant_that_it_could_not_regain_in_time() {
             .map(|(index, round_trip)| caller.delay(servers[index], millis(round_trip)));
         let lock = caller.lock.answer_timeout(millis(600));
         set_stale_keys(&servers, &[1, 2]).await;
-        servers[0].set_config("maxmemory", "1").await;
         let move_keys = async {
-            // The first server fails in the first round, so the caller waits at the second.
+            // The first round finds both keys, so the caller waits at the second server.
             sleep(millis(700)).await;
-            servers[0].set_config("maxmemory", "0").await;
             set_stale_keys(&servers, &[0]).await;
         };
         let (guard, ()) = tokio::join!(lock.try_lock_for(millis(1200)), move_keys);
@@ -250,8 +248,7 @@ fn a_long_wait_does_not_make_a_caller_keep_its_grant() {
         set_stale_keys(&servers, &[1]).await;
         servers[2].kill();
         let _waiter = caller.host.spawn(async move { lock.lock().await });
-        // After a few rounds, the caller waits at the second server.
-        sleep(millis(1500)).await;
+        sleep(millis(600)).await;
         set_stale_keys(&servers[..2], &[0]).await;
         notify_waiters(servers[1]).await;
         sleep(millis(10)).await;
