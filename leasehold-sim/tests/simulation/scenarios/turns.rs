@@ -104,7 +104,7 @@ fn a_slow_release_does_not_count_as_the_turn_of_another_client() {
 
 #[test]
 fn the_holder_and_the_waiters_agree_on_the_length_of_a_turn() {
-    compete(&[30, 34, 38], 15, 0, Release::Await);
+    compete(&[30, 32, 34, 36], 15, 0, Release::Await);
 }
 
 #[test]
