@@ -7,7 +7,6 @@ use leasehold::{Client, testing};
 use leasehold_test::server::query;
 use redis::aio::MultiplexedConnection;
 
-use super::pair::TTL_TOLERANCE;
 use super::step::{Foreign, Tampering};
 
 /// The minimum distance between an aged key and its expiry.
@@ -105,7 +104,7 @@ impl ForeignClient {
     }
 
     /// Compares the fair queues of the two stores.
-    async fn compare_queues(&mut self) -> Result<(), String> {
+    async fn compare_queues(&mut self, tolerance: Duration) -> Result<(), String> {
         for key in &self.queue_keys.clone() {
             let kind: String = self.query(&["TYPE", key]).await;
             let mut there: Vec<(String, i64)> = match &*kind {
@@ -121,7 +120,7 @@ impl ForeignClient {
             there.sort();
             // List positions must be equal, and deadlines close.
             let tolerance = if kind == "zset" {
-                TTL_TOLERANCE.as_millis()
+                tolerance.as_millis()
             } else {
                 0
             };
@@ -160,12 +159,12 @@ impl ForeignClient {
         self.query::<()>(&command).await;
     }
 
-    pub(super) async fn compare(&mut self) -> Result<(), String> {
+    pub(super) async fn compare(&mut self, tolerance: Duration) -> Result<(), String> {
         let (here, there) = (self.memory_keys(), self.server_keys().await);
         if here != there {
             return Err(format!("memory has {here:?}, the server {there:?}"));
         }
-        self.compare_queues().await
+        self.compare_queues(tolerance).await
     }
 
     fn memory_keys(&self) -> Vec<String> {

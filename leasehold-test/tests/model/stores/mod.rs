@@ -15,6 +15,7 @@ mod scenarios;
 mod settings;
 mod shortcuts;
 mod step;
+mod tolerance;
 mod values;
 
 use leasehold::testing::Call;

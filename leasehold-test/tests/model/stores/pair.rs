@@ -14,9 +14,8 @@ use super::foreign::ForeignClient;
 use super::names::Names;
 use super::notifications::{Notifications, channel_of};
 use super::step::{Foreign, Request, Step};
+use super::tolerance::Tolerance;
 
-/// The allowed difference between the remaining TTLs in the two stores.
-pub(super) const TTL_TOLERANCE: Duration = Duration::from_millis(1_500);
 const FREED: &str = "Freed { announced: true }";
 const HANDED_OFF: &str = "HandedOff";
 
@@ -30,6 +29,7 @@ pub(super) struct Pair {
     /// The reads that follow each step.
     inspections: Vec<Call>,
     election: String,
+    tolerance: Tolerance,
 }
 
 impl Pair {
@@ -53,10 +53,12 @@ impl Pair {
             tokens: HashMap::new(),
             inspections: inspected.iter().flat_map(|key| inspections(key)).collect(),
             election: names.lock.clone(),
+            tolerance: Tolerance::new(),
         }
     }
 
     pub(super) async fn step(&mut self, step: &Step) -> Result<(), String> {
+        self.tolerance.start_step();
         let required_channels = match step {
             Step::Request(request) => self.request(request).await?,
             Step::Together(calls) => self.concurrently(calls, Form::Shortcut).await?,
@@ -81,7 +83,7 @@ impl Pair {
     async fn request(&mut self, request: &Request) -> Result<Vec<String>, String> {
         let expected = request.send(&self.memory).await?;
         let other = request.send(&self.other).await?;
-        compare_replies(&expected, &other)?;
+        compare_replies(&expected, &other, self.tolerance.get())?;
         self.compare(&self.inspect(&self.other).await?).await?;
         let (Request::Call(call) | Request::Expiring(call, _)) = request else {
             return Ok(vec![]);
@@ -115,7 +117,7 @@ impl Pair {
         if let Some(reason) = mismatch {
             return Err(format!("no order explains {replies:?}; in order: {reason}"));
         }
-        let is_shortened = |before: Duration, after| after + TTL_TOLERANCE < before;
+        let is_shortened = |before: Duration, after| after + self.tolerance.get() < before;
         let ttls = ttl_before.zip(self.ttl_of(&calls[0]).await);
         if replies[0].text == HANDED_OFF && ttls.is_none_or(|(old, new)| is_shortened(old, new)) {
             return Err("a silent hand-off made the lock expire earlier".to_owned());
@@ -130,7 +132,7 @@ impl Pair {
         for (call, other) in calls {
             let expected = testing::call(&self.memory, call).await.unwrap();
             if !(other.text == HANDED_OFF && expected.text == FREED) {
-                compare_replies(&expected, other)?;
+                compare_replies(&expected, other, self.tolerance.get())?;
             }
             replayed.push((call, expected, other));
         }
@@ -189,10 +191,11 @@ impl Pair {
         let expected = self.inspect(&self.memory).await?;
         for (index, (expected, other)) in expected.iter().zip(state).enumerate() {
             let inspection = self.inspections.get(index);
-            compare_replies(expected, other).map_err(|error| format!("{inspection:?}: {error}"))?;
+            compare_replies(expected, other, self.tolerance.get())
+                .map_err(|error| format!("{inspection:?}: {error}"))?;
         }
         match &mut self.server {
-            Some((foreign, _)) => foreign.compare().await,
+            Some((foreign, _)) => foreign.compare(self.tolerance.get()).await,
             None => Ok(()),
         }
     }
@@ -214,9 +217,9 @@ fn inspections(key: &str) -> Vec<Call> {
     permits.into_iter().chain(locks).collect()
 }
 
-fn compare_replies(memory: &Reply, other: &Reply) -> Result<(), String> {
+fn compare_replies(memory: &Reply, other: &Reply, tolerance: Duration) -> Result<(), String> {
     let near = match (memory.time, other.time) {
-        (Some(one), Some(two)) => one.abs_diff(two) <= TTL_TOLERANCE,
+        (Some(one), Some(two)) => one.abs_diff(two) <= tolerance,
         (one, two) => one == two,
     };
     if memory.text == other.text && near && memory.token.is_some() == other.token.is_some() {
