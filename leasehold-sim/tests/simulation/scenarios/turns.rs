@@ -108,6 +108,22 @@ fn the_holder_and_the_waiters_agree_on_the_length_of_a_turn() {
 }
 
 #[test]
+fn a_hold_of_almost_a_turn_does_not_count_as_one() {
+    simulate(async {
+        let server = Server::start("").await;
+        for hold in 44..=50 {
+            let workload = Workload {
+                tasks: 1,
+                hold: millis(hold),
+                rest: Duration::ZERO,
+                release: Release::Await,
+            };
+            assert_none_starves(server, &[1, 1, 10].map(millis), workload).await;
+        }
+    });
+}
+
+#[test]
 fn short_holds_with_long_rests_use_up_a_turn() {
     compete(&[4, 15, 3, 6, 35], 19, 55, Release::Await);
 }

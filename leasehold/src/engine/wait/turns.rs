@@ -16,6 +16,9 @@ use crate::sync::Mutex;
 
 /// The normal length of a turn, and the unit in which a client counts the turns of the others.
 const TURN: Duration = Duration::from_millis(50);
+/// A client with shorter holds than this continues while another hold fits into this much extra
+/// time. Otherwise its turn would end so close to [`TURN`] that jitter makes the waiters miss it.
+const JITTER_MARGIN: Duration = Duration::from_millis(5);
 /// How long a client hands a lock between its tasks without publishing. It learns of other waiters
 /// only from `PUBLISH`, and they count turns by its notifications.
 pub(crate) const MAX_SILENCE: Duration = Duration::from_millis(20);
@@ -118,13 +121,14 @@ impl Turns {
         let Some(turn) = turns.get_mut(name) else {
             return true;
         };
+        let margin = JITTER_MARGIN.saturating_sub(now.since(turn.last_used));
         turn.last_used = now;
         if let Some(yielding) = &mut turn.yielding {
             if let Some(acquired_at) = yielding.bypassed_at.take() {
                 let latest = now.after(turn.round_trip);
                 turn.started = turn.started.after(now.since(acquired_at)).min(latest);
             }
-        } else if turn.advance(now, turn.length) {
+        } else if turn.advance(now, turn.length + margin) {
             turn.yielding = Some(Yield::default());
             turn.started = now.after(turn.round_trip);
         }
@@ -266,7 +270,7 @@ mod tests {
         let turns = Turns::default();
         let name = Name::new("a").unwrap();
         assert!(release(&turns, &name, 0, 2));
-        assert!(release(&turns, &name, 49, 2));
+        assert!(release(&turns, &name, 45, 2));
         assert!(!release(&turns, &name, 50, 2));
         // One long hold is one turn, and many short ones are another.
         for millis in [50, 5_000, 5_010, 5_049] {
@@ -276,6 +280,18 @@ mod tests {
             );
         }
         assert_eq!(turns.next_pause(&name, at(5_050), true), None);
+    }
+
+    #[test]
+    fn a_turn_of_short_holds_counts_although_the_waiter_started_its_timer_late() {
+        let name = Name::new("a").unwrap();
+        let holder = Turns::default();
+        let end = (50..).find(|&millis| !release(&holder, &name, millis, 1));
+
+        let waiter = Turns::default();
+        release(&waiter, &name, 0, 1);
+        assert!(!release(&waiter, &name, 53, 1));
+        assert_eq!(waiter.next_pause(&name, at(end.unwrap()), true), None);
     }
 
     #[test]
@@ -328,7 +344,7 @@ mod tests {
         assert!(!release(&turns, &name, 50, 1));
         assert_eq!(turns.next_pause(&name, at(100), true), None);
         turns.on_grant(&name, at(110), WaitHistory::default());
-        assert!(release(&turns, &name, 159, 1));
+        assert!(release(&turns, &name, 155, 1));
         assert!(!release(&turns, &name, 160, 1));
     }
 
@@ -353,7 +369,7 @@ mod tests {
             ..WaitHistory::default()
         };
         turns.on_grant(&name, at(30), history);
-        assert!(release(&turns, &name, 79, 3));
+        assert!(release(&turns, &name, 75, 3));
         assert!(!release(&turns, &name, 80, 3));
     }
 
@@ -366,7 +382,7 @@ mod tests {
             release(&turns, &name, second * 1_000, 1);
             turns.on_grant(&name, at(second * 1_000), PAUSED);
         }
-        assert!(release(&turns, &name, 10_511, 1));
+        assert!(release(&turns, &name, 10_507, 1));
         assert!(!release(&turns, &name, 10_512, 1));
         // The other client's turn counts at its normal length.
         assert_eq!(turns.next_pause(&name, at(10_562), true), None);
