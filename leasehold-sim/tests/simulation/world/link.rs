@@ -28,15 +28,18 @@ impl fmt::Display for Node {
 pub(crate) enum Scope {
     Connection(ConnectionId),
     Host(Host),
+    /// The connections of a host to the server with this port.
+    Link(Host, u16),
     /// Replication, and the connections of sentinels and of the cluster bus.
     BetweenServers,
 }
 
 impl Scope {
-    pub(super) fn contains(self, id: ConnectionId, dialer: Node) -> bool {
+    pub(super) fn contains(self, id: ConnectionId, dialer: Node, server: u16) -> bool {
         match self {
             Self::Connection(connection) => connection == id,
             Self::Host(host) => dialer == Node::Client(host),
+            Self::Link(host, port) => dialer == Node::Client(host) && server == port,
             Self::BetweenServers => matches!(dialer, Node::Server(_)),
         }
     }

@@ -196,8 +196,9 @@ impl Network {
 
     /// Resets the open connections in `scope`, and discards what they have in transit.
     pub(super) fn cut(&mut self, scope: Scope) {
-        self.connections
-            .retain(|id, connection| !scope.contains(*id, connection.ends[DIALER].node));
+        self.connections.retain(|id, connection| {
+            !scope.contains(*id, connection.ends[DIALER].node, connection.port)
+        });
         self.busy.retain(|id| self.connections.contains_key(id));
         self.servers.values_mut().for_each(Process::wake);
     }
@@ -269,7 +270,7 @@ impl Network {
             .find_map(|(index, (trap, _))| {
                 let length = trap
                     .scope
-                    .contains(id, info.dialer)
+                    .contains(id, info.dialer, info.server)
                     .then(|| trap.find(&bytes))??;
                 Some((index, length))
             });
@@ -291,10 +292,11 @@ impl Network {
     }
 
     fn is_silent(&self, id: ConnectionId) -> bool {
-        let dialer = self.connections[&id].ends[DIALER].node;
+        let Connection { port, ends } = &self.connections[&id];
+        let dialer = ends[DIALER].node;
         self.stalled.contains(&id)
             || self.conditions.values().any(|condition| {
-                condition.effect == Effect::Silence && condition.scope.contains(id, dialer)
+                condition.effect == Effect::Silence && condition.scope.contains(id, dialer, *port)
             })
     }
 
@@ -306,7 +308,7 @@ impl Network {
         }
         let Connection { port, ends } = self.connections.get_mut(&id).unwrap();
         let mut conditions: Vec<_> = self.conditions.values_mut().collect();
-        conditions.retain(|condition| condition.scope.contains(id, ends[DIALER].node));
+        conditions.retain(|condition| condition.scope.contains(id, ends[DIALER].node, *port));
         let mut has_arrived = false;
         for (from, to) in [(DIALER, LISTENER), (LISTENER, DIALER)] {
             ends[from].output.send(&mut conditions, from);

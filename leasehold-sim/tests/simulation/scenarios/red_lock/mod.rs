@@ -40,14 +40,12 @@ impl Caller {
         Self { host, lock }
     }
 
-    /// Adds `round_trip` to its open connections to `server`.
-    fn delay(&self, server: Server, round_trip: Duration) -> Vec<wire::Impairment> {
-        let connections = wire::open_connections(self.host).into_iter();
-        connections
-            .filter(|connection| connection.server == server.port)
-            .map(|connection| Scope::Connection(connection.id))
-            .map(|scope| wire::impair(scope, Effect::Delay(round_trip)))
-            .collect()
+    /// Adds `round_trip` to its connections to `server`.
+    fn delay(&self, server: Server, round_trip: Duration) -> wire::Impairment {
+        wire::impair(
+            Scope::Link(self.host, server.port),
+            Effect::Delay(round_trip),
+        )
     }
 }
 

@@ -9,6 +9,7 @@ use super::{Caller, NAME, NODE_TIMEOUT, notify_waiters, set_stale_keys, start_se
 use crate::scenarios::support::{millis, secs};
 use crate::world::runner::simulate;
 use crate::world::server::Server;
+use crate::world::wire::Impairment;
 
 const HOLD: Duration = millis(20);
 
@@ -16,6 +17,23 @@ const HOLD: Duration = millis(20);
 enum Method {
     Wait,
     Poll,
+}
+
+/// Connects `count` callers. `round_trip` takes the indexes of a caller and of a server.
+async fn connect_callers(
+    servers: &[Server],
+    count: usize,
+    round_trip: impl Fn(usize, usize) -> Duration,
+) -> (Vec<Caller>, Vec<Impairment>) {
+    let (mut callers, mut links) = (vec![], vec![]);
+    for position in 0..count {
+        let caller = Caller::connect(servers).await;
+        for (index, server) in servers.iter().enumerate() {
+            links.push(caller.delay(*server, round_trip(position, index)));
+        }
+        callers.push(caller);
+    }
+    (callers, links)
 }
 
 /// Lets `callers` compete for `duration`, and returns the longest time without a new holder.
@@ -93,15 +111,9 @@ impl Fault {
 fn callers_make_progress(size: usize, failed: &'static [usize], fault: Fault) {
     simulate(async move {
         let servers = start_servers(size).await;
-        let (mut callers, mut links) = (vec![], vec![]);
-        for position in 0..6 {
-            let caller = Caller::connect(&servers).await;
-            for (index, server) in servers.iter().enumerate() {
-                let distance = u32::try_from((position + index) % size).unwrap();
-                links.push(caller.delay(*server, millis(3) * distance));
-            }
-            callers.push(caller);
-        }
+        let round_trip =
+            |caller, server| millis(3) * u32::try_from((caller + server) % size).unwrap();
+        let (callers, _links) = connect_callers(&servers, 6, round_trip).await;
         for &index in failed {
             fault.inject(servers[index]).await;
         }
@@ -152,15 +164,9 @@ fn callers_make_progress_at_random_distances_with_any_fault() {
             let servers = start_servers(fastrand::usize(3..=5)).await;
             // Clients take turns only while their round trips differ by less than 130 ms.
             let round_trips = fastrand::choice([0..20, 0..120, 100..150]).unwrap();
-            let (mut callers, mut links) = (vec![], vec![]);
-            for _ in 0..fastrand::u8(2..=4) {
-                let caller = Caller::connect(&servers).await;
-                for server in &servers {
-                    let round_trip = millis(fastrand::u64(round_trips.clone()));
-                    links.push(caller.delay(*server, round_trip));
-                }
-                callers.push(caller);
-            }
+            let round_trip = |_, _| millis(fastrand::u64(round_trips.clone()));
+            let (callers, _links) =
+                connect_callers(&servers, fastrand::usize(2..=4), round_trip).await;
             for server in fastrand::choose_multiple(&servers, (servers.len() - 1) / 2) {
                 fault.inject(*server).await;
             }
@@ -175,12 +181,14 @@ fn callers_make_progress_at_random_distances_with_any_fault() {
 fn distant_callers_make_progress_without_one_server() {
     simulate(async {
         let servers = start_servers(3).await;
-        let (mut callers, mut links) = (vec![], vec![]);
-        for position in 0..4 {
-            let caller = Caller::connect(&servers).await;
-            links.push(caller.delay(servers[position % 2], NODE_TIMEOUT / 4));
-            callers.push(caller);
-        }
+        let round_trip = |caller, server| {
+            if server == caller % 2 {
+                NODE_TIMEOUT / 4
+            } else {
+                Duration::ZERO
+            }
+        };
+        let (callers, _links) = connect_callers(&servers, 4, round_trip).await;
         servers[2].kill();
         let gap = longest_gap(&callers, Method::Wait, secs(30)).await;
         assert!(gap < NODE_TIMEOUT * 3, "no holder for {gap:?}");
@@ -196,14 +204,9 @@ fn two_callers_that_split_the_usable_servers_do_not_keep_swapping_them() {
             Fault::StaleKey,
         ] {
             let servers = start_servers(3).await;
-            let (mut callers, mut links) = (vec![], vec![]);
-            for round_trips in [[180, 190], [190, 180]] {
-                let caller = Caller::connect(&servers).await;
-                for (server, round_trip) in servers.iter().zip(round_trips) {
-                    links.push(caller.delay(*server, millis(round_trip)));
-                }
-                callers.push(caller);
-            }
+            let round_trips = [[180, 190, 0], [190, 180, 0]];
+            let round_trip = |caller: usize, server: usize| millis(round_trips[caller][server]);
+            let (callers, _links) = connect_callers(&servers, 2, round_trip).await;
             fault.inject(servers[2]).await;
             let gap = longest_gap(&callers, Method::Wait, secs(10)).await;
             assert!(gap < NODE_TIMEOUT * 2, "{fault:?}: no holder for {gap:?}");
@@ -269,12 +272,8 @@ fn the_first_wait_at_a_busy_server_ends_within_a_second() {
 fn callers_make_progress_with_a_stale_key_and_a_slow_server() {
     simulate(async {
         let servers = start_servers(3).await;
-        let (mut callers, mut links) = (vec![], vec![]);
-        for _ in 0..6 {
-            let caller = Caller::connect(&servers).await;
-            links.push(caller.delay(servers[2], millis(100)));
-            callers.push(caller);
-        }
+        let round_trip = |_, server: usize| millis([0, 0, 100][server]);
+        let (callers, _links) = connect_callers(&servers, 6, round_trip).await;
         set_stale_keys(&servers, &[0]).await;
         let gap = longest_gap(&callers, Method::Poll, secs(10)).await;
         assert!(gap < NODE_TIMEOUT / 2, "no holder for {gap:?}");
