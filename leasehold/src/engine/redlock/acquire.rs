@@ -287,17 +287,15 @@ impl QuorumAcquisition<'_> {
     /// them, and both lose again. A caller that has seen such a split therefore returns to the first
     /// server a few times, even if that granted the lock.
     fn choose_nodes_to_wait_at(&mut self, round: &Round) -> Vec<usize> {
+        let busy = round.definite_nodes().filter(|&index| !round.holds(index));
         if round.holds_first() && self.returns_to_first > 0 {
             self.returns_to_first -= 1;
-            return round.definite_nodes().collect();
+            return round.definite_nodes().take(1).chain(busy).collect();
         }
         if !round.holds_first() && round.has_free_node() {
             self.returns_to_first = RETURNS_TO_FIRST;
         }
-        round
-            .definite_nodes()
-            .filter(|&index| !round.holds(index))
-            .collect()
+        busy.collect()
     }
 
     /// Waits for the lock on the first of the `candidates`, while holding it on none.
