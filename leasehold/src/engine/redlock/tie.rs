@@ -14,8 +14,9 @@ use crate::model::{Backoff, Timestamp};
 
 /// The longest delay between retries. It is short, because new callers may leave a server free only
 /// briefly.
-const MAX_RETRY_DELAY: Duration = Duration::from_millis(8);
-const RETRY_BACKOFF: Backoff = Backoff::exponential(Duration::from_millis(1), MAX_RETRY_DELAY, 2);
+const MAX_BUSY_RETRY_DELAY: Duration = Duration::from_millis(8);
+const RETRY_BACKOFF: Backoff =
+    Backoff::exponential(Duration::from_millis(1), MAX_BUSY_RETRY_DELAY, 2);
 /// The delay of a caller that has released its grants, so that another caller can take them.
 pub(super) const SPLIT_VOTE_BACKOFF: Backoff =
     Backoff::exponential(Duration::from_millis(2), Duration::from_millis(200), 2);
@@ -35,7 +36,7 @@ pub(super) async fn decide(nodes: &Nodes, round: &mut Round, deadline: Timestamp
         if must_release(nodes, round, halfway) {
             let round_trip = round.longest_round_trip();
             // Long enough for one of the other caller's retries to arrive.
-            let delay = round_trip + MAX_RETRY_DELAY + SPLIT_VOTE_BACKOFF.delay(releases);
+            let delay = round_trip + MAX_BUSY_RETRY_DELAY + SPLIT_VOTE_BACKOFF.delay(releases);
             if clock.now().after(delay + round_trip) < deadline {
                 releases = releases.saturating_add(1);
                 round.retry(nodes, delay, |_| true);
