@@ -44,7 +44,7 @@ use crate::model::{HoldId, Identity, LockKind, Wire};
 /// # Fairness
 ///
 /// Within a client, waiters with the same [wait strategy](Self::wait) are served in FIFO order.
-/// Clients [take turns](crate::manual::choosing#waiting-and-fairness), so that none starves. Use a
+/// Clients [take turns](crate::manual::choosing#waiting-and-fairness). Use a
 /// [`FairMutex`](crate::FairMutex) for FIFO order across clients.
 ///
 /// # Settings

@@ -16,7 +16,8 @@ use crate::error::{Error, Result};
 /// waiting clients miss their turn, or while several use only a part of it.
 ///
 /// A client notices only the waiters that subscribe to notifications, as those of Leasehold and
-/// Redisson do. It leaves no turn to a waiter that polls. `try_lock` does not wait for its turn.
+/// Redisson do. It leaves no turn to a waiter that polls. `try_lock` does not wait for its turn. A
+/// client can also miss its turns if its round trip is over 50 ms longer than that of the others.
 ///
 /// # Order within a client
 ///
