@@ -50,5 +50,6 @@ pub use model::lease::LeaseState;
 pub use model::loss::Loss;
 pub use model::period::Period;
 pub use model::token::Token;
+pub use model::wait::{Backoff, Wait};
 pub use model::wire::Wire;
 pub use store::memory::Memory;

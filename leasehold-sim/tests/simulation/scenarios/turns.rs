@@ -6,7 +6,7 @@ use std::time::Duration;
 use futures_util::future::{join_all, try_join_all};
 use leasehold_sim::sim::Host;
 use leasehold_sim::sim::time::{now, sleep};
-use leasehold_sim::{Client, Mutex};
+use leasehold_sim::{Backoff, Client, Mutex, Wait};
 
 use super::support::millis;
 use crate::world::link::{Effect, Scope};
@@ -131,6 +131,33 @@ fn short_holds_with_long_rests_use_up_a_turn() {
 #[test]
 fn a_pause_does_not_always_end_just_after_a_release() {
     compete(&[86, 85, 90, 101, 80], 48, 0, Release::Drop);
+}
+
+#[test]
+fn a_client_that_polls_stops_yielding_without_notifications() {
+    simulate(async {
+        let server = Server::start("").await;
+        let workload = Workload {
+            tasks: 1,
+            hold: millis(100),
+            rest: Duration::ZERO,
+            release: Release::Await,
+        };
+        let end = now() + millis(20_000);
+        let polling = Wait::Poll(Backoff::exponential(millis(2), millis(2), 1));
+        let clients = [(polling, 1), (Wait::Notify, 4), (Wait::Notify, 4)];
+        let clients = clients.map(|(wait, round_trip)| {
+            let host = Host::start();
+            host.spawn(async move {
+                let _link = wire::impair(Scope::Host(host), Effect::Delay(millis(round_trip)));
+                let client = Client::connect(&server.url()).await.unwrap();
+                let lock = client.mutex("lock:x").wait(wait);
+                workload.run(&lock, end).await.len()
+            })
+        });
+        let holds = try_join_all(clients).await.unwrap();
+        assert!(holds[0] > holds.iter().sum::<usize>() / 6, "{holds:?}");
+    });
 }
 
 #[test]

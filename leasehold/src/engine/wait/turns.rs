@@ -337,6 +337,21 @@ mod tests {
     }
 
     #[test]
+    fn a_hold_without_a_pause_does_not_add_a_round_trip_to_the_turn_of_another_client() {
+        let turns = Turns::default();
+        let name = Name::new("a").unwrap();
+        // The estimate of the round trip needs several samples to reach 30 ms.
+        for _ in 0..5 {
+            turns.on_notified(&name, 1, at(0), || at(30));
+        }
+        assert!(!turns.on_release(&name, at(50)));
+        turns.on_grant(&name, at(50), WaitHistory::default());
+        turns.on_release(&name, at(100));
+        assert!(turns.next_pause(&name, at(179), true).is_some());
+        assert_eq!(turns.next_pause(&name, at(180), true), None);
+    }
+
+    #[test]
     fn any_grant_after_a_finished_yield_starts_a_turn_that_ends() {
         let turns = Turns::default();
         let name = Name::new("a").unwrap();
