@@ -19,8 +19,10 @@ const TURN: Duration = millis(50);
 /// The length of a run. A cycle has time for one turn of each client.
 const CYCLES: u32 = 30;
 
+/// The distance and the tasks of one client.
 #[derive(Clone, Copy, Debug)]
 struct Workload {
+    round_trip: Duration,
     tasks: usize,
     hold: Duration,
     /// The time between a task's release and its next call.
@@ -35,6 +37,17 @@ enum Release {
 }
 
 impl Workload {
+    /// Returns one task that never rests. The times are in milliseconds.
+    fn new(round_trip: u64, hold: u64) -> Self {
+        Self {
+            round_trip: millis(round_trip),
+            tasks: 1,
+            hold: millis(hold),
+            rest: Duration::ZERO,
+            release: Release::Await,
+        }
+    }
+
     /// Runs one task until `end`, and returns when it acquired the lock.
     async fn run(self, lock: &Mutex, end: Duration) -> Vec<Duration> {
         let mut times = vec![];
@@ -52,15 +65,16 @@ impl Workload {
     }
 }
 
-/// Runs `workload` on one client per round trip. Each must acquire in a sixth of the cycles.
-async fn assert_none_starves(server: Server, round_trips: &[Duration], workload: Workload) {
-    let turn = |&round_trip| TURN.max(workload.hold + round_trip * 2);
-    let cycle = round_trips.iter().map(turn).sum::<Duration>() + workload.rest;
+/// Runs one client per workload. Each must acquire in a sixth of the cycles.
+async fn assert_none_starves(server: Server, workloads: &[Workload]) {
+    let turn = |workload: &Workload| TURN.max(workload.hold + workload.round_trip * 2);
+    let longest_rest = workloads.iter().map(|workload| workload.rest).max();
+    let cycle = workloads.iter().map(turn).sum::<Duration>() + longest_rest.unwrap();
     let end = now() + cycle * CYCLES;
-    let clients = round_trips.iter().map(|&round_trip| {
+    let clients = workloads.iter().map(|&workload| {
         let host = Host::start();
         host.spawn(async move {
-            let _link = wire::impair(Scope::Host(host), Effect::Delay(round_trip));
+            let _link = wire::impair(Scope::Host(host), Effect::Delay(workload.round_trip));
             let client = Client::connect(&server.url()).await.unwrap();
             let lock = client.mutex("lock:x");
             let tasks = (0..workload.tasks).map(|_| workload.run(&lock, end));
@@ -74,21 +88,20 @@ async fn assert_none_starves(server: Server, round_trips: &[Duration], workload:
     let counts = try_join_all(clients).await.unwrap();
     assert!(
         counts.iter().all(|&count| count >= CYCLES as usize / 6),
-        "served in {counts:?} cycles at {round_trips:?} with {workload:?}"
+        "served in {counts:?} cycles with {workloads:?}"
     );
 }
 
 /// Simulates one task per client. All times are in milliseconds.
 fn compete(round_trips: &[u64], hold: u64, rest: u64, release: Release) {
-    let round_trips: Vec<_> = round_trips.iter().copied().map(millis).collect();
-    let workload = Workload {
-        tasks: 1,
-        hold: millis(hold),
+    let workload = |&round_trip| Workload {
         rest: millis(rest),
         release,
+        ..Workload::new(round_trip, hold)
     };
+    let workloads: Vec<_> = round_trips.iter().map(workload).collect();
     simulate(async move {
-        assert_none_starves(Server::start("").await, &round_trips, workload).await;
+        assert_none_starves(Server::start("").await, &workloads).await;
     });
 }
 
@@ -108,17 +121,12 @@ fn the_holder_and_the_waiters_agree_on_the_length_of_a_turn() {
 }
 
 #[test]
-fn a_hold_of_almost_a_turn_does_not_count_as_one() {
+fn holds_of_about_one_turn_starve_no_client() {
     simulate(async {
         let server = Server::start("").await;
         for hold in 44..=50 {
-            let workload = Workload {
-                tasks: 1,
-                hold: millis(hold),
-                rest: Duration::ZERO,
-                release: Release::Await,
-            };
-            assert_none_starves(server, &[1, 1, 10].map(millis), workload).await;
+            let workloads = [1, 1, 10].map(|round_trip| Workload::new(round_trip, hold));
+            assert_none_starves(server, &workloads).await;
         }
     });
 }
@@ -137,19 +145,14 @@ fn a_pause_does_not_always_end_just_after_a_release() {
 fn a_client_that_polls_stops_yielding_without_notifications() {
     simulate(async {
         let server = Server::start("").await;
-        let workload = Workload {
-            tasks: 1,
-            hold: millis(100),
-            rest: Duration::ZERO,
-            release: Release::Await,
-        };
         let end = now() + millis(20_000);
         let polling = Wait::Poll(Backoff::exponential(millis(2), millis(2), 1));
         let clients = [(polling, 1), (Wait::Notify, 4), (Wait::Notify, 4)];
         let clients = clients.map(|(wait, round_trip)| {
+            let workload = Workload::new(round_trip, 100);
             let host = Host::start();
             host.spawn(async move {
-                let _link = wire::impair(Scope::Host(host), Effect::Delay(millis(round_trip)));
+                let _link = wire::impair(Scope::Host(host), Effect::Delay(workload.round_trip));
                 let client = Client::connect(&server.url()).await.unwrap();
                 let lock = client.mutex("lock:x").wait(wait);
                 workload.run(&lock, end).await.len()
@@ -166,16 +169,21 @@ fn no_client_starves_at_random_distances_and_hold_times() {
         let server = Server::start("").await;
         for _ in 0..20 {
             let nearest = millis(1) + random_time([2, 40, 150]);
-            let round_trips: Vec<_> = (0..fastrand::u8(2..=5))
-                .map(|_| nearest + random_time([2, 10, 40]))
-                .collect();
-            let workload = Workload {
+            let random_workload = || Workload {
+                round_trip: nearest,
                 tasks: fastrand::choice([1, 1, 3]).unwrap(),
                 hold: millis(2) + random_time([10, 60, 300]),
                 rest: random_time([0, 60, 300]),
                 release: fastrand::choice([Release::Await, Release::Drop]).unwrap(),
             };
-            assert_none_starves(server, &round_trips, workload).await;
+            let common = fastrand::bool().then(random_workload);
+            let workloads: Vec<_> = (0..fastrand::u8(2..=5))
+                .map(|_| Workload {
+                    round_trip: nearest + random_time([2, 10, 40]),
+                    ..common.unwrap_or_else(random_workload)
+                })
+                .collect();
+            assert_none_starves(server, &workloads).await;
         }
     });
 }
