@@ -24,7 +24,7 @@ pub(super) const PERMITS: [&str; 4] = [
     "0a0f2f5c93c14c538a5e5a8b7a1f6c02",
     "0a0f2f5c93c14c538a5e5a0b7a1f6c02",
 ];
-/// TTLs that differ by more than the tolerance, so that a wrong one is detected.
+/// TTLs that differ by more than the usual tolerance, so that a wrong one is detected.
 const TTLS: [u64; 4] = [30, 45, 90, 180];
 
 pub(super) fn random_ttl(random: &mut Random) -> Duration {

@@ -2,8 +2,8 @@
 //! and compare the results.
 //!
 //! The seed is printed, and `SEED=…` replays it. A failing sequence is shrunk. Instead of sleeping,
-//! a step reduces TTLs, but never to shortly before their expiry, so the result does not depend on
-//! the machine's speed.
+//! a step reduces TTLs, but never to within 10 s of their expiry, which is far longer than a
+//! sequence takes.
 
 mod calls;
 mod foreign;

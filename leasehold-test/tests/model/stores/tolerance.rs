@@ -4,10 +4,11 @@ use std::time::{Duration, Instant};
 
 /// Covers rounding, and the leases that a script leaves slightly longer than necessary.
 const MIN_TOLERANCE: Duration = Duration::from_millis(1_500);
-/// A reply sums the TTLs of a lock and of all its holds.
+/// A reply sums the TTLs of a lock and of all its holds. No scenario has more.
 const MAX_TTLS_PER_REPLY: u32 = 20;
 
-/// Grows with the longest step, because a step reaches the two stores at different times.
+/// Grows with the longest step, because a step reaches the two stores at different times. A
+/// stall therefore makes the rest of one sequence less strict instead of failing it.
 pub(super) struct Tolerance {
     step_started: Instant,
     longest_step: Duration,
@@ -26,7 +27,7 @@ impl Tolerance {
         self.step_started = Instant::now();
     }
 
-    /// An earlier step may have set each TTL, and the current one reads it.
+    /// Returns the allowed difference between TTLs that an earlier step set and this one reads.
     pub(super) fn get(&self) -> Duration {
         let skew = self.longest_step + self.step_started.elapsed();
         MIN_TOLERANCE + skew * MAX_TTLS_PER_REPLY

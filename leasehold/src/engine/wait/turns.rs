@@ -16,8 +16,8 @@ use crate::sync::Mutex;
 
 /// The normal length of a turn, and the unit in which a client counts the turns of the others.
 const TURN: Duration = Duration::from_millis(50);
-/// A client with shorter holds than this continues while another hold fits into this much extra
-/// time. Otherwise its turn would end so close to [`TURN`] that jitter makes the waiters miss it.
+/// A turn is extended by this time, minus the time since its last acquire was sent. Short holds
+/// would otherwise end it so close to [`TURN`] that jitter makes the waiters miss its end.
 const JITTER_MARGIN: Duration = Duration::from_millis(5);
 /// How long a client hands a lock between its tasks without publishing. It learns of other waiters
 /// only from `PUBLISH`, and they count turns by its notifications.
@@ -84,7 +84,8 @@ impl Turn {
     }
 
     /// Starts the next turn and returns `true` if the current one has lasted for `length`. The
-    /// holder and the yielding clients call this at the same releases, so they roughly agree.
+    /// holder and the yielding clients call this at the same releases, so they agree to within
+    /// [`JITTER_MARGIN`].
     fn advance(&mut self, now: Timestamp, length: Duration) -> bool {
         let is_over = now.since(self.started) >= length;
         if is_over {
@@ -270,10 +271,10 @@ mod tests {
         let turns = Turns::default();
         let name = Name::new("a").unwrap();
         assert!(release(&turns, &name, 0, 2));
-        assert!(release(&turns, &name, 45, 2));
-        assert!(!release(&turns, &name, 50, 2));
+        assert!(release(&turns, &name, 49, 2));
+        assert!(!release(&turns, &name, 54, 2));
         // One long hold is one turn, and many short ones are another.
-        for millis in [50, 5_000, 5_010, 5_049] {
+        for millis in [54, 5_000, 5_010, 5_049] {
             assert_eq!(
                 turns.next_pause(&name, at(millis), true),
                 Some(MIN_ALLOWANCE)
@@ -286,7 +287,10 @@ mod tests {
     fn a_turn_of_short_holds_counts_although_the_waiter_started_its_timer_late() {
         let name = Name::new("a").unwrap();
         let holder = Turns::default();
-        let end = (50..).find(|&millis| !release(&holder, &name, millis, 1));
+        let end = (50..200).find(|&millis| {
+            holder.on_grant(&name, at(millis - 1), WaitHistory::default());
+            !release(&holder, &name, millis, 1)
+        });
 
         let waiter = Turns::default();
         release(&waiter, &name, 0, 1);
@@ -359,8 +363,8 @@ mod tests {
         assert!(!release(&turns, &name, 50, 1));
         assert_eq!(turns.next_pause(&name, at(100), true), None);
         turns.on_grant(&name, at(110), WaitHistory::default());
-        assert!(release(&turns, &name, 155, 1));
-        assert!(!release(&turns, &name, 160, 1));
+        assert!(release(&turns, &name, 159, 1));
+        assert!(!release(&turns, &name, 164, 1));
     }
 
     #[test]
@@ -384,8 +388,8 @@ mod tests {
             ..WaitHistory::default()
         };
         turns.on_grant(&name, at(30), history);
-        assert!(release(&turns, &name, 75, 3));
-        assert!(!release(&turns, &name, 80, 3));
+        assert!(release(&turns, &name, 79, 3));
+        assert!(!release(&turns, &name, 84, 3));
     }
 
     #[test]
@@ -397,12 +401,12 @@ mod tests {
             release(&turns, &name, second * 1_000, 1);
             turns.on_grant(&name, at(second * 1_000), PAUSED);
         }
-        assert!(release(&turns, &name, 10_507, 1));
-        assert!(!release(&turns, &name, 10_512, 1));
+        assert!(release(&turns, &name, 10_511, 1));
+        assert!(!release(&turns, &name, 10_516, 1));
         // The other client's turn counts at its normal length.
-        assert_eq!(turns.next_pause(&name, at(10_562), true), None);
-        turns.on_grant(&name, at(10_562), PAUSED);
-        assert!(!release(&turns, &name, 10_612, 1));
+        assert_eq!(turns.next_pause(&name, at(10_566), true), None);
+        turns.on_grant(&name, at(10_566), PAUSED);
+        assert!(!release(&turns, &name, 10_616, 1));
     }
 
     #[test]
