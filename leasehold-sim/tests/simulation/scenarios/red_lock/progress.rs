@@ -259,6 +259,32 @@ fn a_waiter_leaves_the_first_server_to_the_holder_of_a_majority() {
 }
 
 #[test]
+fn a_waiter_that_failed_at_the_first_server_does_not_wait_at_another_free_one() {
+    simulate(async {
+        let servers = start_servers(5).await;
+        let round_trip = |_, server: usize| millis([10, 10, 12, 12, 12][server]);
+        let (mut callers, _links) = connect_callers(&servers, 1, round_trip).await;
+        let Caller { host, lock } = callers.remove(0);
+        set_stale_keys(&servers, &[0, 2, 3, 4]).await;
+        let _waiter = host.spawn(async move { lock.lock().await });
+        sleep(millis(200)).await;
+
+        // The first server rejects the waiter's request, but grants that of the next round.
+        set_stale_keys(&servers[..1], &[]).await;
+        Fault::OutOfMemory.inject(servers[0]).await;
+        notify_waiters(servers[0]).await;
+        sleep(millis(14)).await;
+        servers[0].set_config("maxmemory", "0").await;
+        sleep(millis(20)).await;
+
+        let scripts = async || servers[1].info("commandstats", "cmdstat_evalsha").await;
+        let before = scripts().await;
+        sleep(millis(200)).await;
+        assert_eq!(scripts().await, before);
+    });
+}
+
+#[test]
 fn the_first_wait_at_a_busy_server_ends_within_a_second() {
     simulate(async {
         let servers = start_servers(3).await;
