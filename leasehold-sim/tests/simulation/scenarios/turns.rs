@@ -132,6 +132,11 @@ fn holds_of_about_one_turn_starve_no_client() {
 }
 
 #[test]
+fn many_nearby_clients_do_not_starve_a_distant_one() {
+    compete(&[&[1; 19][..], &[30]].concat(), 100, 0, Release::Await);
+}
+
+#[test]
 fn short_holds_with_long_rests_use_up_a_turn() {
     compete(&[4, 15, 3, 6, 35], 19, 55, Release::Await);
 }
@@ -177,7 +182,8 @@ fn no_client_starves_at_random_distances_and_hold_times() {
                 release: fastrand::choice([Release::Await, Release::Drop]).unwrap(),
             };
             let common = fastrand::bool().then(random_workload);
-            let workloads: Vec<_> = (0..fastrand::u8(2..=5))
+            let max_clients = fastrand::choice([5, 5, 16]).unwrap();
+            let workloads: Vec<_> = (0..fastrand::u8(2..=max_clients))
                 .map(|_| Workload {
                     round_trip: nearest + random_time([2, 10, 40]),
                     ..common.unwrap_or_else(random_workload)

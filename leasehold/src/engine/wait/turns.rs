@@ -22,10 +22,10 @@ const JITTER_MARGIN: Duration = Duration::from_millis(5);
 /// How long a client hands a lock between its tasks without publishing. It learns of other waiters
 /// only from `PUBLISH`, and they count turns by its notifications.
 pub(crate) const MAX_SILENCE: Duration = Duration::from_millis(20);
-/// The time that a yielding client gives the others, beyond two to four of its own round trips.
+/// The *allowance* is the time that a yielding client gives the others, beyond two to four of its
+/// own round trips. This is its minimum for each other client.
 const MIN_ALLOWANCE: Duration = Duration::from_millis(2);
-/// The allowance doubles at most this often, to 128 ms.
-const MAX_DOUBLINGS: u32 = 6;
+const MAX_ALLOWANCE: Duration = Duration::from_millis(128);
 /// The allowance halves after this many complete yields in a row for each other client. While a
 /// distant client starves, only one of the nearby ones has an incomplete yield in each cycle.
 const COMPLETE_YIELDS_PER_CLIENT: u32 = 2;
@@ -63,8 +63,8 @@ struct Turn {
     last_used: Timestamp,
     other_clients: u32,
     round_trip: Duration,
-    /// Rises when a yield ends before every other client has had a turn: one may be far away.
-    doublings: u32,
+    /// Doubles when a yield ends before every other client has had a turn: one may be far away.
+    learned_allowance: Duration,
     /// The consecutive yields in which every other client had a turn.
     complete_yields: u32,
     yielding: Option<Yield>,
@@ -79,8 +79,11 @@ struct Yield {
 }
 
 impl Turn {
+    /// The minimum grows with the number of clients, because they learn one after another, and a
+    /// distant client needs all of them to pause for long enough.
     fn allowance(&self) -> Duration {
-        MIN_ALLOWANCE * (1 << self.doublings)
+        let minimum = MIN_ALLOWANCE * self.other_clients;
+        self.learned_allowance.max(minimum).min(MAX_ALLOWANCE)
     }
 
     /// Starts the next turn and returns `true` if the current one has lasted for `length`. The
@@ -98,14 +101,14 @@ impl Turn {
     fn adapt(&mut self, is_complete: bool) {
         if !is_complete {
             self.length = TURN.max(self.allowance() * ALLOWANCES_PER_TURN);
-            self.doublings = (self.doublings + 1).min(MAX_DOUBLINGS);
+            self.learned_allowance = self.allowance() * 2;
             self.complete_yields = 0;
             return;
         }
         self.length = TURN;
         self.complete_yields += 1;
         if self.complete_yields / COMPLETE_YIELDS_PER_CLIENT >= self.other_clients {
-            self.doublings = self.doublings.saturating_sub(1);
+            self.learned_allowance = self.allowance() / 2;
             self.complete_yields = 0;
         }
     }
@@ -164,7 +167,7 @@ impl Turns {
             last_used: sent_at,
             other_clients,
             round_trip: Duration::ZERO,
-            doublings: 0,
+            learned_allowance: Duration::ZERO,
             complete_yields: 0,
             yielding: None,
         });
@@ -277,7 +280,7 @@ mod tests {
         for millis in [54, 5_000, 5_010, 5_049] {
             assert_eq!(
                 turns.next_pause(&name, at(millis), true),
-                Some(MIN_ALLOWANCE)
+                Some(MIN_ALLOWANCE * 2)
             );
         }
         assert_eq!(turns.next_pause(&name, at(5_050), true), None);
