@@ -515,7 +515,8 @@ impl Job {
     /// Returns `false` if there were none.
     ///
     /// A run in progress keeps its mutex, and its outcome is not recorded. A caller that is waiting
-    /// notices the reset within a minute.
+    /// notices the reset within a minute. [`start_within`](Self::start_within) still applies, and a
+    /// value under the job's name is kept.
     ///
     /// Use this when you retire a job, or if a wrong clock or period has put the claim far into the
     /// future.
