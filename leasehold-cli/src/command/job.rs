@@ -36,7 +36,9 @@ pub(super) async fn job(client: &Client, args: &cli::Job) -> Result<Exit, Comman
     })?;
     let is_known = status.claimed_until.is_some() || status.last_run.is_some();
     if !is_known && !args.json {
-        print_stderr("no job has run under this name; `leasehold ls --jobs` lists those that have");
+        print_stderr(
+            "no run is recorded under this name; `leasehold ls --jobs` lists the known jobs",
+        );
     }
     let Some(max_age) = args.max_age else {
         return Ok(if is_known { Exit::Success } else { Exit::Free });

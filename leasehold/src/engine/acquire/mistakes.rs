@@ -111,8 +111,8 @@ pub(crate) fn check_size(engine: &Engine, request: &AcquireRequest) {
     compare_total(engine, request, "size_mismatch", size, |size, total| {
         (size != total).then(|| {
             format!(
-                "ignoring `size({size})`, because the semaphore has a total of {total}; to resize \
-                 it, call `set_permits({size})`"
+                "ignoring `size({size})`, because the semaphore has a total of {total}; either use \
+                 `size({total})`, or resize it with `set_permits({size})`"
             )
         })
     });
