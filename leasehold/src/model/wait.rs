@@ -18,7 +18,8 @@ use crate::error::{Error, Result};
 /// A client notices only the waiters that subscribe to notifications, as those of Leasehold and
 /// Redisson do. It leaves no turn to a waiter that polls. `try_lock` does not wait for its turn. A
 /// client can also miss its turns if its round trip is over 130 ms longer than that of the others,
-/// or over 50 ms if they wait that long between their holds.
+/// or over 50 ms if they wait that long between their holds. For a semaphore with ten or more busy
+/// clients, a smaller difference is enough.
 ///
 /// # Order within a client
 ///

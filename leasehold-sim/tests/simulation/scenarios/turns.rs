@@ -137,6 +137,11 @@ fn many_nearby_clients_do_not_starve_a_distant_one() {
 }
 
 #[test]
+fn the_pauses_of_many_clients_do_not_cover_every_release() {
+    compete(&[&[40; 11][..], &[60]].concat(), 170, 0, Release::Await);
+}
+
+#[test]
 fn short_holds_with_long_rests_use_up_a_turn() {
     compete(&[4, 15, 3, 6, 35], 19, 55, Release::Await);
 }

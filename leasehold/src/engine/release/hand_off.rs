@@ -14,7 +14,7 @@ use crate::op::semaphore;
 #[derive(Debug)]
 pub(in crate::engine) struct HandOff {
     sent_at: Timestamp,
-    takes_turns: bool,
+    kind: Kind,
     /// Exists if local waiters are subscribed to the lock's channel.
     own_release: Option<OwnRelease>,
     wakes_local_waiters: bool,
@@ -50,12 +50,11 @@ impl HandOff {
         sent_at: Timestamp,
     ) -> Self {
         let shared = &engine.shared;
-        let takes_turns = successor.is_none();
-        let is_next = !takes_turns || shared.turns.on_release(name, sent_at);
+        let is_next = !kind.queues_locally() || shared.turns.on_release(name, sent_at);
         let channel = || kind.channel(name, successor);
         Self {
             sent_at,
-            takes_turns,
+            kind,
             own_release: engine.subscriptions.expect_own_release(channel, sent_at),
             wakes_local_waiters: is_next && shared.store.preserves_order(),
         }
@@ -84,8 +83,10 @@ impl HandOff {
         }
         let subscribers = reply.subscribers();
         let other_clients = subscribers.saturating_sub(self.own_release.is_some().into());
-        if self.takes_turns {
-            (shared.turns).on_notified(name, other_clients, self.sent_at, || shared.clock.now());
+        if self.kind.queues_locally() {
+            (shared.turns).on_notified(name, self.kind, other_clients, self.sent_at, || {
+                shared.clock.now()
+            });
         }
         if let Some(release) = self.own_release
             && subscribers > 0

@@ -11,6 +11,7 @@
 use std::collections::HashMap;
 use std::time::Duration;
 
+use crate::engine::base::kind::Kind;
 use crate::model::{Name, Timestamp};
 use crate::sync::Mutex;
 
@@ -22,10 +23,11 @@ const JITTER_MARGIN: Duration = Duration::from_millis(5);
 /// How long a client hands a lock between its tasks without publishing. It learns of other waiters
 /// only from `PUBLISH`, and they count turns by its notifications.
 pub(crate) const MAX_SILENCE: Duration = Duration::from_millis(20);
-/// The *allowance* is the time that a yielding client gives the others, beyond two to four of its
-/// own round trips. This is its minimum for each other client.
+/// The *allowance* is the time that a yielding client gives the others, beyond its own round trips.
 const MIN_ALLOWANCE: Duration = Duration::from_millis(2);
 const MAX_ALLOWANCE: Duration = Duration::from_millis(128);
+/// Limits the random part of a pause, for which the lock is idle if the other clients have left.
+const MAX_SPREAD: Duration = Duration::from_secs(1);
 /// The allowance halves after this many complete yields in a row for each other client. While a
 /// distant client starves, only one of the nearby ones has an incomplete yield in each cycle.
 const COMPLETE_YIELDS_PER_CLIENT: u32 = 2;
@@ -61,6 +63,7 @@ struct Turn {
     /// The length of this client's own turn.
     length: Duration,
     last_used: Timestamp,
+    is_exclusive: bool,
     other_clients: u32,
     round_trip: Duration,
     /// Doubles when a yield ends before every other client has had a turn: one may be far away.
@@ -79,16 +82,31 @@ struct Yield {
 }
 
 impl Turn {
-    /// The minimum grows with the number of clients, because they learn one after another, and a
-    /// distant client needs all of them to pause for long enough.
+    /// Returns the factor by which a pause grows, because a distant client gets the lock only if
+    /// every other client pauses. A semaphore's would leave all its free permits unused.
+    fn pause_scale(&self) -> u32 {
+        if self.is_exclusive {
+            self.other_clients
+        } else {
+            1
+        }
+    }
+
+    /// Returns a random pause. One that ends between a release and its notification overtakes the
+    /// waiters, so the range is wide enough that often no client's does.
+    fn pause(&self) -> Duration {
+        let spread = (self.round_trip * 2 * self.pause_scale()).min(MAX_SPREAD);
+        self.round_trip * 2 + spread.mul_f64(fastrand::f64()) + self.allowance()
+    }
+
     fn allowance(&self) -> Duration {
-        let minimum = MIN_ALLOWANCE * self.other_clients;
+        let minimum = MIN_ALLOWANCE * self.pause_scale();
         self.learned_allowance.max(minimum).min(MAX_ALLOWANCE)
     }
 
     /// Starts the next turn and returns `true` if the current one has lasted for `length`. The
-    /// holder and the yielding clients call this at the same releases, so they agree to within
-    /// [`JITTER_MARGIN`].
+    /// holder and the yielding clients call this at the same releases, so they roughly agree on a
+    /// turn of the normal length.
     fn advance(&mut self, now: Timestamp, length: Duration) -> bool {
         let is_over = now.since(self.started) >= length;
         if is_over {
@@ -143,6 +161,7 @@ impl Turns {
     pub(crate) fn on_notified(
         &self,
         name: &Name,
+        kind: Kind,
         other_clients: u32,
         sent_at: Timestamp,
         now: impl FnOnce() -> Timestamp,
@@ -165,6 +184,7 @@ impl Turns {
             started: sent_at,
             length: TURN,
             last_used: sent_at,
+            is_exclusive: kind.is_exclusive(),
             other_clients,
             round_trip: Duration::ZERO,
             learned_allowance: Duration::ZERO,
@@ -232,10 +252,7 @@ impl Turns {
         if may_end && yielding.bypassed_at.is_none() && turn.advance(now, TURN) {
             turn.yielding.as_mut()?.turns += 1;
         }
-        // A constant pause could always end between a release and its notification.
-        let round_trips = 2.0 + 2.0 * fastrand::f64();
-        let pause = turn.round_trip.mul_f64(round_trips) + turn.allowance();
-        turn.is_yielding().then_some(pause)
+        turn.is_yielding().then(|| turn.pause())
     }
 
     pub(crate) fn is_yielding(&self, name: &Name) -> bool {
@@ -265,7 +282,7 @@ mod tests {
     /// Releases at `millis` with an immediate reply. Returns `true` if the turn continues.
     fn release(turns: &Turns, name: &Name, millis: u64, other_clients: u32) -> bool {
         let continues = turns.on_release(name, at(millis));
-        turns.on_notified(name, other_clients, at(millis), || at(millis));
+        turns.on_notified(name, Kind::Mutex, other_clients, at(millis), || at(millis));
         continues
     }
 
@@ -328,6 +345,18 @@ mod tests {
     }
 
     #[test]
+    fn many_clients_lengthen_only_the_pause_of_an_exclusive_lock_and_only_up_to_a_limit() {
+        let name = Name::new("a").unwrap();
+        for (kind, millis) in [(Kind::Mutex, 132..=1_132), (Kind::Permits(1), 6..=10)] {
+            let turns = Turns::default();
+            turns.on_notified(&name, kind, 100_000, at(0), || at(2));
+            turns.on_release(&name, at(50));
+            let pause = turns.next_pause(&name, at(50), false).unwrap();
+            assert!(millis.contains(&pause.as_millis()), "{kind:?}: {pause:?}");
+        }
+    }
+
+    #[test]
     fn a_hold_without_a_pause_neither_ends_a_yield_nor_counts_as_a_turn() {
         let turns = Turns::default();
         let name = Name::new("a").unwrap();
@@ -349,7 +378,7 @@ mod tests {
         let name = Name::new("a").unwrap();
         // The estimate of the round trip needs several samples to reach 30 ms.
         for _ in 0..5 {
-            turns.on_notified(&name, 1, at(0), || at(30));
+            turns.on_notified(&name, Kind::Mutex, 1, at(0), || at(30));
         }
         assert!(!turns.on_release(&name, at(50)));
         turns.on_grant(&name, at(50), WaitHistory::default());
