@@ -31,8 +31,8 @@ const MAX_SPREAD: Duration = Duration::from_secs(1);
 /// The allowance halves after this many complete yields in a row for each other client. While a
 /// distant client starves, only one of the nearby ones has an incomplete yield in each cycle.
 const COMPLETE_YIELDS_PER_CLIENT: u32 = 2;
-/// The turn after an incomplete yield lasts at least this many allowances, which limits the cost
-/// of a subscriber that never acquires the lock.
+/// The turn after an incomplete yield lasts this many allowances, less the time for which the
+/// others kept the lock fully busy. That limits the cost of a subscriber that never acquires it.
 const ALLOWANCES_PER_TURN: u32 = 4;
 /// A lock counts as contended for this long after a release that other clients waited for.
 const CONTENTION_TTL: Duration = Duration::from_secs(1);
@@ -118,7 +118,12 @@ impl Turn {
     /// Adapts the allowance and the next turn's length to the result of a yield.
     fn adapt(&mut self, is_complete: bool) {
         if !is_complete {
-            self.length = TURN.max(self.allowance() * ALLOWANCES_PER_TURN);
+            let busy_time = match &self.yielding {
+                Some(yielding) if self.is_exclusive => TURN * yielding.turns,
+                _ => Duration::ZERO,
+            };
+            let length = (self.allowance() * ALLOWANCES_PER_TURN).saturating_sub(busy_time);
+            self.length = length.max(TURN);
             self.learned_allowance = self.allowance() * 2;
             self.complete_yields = 0;
             return;
@@ -439,6 +444,20 @@ mod tests {
         assert_eq!(turns.next_pause(&name, at(10_566), true), None);
         turns.on_grant(&name, at(10_566), PAUSED);
         assert!(!release(&turns, &name, 10_616, 1));
+    }
+
+    #[test]
+    fn the_turns_of_the_others_shorten_a_long_turn() {
+        let turns = Turns::default();
+        let name = Name::new("a").unwrap();
+        release(&turns, &name, 0, 25);
+        release(&turns, &name, 50, 25);
+        turns.next_pause(&name, at(100), true);
+        turns.next_pause(&name, at(150), true);
+        // Four allowances are 200 ms, of which two turns have used half.
+        turns.on_grant(&name, at(200), PAUSED);
+        assert!(release(&turns, &name, 299, 25));
+        assert!(!release(&turns, &name, 304, 25));
     }
 
     #[test]
