@@ -16,10 +16,11 @@ use crate::error::{Error, Result};
 /// waiting clients miss their turn, or while several use only a part of it.
 ///
 /// A client notices only the waiters that subscribe to notifications, as those of Leasehold and
-/// Redisson do. It leaves no turn to a waiter that polls. `try_lock` does not wait for its turn. A
-/// client can also miss its turns if its round trip is over 130 ms longer than that of the others,
-/// or over 50 ms if they wait that long between their holds. For a semaphore with ten or more busy
-/// clients, a smaller difference is enough.
+/// Redisson do. It leaves no turn to a waiter that polls. `try_lock` does not wait for its turn.
+///
+/// Turns do not bound a wait. While other clients keep the lock busy, a client can starve if its
+/// round trip is over 130 ms longer than theirs. With five or more clients, or if they wait between
+/// their holds, a few tens of milliseconds can be enough. A `FairMutex` has no such limit.
 ///
 /// # Order within a client
 ///

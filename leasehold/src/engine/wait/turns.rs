@@ -26,13 +26,11 @@ pub(crate) const MAX_SILENCE: Duration = Duration::from_millis(20);
 /// The *allowance* is the time that a yielding client gives the others, beyond its own round trips.
 const MIN_ALLOWANCE: Duration = Duration::from_millis(2);
 const MAX_ALLOWANCE: Duration = Duration::from_millis(128);
-/// Limits the random part of a pause, for which the lock is idle if the other clients have left.
-const MAX_SPREAD: Duration = Duration::from_secs(1);
 /// The allowance halves after this many complete yields in a row for each other client. While a
 /// distant client starves, only one of the nearby ones has an incomplete yield in each cycle.
 const COMPLETE_YIELDS_PER_CLIENT: u32 = 2;
-/// The turn after an incomplete yield lasts this many allowances, less the time for which the
-/// others kept the lock fully busy. That limits the cost of a subscriber that never acquires it.
+/// After an incomplete yield, a client lengthens its turn until the lock has been busy for this many
+/// allowances. That limits the cost of a subscriber that never acquires the lock.
 const ALLOWANCES_PER_TURN: u32 = 4;
 /// A lock counts as contended for this long after a release that other clients waited for.
 const CONTENTION_TTL: Duration = Duration::from_secs(1);
@@ -82,25 +80,14 @@ struct Yield {
 }
 
 impl Turn {
-    /// Returns the factor by which a pause grows, because a distant client gets the lock only if
-    /// every other client pauses. A semaphore's would leave all its free permits unused.
-    fn pause_scale(&self) -> u32 {
-        if self.is_exclusive {
-            self.other_clients
-        } else {
-            1
-        }
-    }
-
-    /// Returns a random pause. One that ends between a release and its notification overtakes the
-    /// waiters, so the range is wide enough that often no client's does.
-    fn pause(&self) -> Duration {
-        let spread = (self.round_trip * 2 * self.pause_scale()).min(MAX_SPREAD);
-        self.round_trip * 2 + spread.mul_f64(fastrand::f64()) + self.allowance()
-    }
-
+    /// The minimum grows with the number of clients, because they learn one after another. A
+    /// semaphore's does not, because a longer pause would leave all its free permits unused.
     fn allowance(&self) -> Duration {
-        let minimum = MIN_ALLOWANCE * self.pause_scale();
+        let minimum = if self.is_exclusive {
+            MIN_ALLOWANCE * self.other_clients
+        } else {
+            MIN_ALLOWANCE
+        };
         self.learned_allowance.max(minimum).min(MAX_ALLOWANCE)
     }
 
@@ -257,7 +244,10 @@ impl Turns {
         if may_end && yielding.bypassed_at.is_none() && turn.advance(now, TURN) {
             turn.yielding.as_mut()?.turns += 1;
         }
-        turn.is_yielding().then(|| turn.pause())
+        // A constant pause could always end between a release and its notification.
+        let round_trips = 2.0 + 2.0 * fastrand::f64();
+        let pause = turn.round_trip.mul_f64(round_trips) + turn.allowance();
+        turn.is_yielding().then_some(pause)
     }
 
     pub(crate) fn is_yielding(&self, name: &Name) -> bool {
@@ -352,7 +342,7 @@ mod tests {
     #[test]
     fn many_clients_lengthen_only_the_pause_of_an_exclusive_lock_and_only_up_to_a_limit() {
         let name = Name::new("a").unwrap();
-        for (kind, millis) in [(Kind::Mutex, 132..=1_132), (Kind::Permits(1), 6..=10)] {
+        for (kind, millis) in [(Kind::Mutex, 132..=136), (Kind::Permits(1), 6..=10)] {
             let turns = Turns::default();
             turns.on_notified(&name, kind, 100_000, at(0), || at(2));
             turns.on_release(&name, at(50));
