@@ -80,8 +80,8 @@ struct Yield {
 }
 
 impl Turn {
-    /// The minimum grows with the number of clients, because they learn one after another. A
-    /// semaphore's does not, because a longer pause would leave all its free permits unused.
+    /// The minimum grows with the number of clients, because only about one of them doubles its
+    /// allowance in each cycle. A semaphore's does not, because its free permits would stay unused.
     fn allowance(&self) -> Duration {
         let minimum = if self.is_exclusive {
             MIN_ALLOWANCE * self.other_clients
@@ -105,6 +105,7 @@ impl Turn {
     /// Adapts the allowance and the next turn's length to the result of a yield.
     fn adapt(&mut self, is_complete: bool) {
         if !is_complete {
+            // A semaphore may have had free permits during the turns of the others.
             let busy_time = match &self.yielding {
                 Some(yielding) if self.is_exclusive => TURN * yielding.turns,
                 _ => Duration::ZERO,
