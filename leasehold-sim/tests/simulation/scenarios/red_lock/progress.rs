@@ -212,7 +212,10 @@ fn two_callers_that_split_the_usable_servers_do_not_keep_swapping_them() {
             let (callers, _links) = connect_callers(&servers, 2, round_trip).await;
             fault.inject(servers[2]).await;
             let gap = longest_gap(&callers, Method::Wait, secs(10)).await;
-            assert!(gap < NODE_TIMEOUT * 3, "{fault:?}: no holder for {gap:?}");
+            assert!(
+                gap < NODE_TIMEOUT * 5 / 2,
+                "{fault:?}: no holder for {gap:?}"
+            );
         }
     });
 }
