@@ -173,7 +173,7 @@ impl Turns {
             let kept = turns.len();
             turns.reserve(kept + 1);
         }
-        let turn = turns.entry(name.clone()).or_insert(Turn {
+        let turn = turns.entry(name.clone()).or_insert_with(|| Turn {
             started: sent_at,
             length: TURN,
             last_used: sent_at,
