@@ -1,6 +1,8 @@
 //! How much the times in two stores may differ.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
+
+use tokio::time::Instant;
 
 /// Covers rounding, and the leases that a script leaves slightly longer than necessary.
 const MIN_TOLERANCE: Duration = Duration::from_millis(1_500);
