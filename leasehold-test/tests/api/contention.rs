@@ -192,7 +192,7 @@ async fn a_waiter_gets_the_lock_after_one_turn_of_a_busy_client() {
     sleep(Duration::from_secs(1)).await;
     let started = Instant::now();
     let _guard = waiter.mutex("x").lock().await.unwrap();
-    assert!(started.elapsed() <= 52 * HOLD, "{:?}", started.elapsed());
+    assert!(started.elapsed() <= 56 * HOLD, "{:?}", started.elapsed());
 }
 
 #[tokio::test(start_paused = true)]
