@@ -68,10 +68,16 @@ pub(super) async fn an_unpolled_waiter_loses_its_queue_position(kind: Kind) {
     let mutex = two.fair_mutex("m").keep_place(WAITER_TTL);
     let begun = Instant::now();
     let mut idle = Box::pin(mutex.lock());
+    let asleep = async {
+        eventually("the waiter subscribes", async || stats(&two).listening == 1).await;
+        // This follows the request that a waiter sends once it has subscribed. If that one were
+        // still pending at the release, it would acquire the lock.
+        assert!(mutex.is_locked().await.unwrap());
+    };
     tokio::select! {
         biased;
         _ = &mut idle => unreachable!("the lock is held"),
-        () = eventually("the waiter subscribes", async || stats(&two).listening == 1) => {}
+        () = asleep => {}
     }
     let next = waiter(&one, &one.fair_mutex("m").keep_place(WAITER_TTL)).await;
     guard.release().await.unwrap();
