@@ -102,6 +102,11 @@ impl Pool {
         count(self.acquired.values().filter(|&&end| end <= now))
     }
 
+    fn until_next_expiry(&self, now: i64) -> Option<Duration> {
+        let ends = self.acquired.values();
+        remaining(ends.filter(|&&end| end > now && end < NEVER).min()? - now)
+    }
+
     /// Returns how many permits of a hold are in the set, and how many of those are unexpired.
     fn count_of(&self, hold: &HoldId, now: i64) -> (i64, i64) {
         let ends: Vec<_> = members(hold)
@@ -269,17 +274,12 @@ impl Operation for Acquire {
         let (at, want) = (to_score(now.mono_ms), count(members(&self.hold)));
         let (present, live) = pool.count_of(&self.hold, at);
         if live < want && available + pool.expired(at) + live < want {
-            let next = pool
-                .acquired
-                .values()
-                .filter(|&&end| end > at && end < NEVER)
-                .min();
-            let left = next.and_then(|end| u64::try_from(end - at).ok());
+            let left = pool.until_next_expiry(at);
             if let Some(size) = restored {
                 pool.write(state, &self.keys);
                 state.publish(self.keys.name.semaphore_channel(), size.to_string());
             }
-            return Ok(Acquired::Busy(left.map(Duration::from_millis)));
+            return Ok(Acquired::Busy(left));
         }
         pool.extend_ttl(&self.hold, end(self.ttl, now));
         let reclaimed = pool.reclaim(at, MAX_RECLAIMED + members(&self.hold).count());
@@ -424,6 +424,8 @@ pub(crate) struct Inspected {
     pub(crate) available: i64,
     pub(crate) acquired: i64,
     pub(crate) all: i64,
+    /// The time until the next of all held permits expires, if one will.
+    pub(crate) next_expiry: Option<Duration>,
     /// The hold's remaining TTL in ms: -1 if it never expires, and -2 if it is not held.
     left: i64,
 }
@@ -442,11 +444,12 @@ impl Inspected {
 
 impl Reply for Inspected {
     fn parse(raw: Raw) -> Result<Self> {
-        let [available, acquired, all, left] = raw.array()?;
+        let [available, acquired, all, left, next_expiry] = raw.array()?;
         Ok(Self {
             available: available.int()?,
             acquired: acquired.int()?,
             all: all.int()?,
+            next_expiry: remaining(next_expiry.int()?),
             left: left.int()?,
         })
     }
@@ -483,6 +486,7 @@ impl Operation for Inspect {
             available: pool.available.map_or(0, |available| available + expired),
             acquired: acquired - expired,
             all: pool.available.map_or(0, |available| available + acquired),
+            next_expiry: pool.until_next_expiry(now),
             left,
         })
     }

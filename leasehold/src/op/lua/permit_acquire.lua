@@ -91,9 +91,4 @@ elseif not stored then
 elseif payload then
     publish(publish_command, channel, payload)
 end
-local next_expiry = tonumber(redis.call('zrangebyscore', permit_set, string.format('(%.0f', now),
-    '+inf', 'withscores', 'limit', 0, 1)[2])
-if not next_expiry or next_expiry >= NEVER then
-    return -1
-end
-return math.ceil(next_expiry - now)
+return until_next_expiry(permit_set, now)

@@ -4,7 +4,8 @@
 -- ARGV[1]  the total to assume for a missing semaphore, or 0 to report no permits
 -- ARGV     from the second: permit IDs, 16 bytes each
 -- reply    an array: the available, held and total numbers of permits; the ms until the first of
---          the given permits expires, -1 if none will, or -2 if not all are held
+--          the given permits expires, -1 if none will, or -2 if not all are held; the ms until
+--          the next of all held permits expires, or -1 if none will
 local count_key, permit_set = KEYS[1], KEYS[2]
 local size, ids = tonumber(ARGV[1]), {unpack(ARGV, 2)}
 
@@ -33,8 +34,9 @@ for _, id in ipairs(ids) do
     earliest = math.min(earliest, tonumber(redis.call('zscore', permit_set, id) or '0'))
 end
 local remaining = earliest >= NEVER and -1 or earliest > now and math.ceil(earliest - now) or -2
+local next_expiry = until_next_expiry(permit_set, now)
 if not stored then
     local held = acquired - expired
-    return {size > 0 and size - held or 0, held, size, remaining}
+    return {size > 0 and size - held or 0, held, size, remaining, next_expiry}
 end
-return {available + expired, acquired - expired, available + acquired, remaining}
+return {available + expired, acquired - expired, available + acquired, remaining, next_expiry}
