@@ -83,9 +83,13 @@ impl Pair {
     async fn request(&mut self, request: &Request) -> Result<Vec<String>, String> {
         let expected = request.send(&self.memory).await?;
         let other = request.send(&self.other).await?;
-        compare_replies(&expected, &other, self.tolerance.get())?;
+        let call = match request {
+            Request::Call(call) | Request::Expiring(call, _) => Some(call),
+            _ => None,
+        };
+        compare_replies(&expected, &other, self.tolerance.of_reply(call))?;
         self.compare(&self.inspect(&self.other).await?).await?;
-        let (Request::Call(call) | Request::Expiring(call, _)) = request else {
+        let Some(call) = call else {
             return Ok(vec![]);
         };
         self.compare_tokens(call, &expected, &other)?;
@@ -117,7 +121,7 @@ impl Pair {
         if let Some(reason) = mismatch {
             return Err(format!("no order explains {replies:?}; in order: {reason}"));
         }
-        let is_shortened = |before: Duration, after| after + self.tolerance.get() < before;
+        let is_shortened = |before: Duration, after| after + self.tolerance.of_ttl() < before;
         let ttls = ttl_before.zip(self.ttl_of(&calls[0]).await);
         if replies[0].text == HANDED_OFF && ttls.is_none_or(|(old, new)| is_shortened(old, new)) {
             return Err("a silent hand-off made the lock expire earlier".to_owned());
@@ -132,7 +136,7 @@ impl Pair {
         for (call, other) in calls {
             let expected = testing::call(&self.memory, call).await.unwrap();
             if !(other.text == HANDED_OFF && expected.text == FREED) {
-                compare_replies(&expected, other, self.tolerance.get())?;
+                compare_replies(&expected, other, self.tolerance.of_reply(Some(call)))?;
             }
             replayed.push((call, expected, other));
         }
@@ -191,11 +195,11 @@ impl Pair {
         let expected = self.inspect(&self.memory).await?;
         for (index, (expected, other)) in expected.iter().zip(state).enumerate() {
             let inspection = self.inspections.get(index);
-            compare_replies(expected, other, self.tolerance.get())
+            compare_replies(expected, other, self.tolerance.of_reply(inspection))
                 .map_err(|error| format!("{inspection:?}: {error}"))?;
         }
         match &mut self.server {
-            Some((foreign, _)) => foreign.compare(self.tolerance.get()).await,
+            Some((foreign, _)) => foreign.compare(self.tolerance.of_ttl()).await,
             None => Ok(()),
         }
     }

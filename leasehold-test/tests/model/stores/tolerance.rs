@@ -2,11 +2,12 @@
 
 use std::time::Duration;
 
+use leasehold::testing::{Call, RwCall};
 use tokio::time::Instant;
 
 /// Covers rounding, and the leases that a script leaves slightly longer than necessary.
 const MIN_TOLERANCE: Duration = Duration::from_millis(1_500);
-/// A reply sums the TTLs of a lock and of all its holds. No scenario has more.
+/// Some inspections sum the TTLs of a lock and of all its holds. No scenario has more.
 const MAX_TTLS_PER_REPLY: u32 = 20;
 
 /// Grows with the longest step, because a step reaches the two stores at different times. A
@@ -29,9 +30,22 @@ impl Tolerance {
         self.step_started = Instant::now();
     }
 
-    /// Returns the allowed difference between TTLs that an earlier step set and this one reads.
-    pub(super) fn get(&self) -> Duration {
-        let skew = self.longest_step + self.step_started.elapsed();
-        MIN_TOLERANCE + skew * MAX_TTLS_PER_REPLY
+    /// Returns the allowed difference in a TTL that an earlier step set and this one reads.
+    pub(super) fn of_ttl(&self) -> Duration {
+        MIN_TOLERANCE + self.skew()
+    }
+
+    /// Returns the allowed difference in the time that `call` returns.
+    pub(super) fn of_reply(&self, call: Option<&Call>) -> Duration {
+        match call {
+            Some(Call::AnyInspect { .. } | Call::Rw(RwCall::Inspect { .. })) => {
+                MIN_TOLERANCE + self.skew() * MAX_TTLS_PER_REPLY
+            }
+            _ => self.of_ttl(),
+        }
+    }
+
+    fn skew(&self) -> Duration {
+        self.longest_step + self.step_started.elapsed()
     }
 }
