@@ -166,8 +166,8 @@ async fn ensure_permits(semaphore: &PermitSemaphore, permits: u32) -> Result<(),
         return Ok(());
     }
     Err(Error::Protocol(format!(
-        "semaphore {0:?} has {total} permits, but --permits is {permits}; to resize it, run \
-         `leasehold semaphore NAME set {permits}`",
+        "semaphore {0:?} has {total} permits, but --permits is {permits}; correct the option, or \
+         resize the semaphore with `leasehold semaphore NAME set {permits}`",
         semaphore.name()
     )))
 }
