@@ -19,8 +19,8 @@ use crate::error::{Error, Result};
 /// Redisson do. It leaves no turn to a waiter that polls. `try_lock` does not wait for its turn.
 ///
 /// Turns do not bound a wait. While other clients keep the lock busy, a client can starve if its
-/// round trip is over 130 ms longer than theirs. With five or more clients, or if they wait between
-/// their holds, a few tens of milliseconds can be enough. A `FairMutex` has no such limit.
+/// round trip is over 130 ms longer than theirs. If they wait between their holds, or if many share
+/// a semaphore, a few tens of milliseconds can be enough. A `FairMutex` has no such limit.
 ///
 /// # Order within a client
 ///

@@ -1,12 +1,12 @@
-//! Clients at different distances compete for a mutex, and none may starve.
+//! Clients at different distances compete for a lock, and none may starve.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use futures_util::future::{join_all, try_join_all};
+use futures_util::future::{BoxFuture, join_all};
 use leasehold_sim::sim::Host;
 use leasehold_sim::sim::time::{now, sleep};
-use leasehold_sim::{Backoff, Client, Mutex, Wait};
+use leasehold_sim::{Backoff, Client, Result, Wait, Wire};
 
 use super::support::millis;
 use crate::world::link::{Effect, Scope};
@@ -18,16 +18,66 @@ use crate::world::wire;
 const TURN: Duration = millis(50);
 /// The length of a run. A cycle has time for one turn of each client.
 const CYCLES: u32 = 30;
+/// Ends between a waiter's first and second slow poll.
+const LEASE: Duration = millis(2_500);
+
+/// A lock that has one holder at a time.
+#[derive(Clone, Copy, Debug)]
+enum Kind {
+    Mutex,
+    Plain,
+    Write,
+    Permit,
+    Semaphore,
+}
+
+impl Kind {
+    const LEASED: [Self; 4] = [Self::Mutex, Self::Plain, Self::Write, Self::Permit];
+
+    /// Acquires the lock, and returns its release, which owns the guard.
+    async fn acquire(self, client: &Client, wait: Wait) -> BoxFuture<'static, Result<()>> {
+        let name = format!("lock:{self:?}");
+        match self {
+            Self::Mutex | Self::Plain => {
+                let is_plain = matches!(self, Self::Plain);
+                let wire = if is_plain {
+                    Wire::Plain
+                } else {
+                    Wire::Redisson
+                };
+                let lock = client.mutex(&name).wire(wire).fixed_lease(LEASE);
+                Box::pin(lock.wait(wait).lock().await.unwrap().release())
+            }
+            Self::Write => {
+                let lock = client.rw_lock(&name).fixed_lease(LEASE);
+                Box::pin(lock.wait(wait).write().await.unwrap().release())
+            }
+            Self::Permit => {
+                let lock = client.permit_semaphore(&name).size(1).fixed_lease(LEASE);
+                Box::pin(lock.wait(wait).acquire().await.unwrap().release())
+            }
+            Self::Semaphore => {
+                let lock = client.semaphore(&name).wait(wait);
+                lock.try_set_permits(1).await.unwrap();
+                lock.acquire().await.unwrap();
+                Box::pin(async move { lock.release().await })
+            }
+        }
+    }
+}
 
 /// The distance and the tasks of one client.
 #[derive(Clone, Copy, Debug)]
 struct Workload {
+    kind: Kind,
     round_trip: Duration,
     tasks: usize,
     hold: Duration,
     /// The time between a task's release and its next call.
     rest: Duration,
     release: Release,
+    /// The delay between the requests of a client that does not subscribe.
+    poll: Option<Duration>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -40,24 +90,41 @@ impl Workload {
     /// Returns one task that never rests. The times are in milliseconds.
     fn new(round_trip: u64, hold: u64) -> Self {
         Self {
+            kind: Kind::Mutex,
             round_trip: millis(round_trip),
             tasks: 1,
             hold: millis(hold),
             rest: Duration::ZERO,
             release: Release::Await,
+            poll: None,
         }
     }
 
-    /// Runs one task until `end`, and returns when it acquired the lock.
-    async fn run(self, lock: &Mutex, end: Duration) -> Vec<Duration> {
+    /// Runs a client on its own host until `end`, and returns when it acquired the lock.
+    async fn run_client(self, server: Server, end: Duration) -> Vec<Duration> {
+        let host = Host::start();
+        let client = host.spawn(async move {
+            let _link = wire::impair(Scope::Host(host), Effect::Delay(self.round_trip));
+            let client = Client::connect(&server.url()).await.unwrap();
+            let tasks = (0..self.tasks).map(|_| self.run_task(&client, end));
+            let times = join_all(tasks).await.concat();
+            client.close().await;
+            times
+        });
+        client.await.unwrap()
+    }
+
+    async fn run_task(self, client: &Client, end: Duration) -> Vec<Duration> {
+        let poll = |delay| Wait::Poll(Backoff::exponential(delay, delay, 1));
+        let wait = self.poll.map_or(Wait::Notify, poll);
         let mut times = vec![];
         while now() < end {
-            let guard = lock.lock().await.unwrap();
+            let release = self.kind.acquire(client, wait.clone()).await;
             times.push(now());
             sleep(self.hold).await;
             match self.release {
-                Release::Await => guard.release().await.unwrap(),
-                Release::Drop => drop(guard),
+                Release::Await => release.await.unwrap(),
+                Release::Drop => drop(release),
             }
             sleep(self.rest).await;
         }
@@ -71,21 +138,13 @@ async fn assert_none_starves(server: Server, workloads: &[Workload]) {
     let longest_rest = workloads.iter().map(|workload| workload.rest).max();
     let cycle = workloads.iter().map(turn).sum::<Duration>() + longest_rest.unwrap();
     let end = now() + cycle * CYCLES;
-    let clients = workloads.iter().map(|&workload| {
-        let host = Host::start();
-        host.spawn(async move {
-            let _link = wire::impair(Scope::Host(host), Effect::Delay(workload.round_trip));
-            let client = Client::connect(&server.url()).await.unwrap();
-            let lock = client.mutex("lock:x");
-            let tasks = (0..workload.tasks).map(|_| workload.run(&lock, end));
-            let times = join_all(tasks).await.concat();
-            client.close().await;
-            let in_time = times.iter().filter(|&&time| time < end);
-            let cycles = in_time.map(|time| time.as_millis() / cycle.as_millis());
-            cycles.collect::<BTreeSet<_>>().len()
-        })
+    let clients = workloads.iter().map(async |workload| {
+        let times = workload.run_client(server, end).await;
+        let in_time = times.iter().filter(|&&time| time < end);
+        let cycles = in_time.map(|time| time.as_millis() / cycle.as_millis());
+        cycles.collect::<BTreeSet<_>>().len()
     });
-    let counts = try_join_all(clients).await.unwrap();
+    let counts = join_all(clients).await;
     assert!(
         counts.iter().all(|&count| count >= CYCLES as usize / 6),
         "served in {counts:?} cycles with {workloads:?}"
@@ -142,8 +201,63 @@ fn short_holds_with_long_rests_use_up_a_turn() {
 }
 
 #[test]
-fn a_pause_does_not_always_end_just_after_a_release() {
+fn a_pause_that_ends_just_after_a_release_does_not_overtake_the_waiters() {
     compete(&[86, 85, 90, 101, 80], 48, 0, Release::Drop);
+}
+
+#[test]
+fn a_yielding_client_does_not_overtake_the_waiters_of_any_kind_of_lock() {
+    simulate(async {
+        let server = Server::start("").await;
+        for kind in Kind::LEASED.into_iter().chain([Kind::Semaphore]) {
+            // Some of these holds end just before the pauses.
+            for hold in [30, 90] {
+                let workload = |round_trip| Workload {
+                    kind,
+                    ..Workload::new(round_trip, hold)
+                };
+                assert_none_starves(server, &[80, 80, 80, 80, 85].map(workload)).await;
+            }
+        }
+    });
+}
+
+#[test]
+fn the_pauses_of_many_clients_do_not_overtake_a_waiter() {
+    compete(&[&[40; 11][..], &[60]].concat(), 170, 0, Release::Await);
+}
+
+#[test]
+fn the_slow_polls_of_many_clients_do_not_overtake_a_waiter() {
+    compete(&[&[140; 11][..], &[160]].concat(), 2_100, 0, Release::Await);
+}
+
+#[test]
+fn a_yielding_client_acquires_when_the_lease_of_the_holder_ends() {
+    simulate(async {
+        let server = Server::start("").await;
+        let busy = Client::connect(&server.url()).await.unwrap();
+        let distant = Host::start();
+        let _link = wire::impair(Scope::Host(distant), Effect::Delay(millis(1)));
+        for kind in Kind::LEASED {
+            let holder = distant.spawn(async move {
+                sleep(millis(10)).await;
+                let client = Client::connect(&server.url()).await.unwrap();
+                let release = kind.acquire(&client, Wait::Notify).await;
+                let lease_end = now() + LEASE;
+                sleep(LEASE * 2).await;
+                drop(release);
+                lease_end
+            });
+            let workload = Workload {
+                kind,
+                ..Workload::new(0, 100)
+            };
+            let times = workload.run_task(&busy, now() + LEASE).await;
+            let error = times.last().unwrap().abs_diff(holder.await.unwrap());
+            assert!(error < millis(20), "{kind:?}: {error:?}");
+        }
+    });
 }
 
 #[test]
@@ -151,19 +265,13 @@ fn a_client_that_polls_stops_yielding_without_notifications() {
     simulate(async {
         let server = Server::start("").await;
         let end = now() + millis(20_000);
-        let polling = Wait::Poll(Backoff::exponential(millis(2), millis(2), 1));
-        let clients = [(polling, 1), (Wait::Notify, 4), (Wait::Notify, 4)];
-        let clients = clients.map(|(wait, round_trip)| {
-            let workload = Workload::new(round_trip, 100);
-            let host = Host::start();
-            host.spawn(async move {
-                let _link = wire::impair(Scope::Host(host), Effect::Delay(workload.round_trip));
-                let client = Client::connect(&server.url()).await.unwrap();
-                let lock = client.mutex("lock:x").wait(wait);
-                workload.run(&lock, end).await.len()
-            })
-        });
-        let holds = try_join_all(clients).await.unwrap();
+        let polling = Workload {
+            poll: Some(millis(2)),
+            ..Workload::new(1, 100)
+        };
+        let workloads = [polling, Workload::new(4, 100), Workload::new(4, 100)];
+        let clients = workloads.map(async |workload| workload.run_client(server, end).await.len());
+        let holds = join_all(clients).await;
         assert!(holds[0] > holds.iter().sum::<usize>() / 6, "{holds:?}");
     });
 }
@@ -172,19 +280,20 @@ fn a_client_that_polls_stops_yielding_without_notifications() {
 fn no_client_starves_at_random_distances_and_hold_times() {
     simulate(async {
         let server = Server::start("").await;
-        for _ in 0..20 {
+        for _ in 0..12 {
+            let kind = fastrand::choice(Kind::LEASED).unwrap();
             let nearest = millis(1) + random_time([2, 40, 150]);
             let random_workload = || Workload {
+                kind,
                 round_trip: nearest,
                 tasks: fastrand::choice([1, 1, 3]).unwrap(),
                 hold: millis(2) + random_time([10, 60, 300]),
                 rest: random_time([0, 60, 300]),
                 release: fastrand::choice([Release::Await, Release::Drop]).unwrap(),
+                poll: None,
             };
             let common = fastrand::bool().then(random_workload);
-            // On slow links, the pauses of many clients can starve the most distant one.
-            let max_clients = if nearest <= millis(3) { 16 } else { 5 };
-            let workloads: Vec<_> = (0..fastrand::u8(2..=max_clients))
+            let workloads: Vec<_> = (0..fastrand::u8(2..=16))
                 .map(|_| Workload {
                     round_trip: nearest + random_time([2, 10, 40]),
                     ..common.unwrap_or_else(random_workload)

@@ -2,11 +2,12 @@
 //!
 //! 1. Wait until the client's local queue for the lock admits the call.
 //! 2. If the client's [turn](crate::engine::wait::turns) is over, let the other clients go first.
+//!    If one of them keeps the lock, go to step 5.
 //! 3. Send an acquire request, and return if the store grants it.
 //! 4. Subscribe to the lock's channel and, once the subscription is active, go back to step 2: the
 //!    holder may have released the lock in between.
-//! 5. Sleep until a notification arrives or the holder's TTL expires, and go back to step 2. If the
-//!    [slow poll](crate::engine::wait::slow_poll) is due first, go back to step 3.
+//! 5. Sleep until a notification arrives, the holder's TTL expires or the
+//!    [slow poll](crate::engine::wait::slow_poll) is due, and go back to step 2.
 //!
 //! An owner that already holds the lock skips the queue, and increments the hold count instead.
 //! A call that reaches its deadline without having seen the lock busy sends one last request.
@@ -24,7 +25,7 @@ use super::call::{Call, Outage};
 use super::mistakes::watch_nested_wait;
 use super::reentry::Reentry;
 use super::trace::AcquireTrace;
-use super::wait::Wait;
+use super::wait::{Wait, Yielded};
 use crate::engine::base::request::{AcquireRequest, WaitLimit};
 use crate::engine::hold::scope::is_in_scope;
 use crate::engine::lifecycle::reaper::InFlightGuard;
@@ -165,12 +166,14 @@ impl<'a> Acquisition<'a> {
                 }
                 now = self.now();
             }
-            let busy_until = self.wait.follow_previous_head();
-            if busy_until.is_none() && self.must_yield() {
-                let is_head = Box::pin(self.wait.yield_turn()).await;
+            let mut busy_until = self.wait.follow_previous_head();
+            if busy_until.is_none() && self.must_yield(attempt.as_ref()) {
+                let yielded = Box::pin(self.wait.yield_turn()).await;
                 now = self.now();
-                if !is_head {
-                    continue;
+                match yielded {
+                    Yielded::MayAcquire => {}
+                    Yielded::BusyUntil(until) => busy_until = Some(until),
+                    Yielded::Queued => continue,
                 }
             }
             let step = if let Some(until) = busy_until {
@@ -231,9 +234,11 @@ impl<'a> Acquisition<'a> {
         self.call.shared().clock.now()
     }
 
-    fn must_yield(&self) -> bool {
+    fn must_yield(&self, attempt: Option<&Attempt<'_>>) -> bool {
         // After a request without a reply, this call may already hold the lock.
-        self.outage.is_none() && self.wait.must_yield()
+        self.outage.is_none()
+            && !attempt.is_some_and(Attempt::is_in_flight)
+            && self.wait.must_yield()
     }
 
     /// Returns the deadline of a request that is sent `now`.

@@ -5,10 +5,12 @@ use std::pin::pin;
 use std::time::Duration;
 
 use futures_util::FutureExt;
+use futures_util::future::OptionFuture;
 
 use super::call::Call;
 use super::mistakes::{check_self_deadlock, warn_of_missing_semaphore};
 use super::reentry::{Reentry, owner_acquired};
+use crate::engine::base::dispatch;
 use crate::engine::base::kind::Kind;
 use crate::engine::wait::queue::{QueueKey, Waiter};
 use crate::engine::wait::slow_poll::Observation;
@@ -17,6 +19,7 @@ use crate::engine::wait::turns::WaitHistory;
 use crate::error::{Error, Result};
 use crate::model::{Backoff, HoldId, Name, Timestamp};
 use crate::op::reply::Acquired;
+use crate::store::{Outcome, RequestOptions};
 use crate::telemetry::WakeCause;
 
 /// How often a waiter checks a lock whose holder may not publish its release.
@@ -26,6 +29,17 @@ const UNPUBLISHED_RELEASE_POLL: Backoff =
 const MAX_QUEUE_CHANGES: u8 = 8;
 /// How often a waiting writer refreshes its intent within the intent's TTL.
 const REFRESHES_PER_TTL: u32 = 3;
+/// The longest time by which an unanswered probe delays an acquire.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// How a call continues after it has let the other clients go first.
+pub(super) enum Yielded {
+    MayAcquire,
+    /// The holder's lease ends at this time unless it is renewed.
+    BusyUntil(Timestamp),
+    /// Only the head receives notifications, so this call has returned to the local queue.
+    Queued,
+}
 
 pub(super) struct Wait<'a> {
     call: &'a Call<'a>,
@@ -147,26 +161,31 @@ impl<'a> Wait<'a> {
         self.waiter.is_some()
             && self.may_wait
             && self.call.request.kind.queues_locally()
-            // A poll follows no release, so it must not count as the end of another client's turn.
-            && !self.wake.is_slow_poll
             && self.call.shared().turns.is_yielding(self.blocked_on)
     }
 
-    /// Waits until the other clients have had their turns, or have stopped releasing the lock. Only
-    /// the head can do that. Any other waiter returns to the queue, and the result is `false`.
-    pub(super) async fn yield_turn(&mut self) -> bool {
+    /// Waits until the other clients have had their turns, or have stopped releasing the lock.
+    pub(super) async fn yield_turn(&mut self) -> Yielded {
         if let Some(waiter) = self.waiter.as_mut().filter(|waiter| !waiter.is_head()) {
             waiter.enqueue();
-            return false;
-        }
-        if let Some(waiter) = &self.waiter {
-            waiter.on_pause();
+            return Yielded::Queued;
         }
         let shared = self.call.shared();
         let name = self.blocked_on;
-        let deadline = self.call.deadline();
         let _yielding = shared.counters.count_yield();
-        let mut subscription = self.subscribe(None);
+        self.history.has_paused = true;
+        let pauses = pin!(self.pause_after_each_release());
+        let busy_until = shared.telemetry.waiting(name, pauses).await;
+        busy_until.map_or(Yielded::MayAcquire, Yielded::BusyUntil)
+    }
+
+    /// Returns when the holder's lease ends, if the last pause has ended with the lock busy.
+    async fn pause_after_each_release(&mut self) -> Option<Timestamp> {
+        let shared = self.call.shared();
+        let clock = shared.clock;
+        let name = self.blocked_on;
+        let deadline = self.call.deadline();
+        let subscription = self.subscribe(None);
         let is_notified = subscription
             .as_deref()
             .is_some_and(Subscription::has_message_from_other_client);
@@ -175,27 +194,52 @@ impl<'a> Wait<'a> {
         }
         // A call that polls must assume a release.
         let mut follows_release = is_notified || subscription.is_none();
-        let pauses = async {
-            while let Some(pause) =
-                shared
-                    .turns
-                    .next_pause(name, shared.clock.now(), follows_release)
-            {
-                let end = shared.clock.now().after(pause).min(deadline);
-                let Some(subscription) = &mut subscription else {
-                    return shared.clock.sleep_until(end).await;
-                };
-                let released = subscription.next_from_other_client();
-                if shared.clock.timeout_at(end, released).await.is_none() {
-                    return;
-                }
-                shared.turns.on_other_release(name);
-                follows_release = true;
+        loop {
+            let pause = shared
+                .turns
+                .next_pause(name, clock.now(), follows_release)?;
+            let subscription = self.waiter.as_mut()?.current_subscription();
+            let released = subscription
+                .as_deref()
+                .map(Subscription::next_from_other_client);
+            tokio::select! {
+                biased;
+                () = clock.sleep_until(deadline) => return None,
+                Some(()) = OptionFuture::from(released) => shared.turns.on_other_release(name),
+                busy_until = self.probe_after(pause) => return busy_until,
             }
+            follows_release = true;
+        }
+    }
+
+    /// Pauses, and then returns when the holder's lease ends if the lock is busy.
+    ///
+    /// An acquire in place of the probe could arrive just after a release, and overtake the clients
+    /// that are still waiting for its notification. If the probe fails, the acquire reports why.
+    async fn probe_after(&mut self, pause: Duration) -> Option<Timestamp> {
+        let shared = self.call.shared();
+        let clock = shared.clock;
+        self.waiter.as_ref()?.on_pause();
+        clock.sleep_until(clock.now().after(pause)).await;
+        let sent_at = clock.now();
+        let own_release = shared.reaper.delayed.last_if_any(self.call.request.names());
+        self.on_request(sent_at);
+        let options = RequestOptions {
+            fail_fast: true,
+            track: self.must_track(),
+            ..RequestOptions::new(sent_at.after(PROBE_TIMEOUT.min(shared.call_timeout)))
         };
-        shared.telemetry.waiting(name, pin!(pauses)).await;
-        self.history.has_paused = true;
-        true
+        let kind = self.call.request.kind;
+        let probe = dispatch::probe(&shared.store, kind, self.blocked_on, options);
+        let Outcome::Done(Some(busy)) = probe.await else {
+            return None;
+        };
+        // The lock must not count as busy because the probe has overtaken this client's release.
+        if own_release.is_some() {
+            return None;
+        }
+        self.on_reply();
+        self.on_busy(busy, sent_at)
     }
 
     /// Returns the queue's subscription, unless this call polls or is not the head.

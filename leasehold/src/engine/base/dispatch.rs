@@ -9,14 +9,14 @@ use super::kind::Kind;
 use super::spec::HoldSpec;
 use crate::engine::value::state::Ending;
 use crate::model::{HoldId, Name, Ttl, WaiterTtl};
-use crate::op::count::RequestKeys;
+use crate::op::count::{self, RequestKeys};
 use crate::op::fence::TokenKey;
 use crate::op::renew::{self, Renewal};
 use crate::op::reply::{Acquired, Released};
 use crate::op::rw::intent::{Withdraw, WriteOrWait};
 use crate::op::rw::upgrade::Upgrade;
 use crate::op::{
-    Inspected, fair, latch, min_hold, multi, mutex, permit, plain, queue, rw, semaphore, value,
+    Inspected, any, fair, latch, min_hold, multi, mutex, permit, plain, queue, rw, semaphore, value,
 };
 use crate::store::{RequestOptions, Response, Store};
 
@@ -304,6 +304,48 @@ pub(crate) fn inspect(
         Kind::Plain => store.submit(plain::Inspect { name }, options),
         Kind::Read | Kind::Write => store.submit(rw::Inspect { name }, options),
         _ => store.submit(mutex::Inspect { name }, options),
+    }
+}
+
+/// Returns the `Busy` reply that an acquire would get, without sending one. Returns `None` if an
+/// acquire might succeed or have another effect, such as recording a writer's intent.
+pub(crate) fn probe(
+    store: &Store,
+    kind: Kind,
+    name: &Name,
+    options: RequestOptions,
+) -> Response<Option<Acquired>> {
+    let if_exclusive = |lock: Inspected| {
+        let is_held = lock.holds.iter().any(|hold| hold.exclusive);
+        is_held.then_some(Acquired::Busy(lock.remaining))
+    };
+    let name = name.clone();
+    match kind {
+        Kind::Mutex | Kind::Plain => {
+            inspect(store, kind, &name, options).and_then(move |lock| Ok(if_exclusive(lock)))
+        }
+        // `rw::Inspect` would read the lease of every reader.
+        Kind::Write => store
+            .submit(any::Inspect::new(&name), options)
+            .and_then(move |lock| Ok(lock.and_then(if_exclusive))),
+        Kind::Permits(wanted) => {
+            let keys = permit::Keys::new(name);
+            let pool = store.submit(permit::Inspect { keys, hold: None }, options);
+            pool.and_then(move |pool| {
+                // A missing semaphore has a total of 0, and an acquire may create it.
+                let is_exhausted = pool.all > 0 && pool.available < wanted.into();
+                Ok(is_exhausted.then_some(Acquired::Busy(pool.next_expiry)))
+            })
+        }
+        Kind::Semaphore(wanted) => {
+            let count = store.submit(count::Read { name, float: false }, options);
+            count.and_then(move |count| {
+                let available = count.and_then(|count| count.parse::<i64>().ok());
+                let is_exhausted = available.is_some_and(|available| available < wanted.into());
+                Ok(is_exhausted.then_some(Acquired::Busy(None)))
+            })
+        }
+        Kind::Fair | Kind::Read | Kind::Latch => Response::ready(None),
     }
 }
 

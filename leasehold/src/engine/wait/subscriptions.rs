@@ -410,10 +410,13 @@ impl Subscription {
         self.state.borrow().hand_offs > self.seen.hand_offs
     }
 
-    /// Waits for the next notification of another client. Leaves the mark unchanged.
-    pub(in crate::engine) async fn next_from_other_client(&mut self) {
-        let known = self.state.borrow().messages;
-        let _ = self.state.wait_for(|now| now.messages > known).await;
+    /// Waits for the next notification of another client, regardless of the mark.
+    pub(in crate::engine) fn next_from_other_client(&self) -> impl Future<Output = ()> + use<> {
+        let mut state = self.state.clone();
+        let known = state.borrow().messages;
+        async move {
+            let _ = state.wait_for(|now| now.messages > known).await;
+        }
     }
 }
 

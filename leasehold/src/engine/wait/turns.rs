@@ -3,8 +3,9 @@
 //! A local waiter's acquire reaches the store right behind the release, so it beats every other
 //! client. The reply to a release tells how many other clients are subscribed. While there are any,
 //! this client uses the lock for one *turn*, and then *yields* for one turn of each of them. A
-//! client that yields sends a request only after a pause without notifications, so it takes the
-//! lock only if no other client wants it. The pause grows until distant clients get their turn.
+//! client that yields acquires only if the lock is still free after a pause without notifications,
+//! so it takes the lock only if no other client wants it. The pause grows until distant clients get
+//! their turn.
 //!
 //! None of this affects mutual exclusion, and the store keeps no state for it.
 
@@ -245,9 +246,7 @@ impl Turns {
         if may_end && yielding.bypassed_at.is_none() && turn.advance(now, TURN) {
             turn.yielding.as_mut()?.turns += 1;
         }
-        // A constant pause could always end between a release and its notification.
-        let round_trips = 2.0 + 2.0 * fastrand::f64();
-        let pause = turn.round_trip.mul_f64(round_trips) + turn.allowance();
+        let pause = turn.round_trip + turn.allowance();
         turn.is_yielding().then_some(pause)
     }
 
@@ -343,12 +342,12 @@ mod tests {
     #[test]
     fn many_clients_lengthen_only_the_pause_of_an_exclusive_lock_and_only_up_to_a_limit() {
         let name = Name::new("a").unwrap();
-        for (kind, millis) in [(Kind::Mutex, 132..=136), (Kind::Permits(1), 6..=10)] {
+        for (kind, millis) in [(Kind::Mutex, 130), (Kind::Permits(1), 4)] {
             let turns = Turns::default();
             turns.on_notified(&name, kind, 100_000, at(0), || at(2));
             turns.on_release(&name, at(50));
             let pause = turns.next_pause(&name, at(50), false).unwrap();
-            assert!(millis.contains(&pause.as_millis()), "{kind:?}: {pause:?}");
+            assert_eq!(pause.as_millis(), millis, "{kind:?}");
         }
     }
 
@@ -449,6 +448,20 @@ mod tests {
         turns.on_grant(&name, at(200), PAUSED);
         assert!(release(&turns, &name, 299, 25));
         assert!(!release(&turns, &name, 304, 25));
+    }
+
+    #[test]
+    fn the_turns_of_the_others_do_not_shorten_a_long_turn_of_a_semaphore() {
+        let turns = Turns::default();
+        let name = Name::new("a").unwrap();
+        turns.on_notified(&name, Kind::Permits(1), 25, at(0), || at(0));
+        for start in (1..=10).map(|second| second * 1_000) {
+            turns.on_release(&name, at(start));
+            turns.next_pause(&name, at(start + 50), true);
+            turns.on_grant(&name, at(start + 100), PAUSED);
+        }
+        assert!(turns.on_release(&name, at(10_611)));
+        assert!(!turns.on_release(&name, at(10_616)));
     }
 
     #[test]
