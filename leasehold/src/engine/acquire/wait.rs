@@ -29,8 +29,8 @@ const UNPUBLISHED_RELEASE_POLL: Backoff =
 const MAX_QUEUE_CHANGES: u8 = 8;
 /// How often a waiting writer refreshes its intent within the intent's TTL.
 const REFRESHES_PER_TTL: u32 = 3;
-/// The longest time by which an unanswered probe delays an acquire.
-const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
+/// The longest time by which an unanswered peek delays an acquire.
+const PEEK_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// How a call continues after it has let the other clients go first.
 pub(super) enum Yielded {
@@ -206,7 +206,7 @@ impl<'a> Wait<'a> {
                 biased;
                 () = clock.sleep_until(deadline) => return None,
                 Some(()) = OptionFuture::from(released) => shared.turns.on_other_release(name),
-                busy_until = self.probe_after(pause) => return busy_until,
+                busy_until = self.peek_after(pause) => return busy_until,
             }
             follows_release = true;
         }
@@ -214,9 +214,9 @@ impl<'a> Wait<'a> {
 
     /// Pauses, and then returns when the holder's lease ends if the lock is busy.
     ///
-    /// An acquire in place of the probe could arrive just after a release, and overtake the clients
-    /// that are still waiting for its notification. If the probe fails, the acquire reports why.
-    async fn probe_after(&mut self, pause: Duration) -> Option<Timestamp> {
+    /// An acquire in place of the peek could arrive just after a release, and overtake the clients
+    /// that are still waiting for its notification. If the peek fails, the acquire reports why.
+    async fn peek_after(&mut self, pause: Duration) -> Option<Timestamp> {
         let shared = self.call.shared();
         let clock = shared.clock;
         self.waiter.as_ref()?.on_pause();
@@ -227,14 +227,14 @@ impl<'a> Wait<'a> {
         let options = RequestOptions {
             fail_fast: true,
             track: self.must_track(),
-            ..RequestOptions::new(sent_at.after(PROBE_TIMEOUT.min(shared.call_timeout)))
+            ..RequestOptions::new(sent_at.after(PEEK_TIMEOUT.min(shared.call_timeout)))
         };
         let kind = self.call.request.kind;
-        let probe = dispatch::probe(&shared.store, kind, self.blocked_on, options);
-        let Outcome::Done(Some(busy)) = probe.await else {
+        let peek = dispatch::peek(&shared.store, kind, self.blocked_on, options);
+        let Outcome::Done(Some(busy)) = peek.await else {
             return None;
         };
-        // The lock must not count as busy because the probe has overtaken this client's release.
+        // The lock must not count as busy because the peek has overtaken this client's release.
         if own_release.is_some() {
             return None;
         }

@@ -309,7 +309,7 @@ pub(crate) fn inspect(
 
 /// Returns the `Busy` reply that an acquire would get, without sending one. Returns `None` if an
 /// acquire might succeed or have another effect, such as recording a writer's intent.
-pub(crate) fn probe(
+pub(crate) fn peek(
     store: &Store,
     kind: Kind,
     name: &Name,
