@@ -424,7 +424,7 @@ pub(crate) struct Inspected {
     pub(crate) available: i64,
     pub(crate) acquired: i64,
     pub(crate) all: i64,
-    /// The time until the next of all held permits expires, if one will.
+    /// The time until the next held permit expires, if one will.
     pub(crate) next_expiry: Option<Duration>,
     /// The hold's remaining TTL in ms: -1 if it never expires, and -2 if it is not held.
     left: i64,

@@ -6,6 +6,7 @@
 
 pub(crate) mod intent;
 mod leases;
+pub(crate) mod peek;
 pub(crate) mod upgrade;
 
 use self::leases::{EXPIRED, MAX_LEASES, MODE, NO_TTL, READING, TOLERANCE, UNKNOWN, lease_key};

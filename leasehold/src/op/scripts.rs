@@ -191,6 +191,7 @@ scripts! {
     RW_FORCE_UNLOCK = rw_force_unlock: [
         rw_header, rw_helpers, rw_fields, rw_hint, rw_hint_upkeep, publish
     ];
+    RW_PEEK = rw_peek: [damaged, probe_hash];
     RW_INSPECT = rw_inspect: [rw_header, rw_helpers, rw_fields];
     FAIR_ACQUIRE = fair_acquire: [
         fair_helpers, hold_count, hold, fencing_token, acquire_mutex, fair_queue

@@ -1,16 +1,17 @@
-//! Raw operations for writer preference and upgrades.
+//! Raw operations for waiting writers and upgrades.
 
 use std::time::Duration;
 
 use super::acquire::new_hold;
-use super::call::{Reply, acquired, released, run};
+use super::call::{Reply, acquired, debug_reply, released, run};
 use crate::client::Client;
 use crate::error::Result;
 use crate::model::{HoldId, Name};
 use crate::op::rw::intent::{Withdraw, WriteOrWait};
+use crate::op::rw::peek::{Held, Peek};
 use crate::op::rw::upgrade::Upgrade;
 
-/// A raw operation of a writer that waits with preference, or that upgrades a read lock.
+/// A raw operation of a writer that waits, or that upgrades a read lock.
 #[derive(Clone, Debug)]
 #[expect(missing_docs, reason = "the fields are the operation's arguments")]
 #[non_exhaustive]
@@ -33,6 +34,8 @@ pub enum WriterCall {
         fenced: bool,
         reader: HoldId,
     },
+    /// Reads the mode and the TTL of the lock.
+    Peek { name: String },
 }
 
 /// Runs one raw writer operation on the client's store.
@@ -54,6 +57,13 @@ pub async fn call_writer(client: &Client, call: &WriterCall) -> Result<Reply> {
         }
         WriterCall::Withdraw { name, hold } => {
             run(client, &Withdraw::new(Name::new(&name)?, &hold), released).await
+        }
+        WriterCall::Peek { name } => {
+            let read = |lock: &Option<Held>| Reply {
+                time: lock.and_then(|lock| lock.remaining),
+                ..debug_reply(&lock.map(|lock| lock.has_writer))
+            };
+            run(client, &Peek(Name::new(&name)?), read).await
         }
         WriterCall::Upgrade {
             name,

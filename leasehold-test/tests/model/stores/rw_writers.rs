@@ -30,7 +30,8 @@ fn step(random: &mut Random, names: &Names) -> Step {
             fenced,
             intent_ttl,
         }),
-        3..7 => WriterCall::Withdraw { name, hold }.into(),
+        3..6 => WriterCall::Withdraw { name, hold }.into(),
+        6 => WriterCall::Peek { name }.into(),
         7..10 => Step::from(WriterCall::Upgrade {
             name,
             hold,

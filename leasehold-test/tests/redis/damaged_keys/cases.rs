@@ -324,6 +324,7 @@ pub(super) fn waiting_writers() -> Cases {
     let requests = [
         on_lock!(WriterCall::WriteOrWait, hold, ttl: TTL, fenced: true, intent_ttl: TTL),
         on_lock!(WriterCall::Withdraw, hold),
+        on_lock!(WriterCall::Peek),
     ];
     let waiting = format!("SET {TOKEN} 7; ZADD {INTENTS} {FUTURE} {OWN}");
     Cases {

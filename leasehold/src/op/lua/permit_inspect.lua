@@ -5,7 +5,7 @@
 -- ARGV     from the second: permit IDs, 16 bytes each
 -- reply    an array: the available, held and total numbers of permits; the ms until the first of
 --          the given permits expires, -1 if none will, or -2 if not all are held; the ms until
---          the next of all held permits expires, or -1 if none will
+--          the next held permit expires, or -1 if none will
 local count_key, permit_set = KEYS[1], KEYS[2]
 local size, ids = tonumber(ARGV[1]), {unpack(ARGV, 2)}
 
