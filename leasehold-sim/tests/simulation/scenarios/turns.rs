@@ -261,6 +261,45 @@ fn a_yielding_client_acquires_when_the_lease_of_the_holder_ends() {
 }
 
 #[test]
+fn an_unanswered_peek_is_an_outage_for_the_queued_waiters_too() {
+    simulate(async {
+        let server = Server::start("").await;
+        let host = Host::start();
+        let scenario = host.spawn(async move {
+            // The other clients are never served, so this one keeps yielding to them.
+            let client = Client::connect(&server.url()).await.unwrap();
+            let lock = client.permit_semaphore("lock:x").size(1);
+            let _others = [(); 2].map(|()| {
+                host.spawn(async move {
+                    let client = Client::connect(&server.url()).await.unwrap();
+                    client.permit_semaphore("lock:x").acquire_many(2).await
+                })
+            });
+            for _ in 0..2 {
+                lock.with(async |_| sleep(millis(100)).await).await.unwrap();
+            }
+            let _held = lock.try_acquire().await.unwrap().unwrap();
+            // A message starts another peek, which times out just before the queued waiter.
+            let silence = async {
+                sleep(millis(100)).await;
+                server
+                    .query::<u32>(&["PUBLISH", "redisson_sc:{lock:x}", "0"])
+                    .await;
+                server.set_paused(true);
+            };
+            let [head, queued] = [3_000, 1_200].map(|wait| lock.try_acquire_for(millis(wait)));
+            let started = now();
+            let queued = async { (queued.await, now() - started) };
+            let (head, (queued, waited), ()) = tokio::join!(biased; head, queued, silence);
+            assert!(head.is_err() && queued.is_err(), "{head:?}, {queued:?}");
+            assert!(waited < millis(1_250), "{waited:?}");
+            server.set_paused(false);
+        });
+        scenario.await.unwrap();
+    });
+}
+
+#[test]
 fn a_client_that_polls_stops_yielding_without_notifications() {
     simulate(async {
         let server = Server::start("").await;

@@ -398,9 +398,9 @@ impl Waiter<'_> {
         if let Some(subscription) = &mut state.subscription {
             subscription.mark_seen();
         }
-        // A retry does not end an outage. Only a reply does.
+        // Another request does not end an outage or a silence. Only a reply does.
         if let Some(mut queue) = self.queue.lock_if_used()
-            && queue.failing_since().is_none()
+            && matches!(queue.head_request, HeadRequest::Idle)
         {
             queue.head_request = HeadRequest::Pending { since: now };
         }
