@@ -242,6 +242,25 @@ async fn a_permit_that_is_acquired_during_a_yield_does_not_prolong_it() {
     let _permit = step("the waiter", ours.acquire()).await.unwrap();
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_writer_that_yields_to_readers_keeps_its_preference() {
+    let memory = Memory::new();
+    let lock = || Client::builder().memory(&memory).rw_lock("x");
+    let mut readers = JoinSet::new();
+    for hold in [97 * HOLD, 101 * HOLD, 103 * HOLD] {
+        let lock = lock();
+        readers.spawn(
+            async move { while lock.with_read(async |_| sleep(hold).await).await.is_ok() {} },
+        );
+    }
+    let writer = lock().prefer_writers();
+    for _ in 0..HOLDS {
+        let guard = writer.try_write_for(300 * HOLD).await.unwrap().unwrap();
+        sleep(100 * HOLD).await;
+        guard.release().await.unwrap();
+    }
+}
+
 #[tokio::test]
 async fn a_task_that_reacquires_at_once_does_not_starve_local_waiters_for_a_permit() {
     let server = Server::start().await;

@@ -235,7 +235,8 @@ impl<'a> Acquisition<'a> {
     }
 
     fn must_yield(&self, attempt: Option<&Attempt<'_>>) -> bool {
-        // After a request without a reply, this call may already hold the lock.
+        // After a request without a reply, this call may already hold the lock. A request on an
+        // old connection can still execute after the outage has ended.
         self.outage.is_none()
             && !attempt.is_some_and(Attempt::is_in_flight)
             && self.wait.must_yield()

@@ -1,6 +1,7 @@
 //! The part of an acquisition that waits: for the local queue, for other clients' turns, and for
 //! the holder.
 
+use std::iter::once;
 use std::pin::pin;
 use std::time::Duration;
 
@@ -19,7 +20,7 @@ use crate::engine::wait::turns::WaitHistory;
 use crate::error::{Error, Result};
 use crate::model::{Backoff, HoldId, Name, Timestamp};
 use crate::op::reply::Acquired;
-use crate::store::{Outcome, RequestOptions};
+use crate::store::RequestOptions;
 use crate::telemetry::WakeCause;
 
 /// How often a waiter checks a lock whose holder may not publish its release.
@@ -164,7 +165,7 @@ impl<'a> Wait<'a> {
             && self.call.shared().turns.is_yielding(self.blocked_on)
     }
 
-    /// Waits until the other clients have had their turns, or have stopped releasing the lock.
+    /// Waits until the other clients have had their turns, or until a pause without a release.
     pub(super) async fn yield_turn(&mut self) -> Yielded {
         if let Some(waiter) = self.waiter.as_mut().filter(|waiter| !waiter.is_head()) {
             waiter.enqueue();
@@ -179,7 +180,7 @@ impl<'a> Wait<'a> {
         busy_until.map_or(Yielded::MayAcquire, Yielded::BusyUntil)
     }
 
-    /// Returns when the holder's lease ends, if the last pause has ended with the lock busy.
+    /// Returns the end of the holder's lease, or `None` if this call should send an acquire.
     async fn pause_after_each_release(&mut self) -> Option<Timestamp> {
         let shared = self.call.shared();
         let clock = shared.clock;
@@ -212,7 +213,7 @@ impl<'a> Wait<'a> {
         }
     }
 
-    /// Pauses, and then returns when the holder's lease ends if the lock is busy.
+    /// Pauses, and then reads the lock. Returns the end of the holder's lease if it is busy.
     ///
     /// An acquire in place of the peek could arrive just after a release, and overtake the clients
     /// that are still waiting for its notification. If the peek fails, the acquire reports why.
@@ -222,24 +223,23 @@ impl<'a> Wait<'a> {
         self.waiter.as_ref()?.on_pause();
         clock.sleep_until(clock.now().after(pause)).await;
         let sent_at = clock.now();
-        let own_release = shared.reaper.delayed.last_if_any(self.call.request.names());
+        let deadline = sent_at.after(PEEK_TIMEOUT.min(shared.call_timeout));
         self.on_request(sent_at);
+        // The lock must not count as busy because of a hold that this client is releasing.
+        let releases = &shared.reaper.delayed;
+        if let Some(last) = releases.last_if_any(once(self.blocked_on)) {
+            let released = releases.finished(once(self.blocked_on), last);
+            clock.timeout_at(deadline, released).await?;
+        }
         let options = RequestOptions {
             fail_fast: true,
             track: self.must_track(),
-            ..RequestOptions::new(sent_at.after(PEEK_TIMEOUT.min(shared.call_timeout)))
+            ..RequestOptions::new(deadline)
         };
-        let kind = self.call.request.kind;
-        let peek = dispatch::peek(&shared.store, kind, self.blocked_on, options);
-        let Outcome::Done(Some(busy)) = peek.await else {
-            return None;
-        };
-        // The lock must not count as busy because the peek has overtaken this client's release.
-        if own_release.is_some() {
-            return None;
-        }
+        let peek = dispatch::peek(&shared.store, self.call.request, self.blocked_on, options);
+        let busy = peek.await.into_result().ok()?;
         self.on_reply();
-        self.on_busy(busy, sent_at)
+        self.on_busy(busy?, sent_at)
     }
 
     /// Returns the queue's subscription, unless this call polls or is not the head.

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::kind::Kind;
+use super::request::AcquireRequest;
 use super::spec::HoldSpec;
 use crate::engine::value::state::Ending;
 use crate::model::{HoldId, Name, Ttl, WaiterTtl};
@@ -14,9 +15,10 @@ use crate::op::fence::TokenKey;
 use crate::op::renew::{self, Renewal};
 use crate::op::reply::{Acquired, Released};
 use crate::op::rw::intent::{Withdraw, WriteOrWait};
+use crate::op::rw::peek::Peek;
 use crate::op::rw::upgrade::Upgrade;
 use crate::op::{
-    Inspected, any, fair, latch, min_hold, multi, mutex, permit, plain, queue, rw, semaphore, value,
+    Inspected, fair, latch, min_hold, multi, mutex, permit, plain, queue, rw, semaphore, value,
 };
 use crate::store::{RequestOptions, Response, Store};
 
@@ -307,27 +309,25 @@ pub(crate) fn inspect(
     }
 }
 
-/// Returns the `Busy` reply that an acquire would get, without sending one. Returns `None` if an
-/// acquire might succeed or have another effect, such as recording a writer's intent.
+/// Returns the `Busy` reply that `request` would get for `name`, without sending it. Returns `None`
+/// if it might succeed, create a semaphore or record a writer's intent.
 pub(crate) fn peek(
     store: &Store,
-    kind: Kind,
+    request: &AcquireRequest,
     name: &Name,
     options: RequestOptions,
 ) -> Response<Option<Acquired>> {
-    let if_exclusive = |lock: Inspected| {
-        let is_held = lock.holds.iter().any(|hold| hold.exclusive);
-        is_held.then_some(Acquired::Busy(lock.remaining))
-    };
     let name = name.clone();
-    match kind {
-        Kind::Mutex | Kind::Plain => {
-            inspect(store, kind, &name, options).and_then(move |lock| Ok(if_exclusive(lock)))
+    match request.kind {
+        Kind::Mutex | Kind::Plain => inspect(store, request.kind, &name, options)
+            .and_then(|lock| Ok((lock.holder_count > 0).then_some(Acquired::Busy(lock.remaining)))),
+        Kind::Write => {
+            let records_intent = request.intent_ttl().is_some();
+            store.submit(Peek(name), options).and_then(move |lock| {
+                let busy = lock.filter(|lock| lock.has_writer || !records_intent);
+                Ok(busy.map(|lock| Acquired::Busy(lock.remaining)))
+            })
         }
-        // `rw::Inspect` would read the lease of every reader.
-        Kind::Write => store
-            .submit(any::Inspect::new(&name), options)
-            .and_then(move |lock| Ok(lock.and_then(if_exclusive))),
         Kind::Permits(wanted) => {
             let keys = permit::Keys::new(name);
             let pool = store.submit(permit::Inspect { keys, hold: None }, options);

@@ -82,7 +82,8 @@ struct Yield {
 
 impl Turn {
     /// The minimum grows with the number of clients, because only about one of them doubles its
-    /// allowance in each cycle. A semaphore's does not, because its free permits would stay unused.
+    /// allowance in each cycle. A semaphore's does not, because a longer pause would leave its free
+    /// permits unused.
     fn allowance(&self) -> Duration {
         let minimum = if self.is_exclusive {
             MIN_ALLOWANCE * self.other_clients
