@@ -8,7 +8,7 @@ use leasehold_sim::sim::Host;
 use leasehold_sim::sim::time::{now, sleep};
 use leasehold_sim::{Backoff, Client, Result, Wait, Wire};
 
-use super::support::millis;
+use super::support::{millis, secs};
 use crate::world::link::{Effect, Scope};
 use crate::world::runner::simulate;
 use crate::world::server::Server;
@@ -18,8 +18,6 @@ use crate::world::wire;
 const TURN: Duration = millis(50);
 /// The length of a run. A cycle has time for one turn of each client.
 const CYCLES: u32 = 30;
-/// Ends between a waiter's first and second slow poll.
-const LEASE: Duration = millis(2_500);
 
 /// A lock that has one holder at a time.
 #[derive(Clone, Copy, Debug)]
@@ -35,7 +33,12 @@ impl Kind {
     const LEASED: [Self; 4] = [Self::Mutex, Self::Plain, Self::Write, Self::Permit];
 
     /// Acquires the lock, and returns its release, which owns the guard.
-    async fn acquire(self, client: &Client, wait: Wait) -> BoxFuture<'static, Result<()>> {
+    async fn acquire(
+        self,
+        client: &Client,
+        wait: Wait,
+        lease: Duration,
+    ) -> BoxFuture<'static, Result<()>> {
         let name = format!("lock:{self:?}");
         match self {
             Self::Mutex | Self::Plain => {
@@ -45,15 +48,15 @@ impl Kind {
                 } else {
                     Wire::Redisson
                 };
-                let lock = client.mutex(&name).wire(wire).fixed_lease(LEASE);
+                let lock = client.mutex(&name).wire(wire).fixed_lease(lease);
                 Box::pin(lock.wait(wait).lock().await.unwrap().release())
             }
             Self::Write => {
-                let lock = client.rw_lock(&name).fixed_lease(LEASE);
+                let lock = client.rw_lock(&name).fixed_lease(lease);
                 Box::pin(lock.wait(wait).write().await.unwrap().release())
             }
             Self::Permit => {
-                let lock = client.permit_semaphore(&name).size(1).fixed_lease(LEASE);
+                let lock = client.permit_semaphore(&name).size(1).fixed_lease(lease);
                 Box::pin(lock.wait(wait).acquire().await.unwrap().release())
             }
             Self::Semaphore => {
@@ -119,7 +122,10 @@ impl Workload {
         let wait = self.poll.map_or(Wait::Notify, poll);
         let mut times = vec![];
         while now() < end {
-            let release = self.kind.acquire(client, wait.clone()).await;
+            let release = self
+                .kind
+                .acquire(client, wait.clone(), self.hold + secs(1))
+                .await;
             times.push(now());
             sleep(self.hold).await;
             match self.release {
@@ -192,7 +198,7 @@ fn holds_of_about_one_turn_starve_no_client() {
 
 #[test]
 fn many_nearby_clients_do_not_starve_a_distant_one() {
-    compete(&[&[1; 19][..], &[30]].concat(), 100, 0, Release::Await);
+    compete(&[&[1; 19][..], &[38]].concat(), 100, 0, Release::Await);
 }
 
 #[test]
@@ -210,14 +216,12 @@ fn a_yielding_client_does_not_overtake_the_waiters_of_any_kind_of_lock() {
     simulate(async {
         let server = Server::start("").await;
         for kind in Kind::LEASED.into_iter().chain([Kind::Semaphore]) {
-            // Some of these holds end just before the pauses.
-            for hold in [30, 90] {
-                let workload = |round_trip| Workload {
-                    kind,
-                    ..Workload::new(round_trip, hold)
-                };
-                assert_none_starves(server, &[80, 80, 80, 80, 85].map(workload)).await;
-            }
+            // A hold ends just before the other clients would acquire.
+            let workload = |round_trip| Workload {
+                kind,
+                ..Workload::new(round_trip, 130)
+            };
+            assert_none_starves(server, &[140, 140, 140, 140, 140, 150].map(workload)).await;
         }
     });
 }
@@ -229,7 +233,18 @@ fn the_pauses_of_many_clients_do_not_overtake_a_waiter() {
 
 #[test]
 fn the_slow_polls_of_many_clients_do_not_overtake_a_waiter() {
-    compete(&[&[140; 11][..], &[160]].concat(), 2_100, 0, Release::Await);
+    simulate(async {
+        let server = Server::start("").await;
+        let end = now() + secs(150);
+        // A hold ends at about the time of the first slow poll.
+        let clients = [Workload::new(140, 1_900); 5].map(|client| client.run_client(server, end));
+        for times in join_all(clients).await {
+            let in_time: Vec<_> = times.into_iter().filter(|&time| time < end).collect();
+            // A client's first turn has two holds. Later, each follows one of every other client.
+            let gaps = in_time.windows(2).skip(2).map(|pair| pair[1] - pair[0]);
+            assert!(gaps.min() > Some(millis(1_900) * 5), "{in_time:?}");
+        }
+    });
 }
 
 #[test]
@@ -237,15 +252,17 @@ fn a_yielding_client_acquires_when_the_lease_of_the_holder_ends() {
     simulate(async {
         let server = Server::start("").await;
         let busy = Client::connect(&server.url()).await.unwrap();
+        // The lease ends before the first slow poll.
+        let lease = secs(1);
         let distant = Host::start();
         let _link = wire::impair(Scope::Host(distant), Effect::Delay(millis(1)));
         for kind in Kind::LEASED {
             let holder = distant.spawn(async move {
                 sleep(millis(10)).await;
                 let client = Client::connect(&server.url()).await.unwrap();
-                let release = kind.acquire(&client, Wait::Notify).await;
-                let lease_end = now() + LEASE;
-                sleep(LEASE * 2).await;
+                let release = kind.acquire(&client, Wait::Notify, lease).await;
+                let lease_end = now() + lease;
+                sleep(lease * 2).await;
                 drop(release);
                 lease_end
             });
@@ -253,7 +270,7 @@ fn a_yielding_client_acquires_when_the_lease_of_the_holder_ends() {
                 kind,
                 ..Workload::new(0, 100)
             };
-            let times = workload.run_task(&busy, now() + LEASE).await;
+            let times = workload.run_task(&busy, now() + lease).await;
             let error = times.last().unwrap().abs_diff(holder.await.unwrap());
             assert!(error < millis(20), "{kind:?}: {error:?}");
         }
