@@ -278,7 +278,7 @@ fn a_yielding_client_acquires_when_the_lease_of_the_holder_ends() {
 }
 
 #[test]
-fn an_unanswered_peek_is_an_outage_for_the_queued_waiters_too() {
+fn an_unanswered_peek_starts_the_outage_of_all_waiters() {
     simulate(async {
         let server = Server::start("").await;
         let host = Host::start();
@@ -296,7 +296,7 @@ fn an_unanswered_peek_is_an_outage_for_the_queued_waiters_too() {
                 lock.with(async |_| sleep(millis(100)).await).await.unwrap();
             }
             let _held = lock.try_acquire().await.unwrap().unwrap();
-            // A message starts another peek, which times out just before the queued waiter.
+            // A message starts another peek.
             let silence = async {
                 sleep(millis(100)).await;
                 server
@@ -304,12 +304,11 @@ fn an_unanswered_peek_is_an_outage_for_the_queued_waiters_too() {
                     .await;
                 server.set_paused(true);
             };
-            let [head, queued] = [3_000, 1_200].map(|wait| lock.try_acquire_for(millis(wait)));
+            let lock = lock.outage(millis(500));
             let started = now();
-            let queued = async { (queued.await, now() - started) };
-            let (head, (queued, waited), ()) = tokio::join!(biased; head, queued, silence);
-            assert!(head.is_err() && queued.is_err(), "{head:?}, {queued:?}");
-            assert!(waited < millis(1_250), "{waited:?}");
+            let (results, ()) = tokio::join!(join_all([(); 3].map(|()| lock.acquire())), silence);
+            assert!(results.iter().all(Result::is_err), "{results:?}");
+            assert!(now() - started < millis(650), "{:?}", now() - started);
             server.set_paused(false);
         });
         scenario.await.unwrap();

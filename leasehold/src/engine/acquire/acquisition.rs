@@ -29,7 +29,6 @@ use super::wait::{Wait, Yielded};
 use crate::engine::base::request::{AcquireRequest, WaitLimit};
 use crate::engine::hold::scope::is_in_scope;
 use crate::engine::lifecycle::reaper::InFlightGuard;
-use crate::engine::release::delayed::ReleaseNumber;
 use crate::engine::state::Engine;
 use crate::error::{Error, Result};
 use crate::model::lease::LossReason;
@@ -166,18 +165,13 @@ impl<'a> Acquisition<'a> {
                 }
                 now = self.now();
             }
-            let mut busy_until = self.wait.follow_previous_head();
-            if busy_until.is_none() && self.must_yield(attempt.as_ref()) {
-                let yielded = Box::pin(self.wait.yield_turn()).await;
-                now = self.now();
-                match yielded {
-                    Yielded::MayAcquire => {}
-                    Yielded::BusyUntil(until) => busy_until = Some(until),
-                    Yielded::Queued => continue,
-                }
-            }
+            let busy_until = self.wait.follow_previous_head();
             let step = if let Some(until) = busy_until {
                 NextStep::Wait(until)
+            } else if self.must_yield(attempt.as_ref())
+                && let Some(step) = Box::pin(self.yield_turn(&mut now)).await?
+            {
+                step
             } else if self.reentry.is_some() {
                 Box::pin(self.send_for_owner(&mut attempt, now)).await?
             } else {
@@ -202,6 +196,18 @@ impl<'a> Acquisition<'a> {
             attempt.dequeue().await;
         }
         Ok(None)
+    }
+
+    /// Lets the other clients go first, and updates `now`. Returns `None` if an acquire is next.
+    async fn yield_turn(&mut self, now: &mut Timestamp) -> Result<Option<NextStep>, AcquireError> {
+        let yielded = self.wait.yield_turn().await;
+        *now = self.now();
+        Ok(match yielded {
+            Yielded::MayAcquire => None,
+            Yielded::BusyUntil(until) => Some(NextStep::Wait(until)),
+            Yielded::Queued => Some(NextStep::Retry),
+            Yielded::Failed(sent_at, error) => Some(self.on_failure(sent_at, error)?),
+        })
     }
 
     /// Sleeps until the lock may be free. Returns `false` if the call is over.
@@ -328,7 +334,10 @@ impl<'a> Acquisition<'a> {
             track: self.wait.must_track(),
             ..attempt.options(deadline)
         };
-        let own_release = self.overtaken_release();
+        let own_release = self
+            .call
+            .overtaken_release()
+            .filter(|_| !self.has_awaited_own_release);
         let parent = match &self.reentry {
             Some(reentry) => &reentry.parent_write_hold,
             None => &request.downgrades,
@@ -347,27 +356,15 @@ impl<'a> Acquisition<'a> {
             }
         };
         if let (Some(last), Acquired::Busy(_) | Acquired::OtherBusy(_)) = (own_release, reply) {
-            let released = engine.shared.reaper.delayed.finished(request.names(), last);
-            let released = Box::pin(engine.shared.clock.timeout_at(deadline, released));
-            return match released.await {
-                Some(()) => {
+            return match Box::pin(self.call.await_releases(last, now, deadline)).await {
+                Ok(()) => {
                     self.has_awaited_own_release = true;
                     Ok(NextStep::Retry)
                 }
-                None => self.on_failure(now, Error::Timeout(deadline.since(now))),
+                Err(error) => self.on_failure(now, error),
             };
         }
         self.on_reply(slot, reply, now)
-    }
-
-    /// Returns the last of this client's releases that a request sent now can overtake. The lock
-    /// must not be reported as busy because of them.
-    fn overtaken_release(&self) -> Option<ReleaseNumber> {
-        if self.has_awaited_own_release || matches!(self.call.limit, WaitLimit::Unbounded { .. }) {
-            return None;
-        }
-        let delayed = &self.call.shared().reaper.delayed;
-        delayed.last_if_any(self.call.request.names())
     }
 
     fn on_reply(
@@ -382,7 +379,7 @@ impl<'a> Acquisition<'a> {
         {
             return self.on_grant(attempt, sent_at, token);
         }
-        self.wait.on_reply();
+        self.wait.on_idle();
         if request.upgrades.is_some() && reply == Acquired::Busy(Some(Duration::ZERO)) {
             // The store has removed some of the expired readers, and has not seen a live one.
             return Ok(NextStep::Retry);

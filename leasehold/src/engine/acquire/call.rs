@@ -7,6 +7,7 @@ use futures_util::future::BoxFuture;
 use crate::engine::base::request::{AcquireRequest, MIN_REQUEST_TIME, WaitLimit};
 use crate::engine::base::retry::Retry;
 use crate::engine::base::shared::Shared;
+use crate::engine::release::delayed::ReleaseNumber;
 use crate::engine::state::Engine;
 use crate::error::{Error, Result};
 use crate::model::Timestamp;
@@ -59,6 +60,31 @@ impl<'a> Call<'a> {
         let outage_end = failing_since.after(self.limit.outage());
         // Time out like any other call, so that the queued waiters learn of an unresponsive store.
         deadline.min(outage_end).min(now.after(shared.call_timeout))
+    }
+
+    /// Returns the last of this client's releases that a request sent now can overtake. The lock
+    /// must not be reported as busy because of them.
+    pub(super) fn overtaken_release(&self) -> Option<ReleaseNumber> {
+        if matches!(self.limit, WaitLimit::Unbounded { .. }) {
+            return None;
+        }
+        self.shared()
+            .reaper
+            .delayed
+            .last_if_any(self.request.names())
+    }
+
+    /// Waits for this client's releases up to `last`, within the time of one request.
+    pub(super) async fn await_releases(
+        &self,
+        last: ReleaseNumber,
+        sent_at: Timestamp,
+        deadline: Timestamp,
+    ) -> Result<()> {
+        let shared = self.shared();
+        let released = shared.reaper.delayed.finished(self.request.names(), last);
+        let released = shared.clock.timeout_at(deadline, released).await;
+        released.ok_or_else(|| Error::Timeout(deadline.since(sent_at)))
     }
 }
 

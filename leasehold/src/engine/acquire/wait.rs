@@ -1,13 +1,13 @@
 //! The part of an acquisition that waits: for the local queue, for other clients' turns, and for
 //! the holder.
 
-use std::iter::once;
 use std::pin::pin;
 use std::time::Duration;
 
 use futures_util::FutureExt;
 use futures_util::future::OptionFuture;
 
+use super::attempt::is_transient;
 use super::call::Call;
 use super::mistakes::{check_self_deadlock, warn_of_missing_semaphore};
 use super::reentry::{Reentry, owner_acquired};
@@ -30,8 +30,6 @@ const UNPUBLISHED_RELEASE_POLL: Backoff =
 const MAX_QUEUE_CHANGES: u8 = 8;
 /// How often a waiting writer refreshes its intent within the intent's TTL.
 const REFRESHES_PER_TTL: u32 = 3;
-/// The longest time by which an unanswered peek delays an acquire.
-const PEEK_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// How a call continues after it has let the other clients go first.
 pub(super) enum Yielded {
@@ -40,6 +38,8 @@ pub(super) enum Yielded {
     BusyUntil(Timestamp),
     /// Only the head receives notifications, so this call has returned to the local queue.
     Queued,
+    /// The peek that was sent at this time has failed with a transient error.
+    Failed(Timestamp, Error),
 }
 
 pub(super) struct Wait<'a> {
@@ -163,6 +163,7 @@ impl<'a> Wait<'a> {
             && self.may_wait
             && self.call.request.kind.queues_locally()
             && self.call.shared().turns.is_yielding(self.blocked_on)
+            && self.failing_since().is_none()
     }
 
     /// Waits until the other clients have had their turns, or until a pause without a release.
@@ -176,16 +177,12 @@ impl<'a> Wait<'a> {
         let _yielding = shared.counters.count_yield();
         self.history.has_paused = true;
         let pauses = pin!(self.pause_after_each_release());
-        let busy_until = shared.telemetry.waiting(name, pauses).await;
-        busy_until.map_or(Yielded::MayAcquire, Yielded::BusyUntil)
+        shared.telemetry.waiting(name, pauses).await
     }
 
-    /// Returns the end of the holder's lease, or `None` if this call should send an acquire.
-    async fn pause_after_each_release(&mut self) -> Option<Timestamp> {
+    async fn pause_after_each_release(&mut self) -> Yielded {
         let shared = self.call.shared();
-        let clock = shared.clock;
         let name = self.blocked_on;
-        let deadline = self.call.deadline();
         let subscription = self.subscribe(None);
         let is_notified = subscription
             .as_deref()
@@ -195,51 +192,66 @@ impl<'a> Wait<'a> {
         }
         // A call that polls must assume a release.
         let mut follows_release = is_notified || subscription.is_none();
-        loop {
-            let pause = shared
-                .turns
-                .next_pause(name, clock.now(), follows_release)?;
-            let subscription = self.waiter.as_mut()?.current_subscription();
+        while let Some(pause) = shared
+            .turns
+            .next_pause(name, shared.clock.now(), follows_release)
+        {
+            let subscription = self.waiter.as_mut().and_then(Waiter::current_subscription);
             let released = subscription
                 .as_deref()
                 .map(Subscription::next_from_other_client);
             tokio::select! {
                 biased;
-                () = clock.sleep_until(deadline) => return None,
-                Some(()) = OptionFuture::from(released) => shared.turns.on_other_release(name),
-                busy_until = self.peek_after(pause) => return busy_until,
+                Some(()) = OptionFuture::from(released) => follows_release = true,
+                yielded = self.peek_after(pause) => return yielded,
             }
-            follows_release = true;
+            shared.turns.on_other_release(name);
+        }
+        Yielded::MayAcquire
+    }
+
+    /// Pauses, and then reads the lock.
+    ///
+    /// An acquire in place of the peek could arrive just after a release, and overtake the clients
+    /// that are still waiting for its notification.
+    async fn peek_after(&mut self, pause: Duration) -> Yielded {
+        let clock = self.call.shared().clock;
+        let deadline = self.call.deadline();
+        // A new queue assumes a pending request, and a notification may have canceled a peek.
+        self.on_idle();
+        clock
+            .sleep_until(clock.now().after(pause).min(deadline))
+            .await;
+        let sent_at = clock.now();
+        if sent_at >= deadline {
+            return Yielded::MayAcquire;
+        }
+        self.on_request(sent_at);
+        match self.peek(sent_at).await {
+            Ok(Some(busy)) => {
+                self.on_idle();
+                self.on_busy(busy, sent_at)
+                    .map_or(Yielded::Queued, Yielded::BusyUntil)
+            }
+            Err(error) if is_transient(&error) => Yielded::Failed(sent_at, error),
+            // The acquire reports a permanent error if that affects it too.
+            Ok(None) | Err(_) => Yielded::MayAcquire,
         }
     }
 
-    /// Pauses, and then reads the lock. Returns the end of the holder's lease if it is busy.
-    ///
-    /// An acquire in place of the peek could arrive just after a release, and overtake the clients
-    /// that are still waiting for its notification. If the peek fails, the acquire reports why.
-    async fn peek_after(&mut self, pause: Duration) -> Option<Timestamp> {
-        let shared = self.call.shared();
-        let clock = shared.clock;
-        self.waiter.as_ref()?.on_pause();
-        clock.sleep_until(clock.now().after(pause)).await;
-        let sent_at = clock.now();
-        let deadline = sent_at.after(PEEK_TIMEOUT.min(shared.call_timeout));
-        self.on_request(sent_at);
-        // The lock must not count as busy because of a hold that this client is releasing.
-        let releases = &shared.reaper.delayed;
-        if let Some(last) = releases.last_if_any(once(self.blocked_on)) {
-            let released = releases.finished(once(self.blocked_on), last);
-            clock.timeout_at(deadline, released).await?;
+    async fn peek(&self, now: Timestamp) -> Result<Option<Acquired>> {
+        let call = self.call;
+        let deadline = call.request_deadline(now, None);
+        if let Some(last) = call.overtaken_release() {
+            call.await_releases(last, now, deadline).await?;
         }
         let options = RequestOptions {
-            fail_fast: true,
+            fail_fast: call.fails_fast(deadline),
             track: self.must_track(),
             ..RequestOptions::new(deadline)
         };
-        let peek = dispatch::peek(&shared.store, self.call.request, self.blocked_on, options);
-        let busy = peek.await.into_result().ok()?;
-        self.on_reply();
-        self.on_busy(busy?, sent_at)
+        let response = dispatch::peek(&call.shared().store, call.request, self.blocked_on, options);
+        response.await.into_result()
     }
 
     /// Returns the queue's subscription, unless this call polls or is not the head.
@@ -286,8 +298,8 @@ impl<'a> Wait<'a> {
             && shared.store.has_foreign_clients()
     }
 
-    /// Records a reply that did not acquire the lock.
-    pub(super) fn on_reply(&self) {
+    /// Records that no request is pending or failing.
+    pub(super) fn on_idle(&self) {
         if let Some(waiter) = &self.waiter {
             waiter.on_idle();
         }

@@ -398,18 +398,11 @@ impl Waiter<'_> {
         if let Some(subscription) = &mut state.subscription {
             subscription.mark_seen();
         }
-        // Another request does not end an outage or a silence. Only a reply does.
+        // A retry does not end an outage. Only a reply does.
         if let Some(mut queue) = self.queue.lock_if_used()
-            && matches!(queue.head_request, HeadRequest::Idle)
+            && queue.failing_since().is_none()
         {
             queue.head_request = HeadRequest::Pending { since: now };
-        }
-    }
-
-    /// Records that the head pauses, instead of sending the request that a new queue assumes.
-    pub(crate) fn on_pause(&self) {
-        if self.failing_since().is_none() {
-            self.on_idle();
         }
     }
 
