@@ -188,7 +188,7 @@ impl<'a> Wait<'a> {
             .as_deref()
             .is_some_and(Subscription::has_message_from_other_client);
         if is_notified {
-            shared.turns.on_other_release(name);
+            shared.turns.on_other_release(name, shared.clock.now());
         }
         // A call that polls must assume a release.
         let mut follows_release = is_notified || subscription.is_none();
@@ -205,7 +205,7 @@ impl<'a> Wait<'a> {
                 Some(()) = OptionFuture::from(released) => follows_release = true,
                 yielded = self.peek_after(pause) => return yielded,
             }
-            shared.turns.on_other_release(name);
+            shared.turns.on_other_release(name, shared.clock.now());
         }
         Yielded::MayAcquire
     }

@@ -61,6 +61,7 @@ struct Turn {
     started: Timestamp,
     /// The length of this client's own turn.
     length: Duration,
+    /// The time of this client's last grant or release, or of another's release during a yield.
     last_used: Timestamp,
     is_exclusive: bool,
     other_clients: u32,
@@ -222,9 +223,12 @@ impl Turns {
     }
 
     /// Records that another client has released the lock.
-    pub(crate) fn on_other_release(&self, name: &Name) {
+    pub(crate) fn on_other_release(&self, name: &Name, now: Timestamp) {
         let mut turns = self.0.lock();
-        if let Some(yielding) = turns.get_mut(name).and_then(|turn| turn.yielding.as_mut()) {
+        if let Some(turn) = turns.get_mut(name)
+            && let Some(yielding) = &mut turn.yielding
+        {
+            turn.last_used = now;
             yielding.bypassed_at = None;
         }
     }
@@ -239,7 +243,6 @@ impl Turns {
     ) -> Option<Duration> {
         let mut turns = self.0.lock();
         let turn = turns.get_mut(name).filter(|turn| turn.is_yielding())?;
-        turn.last_used = now;
         let yielding = turn.yielding.as_ref()?;
         // A client misses notifications between its calls, so the last turn may end without one. An
         // earlier turn must not: its release would count again, and skip a client.
@@ -402,7 +405,7 @@ mod tests {
         release(&turns, &name, 0, 1);
         release(&turns, &name, 50, 1);
         turns.on_grant(&name, at(51), WaitHistory::default());
-        turns.on_other_release(&name);
+        turns.on_other_release(&name, at(100));
         assert_eq!(turns.next_pause(&name, at(100), true), None);
     }
 

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use futures_util::future::try_join_all;
+use futures_util::future::{select_all, try_join_all};
 use leasehold_sim::sim::time::{now, sleep, timeout};
 
 use super::{Caller, NAME, NODE_TIMEOUT, notify_waiters, set_stale_keys, start_servers};
@@ -297,6 +297,42 @@ fn the_first_wait_at_a_busy_server_ends_within_a_second() {
         let waiter = wait_after_split(&servers).await;
         servers[2].set_config("maxmemory", "0").await;
         assert!(timeout(secs(1), waiter).await.is_some());
+    });
+}
+
+#[test]
+fn a_caller_stops_waiting_at_a_failed_server_once_its_competitors_have_left() {
+    simulate(async {
+        for fault in [Fault::Kill, Fault::Pause, Fault::StaleKey] {
+            let servers = start_servers(3).await;
+            let (callers, _links) = connect_callers(&servers, 5, |_, _| millis(30)).await;
+            let cycle = async |caller: &Caller| {
+                let guard = caller.lock.lock().await.unwrap();
+                sleep(HOLD).await;
+                guard.release().await.unwrap();
+            };
+            // The first caller to finish has just begun to yield. The others are canceled.
+            let compete = |caller| {
+                Box::pin(async move {
+                    for _ in 0..5 {
+                        cycle(caller).await;
+                    }
+                    caller
+                })
+            };
+            let (caller, ..) = select_all(callers.iter().map(compete)).await;
+            fault.inject(servers[0]).await;
+            for _ in 0..3 {
+                cycle(caller).await;
+            }
+            let started = now();
+            let _guard = caller.lock.lock().await.unwrap();
+            assert!(
+                now() - started < millis(100),
+                "{fault:?}: {:?}",
+                now() - started
+            );
+        }
     });
 }
 
