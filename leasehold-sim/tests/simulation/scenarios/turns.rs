@@ -286,7 +286,7 @@ fn an_unanswered_peek_starts_the_outage_of_all_waiters() {
             // The other clients are never served, so this one keeps yielding to them.
             let client = Client::connect(&server.url()).await.unwrap();
             let lock = client.permit_semaphore("lock:x").size(1);
-            let _others = [(); 2].map(|()| {
+            let _others = [(); 3].map(|()| {
                 host.spawn(async move {
                     let client = Client::connect(&server.url()).await.unwrap();
                     client.permit_semaphore("lock:x").acquire_many(2).await
