@@ -16,7 +16,10 @@ use crate::error::{Error, Result};
 /// waiting clients miss their turn, or while several use only a part of it.
 ///
 /// A client notices only the waiters that subscribe to notifications, as those of Leasehold and
-/// Redisson do. It leaves no turn to a waiter that polls. `try_lock` does not wait for its turn.
+/// Redisson do. It leaves no turn to a waiter that polls. Several clients that poll rapidly can
+/// also starve a subscriber, so give all clients of a busy lock the same strategy.
+///
+/// `try_lock` does not wait for its turn, and `try_lock_for` does so only until its timeout.
 ///
 /// Turns do not bound a wait. While other clients keep the lock busy, a client can starve if its
 /// round trip is over 130 ms longer than theirs. If they wait between their holds, or if many share
