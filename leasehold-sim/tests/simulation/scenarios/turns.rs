@@ -316,6 +316,39 @@ fn an_unanswered_peek_starts_the_outage_of_all_waiters() {
 }
 
 #[test]
+fn a_yielding_call_reenters_a_lock_that_its_owner_acquired_during_the_pause() {
+    simulate(async {
+        let server = Server::start("").await;
+        let observer = Client::connect(&server.url()).await.unwrap();
+        // An observer subscribes to the lock, so its holders yield.
+        let mut observer = observer.election("lock:x").observe();
+        let _observer = Host::start().spawn(async move { while observer.next().await.is_ok() {} });
+        let host = Host::start();
+        let _link = wire::impair(Scope::Host(host), Effect::Delay(millis(20)));
+        let scenario = host.spawn(async move {
+            // Some of these timeouts expire while the peek is in flight.
+            for timeout in (5..60).step_by(5).map(millis) {
+                let client = Client::connect(&server.url()).await.unwrap();
+                let lock = client.mutex("lock:x").owner(&client.owner());
+                for _ in 0..2 {
+                    lock.with(async |_| sleep(TURN).await).await.unwrap();
+                }
+                let (yielding, sibling) = tokio::join!(lock.try_lock_for(timeout), lock.try_lock());
+                for guard in [yielding, sibling] {
+                    guard
+                        .unwrap()
+                        .expect("the owner holds the lock")
+                        .release()
+                        .await
+                        .unwrap();
+                }
+            }
+        });
+        scenario.await.unwrap();
+    });
+}
+
+#[test]
 fn a_client_that_polls_stops_yielding_without_notifications() {
     simulate(async {
         let server = Server::start("").await;

@@ -166,7 +166,7 @@ impl<'a> Wait<'a> {
             && self.failing_since().is_none()
     }
 
-    /// Waits until the other clients have had their turns, or until a pause without a release.
+    /// Waits until the other clients have had their turns, or peeks after a pause without a release.
     pub(super) async fn yield_turn(&mut self) -> Yielded {
         if let Some(waiter) = self.waiter.as_mut().filter(|waiter| !waiter.is_head()) {
             waiter.enqueue();
@@ -242,16 +242,22 @@ impl<'a> Wait<'a> {
     async fn peek(&self, now: Timestamp) -> Result<Option<Acquired>> {
         let call = self.call;
         let deadline = call.request_deadline(now, None);
-        if let Some(last) = call.overtaken_release() {
-            call.await_releases(last, now, deadline).await?;
-        }
         let options = RequestOptions {
             fail_fast: call.fails_fast(deadline),
             track: self.must_track(),
             ..RequestOptions::new(deadline)
         };
-        let response = dispatch::peek(&call.shared().store, call.request, self.blocked_on, options);
-        response.await.into_result()
+        let store = &call.shared().store;
+        let send = || dispatch::peek(store, call.request, self.blocked_on, options.clone());
+        let own_release = call.overtaken_release();
+        let busy = send().await.into_result()?;
+        if busy.is_some()
+            && let Some(last) = own_release
+        {
+            call.await_releases(last, now, deadline).await?;
+            return send().await.into_result();
+        }
+        Ok(busy)
     }
 
     /// Returns the queue's subscription, unless this call polls or is not the head.
