@@ -17,13 +17,14 @@ use crate::error::{Error, Result};
 ///
 /// A client notices only the waiters that subscribe to notifications, as those of Leasehold and
 /// Redisson do. It leaves no turn to a waiter that polls. Several clients that poll rapidly can
-/// also starve a subscriber, so give all clients of a busy lock the same strategy.
+/// also starve a subscriber, so use notifications for all clients of a busy lock.
 ///
-/// `try_lock` does not wait for its turn, and `try_lock_for` does so only until its timeout.
+/// `try_lock` ignores turns. `try_lock_for` can acquire out of turn when its timeout expires.
 ///
 /// Turns do not bound a wait. While other clients keep the lock busy, a client can starve if its
-/// round trip is over 130 ms longer than theirs. If they wait between their holds, or if many share
-/// a semaphore, a few tens of milliseconds can be enough. A `FairMutex` has no such limit.
+/// round trip is over 130 ms longer than theirs. Tens of milliseconds can be enough if they wait
+/// between their holds, if many share a semaphore, or if they hold a `RedLock` for over a second.
+/// A `FairMutex` has no such limit.
 ///
 /// # Order within a client
 ///

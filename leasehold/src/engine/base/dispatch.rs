@@ -309,8 +309,8 @@ pub(crate) fn inspect(
     }
 }
 
-/// Returns the `Busy` reply that `request` would get for `name`, without sending it. Returns `None`
-/// if it might succeed, create a semaphore or record a writer's intent.
+/// Reads `name`, and returns the `Busy` reply that `request` would get. Returns `None` if the
+/// request might succeed, create a semaphore or record a writer's intent.
 pub(crate) fn peek(
     store: &Store,
     request: &AcquireRequest,

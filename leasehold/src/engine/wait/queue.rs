@@ -148,7 +148,7 @@ impl Queue {
     /// Picks the next head, normally the oldest waiter.
     ///
     /// If callers with timeouts arrive faster than the lock can serve them, the oldest is always
-    /// about to be canceled, and every request would be rolled back. So after a head was canceled
+    /// about to be canceled, and every request would be wasted. So after a head was canceled
     /// with a request in flight, the newest waiter goes first, but never twice in a row.
     fn promote_next(&mut self) {
         let was_canceled = matches!(self.head_request, HeadRequest::Pending { .. });

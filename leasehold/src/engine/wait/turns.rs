@@ -3,9 +3,8 @@
 //! A local waiter's acquire reaches the store right behind the release, so it beats every other
 //! client. The reply to a release tells how many other clients are subscribed. While there are any,
 //! this client uses the lock for one *turn*, and then *yields* for one turn of each of them. A
-//! client that yields acquires only if the lock is still free after a pause without notifications,
-//! so it takes the lock only if no other client wants it. The pause grows until distant clients get
-//! their turn.
+//! client that yields acquires only if the lock is still free after a pause without notifications.
+//! The pause grows until distant clients get their turn.
 //!
 //! None of this affects mutual exclusion, and the store keeps no state for it.
 
