@@ -157,7 +157,7 @@ impl<'a> Acquisition<'a> {
         let mut now = self.call.started;
         loop {
             let reentry = self.reentry.as_deref();
-            if self.is_held_by_owner() {
+            if reentry.is_some_and(|reentry| reentry.slot.is_held()) {
                 self.wait.leave_queue();
             } else if self.wait.join_queue(now) {
                 if !Box::pin(self.wait.pass_queue(reentry)).await? {
@@ -204,8 +204,8 @@ impl<'a> Acquisition<'a> {
         *now = self.now();
         Ok(match yielded {
             Yielded::MayAcquire => None,
-            // The peek may have found the hold of another call of the same owner.
-            Yielded::BusyUntil(_) if self.is_held_by_owner() => None,
+            // The peek may have found a hold of the same owner, so it must not end the call.
+            Yielded::BusyUntil(_) if self.reentry.is_some() && *now >= self.call.deadline() => None,
             Yielded::BusyUntil(until) => Some(NextStep::Wait(until)),
             Yielded::Queued => Some(NextStep::Retry),
             Yielded::Failed(sent_at, error) => Some(self.on_failure(sent_at, error)?),
@@ -240,11 +240,6 @@ impl<'a> Acquisition<'a> {
 
     fn now(&self) -> Timestamp {
         self.call.shared().clock.now()
-    }
-
-    fn is_held_by_owner(&self) -> bool {
-        let reentry = self.reentry.as_deref();
-        reentry.is_some_and(|reentry| reentry.slot.is_held())
     }
 
     fn must_yield(&self, attempt: Option<&Attempt<'_>>) -> bool {

@@ -241,21 +241,24 @@ impl<'a> Wait<'a> {
 
     async fn peek(&self, now: Timestamp) -> Result<Option<Acquired>> {
         let call = self.call;
-        let deadline = call.request_deadline(now, None);
-        let options = RequestOptions {
-            fail_fast: call.fails_fast(deadline),
-            track: self.must_track(),
-            ..RequestOptions::new(deadline)
+        let shared = call.shared();
+        let send = |deadline| {
+            let options = RequestOptions {
+                fail_fast: call.fails_fast(deadline),
+                track: self.must_track(),
+                ..RequestOptions::new(deadline)
+            };
+            dispatch::peek(&shared.store, call.request, self.blocked_on, options)
         };
-        let store = &call.shared().store;
-        let send = || dispatch::peek(store, call.request, self.blocked_on, options.clone());
+        let deadline = call.request_deadline(now, None);
         let own_release = call.overtaken_release();
-        let busy = send().await.into_result()?;
+        let busy = send(deadline).await.into_result()?;
         if busy.is_some()
             && let Some(last) = own_release
         {
             call.await_releases(last, now, deadline).await?;
-            return send().await.into_result();
+            let deadline = call.request_deadline(shared.clock.now(), None);
+            return send(deadline).await.into_result();
         }
         Ok(busy)
     }
