@@ -207,7 +207,7 @@ impl ClientBuilder {
     /// Defaults to 1 second. The response timeout and the call timeout still apply, and a
     /// [`RedLock`](crate::RedLock) uses its per-node timeout instead. A longer time lets a short
     /// wait succeed on a slow network, but delays the error if the server stops replying. A call
-    /// that waits for its [turn](crate::Wait) can send two such requests.
+    /// that waits for its [turn](crate::Wait) reads the lock first, and each read gets this time too.
     #[must_use]
     pub fn min_request_time(mut self, time: Duration) -> Self {
         self.min_request_time = time;
