@@ -189,11 +189,8 @@ async fn every_queue_key_is_prefixed() {
 async fn a_handover_takes_one_release_and_one_acquire() {
     const TURNS: u64 = 6;
     let fixture = Fixture::new().await;
-    let other = Client::builder()
-        .key_tracking(false)
-        .connect(&fixture.server.url())
-        .await
-        .unwrap();
+    // Dropping a client could send requests of its own.
+    let mut clients = vec![];
     let mut commands = vec![];
     for fair in [false, true] {
         let lock = move |client: Client| async move {
@@ -205,10 +202,13 @@ async fn a_handover_takes_one_release_and_one_acquire() {
         };
         let mut guard = lock(fixture.client.clone()).await.unwrap();
         let mut count = 0;
-        for turn in 0..TURNS {
-            let next = [&other, &fixture.client][usize::from(turn % 2 == 1)];
+        for _ in 0..TURNS {
+            // A client that has held the lock might yield, and so send a read first.
+            let builder = Client::builder().key_tracking(false);
+            let next = builder.connect(&fixture.server.url()).await.unwrap();
+            clients.push(next.clone());
             let waiting = tokio::spawn(lock(next.clone()));
-            waiters_parked(next).await;
+            waiters_parked(&next).await;
             let before = fixture.server.calls("evalsha").await;
             guard.release().await.unwrap();
             guard = step("the waiter", waiting).await.unwrap().unwrap();
