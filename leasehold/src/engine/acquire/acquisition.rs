@@ -204,8 +204,6 @@ impl<'a> Acquisition<'a> {
         *now = self.now();
         Ok(match yielded {
             Yielded::MayAcquire => None,
-            // The peek may have found a hold of the same owner, so it must not end the call.
-            Yielded::BusyUntil(_) if self.reentry.is_some() && *now >= self.call.deadline() => None,
             Yielded::BusyUntil(until) => Some(NextStep::Wait(until)),
             Yielded::Queued => Some(NextStep::Retry),
             Yielded::Failed(sent_at, error) => Some(self.on_failure(sent_at, error)?),

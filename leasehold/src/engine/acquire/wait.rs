@@ -230,8 +230,12 @@ impl<'a> Wait<'a> {
         match self.peek(sent_at).await {
             Ok(Some(busy)) => {
                 self.on_idle();
-                self.on_busy(busy, sent_at)
-                    .map_or(Yielded::Queued, Yielded::BusyUntil)
+                // A peek cannot tell the owner's hold from another, so a reentrant call still
+                // needs an acquire before it reports the lock as busy.
+                if self.call.request.owner.is_none() {
+                    self.record_busy(sent_at);
+                }
+                Yielded::BusyUntil(self.start_timers(busy))
             }
             Err(error) if is_transient(&error) => Yielded::Failed(sent_at, error),
             // The acquire reports a permanent error if that affects it too.
@@ -323,26 +327,35 @@ impl<'a> Wait<'a> {
 
     /// Returns when the holder's lease ends, or `None` if this call has returned to the queue.
     pub(super) fn on_busy(&mut self, reply: Acquired, sent_at: Timestamp) -> Option<Timestamp> {
-        let shared = self.call.shared();
-        self.has_seen_busy = true;
         let was_head = self.waiter.as_ref().is_some_and(Waiter::is_head);
-        if let Some(waiter) = &mut self.waiter {
-            waiter.on_busy(sent_at);
-        }
+        self.record_busy(sent_at);
         // Only the head sees the notifications that follow its request.
         if self.may_wait && !was_head {
             return None;
         }
         if reply == Acquired::Missing && self.may_wait {
-            warn_of_missing_semaphore(shared, self.call.request);
+            warn_of_missing_semaphore(self.call.shared(), self.call.request);
         }
+        Some(self.start_timers(reply))
+    }
+
+    fn record_busy(&mut self, sent_at: Timestamp) {
+        self.has_seen_busy = true;
+        if let Some(waiter) = &mut self.waiter {
+            waiter.on_busy(sent_at);
+        }
+    }
+
+    /// Restarts the slow poll after a busy `reply`, and returns the end of the holder's lease.
+    fn start_timers(&mut self, reply: Acquired) -> Timestamp {
+        let shared = self.call.shared();
         if let Some(subscription) = self.waiter.as_mut().and_then(Waiter::current_subscription) {
             subscription.postpone_poll();
         }
-        Some(match reply {
+        match reply {
             Acquired::Busy(Some(ttl)) => shared.clock.now().after(ttl + TTL_RESOLUTION),
             _ => Timestamp::NEVER,
-        })
+        }
     }
 
     /// Moves to the lock that a multi-lock request found busy at `position`. Returns `false` if the
