@@ -49,6 +49,23 @@ impl Caller {
     }
 }
 
+/// Connects `count` callers. `round_trip` takes the indexes of a caller and of a server.
+async fn connect_callers(
+    servers: &[Server],
+    count: usize,
+    round_trip: impl Fn(usize, usize) -> Duration,
+) -> (Vec<Caller>, Vec<wire::Impairment>) {
+    let (mut callers, mut links) = (vec![], vec![]);
+    for position in 0..count {
+        let caller = Caller::connect(servers).await;
+        for (index, server) in servers.iter().enumerate() {
+            links.push(caller.delay(*server, round_trip(position, index)));
+        }
+        callers.push(caller);
+    }
+    (callers, links)
+}
+
 async fn start_servers(count: usize) -> Vec<Server> {
     let mut servers = vec![];
     for _ in 0..count {

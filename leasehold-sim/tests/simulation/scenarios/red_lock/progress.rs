@@ -5,11 +5,12 @@ use std::time::Duration;
 use futures_util::future::{select_all, try_join_all};
 use leasehold_sim::sim::time::{now, sleep, timeout};
 
-use super::{Caller, NAME, NODE_TIMEOUT, notify_waiters, set_stale_keys, start_servers};
+use super::{
+    Caller, NAME, NODE_TIMEOUT, connect_callers, notify_waiters, set_stale_keys, start_servers,
+};
 use crate::scenarios::support::{millis, secs};
 use crate::world::runner::simulate;
 use crate::world::server::Server;
-use crate::world::wire::Impairment;
 
 const HOLD: Duration = millis(20);
 
@@ -17,23 +18,6 @@ const HOLD: Duration = millis(20);
 enum Method {
     Wait,
     Poll,
-}
-
-/// Connects `count` callers. `round_trip` takes the indexes of a caller and of a server.
-async fn connect_callers(
-    servers: &[Server],
-    count: usize,
-    round_trip: impl Fn(usize, usize) -> Duration,
-) -> (Vec<Caller>, Vec<Impairment>) {
-    let (mut callers, mut links) = (vec![], vec![]);
-    for position in 0..count {
-        let caller = Caller::connect(servers).await;
-        for (index, server) in servers.iter().enumerate() {
-            links.push(caller.delay(*server, round_trip(position, index)));
-        }
-        callers.push(caller);
-    }
-    (callers, links)
 }
 
 /// Lets `callers` compete for `duration`, and returns the longest time without a new holder.
