@@ -37,7 +37,8 @@ const DEFAULT_MAX_TTL: Duration = Duration::from_secs(30);
 ///
 /// Pass one client per server, for 1 to 9 servers that do not replicate each other. Prefer an odd
 /// number: four servers tolerate no more failures than three. Every process that uses a lock name
-/// must use the same set of servers. List them in the same order too, to reduce
+/// must use the same set of servers. List them in the same order too, the nearest first: clients
+/// wait and take turns at the first server, and one order reduces
 /// [delays](crate::manual::guarantees#limits) while a server is down.
 ///
 /// Two clients of the same server and database are an error. Two databases of one server are

@@ -38,6 +38,9 @@ const NO_QUORUM_BACKOFF: Backoff =
 /// How often a caller waits at a free first server after a split. Without a limit, it would poll a
 /// holder that lacks that server.
 const RETURNS_TO_FIRST: u32 = 2;
+/// How much later than a majority a server may reply, and still be chosen to wait at. Waiting at a
+/// much slower one would delay every hand-off.
+const MAX_REPLY_LAG: Duration = Duration::from_millis(5);
 /// The least time that a round without a quorum waits for the remaining votes.
 const MIN_FINISH_TIME: Duration = Duration::from_millis(100);
 
@@ -176,6 +179,13 @@ impl QuorumAcquisition<'_> {
         let deadline = self.round_deadline();
         let decided = tie::decide(self.nodes, &mut round, deadline);
         let timed_out = clock.timeout_at(deadline, decided).await.is_none();
+        // Callers take turns only at one server, so the order of the replies must not choose it.
+        if round.grants() < self.nodes.quorum() && !self.timer.is_expired() {
+            let deadline = self.timer.after(MAX_REPLY_LAG);
+            clock
+                .timeout_at(deadline, round.until(Round::knows_first))
+                .await;
+        }
         if round.grants() < self.nodes.quorum() {
             round.replace_outdated_votes(self.nodes);
         }

@@ -123,6 +123,13 @@ impl Round {
             .is_some_and(|first| self.holds(first))
     }
 
+    /// Returns `true` unless a silent server is listed before the first that has replied with a
+    /// grant or busy.
+    pub(super) fn knows_first(&self) -> bool {
+        let first = self.definite_nodes().next();
+        first.is_none_or(|first| self.silent_nodes().all(|silent| silent > first))
+    }
+
     /// Returns `true` if any server has granted the lock, even if the caller has released it again.
     pub(super) fn has_free_node(&self) -> bool {
         self.slots

@@ -3,6 +3,7 @@
 mod own_release;
 mod progress;
 mod ties;
+mod turns;
 
 use std::time::Duration;
 
