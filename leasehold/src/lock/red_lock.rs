@@ -37,7 +37,7 @@ const DEFAULT_MAX_TTL: Duration = Duration::from_secs(30);
 ///
 /// Pass one client per server, for 1 to 9 servers that do not replicate each other. Prefer an odd
 /// number: four servers tolerate no more failures than three. Every process that uses a lock name
-/// must use the same set of servers. List them in the same order too, the nearest first: clients
+/// must use the same set of servers. List them in the same order too: clients
 /// wait and take turns at the first server, and one order reduces
 /// [delays](crate::manual::guarantees#limits) while a server is down.
 ///
@@ -286,9 +286,9 @@ impl RedLock {
     /// Defaults to 5% of the TTL, clamped to between 50 ms and 1 s. The timeout must be greater
     /// than zero, and is capped at the TTL minus the clock drift margin.
     ///
-    /// As long as a majority agrees, an unresponsive server does not delay acquisition, apart from
-    /// the [check for duplicate servers](Self#servers). An attempt without a quorum allows at
-    /// least 100 ms more for the remaining replies, so that the error has each server's result.
+    /// As long as a majority agrees, an unresponsive server does not delay an uncontended acquire,
+    /// apart from the [check for duplicate servers](Self#servers). An attempt without a quorum allows
+    /// at least 100 ms more for the remaining replies, so that the error has each server's result.
     ///
     /// If concurrent callers split the servers that reply, they retry within this time until one
     /// wins. Allow at least five round trips to the slowest server, plus 40 ms and the time to

@@ -181,10 +181,9 @@ impl QuorumAcquisition<'_> {
         let timed_out = clock.timeout_at(deadline, decided).await.is_none();
         // Callers take turns only at one server, so the order of the replies must not choose it.
         if round.grants() < self.nodes.quorum() && !self.timer.is_expired() {
-            let deadline = self.timer.after(MAX_REPLY_LAG);
-            clock
-                .timeout_at(deadline, round.until(Round::knows_first))
-                .await;
+            let deadline = deadline.min(self.timer.after(MAX_REPLY_LAG));
+            let first_reply = round.until(|round| round.knows_first(self.nodes));
+            clock.timeout_at(deadline, first_reply).await;
         }
         if round.grants() < self.nodes.quorum() {
             round.replace_outdated_votes(self.nodes);

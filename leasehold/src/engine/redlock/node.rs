@@ -97,6 +97,10 @@ impl Node {
         (shared.turns).is_contended(&self.request.name, || shared.clock.now())
     }
 
+    pub(super) fn is_connected(&self) -> bool {
+        self.engine.shared.store.is_connected()
+    }
+
     /// Returns `true` if the latest attempt to connect to this server has failed.
     pub(super) fn is_down(&self) -> bool {
         self.engine.shared.store.is_down(&self.request.name)

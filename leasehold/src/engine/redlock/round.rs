@@ -123,11 +123,13 @@ impl Round {
             .is_some_and(|first| self.holds(first))
     }
 
-    /// Returns `true` unless a silent server is listed before the first that has replied with a
-    /// grant or busy.
-    pub(super) fn knows_first(&self) -> bool {
-        let first = self.definite_nodes().next();
-        first.is_none_or(|first| self.silent_nodes().all(|silent| silent > first))
+    /// Returns `true` unless a connected but silent server is listed before the first that has
+    /// replied with a grant or busy.
+    pub(super) fn knows_first(&self, nodes: &Nodes) -> bool {
+        self.definite_nodes().next().is_none_or(|first| {
+            let mut earlier = self.silent_nodes().filter(|&index| index < first);
+            !earlier.any(|index| nodes.all[index].is_connected())
+        })
     }
 
     /// Returns `true` if any server has granted the lock, even if the caller has released it again.

@@ -53,9 +53,8 @@ pub(super) async fn decide(nodes: &Nodes, round: &mut Round, deadline: Timestamp
 /// Returns `true` if the caller must leave its grants to another caller.
 fn must_release(nodes: &Nodes, round: &Round, halfway: Timestamp) -> bool {
     // A connected server is more likely slow than dead, and its vote may end the tie.
-    let is_overdue = |index: usize| {
-        !nodes.clock.is_before(halfway) || !nodes.all[index].engine.shared.store.is_connected()
-    };
+    let is_overdue =
+        |index: usize| !nodes.clock.is_before(halfway) || !nodes.all[index].is_connected();
     let is_stalled = round.silent_nodes().count() > 0 && round.silent_nodes().all(is_overdue);
     is_stalled && round.grants() > 0 && !round.holds_first()
 }

@@ -49,6 +49,19 @@ fn a_caller_that_gets_the_first_servers_reply_last_does_not_starve() {
 }
 
 #[test]
+fn a_new_caller_gets_turns_from_callers_that_met_while_the_first_server_was_paused() {
+    simulate(async {
+        let servers = start_servers(3).await;
+        let round_trip = |caller: usize, _| millis([1, 5, 9, 20][caller]);
+        let (callers, _links) = connect_callers(&servers, 4, round_trip).await;
+        servers[0].set_paused(true);
+        assert_none_starves(&callers[..3], millis(100), secs(600)).await;
+        servers[0].set_paused(false);
+        assert_none_starves(&callers, millis(100), secs(600)).await;
+    });
+}
+
+#[test]
 fn no_caller_starves_at_random_distances_and_hold_times() {
     simulate(async {
         for _ in 0..6 {
@@ -67,23 +80,53 @@ fn no_caller_starves_at_random_distances_and_hold_times() {
     });
 }
 
+/// Returns how long the second of `callers` waits while the first holds the lock for 1 ms.
+async fn time_hand_off(callers: &[Caller]) -> Duration {
+    let guard = callers[0].lock.lock().await.unwrap();
+    let started = now();
+    let release = async {
+        sleep(millis(1)).await;
+        drop(guard);
+    };
+    let (next, ()) = tokio::join!(callers[1].lock.lock(), release);
+    let waited = now() - started;
+    next.unwrap().release().await.unwrap();
+    waited
+}
+
 #[test]
-fn a_much_slower_first_server_delays_a_waiter_only_briefly_and_try_lock_not_at_all() {
+fn a_slow_server_delays_a_waiter_only_briefly_and_only_if_it_is_the_first() {
+    simulate(async {
+        for (round_trips, limit) in [([30, 0, 0], millis(10)), ([0, 0, 30], millis(5))] {
+            let servers = start_servers(3).await;
+            let round_trip = |_, server: usize| millis(round_trips[server]);
+            let (callers, _links) = connect_callers(&servers, 2, round_trip).await;
+            let waited = time_hand_off(&callers).await;
+            assert!(waited < limit, "{round_trips:?}: {waited:?}");
+        }
+    });
+}
+
+#[test]
+fn a_slow_first_server_does_not_delay_try_lock() {
     simulate(async {
         let servers = start_servers(3).await;
-        let round_trip = |_, server: usize| millis([30, 0, 0][server]);
-        let (callers, _links) = connect_callers(&servers, 2, round_trip).await;
-        let guard = callers[0].lock.lock().await.unwrap();
+        let caller = Caller::connect(&servers).await;
+        let _link = caller.delay(servers[0], millis(30));
+        let _guard = caller.lock.lock().await.unwrap();
         let started = now();
-        assert!(callers[1].lock.try_lock().await.unwrap().is_none());
+        assert!(caller.lock.try_lock().await.unwrap().is_none());
         assert!(now() - started < millis(2), "{:?}", now() - started);
+    });
+}
 
-        let release = async {
-            sleep(millis(1)).await;
-            drop(guard);
-        };
-        let (next, ()) = tokio::join!(callers[1].lock.lock(), release);
-        let _next = next.unwrap();
-        assert!(now() - started < millis(10), "{:?}", now() - started);
+#[test]
+fn a_dead_first_server_does_not_delay_a_waiter() {
+    simulate(async {
+        let servers = start_servers(3).await;
+        let (callers, _links) = connect_callers(&servers, 2, |_, _| Duration::ZERO).await;
+        servers[0].kill();
+        let waited = time_hand_off(&callers).await;
+        assert!(waited < millis(5), "{waited:?}");
     });
 }
