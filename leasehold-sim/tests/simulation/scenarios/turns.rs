@@ -316,7 +316,7 @@ fn an_unanswered_peek_starts_the_outage_of_all_waiters() {
 }
 
 #[test]
-fn a_yielding_call_reenters_a_lock_that_its_owner_acquired_during_the_pause() {
+fn the_concurrent_calls_of_the_only_owner_never_find_the_lock_busy() {
     simulate(async {
         let server = Server::start("").await;
         let observer = Client::connect(&server.url()).await.unwrap();
@@ -326,22 +326,24 @@ fn a_yielding_call_reenters_a_lock_that_its_owner_acquired_during_the_pause() {
         let host = Host::start();
         let _link = wire::impair(Scope::Host(host), Effect::Delay(millis(20)));
         let scenario = host.spawn(async move {
-            // Some of these timeouts expire while the peek is in flight.
-            for timeout in (5..60).step_by(5).map(millis) {
+            for _ in 0..200 {
                 let client = Client::connect(&server.url()).await.unwrap();
                 let lock = client.mutex("lock:x").owner(&client.owner());
                 for _ in 0..2 {
                     lock.with(async |_| sleep(TURN).await).await.unwrap();
                 }
-                let (yielding, sibling) = tokio::join!(lock.try_lock_for(timeout), lock.try_lock());
-                for guard in [yielding, sibling] {
-                    guard
-                        .unwrap()
-                        .expect("the owner holds the lock")
-                        .release()
-                        .await
-                        .unwrap();
-                }
+                // Some calls acquire or time out while another one pauses or peeks.
+                let call = async |_| {
+                    sleep(random_time([0, 0, 30])).await;
+                    let result = lock.try_lock_for(random_time([0, 10, 60])).await;
+                    let guard = result.unwrap().expect("no other owner uses the lock");
+                    sleep(random_time([0, 10, 60])).await;
+                    if fastrand::bool() {
+                        guard.release().await.unwrap();
+                    }
+                };
+                join_all((0..fastrand::u8(2..=4)).map(call)).await;
+                client.close().await;
             }
         });
         scenario.await.unwrap();

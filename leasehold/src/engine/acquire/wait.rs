@@ -122,15 +122,19 @@ impl<'a> Wait<'a> {
                 let cause = shared.connect_error(self.blocked_on).now_or_never();
                 return Err(cause.unwrap_or(error));
             }
-            Some(Ok(admitted)) => return Ok(admitted || self.on_deadline()),
+            Some(Ok(admitted)) => return Ok(admitted || self.on_deadline(reentry)),
         }
         Ok(true)
     }
 
     /// Ends the wait. Returns `false` if the call is over, because it has seen the lock busy.
-    fn on_deadline(&mut self) -> bool {
+    fn on_deadline(&mut self, reentry: Option<&Reentry>) -> bool {
         self.may_wait = false;
-        let by_queue = |waiter: &Waiter<'_>| waiter.has_seen_busy_since(self.call.started);
+        // The queue does not know whose hold it has seen, and this call can re-enter its owner's.
+        let by_queue = |waiter: &Waiter<'_>| {
+            waiter.has_seen_busy_since(self.call.started)
+                && !reentry.is_some_and(|reentry| reentry.slot.has_been_held())
+        };
         !self.has_seen_busy && !self.waiter.as_ref().is_some_and(by_queue)
     }
 
@@ -438,7 +442,7 @@ impl<'a> Wait<'a> {
                 return true;
             }
         }
-        if self.on_deadline() {
+        if self.on_deadline(reentry) {
             return true;
         }
         // The next head continues this wait, and sees any later notification. If a poll is due, it

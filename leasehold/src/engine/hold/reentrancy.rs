@@ -6,6 +6,7 @@
 //! its count, so a delayed request is harmless.
 
 use std::collections::HashMap;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 
 use tokio::sync::watch;
@@ -45,6 +46,7 @@ impl OwnerTable {
             table: self.clone(),
             first_acquire: tokio::sync::Mutex::default(),
             current: watch::Sender::default(),
+            has_been_held: AtomicBool::new(false),
         });
         slots.insert(key, Arc::downgrade(&slot));
         slot
@@ -63,6 +65,7 @@ pub(crate) struct OwnerSlot {
     table: OwnerTable,
     first_acquire: tokio::sync::Mutex<()>,
     current: watch::Sender<Weak<ReentrantHold>>,
+    has_been_held: AtomicBool,
 }
 
 impl Drop for OwnerSlot {
@@ -102,6 +105,11 @@ impl OwnerSlot {
         self.current().is_some_and(|current| current.is_held())
     }
 
+    /// Returns `true` if the owner has acquired the lock since this slot was created.
+    pub(crate) fn has_been_held(&self) -> bool {
+        self.has_been_held.load(Ordering::Acquire)
+    }
+
     /// Waits until the owner has a hold other than `known`.
     pub(crate) async fn acquired(&self, known: Option<&HoldId>) {
         let is_new = |current: &Weak<ReentrantHold>| {
@@ -119,6 +127,7 @@ impl OwnerSlot {
             stored_count: tokio::sync::Mutex::new(Some(1)),
             slot: Arc::clone(self),
         });
+        self.has_been_held.store(true, Ordering::Release);
         self.current.send_replace(Arc::downgrade(&reentrant));
         reentrant
     }
