@@ -23,9 +23,10 @@ use crate::error::{Error, Result};
 ///
 /// Turns do not bound a wait. While other clients keep the lock busy, a client can starve if its
 /// round trip is over 130 ms longer than theirs. Tens of milliseconds can be enough if they wait
-/// between their holds, or if many share a semaphore. A `RedLock`'s client can also starve if it
-/// lists the servers in another order, or if the first server replies to some clients over 5 ms
-/// after a majority. A `FairMutex` has no such limits.
+/// between their holds, or if many share a semaphore. A `FairMutex` has no such limit.
+///
+/// A `RedLock`'s client can also starve if it lists the servers in another order, or if the first
+/// server replies to some clients over 5 ms after a majority.
 ///
 /// # Order within a client
 ///

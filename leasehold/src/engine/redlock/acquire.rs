@@ -176,12 +176,15 @@ impl QuorumAcquisition<'_> {
             slots: slots.collect(),
         };
         let clock = self.nodes.clock;
+        let started = clock.now();
         let deadline = self.round_deadline();
         let decided = tie::decide(self.nodes, &mut round, deadline);
         let timed_out = clock.timeout_at(deadline, decided).await.is_none();
         // Callers take turns only at one server, so the order of the replies must not choose it.
         if round.grants() < self.nodes.quorum() && !self.timer.is_expired() {
-            let deadline = deadline.min(self.timer.after(MAX_REPLY_LAG));
+            // The retries of a tie count toward the lag.
+            let lag = clock.now().since(started.after(round.longest_round_trip()));
+            let deadline = deadline.min(self.timer.after(MAX_REPLY_LAG.saturating_sub(lag)));
             let first_reply = round.until(|round| round.knows_first(self.nodes));
             clock.timeout_at(deadline, first_reply).await;
         }
