@@ -26,7 +26,7 @@ use crate::error::{Error, Result};
 /// between their holds, or if many share a semaphore. A `FairMutex` has no such limit.
 ///
 /// A `RedLock`'s client can also starve if it lists the servers in another order, or if the first
-/// server replies to some clients over 5 ms after a majority.
+/// server replies to only some clients over 5 ms after a majority.
 ///
 /// # Order within a client
 ///

@@ -5,7 +5,7 @@ use std::time::Duration;
 use futures_util::future::try_join_all;
 use leasehold_sim::sim::time::{now, sleep};
 
-use super::{Caller, connect_callers, start_servers};
+use super::{Caller, connect_callers, set_stale_keys, start_servers};
 use crate::scenarios::support::{millis, secs};
 use crate::world::runner::simulate;
 use crate::world::server::Server;
@@ -128,5 +128,32 @@ fn a_dead_first_server_does_not_delay_a_waiter() {
         servers[0].kill();
         let waited = time_hand_off(&callers).await;
         assert!(waited < millis(5), "{waited:?}");
+    });
+}
+
+#[test]
+fn the_loser_of_a_tie_does_not_wait_again_for_a_paused_first_server() {
+    simulate(async {
+        let servers = start_servers(3).await;
+        let Caller { host, lock } = Caller::connect(&servers).await;
+        set_stale_keys(&servers, &[1]).await;
+        servers[0].set_paused(true);
+        let _waiter = host.spawn(async move { lock.lock().await });
+        sleep(millis(100)).await;
+        // The caller loses the tie with its last script on the third server, and then subscribes.
+        set_stale_keys(&servers[2..], &[0]).await;
+        let (mut scripts, mut last_script_at) = (String::new(), now());
+        let mut is_subscribed = false;
+        while !is_subscribed {
+            sleep(millis(1)).await;
+            is_subscribed = servers[1].info("stats", "pubsub_channels").await != "0";
+            let latest = servers[2].info("commandstats", "cmdstat_evalsha").await;
+            if latest != scripts {
+                (scripts, last_script_at) = (latest, now());
+            }
+        }
+        assert!(scripts.contains("calls="), "{scripts}");
+        let delay = now() - last_script_at;
+        assert!(delay < millis(3), "{delay:?}");
     });
 }
