@@ -105,7 +105,7 @@ impl QuorumAcquisition<'_> {
         loop {
             let has_waited = first_grant.is_some();
             let started = self.nodes.clock.now();
-            let (mut round, timed_out) = self.run_round(first_grant.take()).await;
+            let (mut round, timed_out) = self.run_round(started, first_grant.take()).await;
             if let Err(Error::NoQuorum(_)) = round.check_quorum() {
                 Box::pin(self.finish_round(&mut round, started)).await;
             }
@@ -165,7 +165,11 @@ impl QuorumAcquisition<'_> {
 
     /// Collects votes until the round is decided or times out, and returns whether it timed out.
     /// `first_grant` is a vote that the caller already has from waiting at one server.
-    async fn run_round(&self, mut first_grant: Option<(usize, Vote)>) -> (Round, bool) {
+    async fn run_round(
+        &self,
+        started: Timestamp,
+        mut first_grant: Option<(usize, Vote)>,
+    ) -> (Round, bool) {
         let slots = self.nodes.all.iter().map(|node| {
             match first_grant.take_if(|(index, _)| *index == node.index) {
                 Some((_, vote)) => RoundSlot::Voted(vote),
@@ -176,7 +180,6 @@ impl QuorumAcquisition<'_> {
             slots: slots.collect(),
         };
         let clock = self.nodes.clock;
-        let started = clock.now();
         let deadline = self.round_deadline();
         let decided = tie::decide(self.nodes, &mut round, deadline);
         let timed_out = clock.timeout_at(deadline, decided).await.is_none();
