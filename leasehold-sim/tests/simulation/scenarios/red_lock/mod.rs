@@ -4,6 +4,7 @@ mod own_release;
 mod progress;
 mod ties;
 mod turns;
+mod workload;
 
 use std::time::Duration;
 

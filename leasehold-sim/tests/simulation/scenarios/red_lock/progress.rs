@@ -2,9 +2,10 @@
 
 use std::time::Duration;
 
-use futures_util::future::{select_all, try_join_all};
+use futures_util::future::select_all;
 use leasehold_sim::sim::time::{now, sleep, timeout};
 
+use super::workload::Workload;
 use super::{
     Caller, NAME, NODE_TIMEOUT, connect_callers, notify_waiters, set_stale_keys, start_servers,
 };
@@ -22,32 +23,20 @@ enum Method {
 
 /// Lets `callers` compete for `duration`, and returns the longest time without a new holder.
 async fn longest_gap(callers: &[Caller], method: Method, duration: Duration) -> Duration {
-    let (start, end) = (now(), now() + duration);
-    let compete = |caller: &Caller| {
-        let lock = caller.lock.clone();
-        caller.host.spawn(async move {
-            let mut acquired_at = vec![];
-            while now() < end {
-                let guard = match method {
-                    Method::Wait => lock.try_lock_for(secs(10)).await,
-                    Method::Poll => lock.try_lock().await,
-                };
-                if let Some(guard) = guard.unwrap() {
-                    acquired_at.push(now().min(end));
-                    sleep(HOLD).await;
-                    guard.release().await.unwrap();
-                }
-                sleep(millis(fastrand::u64(1..20))).await;
-            }
-            acquired_at
-        })
+    let timeout = match method {
+        Method::Wait => Some(secs(10)),
+        Method::Poll => None,
     };
-    let acquired_at = try_join_all(callers.iter().map(compete)).await.unwrap();
+    let workload = Workload {
+        timeout,
+        hold: HOLD,
+        rests: true,
+    };
+    let grants = workload.run(callers, duration).await;
     if let Method::Wait = method {
-        let is_served = |times: &Vec<_>| times.iter().any(|&at| at < end);
-        assert!(acquired_at.iter().all(is_served), "a caller has starved");
+        assert!(!grants.iter().any(Vec::is_empty), "a caller has starved");
     }
-    let mut times = [acquired_at.concat(), vec![start, end]].concat();
+    let mut times = [grants.concat(), vec![Duration::ZERO, duration]].concat();
     times.sort();
     let gaps = times.windows(2).map(|pair| pair[1] - pair[0]);
     gaps.max().unwrap()

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use futures_util::future::try_join_all;
 use leasehold_sim::sim::time::{now, sleep};
 
+use super::workload::Workload;
 use super::{Caller, connect_callers, set_stale_keys, start_servers};
 use crate::scenarios::support::{millis, secs};
 use crate::world::runner::simulate;
@@ -15,22 +15,14 @@ const CYCLES: usize = 12;
 
 /// Lets `callers` compete. Each must get a quarter of its even share of the holds.
 async fn assert_none_starves(callers: &[Caller], hold: Duration, timeout: Duration) {
-    let end = now() + hold * u32::try_from(CYCLES * callers.len()).unwrap();
-    let compete = |caller: &Caller| {
-        let lock = caller.lock.clone();
-        caller.host.spawn(async move {
-            let mut holds = 0;
-            while now() < end {
-                if let Some(guard) = lock.try_lock_for(timeout).await.unwrap() {
-                    holds += usize::from(now() < end);
-                    sleep(hold).await;
-                    guard.release().await.unwrap();
-                }
-            }
-            holds
-        })
+    let duration = hold * u32::try_from(CYCLES * callers.len()).unwrap();
+    let workload = Workload {
+        timeout: Some(timeout),
+        hold,
+        rests: false,
     };
-    let holds = try_join_all(callers.iter().map(compete)).await.unwrap();
+    let grants = workload.run(callers, duration).await;
+    let holds: Vec<_> = grants.iter().map(Vec::len).collect();
     assert!(
         holds.iter().all(|&count| count >= CYCLES / 4),
         "{holds:?} holds of {hold:?} with a timeout of {timeout:?}"
