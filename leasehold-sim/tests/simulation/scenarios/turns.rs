@@ -316,7 +316,7 @@ fn an_unanswered_peek_starts_the_outage_of_all_waiters() {
 }
 
 #[test]
-fn the_concurrent_calls_of_the_only_owner_never_find_the_lock_busy() {
+fn yielding_does_not_make_an_owner_find_its_own_hold_busy() {
     simulate(async {
         let server = Server::start("").await;
         let observer = Client::connect(&server.url()).await.unwrap();
