@@ -373,7 +373,7 @@ async fn slot_migration_is_safe() {
 }
 
 #[tokio::test]
-async fn killing_a_master_loses_only_unreplicated_writes() {
+async fn killing_a_master_does_not_break_fencing() {
     let nemesis = Nemesis::KillMaster;
     assert_fenced("master-replica: master killed", pair().await, nemesis).await;
     assert_fenced("Sentinel: master killed", sentinel().await, nemesis).await;
@@ -381,14 +381,14 @@ async fn killing_a_master_loses_only_unreplicated_writes() {
 }
 
 #[tokio::test]
-async fn pausing_a_master_loses_only_unreplicated_writes() {
+async fn pausing_a_master_does_not_break_fencing() {
     let nemesis = Nemesis::PauseMaster;
     assert_fenced("Sentinel: master paused", sentinel().await, nemesis).await;
     assert_fenced("Cluster: master paused", cluster().await, nemesis).await;
 }
 
 #[tokio::test]
-async fn a_manual_sentinel_failover_loses_only_unreplicated_writes() {
+async fn a_manual_sentinel_failover_does_not_break_fencing() {
     assert_fenced(
         "Sentinel: manual failover",
         sentinel().await,
