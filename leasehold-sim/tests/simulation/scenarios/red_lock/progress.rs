@@ -30,7 +30,7 @@ async fn longest_gap(callers: &[Caller], method: Method, duration: Duration) -> 
     let workload = Workload {
         timeout,
         hold: HOLD,
-        rests: true,
+        sleeps_between_calls: true,
     };
     let grants = workload.run(callers, duration).await;
     if let Method::Wait = method {

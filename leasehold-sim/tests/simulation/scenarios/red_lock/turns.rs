@@ -5,7 +5,7 @@ use std::time::Duration;
 use leasehold_sim::sim::time::{now, sleep};
 
 use super::workload::Workload;
-use super::{Caller, connect_callers, set_stale_keys, start_servers};
+use super::{Caller, NODE_TIMEOUT, connect_callers, set_stale_keys, start_servers};
 use crate::scenarios::support::{millis, secs};
 use crate::world::runner::simulate;
 use crate::world::server::Server;
@@ -19,7 +19,7 @@ async fn assert_none_starves(callers: &[Caller], hold: Duration, timeout: Durati
     let workload = Workload {
         timeout: Some(timeout),
         hold,
-        rests: false,
+        sleeps_between_calls: false,
     };
     let grants = workload.run(callers, duration).await;
     let holds: Vec<_> = grants.iter().map(Vec::len).collect();
@@ -130,15 +130,20 @@ fn the_loser_of_a_tie_does_not_wait_again_for_a_paused_first_server() {
         let Caller { host, lock } = Caller::connect(&servers).await;
         set_stale_keys(&servers, &[1]).await;
         servers[0].set_paused(true);
+        let round_ends = now() + NODE_TIMEOUT;
         let _waiter = host.spawn(async move { lock.lock().await });
         sleep(millis(100)).await;
-        // The caller loses the tie with its last script on the third server, and then subscribes.
+        let channels = async || servers[1].info("stats", "pubsub_channels").await;
+        assert_eq!(channels().await, "0");
+        // This replaces the caller's grant. The caller notices when it retries the third server
+        // halfway through the round, and then subscribes.
         set_stale_keys(&servers[2..], &[0]).await;
         let (mut scripts, mut last_script_at) = (String::new(), now());
         let mut is_subscribed = false;
         while !is_subscribed {
+            assert!(now() < round_ends, "the caller has not subscribed");
             sleep(millis(1)).await;
-            is_subscribed = servers[1].info("stats", "pubsub_channels").await != "0";
+            is_subscribed = channels().await == "1";
             let latest = servers[2].info("commandstats", "cmdstat_evalsha").await;
             if latest != scripts {
                 (scripts, last_script_at) = (latest, now());
@@ -146,6 +151,7 @@ fn the_loser_of_a_tie_does_not_wait_again_for_a_paused_first_server() {
         }
         assert!(scripts.contains("calls="), "{scripts}");
         let delay = now() - last_script_at;
+        // Another wait for the first server would take 5 ms.
         assert!(delay < millis(3), "{delay:?}");
     });
 }

@@ -14,7 +14,7 @@ pub(super) struct Workload {
     pub(super) timeout: Option<Duration>,
     pub(super) hold: Duration,
     /// Whether a caller sleeps for a short random time between its calls.
-    pub(super) rests: bool,
+    pub(super) sleeps_between_calls: bool,
 }
 
 impl Workload {
@@ -35,7 +35,7 @@ impl Workload {
                         sleep(self.hold).await;
                         guard.release().await.unwrap();
                     }
-                    if self.rests {
+                    if self.sleeps_between_calls {
                         sleep(millis(fastrand::u64(1..20))).await;
                     }
                 }
