@@ -286,9 +286,10 @@ impl<O: Order> Mutex<O> {
         ///
         /// Nested acquisitions share one hold ID, and each outermost acquisition generates a new
         /// one. After a loss, the owner's next `lock()` acquires the lock anew. Until the store has
-        /// processed the last release, that call waits like any other caller. A concurrent call
-        /// can also find the lock busy while the owner retries a first acquire whose reply was
-        /// lost. In both cases, `try_lock` can return `None`.
+        /// processed the last release, that call waits like any other caller.
+        ///
+        /// While the owner has no guard, `try_lock` can return `None` because of the owner's other
+        /// calls: if one is releasing the last guard, or is retrying an acquire after a lost reply.
         ///
         /// The client sends one increment or decrement at a time, in the background for a dropped
         /// guard. After a lost reply, it checks the count before the next update.

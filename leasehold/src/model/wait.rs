@@ -26,7 +26,7 @@ use crate::error::{Error, Result};
 /// between their holds, or if many share a semaphore. A `FairMutex` has no such limit.
 ///
 /// A `RedLock`'s client can also starve if it lists the servers in another order, or if the first
-/// server replies to only some clients over 5 ms after a majority.
+/// server's reply arrives over 5 ms after a majority for some clients but not for others.
 ///
 /// # Order within a client
 ///
