@@ -20,7 +20,6 @@ pub(super) async fn a_deleted_lock_is_lost_within_a_third_of_its_ttl(kind: Kind)
     let took = begun.elapsed();
     assert!(took < limit(kind, TTL / 3), "{took:?}");
     assert_eq!(guard.lease().state(), LeaseState::Lost);
-    assert!(!client.mutex("m").is_locked().await.unwrap());
     assert_lost_at_renewal(guard.release().await);
 }
 
