@@ -7,11 +7,10 @@ use std::time::Duration;
 
 use leasehold::testing::{self, stats};
 use leasehold::{Backoff, Client, CloseReport, Error, LeaseState, Memory, Wait};
+use leasehold_test::timing::{LEASE, REPLY_TIMEOUT, busy_timeout};
 use leasehold_test::{Backend, HANG, Kind, Server, eventually, within};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
-
-use crate::timing::{LEASE, REPLY_TIMEOUT, busy_timeout};
 
 const MILLI: Duration = Duration::from_millis(1);
 const SECOND: Duration = Duration::from_secs(1);

@@ -6,13 +6,12 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use leasehold::{Client, Error, Examined, RunOutcome, Severity, Topic};
+use leasehold_test::timing::REPLY_TIMEOUT;
 use leasehold_test::{
     LONG, Random, TTL, Tmpfs, assert_outlasts_ttl, eventually, isolated_async,
     isolated_with_mounts, step,
 };
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
-
-use crate::timing::REPLY_TIMEOUT;
 
 const FULL: &str = "No space left on device";
 const READ_ONLY: &str = "Read-only file system";

@@ -5,10 +5,9 @@ use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
 use leasehold::{Client, testing};
+use leasehold_test::timing::REPLY_TIMEOUT;
 use leasehold_test::{Backend, HANG, Kind, TTL, eventually, waiters_parked};
 use tokio::time::timeout;
-
-use crate::timing::REPLY_TIMEOUT;
 
 async fn connect() -> (Backend, Client, PathBuf) {
     let store = Backend::start(Kind::Local).await;

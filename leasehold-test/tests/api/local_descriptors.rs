@@ -5,14 +5,13 @@ use std::sync::mpsc::{self, TryRecvError};
 use std::time::Duration;
 
 use leasehold::{Client, Error, LeaseState};
+use leasehold_test::timing::REPLY_TIMEOUT;
 use leasehold_test::{Backend, HANG, Kind, PAST_TTL, TTL, eventually, isolated_async, step};
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use tokio::sync::Notify;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 use tracing::{Event, Metadata, span};
-
-use crate::timing::REPLY_TIMEOUT;
 
 const LIMIT: u64 = 128;
 

@@ -8,13 +8,12 @@ use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
 use leasehold::{Client, Error, LeaseState, MutexGuard, testing};
+use leasehold_test::timing::{LEASE, REPLY_TIMEOUT};
 use leasehold_test::{
     HANG, PAST_TTL, TTL, assert_lost_at_renewal, eventually, isolated_async, waiters_parked,
 };
 use tempfile::TempDir;
 use tokio::time::{Instant, sleep};
-
-use crate::timing::{LEASE, REPLY_TIMEOUT};
 
 fn directory() -> TempDir {
     tempfile::Builder::new()

@@ -38,5 +38,4 @@ mod settings;
 mod shape;
 mod slow_poll;
 mod spawning;
-mod timing;
 mod values;

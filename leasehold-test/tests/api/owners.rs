@@ -6,13 +6,12 @@ use std::time::Duration;
 
 use leasehold::testing::stats;
 use leasehold::{Client, Error, LeaseState, Mutex, MutexGuard, Refusal};
+use leasehold_test::timing::{LEASE, REPLY_TIMEOUT, assert_held};
 use leasehold_test::{
     Backend, HANG, HolderProcess, Kind, PAST_TTL, Random, Server, TTL, assert_lost_at_renewal,
     eventually, within,
 };
 use tokio::time::{sleep, timeout};
-
-use crate::timing::{LEASE, REPLY_TIMEOUT, assert_held};
 
 const HOLDER_BIN: &str = env!("CARGO_BIN_EXE_holder");
 const SHORT: Duration = Duration::from_millis(200);

@@ -39,6 +39,5 @@ mod rw_format;
 mod scripts;
 mod shutdown;
 mod smoke;
-mod support;
 mod tls;
 mod tracking;

@@ -20,6 +20,7 @@ use leasehold::testing::{self, Call, PermitCall};
 use leasehold::{Client, Error, PermitSemaphore, Refusal};
 use leasehold_test::proxy::{Action, Point, Trigger};
 use leasehold_test::time::TEST_TIMEOUT;
+use leasehold_test::tolerant::raw_connection;
 use leasehold_test::{
     HANG, Kind, LONG, NO_SYNC_DELAY, Proxy, Random, Server, TTL, WAIT, assert_timed_out,
     eventually, flush_retries, long_timeouts, soak, step, within,
@@ -27,8 +28,6 @@ use leasehold_test::{
 use redis::RedisResult;
 use tokio::task::{JoinSet, LocalSet};
 use tokio::time::{Instant, sleep, timeout};
-
-use crate::support::raw_connection;
 
 const SECOND: Duration = Duration::from_secs(1);
 /// The deadline that Redisson stores for a permit without a lease.

@@ -7,11 +7,10 @@ use futures_util::future::join_all;
 use leasehold::testing::stats;
 use leasehold::{Answer, Client, Error, RedLock, Refusal, Wire};
 use leasehold_test::proxy::{Action, Point, Proxy, Trigger};
+use leasehold_test::tolerant::red_lock;
 use leasehold_test::{DURABLE, HANG, Random, Server, eventually, step, within, within_blocking};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
-
-use crate::support::red_lock;
 
 const LOCK_COUNT: usize = 64;
 const WIRES: [Wire; 2] = [Wire::Redisson, Wire::Plain];

@@ -9,13 +9,12 @@ use leasehold::testing::{self, Call, stats};
 use leasehold::{Client, Error, HoldId, Mutex, Wire};
 use leasehold_test::proxy::{Action, Point, Trigger};
 use leasehold_test::server::query;
+use leasehold_test::tolerant::raw_subscriber;
 use leasehold_test::{
     Proxy, Server, TTL, WAIT, eventually, long_timeouts, step, waiters_parked, within,
 };
 use redis::aio::MultiplexedConnection;
 use tokio::time::Instant;
-
-use crate::support::raw_subscriber;
 
 const CHANNEL: &str = "leasehold_plain:{m}";
 

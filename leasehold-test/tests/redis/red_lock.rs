@@ -4,13 +4,12 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use leasehold::{Answer, Client, Error, LeaseState, RedLock, Wire, testing};
+use leasehold_test::tolerant::red_lock;
 use leasehold_test::{
     DURABLE, HANG, LONG, Server, TTL, WAIT, eventually, long_timeouts, step, within,
 };
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
-
-use crate::support::red_lock;
 
 const SECOND: Duration = Duration::from_secs(1);
 

@@ -5,12 +5,11 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use leasehold::{Answer, Client, Error, RedLock};
 use leasehold_test::proxy::{Direction, Flow};
+use leasehold_test::tolerant::red_lock;
 use leasehold_test::{
     DURABLE, Proxy, Random, Server, TTL, eventually, long_timeouts, step, within,
 };
 use tokio::time::{Instant, sleep};
-
-use crate::support::red_lock;
 
 const MILLI: Duration = Duration::from_millis(1);
 const SECOND: Duration = Duration::from_secs(1);

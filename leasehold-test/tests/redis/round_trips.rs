@@ -7,12 +7,11 @@ use futures_util::poll;
 use leasehold::testing::stats;
 use leasehold::{Client, Wire};
 use leasehold_test::proxy::{Action, Direction, Flow, Point, Trigger};
+use leasehold_test::tolerant::red_lock;
 use leasehold_test::{
     DURABLE, LONG, Proxy, Server, eventually, long_timeouts, step, waiters_parked,
 };
 use tokio::task::JoinSet;
-
-use crate::support::red_lock;
 
 /// The proxy's number for a client's command connection.
 const COMMANDS: usize = 0;

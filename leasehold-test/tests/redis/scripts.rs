@@ -4,9 +4,8 @@ use std::collections::BTreeSet;
 use std::path::Path;
 
 use leasehold::testing;
+use leasehold_test::tolerant::raw_connection;
 use leasehold_test::{NO_SYNC_DELAY, Server};
-
-use crate::support::raw_connection;
 
 /// The first line with which Dragonfly lets a script use keys that are not in `KEYS`.
 pub(crate) const UNDECLARED_KEYS_FLAG: &str = "--!df flags=allow-undeclared-keys\n";

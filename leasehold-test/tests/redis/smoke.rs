@@ -2,9 +2,8 @@
 
 use futures_util::StreamExt;
 use leasehold::{Client, testing};
+use leasehold_test::tolerant::{raw_subscriber, red_lock};
 use leasehold_test::{Cluster, DURABLE, Group, LONG, Server, eventually, step, waiters_parked};
-
-use crate::support::{raw_subscriber, red_lock};
 
 /// Checks acquisition, exclusion and wake-up for the lock "x", which must be stored on `master`.
 async fn check_mutex(url: &str, master: &Server) {

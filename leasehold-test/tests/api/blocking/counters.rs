@@ -2,10 +2,10 @@
 
 use leasehold::Error;
 use leasehold::blocking::Interrupt;
+use leasehold_test::timing::busy_timeout;
 
 use crate::blocking::on_all_stores;
 use crate::blocking::support::{Fixture, QUIET_PERIOD, WAIT_TIMEOUT, spawn};
-use crate::timing::busy_timeout;
 
 on_all_stores! {
     a_thread_waits_for_a_permit,

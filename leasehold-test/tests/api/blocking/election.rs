@@ -2,11 +2,11 @@
 
 use leasehold::Error;
 use leasehold::blocking::Interrupt;
+use leasehold_test::timing::busy_timeout;
 use leasehold_test::{LONG, TTL};
 
 use crate::blocking::on_all_stores;
 use crate::blocking::support::{Fixture, QUIET_PERIOD, WAIT_TIMEOUT, spawn};
-use crate::timing::busy_timeout;
 
 on_all_stores! {
     a_thread_is_elected_when_the_leader_resigns,

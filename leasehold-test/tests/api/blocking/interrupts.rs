@@ -2,10 +2,10 @@
 
 use leasehold::Error;
 use leasehold::blocking::Interrupt;
+use leasehold_test::timing::{LEASE, busy_timeout};
 
 use crate::blocking::on_all_stores;
 use crate::blocking::support::{Fixture, QUIET_PERIOD, WAIT_TIMEOUT, eventually, now, spawn};
-use crate::timing::{LEASE, busy_timeout};
 
 on_all_stores! {
     a_plain_lock_ignores_an_interrupt,

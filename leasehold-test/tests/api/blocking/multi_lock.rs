@@ -3,10 +3,10 @@
 use leasehold::blocking::{Client, Interrupt, Member, MultiLock};
 use leasehold::{Error, LeaseState};
 use leasehold_test::TTL;
+use leasehold_test::timing::busy_timeout;
 
 use crate::blocking::on_all_stores;
 use crate::blocking::support::{Fixture, QUIET_PERIOD, WAIT_TIMEOUT, eventually, spawn};
-use crate::timing::busy_timeout;
 
 on_all_stores! {
     a_multi_lock_spans_lock_kinds_and_clients,

@@ -4,11 +4,11 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::thread;
 
 use leasehold::{Backoff, Error, LeaseState, Wait};
+use leasehold_test::timing::{LEASE, busy_timeout};
 use leasehold_test::{PAST_TTL, TTL};
 
 use crate::blocking::on_all_stores;
 use crate::blocking::support::{Fixture, QUIET_PERIOD, WAIT_TIMEOUT, ms, now, spawn};
-use crate::timing::{LEASE, busy_timeout};
 
 on_all_stores! {
     two_clients_exclude_each_other,

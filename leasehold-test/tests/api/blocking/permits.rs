@@ -5,10 +5,10 @@ use std::thread;
 
 use leasehold::Error;
 use leasehold::blocking::Interrupt;
+use leasehold_test::timing::busy_timeout;
 
 use crate::blocking::on_all_stores;
 use crate::blocking::support::{Fixture, QUIET_PERIOD, WAIT_TIMEOUT, eventually, now, spawn};
-use crate::timing::busy_timeout;
 
 on_all_stores! {
     threads_share_permits_and_never_exceed_them,

@@ -16,10 +16,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use leasehold::{Client, Error, Memory, MutexGuard, RedLock};
+use leasehold_test::timing::REPLY_TIMEOUT;
 use leasehold_test::{Server, TTL, eventually, isolated_async, waiters_parked, within};
 use tokio::task::JoinHandle;
 
-use crate::timing::REPLY_TIMEOUT;
 use recorder::Recorder;
 use subscriber::Subscriber;
 

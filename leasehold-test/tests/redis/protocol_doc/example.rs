@@ -4,13 +4,13 @@ use std::collections::VecDeque;
 
 use leasehold_test::Server;
 use leasehold_test::server::query;
+use leasehold_test::tolerant::raw_config;
 use redis::aio::MultiplexedConnection;
 use redis::{PushInfo, PushKind, Value};
 use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 
 use crate::protocol_doc::document::Section;
 use crate::protocol_doc::fixture::{A, B, C, ForeignClient};
-use crate::support::raw_config;
 
 /// The tolerance for times, in ms.
 const TOLERANCE: u64 = 4_000;

@@ -10,6 +10,7 @@ use std::time::Duration;
 use leasehold::testing::stats;
 use leasehold::{Client, Error, LeaseState};
 use leasehold_test::proxy::{Action, Point, Proxy, Trigger};
+use leasehold_test::tolerant::raw_connection;
 use leasehold_test::{HANG, LONG, Server, eventually, step, waiters_parked};
 use redis::aio::MultiplexedConnection;
 use redis::{FromRedisValue, RedisResult};
@@ -17,8 +18,6 @@ use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::net::TcpStream;
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
-
-use crate::support::raw_connection;
 
 const MILLI: Duration = Duration::from_millis(1);
 

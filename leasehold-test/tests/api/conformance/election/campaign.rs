@@ -4,9 +4,8 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 use leasehold::{Election, Error, LockKind, testing};
+use leasehold_test::timing::{assert_no_timer_wake, busy_timeout};
 use leasehold_test::{Backend, Kind, LONG, eventually, step, waiters_parked};
-
-use crate::timing::{assert_no_timer_wake, busy_timeout};
 
 const RECORD: &str = "{x}:leasehold_leader";
 

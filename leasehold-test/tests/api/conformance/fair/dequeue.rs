@@ -4,11 +4,11 @@ use std::time::Duration;
 
 use leasehold::testing::stats;
 use leasehold::{Backoff, Error, Wait};
+use leasehold_test::timing::{at_once, busy_timeout, settles};
 use leasehold_test::{Backend, HANG, Kind, LONG, Random, eventually, limit};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::{assert_no_leaks, settle, waiter};
-use crate::timing::{at_once, busy_timeout, settles};
 
 /// The shortest waiter TTL that is reliable on a busy machine.
 const WAITER_TTL: Duration = Duration::from_secs(2);

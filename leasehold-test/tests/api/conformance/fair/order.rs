@@ -3,11 +3,11 @@
 use std::sync::{Arc, Mutex};
 
 use leasehold::testing::stats;
+use leasehold_test::timing::{LEASE, assert_no_timer_wake, at_once};
 use leasehold_test::{Backend, Kind, LONG, limit};
 use tokio::time::{Instant, timeout};
 
 use super::{assert_no_leaks, settle, waiter};
-use crate::timing::{LEASE, assert_no_timer_wake, at_once};
 
 /// Redisson: `RedissonFairLockTest` (`testConcurrency_MultiInstance_Ordering`).
 pub(super) async fn waiters_of_several_clients_acquire_in_fifo_order(kind: Kind) {

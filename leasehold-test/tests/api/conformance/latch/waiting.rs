@@ -3,11 +3,10 @@
 use std::time::Duration;
 
 use leasehold::{Client, testing};
+use leasehold_test::timing::{assert_no_timer_wake, at_once, busy_timeout, settles};
 use leasehold_test::{Backend, HANG, Kind, assert_timed_out, eventually, waiters_parked};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout};
-
-use crate::timing::{assert_no_timer_wake, at_once, busy_timeout, settles};
 
 /// Spawns `count` waiters for the latch `l` and returns once they are subscribed.
 async fn waiters(client: &Client, count: usize) -> JoinSet<()> {

@@ -4,11 +4,11 @@ use std::time::Duration;
 
 use leasehold::testing::stats;
 use leasehold::{Backoff, Client, Member, MultiLock, Wait};
+use leasehold_test::timing::busy_timeout;
 use leasehold_test::{Backend, Kind, assert_timed_out, eventually, limit};
 use tokio::time::Instant;
 
 use super::{NAMES, held_count, mutexes, variants};
-use crate::timing::busy_timeout;
 
 /// Redisson: `testMultiLock`, `RedissonMultiLockTest` (`testLockUnlock`),
 /// `RedissonFasterMultiLockTest` (`testIsHeldAndIsLockedByThread`, `testIsHeldByCurrentThread`,

@@ -7,12 +7,12 @@ use std::time::Duration;
 
 use leasehold::testing::stats;
 use leasehold::{Client, MultiLock};
+use leasehold_test::timing::at_once;
 use leasehold_test::{Backend, HANG, Kind, Random, eventually};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
 use super::{NAMES, held_count};
-use crate::timing::at_once;
 
 /// The number of tasks in each lock's critical section.
 type Occupancy = Arc<[AtomicU64; 3]>;

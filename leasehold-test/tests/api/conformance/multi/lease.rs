@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use leasehold::{Error, LeaseState};
+use leasehold_test::timing::may_have_expired;
 use leasehold_test::{Backend, Kind, PAST_TTL, TTL, assert_lost_at_renewal, eventually, limit};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::{NAMES, held_count, mutexes, variants};
-use crate::timing::may_have_expired;
 
 fn is_lost(released: &leasehold::Result<()>) -> bool {
     matches!(released, Err(Error::Lost(_)))

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use leasehold::testing::stats;
 use leasehold::{Client, Error, LeaseState, Member, MultiLock};
+use leasehold_test::timing::{at_once, busy_timeout};
 use leasehold_test::{
     Backend, Kind, Random, TTL, assert_lost_at_renewal, assert_timed_out, eventually, limit,
 };
@@ -13,7 +14,6 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout};
 
 use super::held_count;
-use crate::timing::{at_once, busy_timeout};
 
 /// The names of a mutex, a fair mutex, a read lock and a write lock.
 const NAMES: [&str; 4] = ["{t}:m", "{t}:f", "{t}:r", "{t}:w"];

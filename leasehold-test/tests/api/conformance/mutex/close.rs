@@ -4,10 +4,9 @@ use std::time::Duration;
 
 use leasehold::testing::stats;
 use leasehold::{Error, LeaseState};
+use leasehold_test::timing::{LEASE, at_once};
 use leasehold_test::{Backend, Kind, eventually, limit};
 use tokio::time::Instant;
-
-use crate::timing::{LEASE, at_once};
 
 pub(super) async fn close_aborts_the_clients_waiters(kind: Kind) {
     let store = Backend::start(kind).await;

@@ -4,9 +4,8 @@ use std::time::Duration;
 
 use leasehold::testing::stats;
 use leasehold::{Backoff, Client, Error, Mutex, Wait};
+use leasehold_test::timing::busy_timeout;
 use leasehold_test::{Backend, Kind};
-
-use crate::timing::busy_timeout;
 
 const INVALID_NAMES: [&str; 7] = ["", "{", "{x", "{}x", "a}b", "}{", "{}{a}"];
 

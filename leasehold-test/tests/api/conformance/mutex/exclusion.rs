@@ -5,10 +5,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use leasehold::Error;
+use leasehold_test::timing::{at_once, busy_timeout};
 use leasehold_test::{Backend, Kind, Random, assert_timed_out, eventually};
 use tokio::time::Instant;
-
-use crate::timing::{at_once, busy_timeout};
 
 /// Redisson: `RedissonLockTest` (`testLockUnlock`), `RedissonFairLockTest` (`testLockUnlock`).
 pub(super) async fn two_clients_exclude_each_other(kind: Kind) {

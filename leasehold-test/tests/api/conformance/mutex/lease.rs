@@ -4,10 +4,9 @@ use std::time::Duration;
 
 use leasehold::testing::stats;
 use leasehold::{Error, LeaseState};
+use leasehold_test::timing::{LEASE, assert_held, may_have_expired};
 use leasehold_test::{Backend, Kind, PAST_TTL, TTL, Variant, eventually, limit};
 use tokio::time::Instant;
-
-use crate::timing::{LEASE, assert_held, may_have_expired};
 
 const fn ms(millis: u64) -> Duration {
     Duration::from_millis(millis)

@@ -4,10 +4,9 @@ use std::time::Duration;
 
 use leasehold::testing::stats;
 use leasehold::{Error, LeaseState};
+use leasehold_test::timing::assert_held;
 use leasehold_test::{Backend, Kind, PAST_TTL, TTL, assert_lost_at_renewal, eventually, limit};
 use tokio::time::{Instant, timeout};
-
-use crate::timing::assert_held;
 
 /// Redisson: `RedissonLockTest` (`testLockListener`).
 pub(super) async fn a_deleted_lock_is_lost_within_a_third_of_its_ttl(kind: Kind) {

@@ -6,13 +6,12 @@ use std::time::Duration;
 
 use leasehold::testing::stats;
 use leasehold::{Client, Error, LeaseState, Mutex, MutexGuard};
+use leasehold_test::timing::{assert_held, at_once};
 use leasehold_test::{
     Backend, Kind, PAST_TTL, Random, TTL, assert_lost_at_renewal, eventually, isolated_async,
     limit, waiters_parked,
 };
 use tokio::time::{sleep, timeout};
-
-use crate::timing::{assert_held, at_once};
 
 /// Returns the hold count in the store.
 async fn count(mutex: &Mutex) -> u64 {

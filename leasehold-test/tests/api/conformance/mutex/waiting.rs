@@ -5,11 +5,10 @@ use std::time::Duration;
 
 use leasehold::testing::{Stats, stats};
 use leasehold::{Backoff, Client, MutexGuard, Wait};
+use leasehold_test::timing::{assert_no_timer_wake, at_once, busy_timeout, settles};
 use leasehold_test::{Backend, Kind, Random, eventually, limit, waiters_parked};
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
-
-use crate::timing::{assert_no_timer_wake, at_once, busy_timeout, settles};
 
 /// Spawns a waiter for `m` and returns once it is subscribed, so the next release must wake it.
 async fn subscribed_waiter(client: &Client) -> JoinHandle<MutexGuard> {

@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use leasehold::Error;
+use leasehold_test::timing::LEASE;
 use leasehold_test::{Kind, PAST_TTL, TTL, eventually};
 use tokio::time::sleep;
 
 use super::{handle, setup};
-use crate::timing::LEASE;
 
 const MILLI: Duration = Duration::from_millis(1);
 

@@ -4,12 +4,12 @@ use std::time::Duration;
 
 use leasehold::testing::stats;
 use leasehold::{Client, Permit};
+use leasehold_test::timing::{assert_no_timer_wake, at_once, busy_timeout};
 use leasehold_test::{Backend, HANG, Kind, assert_timed_out, eventually, limit, waiters_parked};
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
 use super::{handle, setup};
-use crate::timing::{assert_no_timer_wake, at_once, busy_timeout};
 
 const SECOND: Duration = Duration::from_secs(1);
 

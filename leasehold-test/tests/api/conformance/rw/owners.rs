@@ -2,10 +2,9 @@
 
 use leasehold::testing::stats;
 use leasehold::{Backoff, Error, Wait};
+use leasehold_test::timing::{at_once, busy_timeout};
 use leasehold_test::{Backend, HANG, Kind, PAST_TTL, TTL, eventually};
 use tokio::time::sleep;
-
-use crate::timing::{at_once, busy_timeout};
 
 /// Report: <https://github.com/redisson/redisson/issues/758>
 /// Redisson: `RedissonReadWriteLockTest` (`testWriteReadReentrancy`).

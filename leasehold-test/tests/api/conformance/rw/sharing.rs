@@ -5,9 +5,8 @@ use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
 
 use leasehold::Error;
+use leasehold_test::timing::busy_timeout;
 use leasehold_test::{Backend, Kind, Random};
-
-use crate::timing::busy_timeout;
 
 /// Redisson: `RedissonReadWriteLockTest` (`testMultiRead`).
 pub(super) async fn readers_share_the_lock_and_exclude_writers(kind: Kind) {

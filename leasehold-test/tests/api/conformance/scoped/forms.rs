@@ -3,10 +3,9 @@
 use std::time::Duration;
 
 use leasehold::{Client, Lease, MultiLock, RedLock};
+use leasehold_test::timing::busy_timeout;
 use leasehold_test::{Backend, HANG, Kind, assert_timed_out};
 use tokio::time::{Instant, sleep};
-
-use crate::timing::busy_timeout;
 
 /// Checks both forms of `$handle` while `$holder`'s guard blocks it, and afterward. The checks run
 /// in a spawned task, which shows that the futures are `Send`, even with a borrowing closure.

@@ -3,9 +3,8 @@
 use std::time::Duration;
 
 use leasehold::{Error, Semaphore, testing};
+use leasehold_test::timing::LEASE;
 use leasehold_test::{Backend, Kind, eventually};
-
-use crate::timing::LEASE;
 
 /// The largest count that Redisson can read, as a Java `int`.
 const MAX_PERMITS: u32 = i32::MAX.unsigned_abs();

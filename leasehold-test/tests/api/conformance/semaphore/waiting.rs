@@ -5,11 +5,10 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use leasehold::{Client, Error, testing};
+use leasehold_test::timing::{assert_no_timer_wake, at_once, busy_timeout};
 use leasehold_test::{Backend, HANG, Kind, assert_timed_out, eventually, waiters_parked};
 use tokio::task::{JoinHandle, JoinSet};
 use tokio::time::{Instant, timeout};
-
-use crate::timing::{assert_no_timer_wake, at_once, busy_timeout};
 
 /// Spawns a waiter for `permits` permits of `s` and returns once it is subscribed.
 async fn waiter(client: &Client, permits: u32) -> JoinHandle<()> {

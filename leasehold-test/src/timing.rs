@@ -7,24 +7,25 @@ use std::time::Duration;
 
 use leasehold::testing::stats;
 use leasehold::{Client, Lease, LeaseState};
-use leasehold_test::time::ROUNDING;
-use leasehold_test::{Kind, eventually, limit};
 use tokio::time::Instant;
 
+use crate::time::ROUNDING;
+use crate::{Kind, eventually, limit};
+
 /// A fixed lease that must outlast the next few steps and then expire.
-pub(crate) const LEASE: Duration = Duration::from_millis(1_500);
+pub const LEASE: Duration = Duration::from_millis(1_500);
 
 /// A timeout that a running server must meet and a paused server must exceed.
-pub(crate) const REPLY_TIMEOUT: Duration = Duration::from_millis(1_200);
+pub const REPLY_TIMEOUT: Duration = Duration::from_millis(1_200);
 
 /// Returns the upper bound for a step that waits for no timer.
-pub(crate) fn at_once(kind: Kind) -> Duration {
+pub fn at_once(kind: Kind) -> Duration {
     limit(kind, Duration::ZERO)
 }
 
 /// Returns a timeout for an acquire that must report a busy lock. On Redis it has to cover a round
 /// trip, because an acquire that receives no reply returns an error instead.
-pub(crate) fn busy_timeout(kind: Kind) -> Duration {
+pub fn busy_timeout(kind: Kind) -> Duration {
     match kind {
         Kind::Memory | Kind::Local => Duration::from_millis(200),
         Kind::Redis => REPLY_TIMEOUT,
@@ -32,12 +33,12 @@ pub(crate) fn busy_timeout(kind: Kind) -> Duration {
 }
 
 /// Returns `true` if a lease requested after `begun` can have expired, drift margin included.
-pub(crate) fn may_have_expired(begun: Instant, lease: Duration) -> bool {
+pub fn may_have_expired(begun: Instant, lease: Duration) -> bool {
     begun.elapsed() + lease / 100 + ROUNDING >= lease
 }
 
 /// Asserts that `condition` is true now on the paused clock, or eventually on a real one.
-pub(crate) async fn settles(kind: Kind, what: &str, condition: impl Fn() -> bool) {
+pub async fn settles(kind: Kind, what: &str, condition: impl Fn() -> bool) {
     match kind {
         Kind::Memory => assert!(condition(), "expected that {what}"),
         Kind::Local | Kind::Redis => eventually(what, async || condition()).await,
@@ -45,7 +46,7 @@ pub(crate) async fn settles(kind: Kind, what: &str, condition: impl Fn() -> bool
 }
 
 /// Asserts that a renewed lease is held. After a stall it is uncertain until the next renewal.
-pub(crate) async fn assert_held(kind: Kind, lease: Lease) {
+pub async fn assert_held(kind: Kind, lease: Lease) {
     settles(kind, "the lease is held", || {
         lease.state() == LeaseState::Held
     })
@@ -54,6 +55,6 @@ pub(crate) async fn assert_held(kind: Kind, lease: Lease) {
 
 /// Asserts that no waiter of `client` fell back to a timer.
 #[track_caller]
-pub(crate) fn assert_no_timer_wake(client: &Client) {
+pub fn assert_no_timer_wake(client: &Client) {
     assert_eq!(stats(client).woken_by_timer, 0);
 }
