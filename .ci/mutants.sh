@@ -87,17 +87,16 @@ omit_unnamed_tests() {
         [ -d "$folder" ] || continue
         # The modules and functions in the paths of the named tests, and the modules that those use.
         keep=$(tests_of_mutants "$mutant_patches"/*.patch | sed -n "s/^$suite //p" | tr -s ':\n' '|')
-        keep+=$({ grep -roP 'crate::(conformance::)?\K\w+' "$folder" || true; } |
-            sed -nE "s,^$folder/(${keep}main)\b.*:,,p" | sort -u | paste -sd '|')
-        keep="\b($keep)\b"
+        keep+=$({ grep -roP 'crate::\K\w+' "$folder" || true; } |
+            sed -nE "s,^$folder/(${keep}main|suite)\b.*:,,p" | sort -u | paste -sd '|')
+        keep="\b(${keep%|})\b"
         sed -i -E -e '1i #![allow(unused)]' -e "/^mod \w+;/ { /$keep/!d }" "$folder/main.rs"
         # A test function follows its attribute.
         find "$folder" -name '*.rs' -exec sed -i -E \
             "/^#\[(tokio::)?test\b/ { N; /fn $keep/! s/^/#[cfg(any())] / }" {} +
-        [ -d "$folder/conformance" ] || continue
+        [ "$suite" = conformance ] || continue
         # Conformance tests are entries in the lists of macros.
-        sed -i -E "/^mod \w+;/ { /$keep/!d }" "$folder/conformance/mod.rs"
-        sed -i -E "/^ +[a-z_]+::\w+,$/ { /::$keep/!d }" "$folder"/conformance/*/mod.rs
+        sed -i -E "/^ +[a-z_]+::\w+,$/ { /::$keep/!d }" "$folder"/*/mod.rs
     done
     # Cargo builds every helper program for every suite.
     local program

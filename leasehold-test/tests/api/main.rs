@@ -9,7 +9,6 @@
 mod blocking;
 mod boundaries;
 mod calendars;
-mod conformance;
 mod consistency;
 mod contention;
 mod duplicates;

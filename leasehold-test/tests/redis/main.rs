@@ -38,6 +38,5 @@ mod run_once;
 mod rw_format;
 mod scripts;
 mod shutdown;
-mod smoke;
 mod tls;
 mod tracking;

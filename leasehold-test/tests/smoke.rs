@@ -1,4 +1,5 @@
 //! Basic locking on each multi-server deployment. The `failure` suite covers failover.
+#![allow(clippy::unwrap_used, reason = "test helpers fail by panicking")]
 
 use futures_util::StreamExt;
 use leasehold::{Client, testing};
@@ -84,7 +85,7 @@ async fn red_lock_excludes_a_second_client_and_wakes_it_on_release() {
     }
     assert!(!waiting.is_finished());
 
-    // A poll can precede the notification, so `red_lock.rs` checks the cause on a paused clock.
+    // A poll can precede the notification, so `redis/red_lock.rs` checks the cause.
     guard.release().await.unwrap();
     for subscriber in &mut subscribers {
         step("the notification", subscriber.next()).await.unwrap();

@@ -28,7 +28,7 @@ macro_rules! on {
                 #[test]
                 fn $name() {
                     let test = Box::pin(super::$part::$name(Kind::$kind));
-                    crate::conformance::suite::run(Kind::$kind, Variant::$variant, test);
+                    crate::suite::run(Kind::$kind, Variant::$variant, test);
                 }
             )*
         }

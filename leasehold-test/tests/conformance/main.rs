@@ -1,4 +1,10 @@
 //! The conformance suite: behavior that every store must provide.
+#![allow(
+    clippy::unwrap_used,
+    clippy::expect_used,
+    clippy::panic,
+    reason = "test helpers fail by panicking"
+)]
 
 #[macro_use]
 mod suite;
