@@ -33,6 +33,7 @@ pub mod run;
 pub mod scripts;
 pub mod server;
 mod server_args;
+mod tasks;
 pub mod test_ca;
 pub mod time;
 pub mod timing;
@@ -64,6 +65,7 @@ pub use random::{Random, iterations};
 pub use run::Run;
 pub use server::Server;
 pub use server_args::{DURABLE, NO_SYNC_DELAY};
+pub use tasks::{TaskSet, spawn};
 pub use test_ca::TestCa;
 pub use time::{
     HANG, LONG, PAST_TTL, TTL, WAIT, assert_timed_out, eventually, limit, soak, step, within,

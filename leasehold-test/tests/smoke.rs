@@ -4,7 +4,9 @@
 use futures_util::StreamExt;
 use leasehold::{Client, testing};
 use leasehold_test::tolerant::{raw_subscriber, red_lock};
-use leasehold_test::{Cluster, DURABLE, Group, LONG, Server, eventually, step, waiters_parked};
+use leasehold_test::{
+    Cluster, DURABLE, Group, LONG, Server, eventually, spawn, step, waiters_parked,
+};
 
 /// Checks acquisition, exclusion and wake-up for the lock "x", which must be stored on `master`.
 async fn check_mutex(url: &str, master: &Server) {
@@ -15,7 +17,7 @@ async fn check_mutex(url: &str, master: &Server) {
 
     let mutex = waiter.mutex("x");
     assert!(mutex.try_lock().await.unwrap().is_none());
-    let waiting = tokio::spawn(async move { mutex.lock().await.unwrap() });
+    let waiting = spawn(async move { mutex.lock().await.unwrap() });
     waiters_parked(&waiter).await;
     assert!(!waiting.is_finished());
 
@@ -70,7 +72,7 @@ async fn red_lock_excludes_a_second_client_and_wakes_it_on_release() {
 
     let lock = red_lock(&waiter, "x");
     assert!(step("try_lock", lock.try_lock()).await.unwrap().is_none());
-    let waiting = tokio::spawn(async move { lock.lock().await.unwrap() });
+    let waiting = spawn(async move { lock.lock().await.unwrap() });
     eventually("the waiter is subscribed", async || {
         let mut count = 0;
         for server in &servers {

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
+use futures_util::FutureExt;
 use tokio::runtime::{Builder, Handle, Runtime};
 use tokio::sync::Notify;
 use tokio::task::JoinHandle;
@@ -44,7 +45,8 @@ impl Host {
         self,
         task: impl Future<Output = T> + Send + 'static,
     ) -> JoinHandle<T> {
-        of(self, MAIN).runtime.spawn(task)
+        // Without the box, each caller would compile its own copy of tokio's task code.
+        of(self, MAIN).runtime.spawn(task.boxed())
     }
 
     /// Blocks the application's runtime. The library's own threads keep running.

@@ -4,9 +4,10 @@ use std::time::Duration;
 
 use leasehold::{Client, Member, Memory, MultiLock, RedLock, Wire};
 use leasehold_test::proxy::{Direction, Flow};
-use leasehold_test::{Backend, DURABLE, HANG, Kind, LONG, Proxy, Server, long_timeouts, step};
+use leasehold_test::{
+    Backend, DURABLE, HANG, Kind, LONG, Proxy, Server, TaskSet, long_timeouts, step,
+};
 use tokio::sync::watch;
-use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
 
 const HOLD: Duration = Duration::from_millis(1);
@@ -75,7 +76,7 @@ async fn compete(lock: Lock, competitors: Vec<Vec<Client>>, tasks: usize, hold: 
     lock.create(&competitors[0][0]).await;
     let (holds, mut workers) = (
         watch::Sender::new(vec![0; competitors.len()]),
-        JoinSet::new(),
+        TaskSet::default(),
     );
     for (index, stores) in competitors.iter().enumerate() {
         for _ in 0..tasks {
@@ -165,7 +166,7 @@ async fn nearby_clients_do_not_starve_a_distant_one_of_a_red_lock() {
 #[tokio::test(start_paused = true)]
 async fn a_client_without_competitors_never_pauses() {
     for lock in SINGLE_STORE_LOCKS {
-        let (client, mut workers) = (Client::builder().memory(&Memory::new()), JoinSet::new());
+        let (client, mut workers) = (Client::builder().memory(&Memory::new()), TaskSet::default());
         lock.create(&client).await;
         let started = Instant::now();
         for stores in vec![[client]; 4] {
@@ -184,7 +185,7 @@ async fn a_client_without_competitors_never_pauses() {
 async fn a_waiter_gets_the_lock_after_one_turn_of_a_busy_client() {
     let memory = Memory::new();
     let [busy, waiter] = [(); 2].map(|()| Client::builder().memory(&memory));
-    let mut worker = JoinSet::new();
+    let mut worker = TaskSet::default();
     worker.spawn(async move {
         let stores = [busy];
         while Lock::Mutex.cycle(&stores, HOLD).await.is_ok() {}
@@ -199,7 +200,7 @@ async fn a_waiter_gets_the_lock_after_one_turn_of_a_busy_client() {
 async fn a_client_with_short_holds_does_not_lengthen_the_turns_of_a_busy_one() {
     let memory = Memory::new();
     let [busy, waiter] = [(); 2].map(|()| Client::builder().memory(&memory));
-    let mut worker = JoinSet::new();
+    let mut worker = TaskSet::default();
     worker.spawn(async move {
         let stores = [busy];
         while Lock::Mutex.cycle(&stores, 200 * HOLD).await.is_ok() {}
@@ -222,7 +223,7 @@ async fn a_permit_that_is_acquired_during_a_yield_does_not_prolong_it() {
     let [ours, theirs] = [(); 2].map(|()| Client::builder().memory(&memory).permit_semaphore("x"));
     ours.try_set_permits(2).await.unwrap();
     let mut permit = ours.acquire().await.unwrap();
-    let mut workers = JoinSet::new();
+    let mut workers = TaskSet::default();
     // The other client has a waiter that is never served, and holds without ever yielding.
     let (waiter, holder) = (theirs.clone(), theirs);
     workers.spawn(async move { drop(waiter.acquire_many(3).await) });
@@ -246,7 +247,7 @@ async fn a_permit_that_is_acquired_during_a_yield_does_not_prolong_it() {
 async fn a_writer_that_yields_to_readers_keeps_its_preference() {
     let memory = Memory::new();
     let lock = || Client::builder().memory(&memory).rw_lock("x");
-    let mut readers = JoinSet::new();
+    let mut readers = TaskSet::default();
     for hold in [97 * HOLD, 101 * HOLD, 103 * HOLD] {
         let lock = lock();
         readers.spawn(
@@ -267,7 +268,7 @@ async fn a_task_that_reacquires_at_once_does_not_starve_local_waiters_for_a_perm
     let client = long_timeouts().connect(&server.url()).await.unwrap();
     let semaphore = client.permit_semaphore("x");
     semaphore.try_set_permits(1).await.unwrap();
-    let (served, mut workers) = (watch::Sender::new([false; 8]), JoinSet::new());
+    let (served, mut workers) = (watch::Sender::new([false; 8]), TaskSet::default());
     for index in 0..8 {
         let (semaphore, served) = (semaphore.clone(), served.clone());
         workers.spawn(async move {
@@ -295,7 +296,7 @@ async fn a_busy_multi_lock_does_not_starve_a_waiter_for_its_last_member() {
             true => Member::from(busy.mutex(name).fenced()),
             false => Member::from(busy.mutex(name)),
         };
-        let mut workers = JoinSet::new();
+        let mut workers = TaskSet::default();
         for both in vec![MultiLock::of([member("a"), member("b")]); tasks] {
             workers.spawn(async move {
                 while both.with(async |_| sleep(20 * HOLD).await).await.is_ok() {}

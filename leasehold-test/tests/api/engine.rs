@@ -8,8 +8,7 @@ use std::time::Duration;
 use leasehold::testing::{self, stats};
 use leasehold::{Backoff, Client, CloseReport, Error, LeaseState, Memory, Wait};
 use leasehold_test::timing::{LEASE, REPLY_TIMEOUT, busy_timeout};
-use leasehold_test::{Backend, HANG, Kind, Server, eventually, within};
-use tokio::task::JoinSet;
+use leasehold_test::{Backend, HANG, Kind, Server, TaskSet, eventually, spawn, within};
 use tokio::time::{Instant, sleep, timeout};
 
 const MILLI: Duration = Duration::from_millis(1);
@@ -31,7 +30,7 @@ async fn a_polling_waiter_behind_a_subscribed_one_keeps_polling() {
     let (one, two) = (client(), client());
     let held = one.mutex("m").lock().await.unwrap();
     let subscribed = two.mutex("m");
-    let mut waiting = JoinSet::new();
+    let mut waiting = TaskSet::default();
     waiting.spawn(async move { subscribed.lock().await.unwrap() });
     sleep(SECOND).await;
     let polling = two.mutex("m").wait(Wait::Poll(Backoff::default()));
@@ -93,7 +92,7 @@ async fn timed_waits_that_expire_together_all_report_busy() {
         let held = one.mutex("m").lock().await.unwrap();
         let tries = (0..50).map(|_| {
             let mutex = two.mutex("m");
-            tokio::spawn(async move { mutex.try_lock_for(busy_timeout(kind)).await })
+            spawn(async move { mutex.try_lock_for(busy_timeout(kind)).await })
         });
         for (number, tried) in tries.collect::<Vec<_>>().into_iter().enumerate() {
             let result = tried.await.unwrap();
@@ -109,9 +108,9 @@ async fn close_waits_for_an_in_flight_release() {
     let client = Client::connect(&server.url()).await.unwrap();
     let guard = client.mutex("m").lock().await.unwrap();
     server.pause();
-    let release = tokio::spawn(guard.release());
+    let release = spawn(guard.release());
     sleep(50 * MILLI).await;
-    let closing = tokio::spawn(client.close());
+    let closing = spawn(client.close());
     sleep(200 * MILLI).await;
     let early = closing.is_finished();
     server.resume();
@@ -131,7 +130,7 @@ async fn queued_waiters_share_one_outage_timeout() {
     // If each waiter started its own outage timeout, they would take a minute in total.
     let waiters = (0..60).map(|_| {
         let mutex = client.mutex("m").outage(SECOND);
-        tokio::spawn(async move { mutex.lock().await })
+        spawn(async move { mutex.lock().await })
     });
     for waiter in waiters.collect::<Vec<_>>() {
         let result = within("the outage", waiter).await.unwrap();
@@ -222,7 +221,7 @@ async fn a_slow_poller_does_not_block_other_waiters() {
     let held = one.mutex("m").lock().await.unwrap();
     let slow = Wait::Poll(Backoff::constant(60 * SECOND));
     let poller = two.mutex("m").wait(slow);
-    let poller = tokio::spawn(async move { poller.lock().await });
+    let poller = spawn(async move { poller.lock().await });
     sleep(SECOND).await;
     held.release().await.unwrap();
     let got = two.mutex("m").try_lock_for(20 * SECOND).await.unwrap();
@@ -236,13 +235,13 @@ async fn a_waiter_uses_its_own_outage_timeout_behind_a_longer_one() {
     let client = short_timeout_client(&server).await;
     let held = client.mutex("m").lock().await.unwrap();
     let long_outage = client.mutex("m").outage(60 * SECOND);
-    let first = tokio::spawn(async move { long_outage.lock().await });
+    let first = spawn(async move { long_outage.lock().await });
     eventually("the first waiter subscribes", async || {
         stats(&client).listening == 1
     })
     .await;
     let short_outage = client.mutex("m").outage(SECOND);
-    let second = tokio::spawn(async move { short_outage.lock().await });
+    let second = spawn(async move { short_outage.lock().await });
     server.kill();
     let begun = Instant::now();
     let result = within("the second waiter", second).await.unwrap();

@@ -9,7 +9,7 @@ use leasehold::{Client, Error, Examined, RunOutcome, Severity, Topic};
 use leasehold_test::timing::REPLY_TIMEOUT;
 use leasehold_test::{
     LONG, Random, TTL, Tmpfs, assert_outlasts_ttl, eventually, isolated_async,
-    isolated_with_mounts, step,
+    isolated_with_mounts, spawn, step,
 };
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
 
@@ -194,7 +194,7 @@ async fn a_full_disk_renews_locks_and_wakes_waiters() {
         disk.fill();
         assert_refused(client.mutex("new").try_lock().await, &disk, FULL);
         let guard = client.mutex("x").ttl(TTL).lock().await.unwrap();
-        let waiter = tokio::spawn(async move { other.mutex("x").lock().await });
+        let waiter = spawn(async move { other.mutex("x").lock().await });
         assert_outlasts_ttl(&guard.lease()).await;
         assert!(!waiter.is_finished());
         guard.release().await.unwrap();

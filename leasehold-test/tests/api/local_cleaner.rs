@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use leasehold::{Client, testing};
 use leasehold_test::timing::REPLY_TIMEOUT;
-use leasehold_test::{Backend, HANG, Kind, TTL, eventually, waiters_parked};
+use leasehold_test::{Backend, HANG, Kind, TTL, eventually, spawn, waiters_parked};
 use tokio::time::timeout;
 
 async fn connect() -> (Backend, Client, PathBuf) {
@@ -49,7 +49,7 @@ async fn a_client_recreates_removed_directories_and_its_socket() {
         fs::remove_dir_all(dir.join(removed)).unwrap();
         let guard = other.mutex("m").try_lock().await.unwrap().unwrap();
         let mutex = client.mutex("m");
-        let waiter = tokio::spawn(async move { mutex.lock().await.unwrap() });
+        let waiter = spawn(async move { mutex.lock().await.unwrap() });
         eventually("the waiter has a socket", async || {
             !entries(&dir.join("w")).is_empty()
         })

@@ -6,10 +6,11 @@ use std::time::Duration;
 
 use leasehold::{Client, Error, LeaseState};
 use leasehold_test::timing::REPLY_TIMEOUT;
-use leasehold_test::{Backend, HANG, Kind, PAST_TTL, TTL, eventually, isolated_async, step};
+use leasehold_test::{
+    Backend, HANG, Kind, PAST_TTL, TTL, TaskSet, eventually, isolated_async, spawn, step,
+};
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use tokio::sync::Notify;
-use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 use tracing::{Event, Metadata, span};
 
@@ -77,7 +78,7 @@ async fn holds_survive_an_application_that_uses_every_descriptor() {
         let id = other.mutex("m").ttl(TTL).lock().await.unwrap().forget();
         let adopted = client.mutex("m").ttl(TTL).adopt(id).await.unwrap();
         let mut files = take_free_descriptors();
-        let application = tokio::spawn(async move {
+        let application = spawn(async move {
             loop {
                 files.extend(take_free_descriptors());
                 sleep(Duration::from_millis(1)).await;
@@ -169,7 +170,7 @@ async fn waiters_use_no_descriptors() {
         let writer = other.rw_lock("rw").write().await.unwrap();
         let holder = other.fair_mutex("fair").lock().await.unwrap();
         let free = take_free_descriptors().len();
-        let mut waiters = JoinSet::new();
+        let mut waiters = TaskSet::default();
         for _ in 0..LIMIT {
             let lock = client.rw_lock("rw");
             waiters.spawn(async move { lock.read().await?.release().await });

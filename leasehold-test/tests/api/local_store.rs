@@ -10,7 +10,8 @@ use std::time::Duration;
 use leasehold::{Client, Error, LeaseState, MutexGuard, testing};
 use leasehold_test::timing::{LEASE, REPLY_TIMEOUT};
 use leasehold_test::{
-    HANG, PAST_TTL, TTL, assert_lost_at_renewal, eventually, isolated_async, waiters_parked,
+    HANG, PAST_TTL, TTL, TaskSet, assert_lost_at_renewal, eventually, isolated_async, spawn,
+    waiters_parked,
 };
 use tempfile::TempDir;
 use tokio::time::{Instant, sleep};
@@ -84,7 +85,7 @@ async fn a_release_wakes_the_waiter_of_another_client() {
     for _ in 0..20 {
         let guard = a.mutex("name").lock().await.unwrap();
         let mutex = b.mutex("name");
-        let waiter = tokio::spawn(async move { mutex.lock().await.unwrap() });
+        let waiter = spawn(async move { mutex.lock().await.unwrap() });
         wait_subscribed(&b).await;
         guard.release().await.unwrap();
         let guard = tokio::time::timeout(HANG, waiter).await.unwrap().unwrap();
@@ -106,8 +107,8 @@ async fn a_missed_notification_is_recovered_by_polling() {
     let permit = semaphore.acquire().await.unwrap();
     let writer = a.rw_lock("shared").write().await.unwrap();
     let (semaphore, lock) = (b.permit_semaphore("permits"), b.rw_lock("shared"));
-    let waiting = tokio::spawn(async move { semaphore.acquire().await.unwrap() });
-    let reading = tokio::spawn(async move { lock.read().await.unwrap() });
+    let waiting = spawn(async move { semaphore.acquire().await.unwrap() });
+    let reading = spawn(async move { lock.read().await.unwrap() });
     eventually("both waiters subscribe", async || {
         testing::stats(&b).listening == 2
     })
@@ -143,7 +144,7 @@ fn intercept(dir: &Path) -> Vec<UnixDatagram> {
 async fn tasks_of_several_clients_exclude_each_other() {
     let dir = directory();
     let inside = std::sync::Arc::new(std::sync::atomic::AtomicU32::new(0));
-    let mut tasks = tokio::task::JoinSet::new();
+    let mut tasks = TaskSet::default();
     for _ in 0..4 {
         let client = client(dir.path()).await;
         for _ in 0..4 {
@@ -194,7 +195,7 @@ async fn a_dropped_waiter_leaves_no_files() {
     let (a, b) = (client(dir.path()).await, client(dir.path()).await);
     let guard = a.mutex("name").lock().await.unwrap();
     let mutex = b.mutex("name");
-    let waiter = tokio::spawn(async move { mutex.lock().await.unwrap() });
+    let waiter = spawn(async move { mutex.lock().await.unwrap() });
     wait_subscribed(&b).await;
     waiter.abort();
     assert!(waiter.await.unwrap_err().is_cancelled());
@@ -255,7 +256,7 @@ async fn a_handed_over_lock_is_released_when_the_last_process_exits() {
         a.close().await;
         assert!(b.mutex("name").try_lock().await.unwrap().is_none());
         let mutex = b.mutex("name");
-        let waiter = tokio::spawn(async move { mutex.lock().await.unwrap() });
+        let waiter = spawn(async move { mutex.lock().await.unwrap() });
         wait_subscribed(&b).await;
         child.kill().unwrap();
         child.wait().unwrap();
@@ -446,7 +447,7 @@ async fn a_blocked_runtime_does_not_keep_a_lock_file_locked() {
     let file = fs::File::open(lock_files(dir.path()).remove(0)).unwrap();
     file.lock().unwrap();
     let mutex = a.mutex("{x}2");
-    let waiter = tokio::spawn(async move { mutex.lock().await.unwrap() });
+    let waiter = spawn(async move { mutex.lock().await.unwrap() });
     while testing::stats(&a).lines == 0 {
         tokio::task::yield_now().await;
     }

@@ -6,8 +6,7 @@ use std::time::Duration;
 
 use leasehold::testing::{self, stats};
 use leasehold::{Backoff, Client, Error, LeaseState, Member, Memory, MultiLock, RedLock, Wait};
-use leasehold_test::Port;
-use tokio::task::JoinSet;
+use leasehold_test::{Port, TaskSet, spawn};
 use tokio::time::{Instant, advance, sleep};
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -43,7 +42,7 @@ async fn a_five_minute_waiter_is_notified_once() {
     let (one, two) = two_clients();
     let guard = one.mutex("m").lock().await.unwrap();
     let mutex = two.mutex("m");
-    let waiter = tokio::spawn(async move { mutex.lock().await.unwrap() });
+    let waiter = spawn(async move { mutex.lock().await.unwrap() });
     sleep(300 * SECOND).await;
     // The waiter retries whenever the lease would expire and finds it renewed: once per lease.
     let polls = stats(&two).woken_by_timer;
@@ -216,7 +215,7 @@ async fn invalid_urls_and_timeouts_are_rejected() {
 async fn contending_multi_locks_have_little_overhead() {
     const WORK: Duration = Duration::from_millis(10);
     let (one, two) = two_clients();
-    let (begun, mut tasks) = (Instant::now(), JoinSet::new());
+    let (begun, mut tasks) = (Instant::now(), TaskSet::default());
     for number in 0..12 {
         let client = [&one, &two][number % 2];
         let mut members = [

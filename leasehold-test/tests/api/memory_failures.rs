@@ -3,6 +3,7 @@
 use std::time::{Duration, UNIX_EPOCH};
 
 use leasehold::{Client, Error, LeaseState, Loss, Memory};
+use leasehold_test::spawn;
 use tokio::time::{sleep, timeout};
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -62,7 +63,7 @@ async fn after_a_loss_of_data_a_waiter_acquires_with_a_higher_token() {
     let mutex = client.mutex("m").fenced();
     mutex.with(async |_| ()).await.unwrap();
     let old = mutex.lock().await.unwrap();
-    let waiter = tokio::spawn(async move { mutex.lock().await.unwrap() });
+    let waiter = spawn(async move { mutex.lock().await.unwrap() });
     tokio::task::yield_now().await;
     memory.lose_data();
     assert!(timeout(SECOND, waiter).await.unwrap().unwrap().token() > old.token());

@@ -3,7 +3,7 @@
 use std::time::{Duration, SystemTime};
 
 use leasehold::{Client, Error, RedLock, StoreUrl, Topic, blocking};
-use leasehold_test::{LONG, TestCa, step, waiters_parked};
+use leasehold_test::{LONG, TestCa, spawn, step, waiters_parked};
 use tokio::runtime::Builder;
 
 async fn connect(url: &str) -> Client {
@@ -20,7 +20,7 @@ async fn clients_of_one_memory_url_share_locks() {
         assert_eq!(other.try_with(async |_| ()).await.unwrap(), Some(()));
 
         let mutex = two.mutex("shared");
-        let waiter = tokio::spawn(async move { mutex.with(async |_| ()).await });
+        let waiter = spawn(async move { mutex.with(async |_| ()).await });
         waiters_parked(&two).await;
         guard.release().await.unwrap();
         step("the waiter", waiter).await.unwrap().unwrap();

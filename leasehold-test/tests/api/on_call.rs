@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 use leasehold::{Client, Memory, MutexGuard, Status};
-use leasehold_test::{Backend, Kind, Random, Server, eventually};
+use leasehold_test::{Backend, Kind, Random, Server, TaskSet, eventually};
 use tokio::time::sleep;
 
 const MINUTE: Duration = Duration::from_secs(60);
@@ -254,7 +254,7 @@ async fn each_waiting_client_counts_once_while_it_waits() {
             .unwrap();
         let _uncontended = holder.mutex("d").lock().await.unwrap();
         let [one, two] = [store.client().await, store.client().await];
-        let mut waiters = tokio::task::JoinSet::new();
+        let mut waiters = TaskSet::default();
         for client in [&one, &one, &two] {
             let mutex = client.mutex("a");
             let rw_lock = client.rw_lock("b");

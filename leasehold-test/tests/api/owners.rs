@@ -9,7 +9,7 @@ use leasehold::{Client, Error, LeaseState, Mutex, MutexGuard, Refusal};
 use leasehold_test::timing::{LEASE, REPLY_TIMEOUT, assert_held};
 use leasehold_test::{
     Backend, HANG, HolderProcess, Kind, PAST_TTL, Random, Server, TTL, assert_lost_at_renewal,
-    eventually, within,
+    eventually, spawn, within,
 };
 use tokio::time::{sleep, timeout};
 
@@ -55,7 +55,7 @@ async fn a_reentry_with_a_delayed_reply_increments_once() {
     let mutex = client.mutex("m").owner(&client.owner());
     let outer = mutex.lock().await.unwrap();
     server.pause();
-    let reentry = tokio::spawn(async move { mutex.lock().await });
+    let reentry = spawn(async move { mutex.lock().await });
     sleep(SHORT).await;
     server.resume();
     let inner = reentry.await.unwrap().unwrap();
@@ -73,7 +73,7 @@ async fn a_reentry_retried_on_new_connections_increments_once() {
     let mutex = client.mutex("m").owner(&client.owner());
     let mut guards = lock_times(&mutex, 2).await;
     server.pause();
-    let reentry = tokio::spawn(async move { mutex.lock().await });
+    let reentry = spawn(async move { mutex.lock().await });
     // Several response timeouts elapse, so the client reconnects and resends the request.
     sleep(REPLY_TIMEOUT * 4).await;
     server.resume();
@@ -160,7 +160,7 @@ async fn an_acquire_behind_the_owners_in_flight_acquire_reenters() {
     let owner = client.owner();
     let mutex = client.mutex("m").owner(&owner);
     server.pause();
-    let both = tokio::spawn({
+    let both = spawn({
         let (one, two) = (mutex.clone(), mutex.clone());
         async move { tokio::join!(one.lock(), two.try_lock()) }
     });
@@ -186,7 +186,7 @@ async fn random_outages_leak_no_hold_count() {
     for _ in 0..4 {
         let (mutex, mut random) = (mutex.clone(), Random::fixed(random.number()));
         let done = Arc::clone(&done);
-        tasks.push(tokio::spawn(async move {
+        tasks.push(spawn(async move {
             let mut guards: Vec<MutexGuard> = vec![];
             while !done.load(Ordering::SeqCst) {
                 let delay = random.up_to(Duration::from_millis(3));

@@ -7,7 +7,9 @@ use std::time::Duration;
 use leasehold::testing::{self, stats};
 use leasehold::{Backoff, Client, Memory, Wait};
 use leasehold_test::proxy::{Direction, Flow};
-use leasehold_test::{HANG, Proxy, Random, Server, eventually, waiters_parked, within};
+use leasehold_test::{
+    HANG, Proxy, Random, Server, TaskSet, eventually, spawn, waiters_parked, within,
+};
 use tokio::time::{Instant, sleep};
 
 const MILLI: Duration = Duration::from_millis(1);
@@ -97,7 +99,7 @@ async fn polling_detects_an_unpublished_release() {
         server.query::<u64>(&["HSET", "m", JAVA_HOLD, "1"]).await;
         server.query::<u64>(&["PEXPIRE", "m", "30000"]).await;
         let mutex = client.mutex("m").wait(wait.clone());
-        let waiter = tokio::spawn(async move { mutex.lock().await.unwrap() });
+        let waiter = spawn(async move { mutex.lock().await.unwrap() });
         eventually("the waiter is waiting", async || stats(&client).lines == 1).await;
         sleep(300 * MILLI).await;
         assert!(!waiter.is_finished());
@@ -116,7 +118,7 @@ async fn polling_detects_an_unpublished_release() {
 async fn polling_waiters_exclude_each_other() {
     let server = Server::start().await;
     let inside = Arc::new(AtomicBool::new(false));
-    let mut workers = tokio::task::JoinSet::new();
+    let mut workers = TaskSet::default();
     for _ in 0..8 {
         let client = Client::connect(&server.url()).await.unwrap();
         let mutex = client.mutex("m").wait(Wait::Poll(Backoff::default()));
@@ -148,7 +150,7 @@ async fn a_polling_holders_release_wakes_a_subscribed_waiter() {
     let polling = one.mutex("m").wait(Wait::Poll(Backoff::default()));
     let held = polling.lock().await.unwrap();
     let mutex = two.mutex("m");
-    let waiter = tokio::spawn(async move { mutex.lock().await.unwrap() });
+    let waiter = spawn(async move { mutex.lock().await.unwrap() });
     waiters_parked(&two).await;
     held.release().await.unwrap();
     within("the waiter", waiter)
@@ -175,7 +177,7 @@ async fn a_lock_granted_at_the_deadline_is_returned_or_released() {
     let far = Client::connect(&proxy.url()).await.unwrap();
     let near = Client::connect(&server.url()).await.unwrap();
     let mut random = Random::seeded("a_lock_granted_at_the_deadline");
-    let mut rounds = tokio::task::JoinSet::new();
+    let mut rounds = TaskSet::default();
     for round in 0..60 {
         let name = format!("m:{round}");
         let held = near.mutex(&name).lock().await.unwrap();

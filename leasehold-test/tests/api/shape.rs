@@ -7,7 +7,7 @@ use leasehold::{
     HoldId, Holder, Latch, Lease, LeaseState, Member, Memory, MultiGuard, MultiHold, MultiLock,
     Mutex, MutexGuard, Owner, Permit, PermitSemaphore, Refusal, Semaphore, Status, Wait, blocking,
 };
-use leasehold_test::isolated;
+use leasehold_test::{isolated, spawn};
 
 fn whole<T: Send + Sync + Unpin + 'static>() {}
 fn debug<T: std::fmt::Debug>() {}
@@ -239,14 +239,14 @@ async fn guards_leases_and_critical_sections_can_move_to_spawned_tasks() {
         tokio::task::yield_now().await;
         lease.state()
     };
-    let section = tokio::spawn(async move { handle.with(work).await });
+    let section = spawn(async move { handle.with(work).await });
     assert_eq!(section.await.unwrap().unwrap(), LeaseState::Held);
     let guard = mutex.lock().await.unwrap();
     let (lease, waiting) = (guard.lease(), guard.lease());
-    let told = tokio::spawn(async move { waiting.lost().await });
-    let state = tokio::spawn(async move { lease.state() });
+    let told = spawn(async move { waiting.lost().await });
+    let state = spawn(async move { lease.state() });
     assert_eq!(state.await.unwrap(), LeaseState::Held);
-    tokio::spawn(guard.release()).await.unwrap().unwrap();
+    spawn(guard.release()).await.unwrap().unwrap();
     told.abort();
 }
 

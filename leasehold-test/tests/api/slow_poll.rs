@@ -7,8 +7,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use leasehold::testing::{self, stats};
 use leasehold::{Client, Memory, RedLock, Wire};
-use leasehold_test::{Backend, Kind, LONG, TTL, long_timeouts, step, waiters_parked};
-use tokio::task::JoinSet;
+use leasehold_test::{Backend, Kind, LONG, TTL, TaskSet, long_timeouts, step, waiters_parked};
 use tokio::time::{Instant, sleep, timeout};
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -115,7 +114,7 @@ impl Waiter {
         }
     }
 
-    fn spawn(self, client: &Client, count: usize) -> JoinSet<()> {
+    fn spawn(self, client: &Client, count: usize) -> TaskSet<()> {
         let wait = |client| async move { self.wait(client).await.unwrap() };
         vec![client.clone(); count].into_iter().map(wait).collect()
     }
@@ -227,7 +226,7 @@ async fn readers_without_a_subscription_share_one_poll_per_second() {
 async fn overlapping_short_waits_do_not_postpone_the_poll() {
     let backend = Backend::start(Kind::Memory).await;
     let _held = Waiter::Mutex.block(&backend.client().await).await.unwrap();
-    let (client, mut calls) = (polling_client(&backend).await, JoinSet::new());
+    let (client, mut calls) = (polling_client(&backend).await, TaskSet::default());
     for index in 0..10 {
         let mutex = client.mutex("x");
         calls.spawn(async move {
@@ -263,7 +262,7 @@ async fn polls_keep_the_order_of_a_fair_queue() {
         polling_client(&backend).await,
         polling_client(&backend).await,
     ];
-    let mut waiters = JoinSet::new();
+    let mut waiters = TaskSet::default();
     for index in 0..6 {
         let lock = clients[index % 2].fair_mutex("x");
         waiters.spawn(async move {
@@ -282,7 +281,7 @@ async fn polls_keep_the_order_of_a_fair_queue() {
 /// Returns the clients in the order in which they held a mutex, each time for several polls.
 async fn holders(slow_poll: bool) -> Vec<usize> {
     let (memory, order) = (Memory::new(), Arc::new(StdMutex::new(vec![])));
-    let mut tasks = JoinSet::new();
+    let mut tasks = TaskSet::default();
     for index in 0..4 {
         let client = Client::builder().memory(&memory);
         testing::set_slow_poll(&client, slow_poll);

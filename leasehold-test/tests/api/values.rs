@@ -7,7 +7,7 @@ use std::time::Duration;
 use leasehold::{
     Client, Error, HoldId, LeaseState, LockKind, Severity, Status, Token, Topic, Wire, testing,
 };
-use leasehold_test::waiters_parked;
+use leasehold_test::{spawn, waiters_parked};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, from_value, json, to_value};
@@ -81,7 +81,7 @@ async fn the_status_of_every_kind_round_trips() {
     let client = Client::memory();
     let fair = client.fair_mutex("fair");
     let _holder = fair.lock().await.unwrap();
-    let waiter = tokio::spawn(async move { fair.lock().await });
+    let waiter = spawn(async move { fair.lock().await });
     waiters_parked(&client).await;
     let _reader = client.rw_lock("rw").read().await.unwrap();
     let permits = client.permit_semaphore("permits");

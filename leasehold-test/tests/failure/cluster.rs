@@ -5,9 +5,9 @@ use std::time::Duration;
 use leasehold::testing::stats;
 use leasehold::{Client, Error, LeaseState, Refusal};
 use leasehold_test::{
-    Cluster, DURABLE, HANG, LONG, Port, Server, eventually, long_timeouts, step, within,
+    Cluster, DURABLE, HANG, LONG, Port, Server, TaskSet, eventually, long_timeouts, spawn, step,
+    within,
 };
-use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use crate::support::connect;
@@ -25,7 +25,7 @@ async fn client(cluster: &Cluster) -> Client {
 async fn locks_in_all_slots_exclude_and_wake_waiters() {
     let cluster = Cluster::start().await;
     let (one, two) = (client(&cluster).await, client(&cluster).await);
-    let mut waiting = JoinSet::new();
+    let mut waiting = TaskSet::default();
     let mut guards = vec![];
     for number in 0..40 {
         let name = format!("lock:{number}");
@@ -84,7 +84,7 @@ async fn holds_and_waiters_survive_slot_migration() {
     for round in 1..=MIGRATIONS {
         let guard = one.mutex("x").ttl(LONG).lock().await.unwrap();
         let mutex = two.mutex("x");
-        let waiting = tokio::spawn(async move { mutex.lock().await.unwrap() });
+        let waiting = spawn(async move { mutex.lock().await.unwrap() });
         eventually("the waiter has subscribed", async || stats(&two).live == 1).await;
         cluster.move_slot("x", (from + round) % 3).await;
         assert!(one.mutex("x").try_lock().await.unwrap().is_none());
@@ -108,7 +108,7 @@ async fn a_redirected_waiter_sees_a_release_during_slot_migration() {
         let to = (from + 1) % 3;
         let guard = one.mutex("x").ttl(LONG).lock().await.unwrap();
         let mutex = two.mutex("x");
-        let waiting = tokio::spawn(async move { mutex.lock().await.unwrap() });
+        let waiting = spawn(async move { mutex.lock().await.unwrap() });
         eventually("the waiter has subscribed", async || stats(&two).live == 1).await;
         cluster.begin_migration("x", from, to).await;
         // This request is redirected, so the client learns that it subscribed on the wrong node.
@@ -156,7 +156,7 @@ async fn waiters_are_woken_after_their_master_restarts() {
     }
     cluster.servers[down].kill();
     for _ in 0..2 {
-        let mut waits = JoinSet::new();
+        let mut waits = TaskSet::default();
         for number in 0..NAMES {
             let mutex = two.mutex(&name(number));
             let wait = Duration::from_millis(500);
@@ -169,7 +169,7 @@ async fn waiters_are_woken_after_their_master_restarts() {
         );
     }
     cluster.servers[down].restart().await;
-    let mut waiting = JoinSet::new();
+    let mut waiting = TaskSet::default();
     for number in 0..NAMES {
         let mutex = two.mutex(&name(number));
         waiting.spawn(async move { mutex.lock().await.unwrap() });
@@ -217,7 +217,7 @@ async fn a_waiter_polls_while_its_slot_is_migrating() {
     let to = (from + 1) % 3;
     let guard = one.mutex("x").ttl(LONG).lock().await.unwrap();
     let mutex = two.mutex("x");
-    let waiting = tokio::spawn(async move { mutex.lock().await.unwrap() });
+    let waiting = spawn(async move { mutex.lock().await.unwrap() });
     eventually("the waiter has subscribed", async || stats(&two).live == 1).await;
     cluster.begin_migration("x", from, to).await;
     // The waiter polls, at a limited rate.
@@ -242,7 +242,7 @@ async fn the_client_switches_from_a_hung_master_after_failover() {
     let before = cluster.master_of("x", None).await;
     cluster.servers[before].pause();
     let mutex = client.mutex("x");
-    let waiting = tokio::spawn(async move { mutex.lock().await.unwrap() });
+    let waiting = spawn(async move { mutex.lock().await.unwrap() });
     // The late reply triggers these refreshes: ten periodic ones would take 50 s.
     let other = &cluster.servers[(before + 1) % 3];
     let refreshes = async || other.calls("cluster|slots").await;
@@ -316,7 +316,7 @@ async fn an_unresponsive_master_blocks_only_its_own_slots() {
         .unwrap();
     let mutex = client.mutex("x");
     let wait = Duration::from_secs(1);
-    let blocked = tokio::spawn(async move { mutex.try_lock_for(wait).await });
+    let blocked = spawn(async move { mutex.try_lock_for(wait).await });
     for name in ["b", "c"] {
         assert_ne!(cluster.master_of(name, Some(paused)).await, paused);
         let guard = step("the lock", client.mutex(name).lock()).await.unwrap();
@@ -326,7 +326,7 @@ async fn an_unresponsive_master_blocks_only_its_own_slots() {
     let owner = client.owner();
     let mutex = client.mutex("x").owner(&owner);
     let again = mutex.clone();
-    let waiting = tokio::spawn(async move { again.lock().await.unwrap() });
+    let waiting = spawn(async move { again.lock().await.unwrap() });
     cluster.servers[paused].resume();
     cluster.servers[paused + 3].resume();
     let guard = within("a lock", waiting).await.unwrap();
@@ -357,7 +357,7 @@ async fn a_latch_with_a_hash_tag_wakes_its_waiter() {
     let name = "order:{7}:parts";
     assert!(one.latch(name).try_set(1).await.unwrap());
     let latch = two.latch(name);
-    let waiting = tokio::spawn(async move { latch.wait().await });
+    let waiting = spawn(async move { latch.wait().await });
     eventually("the waiter has subscribed", async || stats(&two).live == 1).await;
     let timer_wakeups = stats(&two).woken_by_timer;
     one.latch(name).count_down().await.unwrap();
@@ -385,7 +385,7 @@ async fn waiters_are_woken_by_both_publish_and_spublish() {
             .await;
             let before = server.calls("hlen").await;
             let mutex = two.mutex("x");
-            let waiting = tokio::spawn(async move { mutex.lock().await.unwrap() });
+            let waiting = spawn(async move { mutex.lock().await.unwrap() });
             eventually("the waiter has subscribed", async || stats(&two).live == 1).await;
             // The waiter finds the lock busy twice: before and after it subscribes.
             let found_busy = async || server.calls("hlen").await >= before + 2;

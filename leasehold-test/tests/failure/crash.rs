@@ -159,7 +159,7 @@ async fn a_grant_that_arrives_after_its_lease_is_released() {
     let acquire = Trigger::script("mutex_acquire");
     let fault = proxy.inject(acquire, Point::AfterExecution, Action::Stall);
     let mutex = client.mutex("m").fixed_lease(lease);
-    let acquiring = tokio::spawn(async move { mutex.lock().await.unwrap() });
+    let acquiring = leasehold_test::spawn(async move { mutex.lock().await.unwrap() });
     fault.fired().await;
     // The first grant cannot expire now, so the retry succeeds only if the client releases it.
     assert_eq!(server.query::<u64>(&["PERSIST", "m"]).await, 1);
@@ -426,7 +426,7 @@ async fn a_killed_head_of_a_fair_queue_is_skipped_after_the_waiter_ttl() {
         let head = HolderProcess::spawn(HOLDER_BIN, &url, "m", &["--fair"]);
         wait_for_queue_length(&client, 1).await;
         let mutex = client.fair_mutex("m");
-        let next = tokio::spawn(async move { mutex.lock().await.unwrap() });
+        let next = leasehold_test::spawn(async move { mutex.lock().await.unwrap() });
         wait_for_queue_length(&client, 2).await;
         head.kill().await;
         guard.release().await.unwrap();
@@ -449,7 +449,9 @@ async fn a_killed_holders_fair_lock_goes_to_the_first_waiter() {
         let mut waiters = vec![];
         for count in 1..=2 {
             let mutex = client.fair_mutex("m");
-            waiters.push(tokio::spawn(async move { mutex.lock().await.unwrap() }));
+            waiters.push(leasehold_test::spawn(
+                async move { mutex.lock().await.unwrap() },
+            ));
             wait_for_queue_length(&client, count).await;
         }
         assert_expires_within(&store, "m", ttl).await;

@@ -7,8 +7,8 @@ use std::time::Duration;
 use leasehold::testing::{self, Call, Count, stats};
 use leasehold::{Client, Error, Refusal, Result};
 use leasehold_test::proxy::{Action, Point, Proxy, Trigger};
-use leasehold_test::{HANG, Random, Server, eventually, long_timeouts, within};
-use tokio::task::{JoinSet, LocalSet};
+use leasehold_test::{HANG, Random, Server, TaskSet, eventually, long_timeouts, spawn, within};
+use tokio::task::LocalSet;
 use tokio::time::{sleep, timeout};
 
 use crate::support::connect;
@@ -110,7 +110,7 @@ impl Case {
             Failure::Mute | Failure::DeliverLate => Action::Stall,
         };
         let fault = proxy.inject(Trigger::script(operation.script()), self.point, then);
-        let call = tokio::spawn(operation.run(client.clone(), name.clone()));
+        let call = spawn(operation.run(client.clone(), name.clone()));
         fault.fired().await;
         if self.awaited {
             let result = within(&name, call).await.unwrap();
@@ -144,7 +144,7 @@ async fn at_every_point(operation: Operation) {
     let acl = "ACL SETUSER restricted on nopass ~* &* +@all -client";
     let acl: Vec<_> = acl.split(' ').collect();
     server.query::<()>(&acl).await;
-    let (local, mut cases) = (LocalSet::new(), JoinSet::new());
+    let (local, mut cases) = (LocalSet::new(), TaskSet::default());
     for point in [
         Point::BeforeExecution,
         Point::HalfSent,
@@ -208,7 +208,7 @@ async fn permits_are_conserved_under_random_connection_faults() {
     let semaphore = direct.semaphore("s");
     semaphore.try_set_permits(3).await.unwrap();
     let mut random = Random::seeded("permits_are_conserved_under_random_connection_faults");
-    let (mut workers, mut clients) = (JoinSet::new(), vec![]);
+    let (mut workers, mut clients) = (TaskSet::default(), vec![]);
     for _ in 0..3 {
         let proxy = Proxy::start(server.port()).await;
         let builder = Client::builder().response_timeout(RESPONSE_TIMEOUT);
@@ -255,7 +255,7 @@ async fn a_missed_notification_only_delays_waiters() {
     testing::set_slow_poll(&client, true);
     client.latch("l").try_set(1).await.unwrap();
     let (semaphore, latch) = (client.semaphore("s"), client.latch("l"));
-    let waiting = tokio::spawn(async move { tokio::join!(semaphore.acquire(), latch.wait()) });
+    let waiting = spawn(async move { tokio::join!(semaphore.acquire(), latch.wait()) });
     eventually("both waiters have subscribed", async || {
         stats(&client).live == 2
     })

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::process::Stdio;
 
-use leasehold_test::{Group, within};
+use leasehold_test::{Group, spawn, within};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use tokio::io::{AsyncBufReadExt, BufReader};
@@ -104,7 +104,7 @@ impl Candidates {
             .spawn()
             .unwrap();
         let mut lines = BufReader::new(child.stdout.take().unwrap()).lines();
-        tokio::spawn(async move {
+        spawn(async move {
             while let Some(line) = lines.next_line().await.unwrap() {
                 let _ = sender.send((process, line));
             }

@@ -10,7 +10,8 @@ use leasehold::{Client, ClientBuilder, blocking, testing};
 use leasehold_test::group::SERVICE;
 use leasehold_test::proxy::{Direction, Flow};
 use leasehold_test::{
-    App, Backend, Cluster, Group, HANG, Kind, LONG, Proxy, Server, WAIT, long_timeouts, within,
+    App, Backend, Cluster, Group, HANG, Kind, LONG, Proxy, Server, WAIT, long_timeouts, spawn,
+    within,
 };
 use tokio::process::Command;
 use tokio::runtime::Builder;
@@ -120,7 +121,7 @@ async fn hold_in_tasks(app: &App, builder: ClientBuilder, url: String, count: us
         let client = builder.ttl(LONG).connect(&url).await.unwrap();
         let lock = async |number| client.mutex(&format!("{{x}}{number}")).lock().await;
         for guard in try_join_all((0..count).map(lock)).await.unwrap() {
-            tokio::spawn(async move { guard.lost().await });
+            spawn(async move { guard.lost().await });
         }
     };
     app.run(hold).await;

@@ -1,7 +1,7 @@
 //! An address that suddenly resolves to a different server.
 
 use leasehold::LeaseState;
-use leasehold_test::{HANG, LONG, NO_SYNC_DELAY, Proxy, Server, eventually, step};
+use leasehold_test::{HANG, LONG, NO_SYNC_DELAY, Proxy, Server, eventually, spawn, step};
 use tokio::time::timeout;
 
 use crate::support::connect;
@@ -14,7 +14,7 @@ async fn subscriptions_follow_the_command_connection_to_a_new_server() {
     let _held = holder.mutex("x").ttl(LONG).lock().await.unwrap();
     let client = connect(&proxy.url()).await;
     let mutex = client.mutex("x");
-    let waiter = tokio::spawn(async move { mutex.lock().await.unwrap() });
+    let waiter = spawn(async move { mutex.lock().await.unwrap() });
     let channel = ["PUBSUB", "NUMSUB", "redisson_lock__channel:{x}"];
     eventually("the waiter has subscribed", async || {
         old.query::<(String, u64)>(&channel).await.1 == 1

@@ -4,9 +4,8 @@ use std::time::Duration;
 
 use leasehold::Client;
 use leasehold_test::proxy::{Direction, Flow, Proxy};
-use leasehold_test::{Server, eventually, step, within};
+use leasehold_test::{Server, TaskSet, eventually, step, within};
 use tokio::sync::watch;
-use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use crate::support::connect;
@@ -28,7 +27,7 @@ async fn connect_with_latency(round_trip: Duration) -> (Server, Proxy, Client) {
 async fn short_leases_do_not_starve_the_renewal_of_a_long_lease() {
     let (_server, _proxy, client) = connect_with_latency(ms(100)).await;
     let long = client.mutex("long").ttl(ms(5_000)).lock().await.unwrap();
-    let mut shorts = JoinSet::new();
+    let mut shorts = TaskSet::default();
     for number in 0..10 {
         let short = client.mutex(&format!("short:{number}"));
         let short = short.fixed_lease(ms(260));
@@ -62,7 +61,7 @@ async fn a_lease_shorter_than_the_round_trip_fails_after_the_outage_timeout() {
 #[tokio::test]
 async fn callers_with_external_timeouts_acquire_under_overload() {
     let (_server, _proxy, client) = connect_with_latency(ms(20)).await;
-    let (acquired, mut callers) = (watch::Sender::new(0), JoinSet::new());
+    let (acquired, mut callers) = (watch::Sender::new(0), TaskSet::default());
     // Callers arrive twice as fast as the lock can serve them.
     let arrivals = async {
         loop {
@@ -109,7 +108,7 @@ async fn every_waiter_that_times_out_reports_busy() {
     let other = connect(&server.url()).await;
     let _held = other.mutex("m").lock().await.unwrap();
     let before = server.calls("evalsha").await;
-    let mut waiters = JoinSet::new();
+    let mut waiters = TaskSet::default();
     // The deadlines are less than a round trip apart.
     for number in 0..100 {
         let mutex = client.mutex("m");

@@ -5,8 +5,7 @@ use std::time::Duration;
 
 use leasehold::Mutex;
 use leasehold::testing::stats;
-use leasehold_test::{Server, eventually, isolated_async};
-use tokio::task::JoinSet;
+use leasehold_test::{Server, TaskSet, eventually, isolated_async};
 use tokio::time::timeout;
 
 use crate::support::connect;
@@ -58,7 +57,7 @@ async fn measure_growth() {
              end"
         );
         server.query::<()>(&["EVAL", &hold, "0"]).await;
-        let mut uses = JoinSet::new();
+        let mut uses = TaskSet::default();
         for number in numbers {
             let mutex = client.mutex(&format!("{}{number}", "x".repeat(NAME_LENGTH)));
             uses.spawn(use_once(mutex, number % 3));

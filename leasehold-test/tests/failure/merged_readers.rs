@@ -5,7 +5,7 @@
 use futures_util::future::join_all;
 use leasehold::{Client, Error, ReadGuard, Refusal, Result};
 use leasehold_test::proxy::{Action, Point, Trigger};
-use leasehold_test::{LONG, Proxy, Server, eventually};
+use leasehold_test::{LONG, Proxy, Server, eventually, spawn};
 
 use super::merged::connect;
 
@@ -79,7 +79,7 @@ async fn a_writer_or_its_intent_excludes_every_reader() {
     all_are_busy().await;
     let _reader = writer.downgrade().await.unwrap();
     let lock = client.rw_lock("x").prefer_writers();
-    tokio::spawn(async move { lock.write().await });
+    spawn(async move { lock.write().await });
     let has_intent = async || server.query(&["EXISTS", "{x}:leasehold_writers"]).await;
     eventually("the writer waits", has_intent).await;
     all_are_busy().await;

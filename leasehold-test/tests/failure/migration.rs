@@ -8,7 +8,7 @@ use std::cell::RefCell;
 
 use futures_util::future::{FutureExt, LocalBoxFuture, join_all};
 use leasehold::{Client, Error, PermitSemaphore, RwLock, Wire};
-use leasehold_test::{Cluster, LONG, eventually, long_timeouts, step, within};
+use leasehold_test::{Cluster, LONG, eventually, long_timeouts, spawn, step, within};
 use tokio::sync::Barrier;
 
 /// A name, the number of keys that exist when the migration starts, and the test itself.
@@ -278,7 +278,7 @@ async fn a_fair_mutex_is_released(case: Case<'_>) {
     let mutex = case.client.fair_mutex(&case.name).ttl(LONG);
     let guard = mutex.lock().await.unwrap();
     let rival = case.rival.fair_mutex(&case.name);
-    let waiter = tokio::spawn(async move { rival.lock().await.unwrap() });
+    let waiter = spawn(async move { rival.lock().await.unwrap() });
     case.wait_for_queue_length(1).await;
     case.during_migration(guard.release()).await.unwrap();
     assert!(mutex.try_lock().await.unwrap().is_none(), "{}", case.name);
@@ -299,7 +299,7 @@ async fn the_last_fair_waiter_cancels(case: Case<'_>) {
         .await
         .unwrap();
     let rival = case.rival.fair_mutex(&case.name).keep_place(LONG);
-    let waiter = tokio::spawn(async move { rival.lock().await.unwrap() });
+    let waiter = spawn(async move { rival.lock().await.unwrap() });
     case.wait_for_queue_length(1).await;
     case.during_migration(async { waiter.abort() }).await;
     case.wait_for_queue_length(0).await;

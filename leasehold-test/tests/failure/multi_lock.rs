@@ -9,7 +9,7 @@ use leasehold_test::holder::mixed;
 use leasehold_test::proxy::{Action, Point, Trigger};
 use leasehold_test::{
     Backend, HANG, HolderProcess, Kind, LONG, Proxy, Random, Server, eventually, isolated_async,
-    long_timeouts, step, within,
+    long_timeouts, spawn, step, within,
 };
 use tokio::runtime::Handle;
 use tokio::task::{JoinSet, LocalSet};
@@ -235,7 +235,7 @@ async fn acquire_with_fault(point: Point, then: Action, awaited: bool) {
     let (server, proxy, one, two) = start_with_proxy().await;
     let fault = proxy.inject(Trigger::script("multi_acquire"), point, then);
     let locks = one.multi_lock(NAMES);
-    let acquiring = tokio::spawn(async move { locks.lock().await });
+    let acquiring = spawn(async move { locks.lock().await });
     fault.fired().await;
     if awaited {
         let guard = within(&case, acquiring).await.unwrap().unwrap();
@@ -317,7 +317,7 @@ async fn losing_a_member_before_the_reply_restarts_the_acquire() {
     let acquire = Trigger::script("multi_acquire");
     let fault = proxy.inject(acquire, Point::AfterExecution, Action::Stall);
     let locks = one.multi_lock(NAMES);
-    let acquiring = tokio::spawn(async move { locks.lock().await });
+    let acquiring = spawn(async move { locks.lock().await });
     fault.fired().await;
     assert!(two.mutex(NAMES[1]).force_unlock().await.unwrap());
     let other = two.mutex(NAMES[1]).lock().await.unwrap();

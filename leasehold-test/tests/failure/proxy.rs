@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use leasehold::Client;
 use leasehold_test::proxy::{Action, Direction, Flow, Point, Proxy, Trigger};
-use leasehold_test::{LONG, Server, eventually, within};
+use leasehold_test::{LONG, Server, eventually, spawn, within};
 use redis::aio::MultiplexedConnection;
 use redis::{AsyncConnectionConfig, RedisResult};
 use tokio::task::JoinHandle;
@@ -32,7 +32,7 @@ fn incr(connection: &MultiplexedConnection, key: &str) -> JoinHandle<RedisResult
     let mut connection = connection.clone();
     let mut command = redis::cmd("INCR");
     command.arg(key);
-    tokio::spawn(async move { command.query_async(&mut connection).await })
+    spawn(async move { command.query_async(&mut connection).await })
 }
 
 async fn counter_value(server: &Server, key: &str) -> u64 {

@@ -5,9 +5,9 @@ use std::time::Duration;
 use leasehold::testing::deadline;
 use leasehold::{Client, ClientBuilder, Error, LeaseState, MutexGuard, Result, Wire};
 use leasehold_test::{
-    Cluster, Group, HANG, LONG, NO_SYNC_DELAY, Server, eventually, long_timeouts, step, within,
+    Cluster, Group, HANG, LONG, NO_SYNC_DELAY, Server, TaskSet, eventually, long_timeouts, step,
+    within,
 };
-use tokio::task::JoinSet;
 use tokio::time::timeout;
 
 use crate::support::connect;
@@ -101,7 +101,7 @@ async fn every_kind_waits_for_replicas_and_rolls_back_without_them() {
     let mut before = master.keys().await;
     before.retain(|key| !key.starts_with("leasehold_once"));
     replicas[0].pause();
-    let mut acquires = JoinSet::new();
+    let mut acquires = TaskSet::default();
     let kinds = [
         "mutex",
         "plain",
@@ -209,7 +209,7 @@ async fn concurrent_acquires_share_wait_commands() {
     let builder = long_timeouts().replicas(1);
     let client = builder.connect(&master.url()).await.unwrap();
     let before = master.calls("wait").await;
-    let mut acquires = JoinSet::new();
+    let mut acquires = TaskSet::default();
     for number in 0..500 {
         let mutex = client.mutex(&format!("x{number}"));
         acquires.spawn(async move { mutex.lock().await.unwrap() });

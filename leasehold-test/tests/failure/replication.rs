@@ -10,7 +10,7 @@ use futures_util::{FutureExt, TryFutureExt};
 use leasehold::{Client, ClientBuilder, Error, HoldId, Result, Wire};
 use leasehold_test::proxy::{Action, Point, Trigger};
 use leasehold_test::{
-    Cluster, LONG, NO_SYNC_DELAY, Proxy, Server, WAIT, eventually, long_timeouts, step,
+    Cluster, LONG, NO_SYNC_DELAY, Proxy, Server, WAIT, eventually, long_timeouts, spawn, step,
 };
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
@@ -226,7 +226,7 @@ async fn a_lock_in_a_migrating_slot_is_replicated_by_the_importing_node() {
 /// `Proxy`, it can carry an RDB transfer, and the delays of consecutive reads overlap.
 async fn relay(listener: TcpListener, master: u16, latency: watch::Receiver<Duration>) {
     while let Ok((replica, _)) = listener.accept().await {
-        tokio::spawn(forward(replica, master, latency.clone()));
+        spawn(forward(replica, master, latency.clone()));
     }
 }
 
@@ -261,7 +261,7 @@ async fn a_replica_500_ms_away_works_with_default_settings() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let port = listener.local_addr().unwrap().port();
     let latency = watch::Sender::new(Duration::ZERO);
-    tokio::spawn(relay(listener, master.port(), latency.subscribe()));
+    spawn(relay(listener, master.port(), latency.subscribe()));
     let replica = replica_of(port).await;
     master.wait_for_replicas(1).await;
     let client = Client::builder()

@@ -6,9 +6,8 @@ use std::sync::atomic::{AtomicBool, AtomicU32, Ordering::SeqCst};
 use std::time::Duration;
 
 use leasehold::{Client, Wire};
-use leasehold_test::{Cluster, Random, eventually, long_timeouts, within};
+use leasehold_test::{Cluster, Random, TaskSet, eventually, long_timeouts, within};
 use tokio::process::Command;
-use tokio::task::JoinSet;
 
 /// A hash tag of slot 0. `redis-cli` moves the lowest slot of the source first.
 const TAG: &str = "{06S}";
@@ -139,7 +138,7 @@ async fn resharding_under_contention_never_gives_two_holders() {
         clients.push(long_timeouts().connect(&cluster.url()).await.unwrap());
     }
     let stop = Arc::new(AtomicBool::new(false));
-    let (mut resources, mut contenders) = (vec![], JoinSet::new());
+    let (mut resources, mut contenders) = (vec![], TaskSet::default());
     for index in 0..LOCKS {
         let name = format!("{TAG}:{index}");
         if matches!(roles(index)[0], Role::Permit | Role::Semaphore) {

@@ -3,7 +3,9 @@
 use std::time::Duration;
 
 use leasehold::{Client, Error, LeaseState, Refusal};
-use leasehold_test::{Group, LONG, NO_SYNC_DELAY, Port, Server, eventually, long_timeouts, step};
+use leasehold_test::{
+    Group, LONG, NO_SYNC_DELAY, Port, Server, eventually, long_timeouts, spawn, step,
+};
 use tokio::time::timeout;
 
 use crate::support::connect;
@@ -23,7 +25,7 @@ async fn holders_and_waiters_survive_a_sentinel_failover() {
     let (one, two) = (connect(&group.url()).await, connect(&group.url()).await);
     let guard = one.mutex("x").ttl(LONG).lock().await.unwrap();
     let mutex = two.mutex("x");
-    let waiting = tokio::spawn(async move { mutex.lock().await.unwrap() });
+    let waiting = spawn(async move { mutex.lock().await.unwrap() });
     wait_for_replication(&group).await;
     let before = group.master().await;
     group.servers[before].kill();
@@ -73,7 +75,7 @@ async fn the_client_switches_from_a_hung_master_after_failover() {
     let before = group.master().await;
     group.servers[before].pause();
     let mutex = client.mutex("x");
-    let waiting = tokio::spawn(async move { mutex.lock().await.unwrap() });
+    let waiting = spawn(async move { mutex.lock().await.unwrap() });
     group.wait_for_failover(before).await;
     let guard = step("the waiter", waiting).await.unwrap();
     group.servers[before].resume();
@@ -189,7 +191,7 @@ async fn the_client_switches_from_a_demoted_master() {
     // Only the release can wake the waiter for this lock.
     let contended = one.mutex("y").ttl(LONG).lock().await.unwrap();
     let mutex = two.mutex("y");
-    let waiting = tokio::spawn(async move { mutex.lock().await.unwrap() });
+    let waiting = spawn(async move { mutex.lock().await.unwrap() });
     // This failover closes no client connection.
     group.fail_over().await;
     let master = &group.servers[group.master().await];
@@ -217,7 +219,7 @@ async fn replies_from_a_stale_replica_are_ignored() {
     let ttl = Duration::from_secs(6);
     let known = one.mutex("y").ttl(ttl).lock().await.unwrap();
     let mutex = two.mutex("x");
-    let waiting = tokio::spawn(async move { mutex.lock().await.unwrap() });
+    let waiting = spawn(async move { mutex.lock().await.unwrap() });
     eventually("the waiter has subscribed", async || {
         leasehold::testing::stats(&two).live == 1
     })
@@ -252,7 +254,7 @@ async fn an_unresponsive_host_does_not_block_master_discovery() {
     let before = new.calls("role").await;
     old.pause();
     let mutex = client.mutex("x");
-    let waiting = tokio::spawn(async move { mutex.lock().await.unwrap() });
+    let waiting = spawn(async move { mutex.lock().await.unwrap() });
     eventually("the client queries the other host", async || {
         new.calls("role").await > before
     })

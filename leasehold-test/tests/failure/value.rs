@@ -5,7 +5,9 @@ use std::time::Duration;
 
 use leasehold::{Error, ValueMutex};
 use leasehold_test::proxy::{Action, Point, Trigger};
-use leasehold_test::{HANG, LONG, NO_SYNC_DELAY, Proxy, Server, WAIT, long_timeouts, scripts};
+use leasehold_test::{
+    HANG, LONG, NO_SYNC_DELAY, Proxy, Server, WAIT, long_timeouts, scripts, spawn,
+};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::tcp::{ReadHalf, WriteHalf};
 use tokio::net::{TcpListener, TcpStream};
@@ -155,7 +157,7 @@ async fn the_transfer_of_a_large_value_may_outlast_the_response_timeout() {
     let mut upstream = TcpStream::connect(("127.0.0.1", server.port()))
         .await
         .unwrap();
-    tokio::spawn(async move {
+    spawn(async move {
         let (mut client, _) = listener.accept().await.unwrap();
         let (client, server) = (client.split(), upstream.split());
         tokio::join!(

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use leasehold_test::peer::Reply;
-use leasehold_test::{Driver, HANG, Library, Object, Peer, Server, eventually};
+use leasehold_test::{Driver, HANG, Library, Object, Peer, Server, eventually, spawn};
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
 
@@ -142,7 +142,7 @@ impl Waiter {
         let (peer, lock) = (peer.clone(), lock.clone());
         Self {
             library: peer.library,
-            task: tokio::spawn(async move { peer.try_call_unbounded("lock", &lock).await }),
+            task: spawn(async move { peer.try_call_unbounded("lock", &lock).await }),
         }
     }
 

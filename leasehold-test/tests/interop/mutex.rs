@@ -2,8 +2,7 @@
 
 use std::time::Duration;
 
-use leasehold_test::{Library, Object, Server, eventually, long_timeouts};
-use tokio::task::JoinSet;
+use leasehold_test::{Library, Object, Server, TaskSet, eventually, long_timeouts};
 use tokio::time::Instant;
 
 use crate::fixture::{Fixture, LONG_MS, SHORT_MS, TICK, TTL, WAIT_MS, cases, shared_peer};
@@ -194,7 +193,7 @@ async fn a_busy_leasehold_client_does_not_starve_a_redisson_waiter() {
         shared_peer(Library::Redisson, &topology).await,
         Object::new("mutex", "it"),
     );
-    let mut workers = JoinSet::new();
+    let mut workers = TaskSet::default();
     for mutex in vec![client.mutex("it"); 8] {
         workers.spawn(async move {
             loop {

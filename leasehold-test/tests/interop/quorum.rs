@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use leasehold::{Client, RedLock, RedLockGuard, Wire};
 use leasehold_test::time::eventually_within;
-use leasehold_test::{DURABLE, Driver, HANG, Library, Object, Peer, Server};
+use leasehold_test::{DURABLE, Driver, HANG, Library, Object, Peer, Server, spawn};
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::fixture::PEER_BINARY;
@@ -201,7 +201,7 @@ async fn a_waiter_acquires_after_a_release(fixture: &mut Fixture) -> Option<Dura
     for _ in 0..ROUNDS {
         let hold = fixture.holder.lock().await;
         let other = fixture.other.clone();
-        let waiting = tokio::spawn(async move { (other.lock().await, Instant::now()) });
+        let waiting = spawn(async move { (other.lock().await, Instant::now()) });
         sleep(FIRST_ATTEMPT_DELAY).await;
         assert!(!waiting.is_finished(), "the lock should be held");
         let released = Instant::now();

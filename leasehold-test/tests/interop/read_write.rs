@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use leasehold_test::{Library, Object, Server, eventually, long_timeouts, step};
+use leasehold_test::{Library, Object, Server, eventually, long_timeouts, spawn, step};
 use tokio::time::Instant;
 
 use crate::fixture::{Fixture, LONG_MS, SHORT_MS, TICK, TTL, WAIT_MS, cases, shared_peer};
@@ -221,7 +221,7 @@ async fn writer_preference_and_upgrades_exclude_redisson() {
 
     java.lock(&read).await;
     let waiting = lock.clone();
-    let writer = tokio::spawn(async move { waiting.write().await.unwrap() });
+    let writer = spawn(async move { waiting.write().await.unwrap() });
     eventually("Leasehold's readers wait", async || {
         lock.try_read().await.unwrap().is_none()
     })

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use leasehold_test::{Library, Object, Peer, eventually};
+use leasehold_test::{Library, Object, Peer, eventually, spawn};
 use tokio::time::Instant;
 
 use crate::fixture::{Fixture, LONG_MS, SHORT_MS, TICK, TTL, WAIT_MS, Waiter, cases};
@@ -156,7 +156,7 @@ pub(crate) async fn the_last_count_down_wakes_a_waiter(fixture: &Fixture) -> Opt
     assert_eq!(holder.call("set", &lock.with("value", 3)).await, true);
     assert_eq!(other.call("set", &lock.with("value", 3)).await, false);
     let (peer, latch) = (other.other(1), lock.clone());
-    let waiting = tokio::spawn(async move { peer.try_call("await", &latch).await });
+    let waiting = spawn(async move { peer.try_call("await", &latch).await });
     wait_for_subscriber(fixture, "redisson_countdownlatch__channel__{it}").await;
     other.call("add", &lock.with("value", 1)).await;
     holder.call("add", &lock.with("value", 1)).await;

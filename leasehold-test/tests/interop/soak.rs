@@ -15,11 +15,10 @@ use leasehold_test::history::{
     Event, EventKind, History, KILLED, Log, MACHINE, disorder, idle, overlaps,
 };
 use leasehold_test::time::TEST_TIMEOUT;
-use leasehold_test::{Driver, Library, Object, Peer, Random, Server, soak};
+use leasehold_test::{Driver, Library, Object, Peer, Random, Server, TaskSet, soak};
 use nix::time::{ClockId, clock_gettime};
 use tempfile::TempDir;
 use tokio::sync::watch;
-use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
 use crate::fixture::PEER_BINARY;
@@ -134,7 +133,7 @@ impl Run {
             let driver = Driver::start(library, PEER_BINARY);
             let peer = driver.connect(library, &self.server.url(), TTL).await;
             self.drivers().insert(name.clone(), driver);
-            let mut actors = JoinSet::new();
+            let mut actors = TaskSet::default();
             for actor in 0..ACTORS {
                 let (run, name) = (Arc::clone(&self), name.clone());
                 let random =
@@ -299,7 +298,7 @@ async fn contend(what: &str, kind: &str, libraries: &[Library]) {
         calls: AtomicU64::default(),
         offset: clock_offset(),
     });
-    let mut tasks = JoinSet::new();
+    let mut tasks = TaskSet::default();
     tasks.spawn(Arc::clone(&run).inject_faults(Random::fixed(random.number())));
     for (number, library) in libraries.iter().enumerate() {
         tasks.spawn(Arc::clone(&run).supervise(*library, number));

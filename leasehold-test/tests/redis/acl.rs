@@ -11,7 +11,7 @@ use std::time::Duration;
 use futures_util::{StreamExt, stream};
 use leasehold::{Client, Error, Lease, Refusal, Result, Wire, testing};
 use leasehold_test::server::query;
-use leasehold_test::{HANG, LONG, Server, WAIT, flush_retries, long_timeouts};
+use leasehold_test::{HANG, LONG, Server, TaskSet, WAIT, flush_retries, long_timeouts, spawn};
 use redis::aio::MultiplexedConnection;
 use tokio::time::timeout;
 
@@ -80,7 +80,7 @@ async fn until_blocked(client: &Client, failed: impl Fn() -> bool) {
 async fn hand_over(one: &Client, two: &Client, name: &str, wire: Wire) -> Result<Outcome> {
     let guard = one.mutex(name).wire(wire).ttl(LEASE).lock().await?;
     let next = two.mutex(name).wire(wire);
-    let next = tokio::spawn(async move { next.lock().await });
+    let next = spawn(async move { next.lock().await });
     let renewed = is_renewed(one, guard.lease()).await;
     until_blocked(two, || next.is_finished()).await;
     let waits = !next.is_finished();
@@ -144,7 +144,7 @@ async fn exercise(feature: &str, one: &Client, two: &Client) -> Result<Outcome> 
         "read-write" => {
             let (lock, next) = (one.rw_lock(feature), two.rw_lock(feature));
             let reader = lock.ttl(LEASE).read().await?;
-            let next = tokio::spawn(async move { next.write().await });
+            let next = spawn(async move { next.write().await });
             let held = is_renewed(one, reader.lease()).await;
             until_blocked(two, || next.is_finished()).await;
             let released = reader.release().await;
@@ -305,8 +305,7 @@ async fn outcomes_without(missing: &'static str) -> [Vec<&'static str>; 2] {
     let mut user = manual_user(&mut raw).await;
     user.retain(|word| *word != missing);
     query::<()>(&mut raw, &user).await;
-    let outcome =
-        FEATURES.map(|feature| tokio::spawn(run_feature(Arc::clone(&server), feature, missing)));
+    let outcome = FEATURES.map(|feature| spawn(run_feature(Arc::clone(&server), feature, missing)));
     let (mut refused, mut degraded) = (Vec::new(), Vec::new());
     for (feature, outcome) in FEATURES.into_iter().zip(outcome) {
         match outcome.await.unwrap() {
@@ -390,7 +389,7 @@ async fn the_documented_acl_allows_every_feature_and_each_rule_has_its_effect() 
     assert!(rules.len() >= 28, "{rules:?}");
     rules.push("nothing");
     let all = rules.into_iter().map(async |rule| {
-        let outcome = tokio::spawn(outcomes_without(rule)).await.unwrap();
+        let outcome = spawn(outcomes_without(rule)).await.unwrap();
         (outcome != documented_outcomes(rule)).then_some((rule, outcome))
     });
     // Limit the concurrency, so that no case is starved of CPU time.
@@ -410,7 +409,7 @@ async fn the_documented_acl_allows_writer_preference_and_upgrades() {
     let reader = lock.read().await.unwrap();
     let start_writer = async || {
         let waiting = lock.clone();
-        let mut writer = tokio::task::JoinSet::new();
+        let mut writer = TaskSet::default();
         writer.spawn(async move { waiting.write().await.unwrap() });
         leasehold_test::waiters_parked(&client).await;
         assert!(lock.try_read().await.unwrap().is_none());
@@ -510,7 +509,7 @@ async fn fair_handover(server: &Server) -> Result<()> {
     let guard = one.fair_mutex("fair").ttl(LEASE).lock().await?;
     let tried = two.fair_mutex("fair").try_lock_for(WAIT).await;
     let next = two.fair_mutex("fair").ttl(LEASE);
-    let next = tokio::spawn(async move { next.lock().await });
+    let next = spawn(async move { next.lock().await });
     while !next.is_finished() && testing::stats(&two).listening == 0 {
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
@@ -525,7 +524,7 @@ async fn fair_handover(server: &Server) -> Result<()> {
 async fn the_documented_acl_supports_fair_locks_and_a_missing_rule_never_hangs() {
     let mut tests = vec![];
     for missing in ["nothing"].iter().chain(&FAIR_RULES) {
-        tests.push(tokio::spawn(async move {
+        tests.push(spawn(async move {
             let server = Server::start().await;
             let mut raw = server.connection().await;
             let mut user = manual_user(&mut raw).await;

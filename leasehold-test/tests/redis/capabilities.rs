@@ -4,7 +4,7 @@ use leasehold::{Client, Error, Refusal, Wire};
 use leasehold_test::proxy::{Action, Point, Trigger};
 use leasehold_test::server::query;
 use leasehold_test::{
-    Cluster, LONG, NO_SYNC_DELAY, Proxy, Server, TTL, eventually, long_timeouts, step,
+    Cluster, LONG, NO_SYNC_DELAY, Proxy, Server, TTL, eventually, long_timeouts, spawn, step,
     waiters_parked,
 };
 
@@ -22,7 +22,7 @@ async fn assert_locks_work(url: &str) {
     let guard = holder.mutex("x").fixed_lease(LONG).lock().await.unwrap();
     let mutex = client.mutex("x");
     assert!(mutex.try_lock().await.unwrap().is_none());
-    let waiter = tokio::spawn(async move { mutex.lock().await.unwrap() });
+    let waiter = spawn(async move { mutex.lock().await.unwrap() });
     waiters_parked(&client).await;
     guard.release().await.unwrap();
     let guard = step("the waiter", waiter).await.unwrap();

@@ -1,7 +1,7 @@
 //! Unix sockets, connection labels and key prefixes, against real servers.
 
 use leasehold::{Client, Error, Refusal};
-use leasehold_test::{HANG, Server, TTL, eventually};
+use leasehold_test::{HANG, Server, TTL, eventually, spawn};
 use tokio::time::timeout;
 
 #[tokio::test]
@@ -40,7 +40,7 @@ async fn a_unix_socket_url_supports_database_user_and_password() {
     let list: String = server.query(&["CLIENT", "LIST"]).await;
     assert_eq!(list.matches("user=ann").count(), 2, "{list}");
     let mutex = two.mutex("m");
-    let waiting = tokio::spawn(async move { mutex.lock().await.unwrap() });
+    let waiting = spawn(async move { mutex.lock().await.unwrap() });
     eventually("the waiter is subscribed", async || {
         server
             .query::<Vec<String>>(&["PUBSUB", "CHANNELS"])
@@ -83,7 +83,7 @@ async fn connections_are_named_after_the_label() {
     );
     let guard = one.mutex("m").lock().await.unwrap();
     let mutex = two.mutex("m");
-    let waiting = tokio::spawn(async move { mutex.lock().await.unwrap() });
+    let waiting = spawn(async move { mutex.lock().await.unwrap() });
     eventually("all three connections are named", async || {
         let list: String = server.query(&["CLIENT", "LIST"]).await;
         list.matches("name=leasehold:night_ly_ ").count() == 3
@@ -113,7 +113,7 @@ async fn each_key_and_channel_is_prefixed_once() {
     monitor.read_line(&mut String::new()).await.unwrap();
     let guard = one.mutex("m").lock().await.unwrap();
     let mutex = two.mutex("m").ttl(TTL);
-    let waiting = tokio::spawn(async move { mutex.lock().await.unwrap() });
+    let waiting = spawn(async move { mutex.lock().await.unwrap() });
     eventually("the waiter is subscribed", async || {
         leasehold::testing::stats(&two).listening == 1
     })

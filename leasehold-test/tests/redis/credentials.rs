@@ -7,7 +7,7 @@ use std::time::Duration;
 use leasehold::testing::stats;
 use leasehold::{Client, ClientBuilder, Credentials, Error, LeaseState, Refusal, blocking};
 use leasehold_test::{
-    Cluster, Group, LONG, Server, eventually, long_timeouts, step, waiters_parked, within,
+    Cluster, Group, LONG, Server, eventually, long_timeouts, spawn, step, waiters_parked, within,
 };
 
 const TTL: Duration = Duration::from_secs(6);
@@ -68,7 +68,7 @@ async fn rotate_three_times(url: &str, servers: &[&Server]) {
     let guard = client.mutex("held").lock().await.unwrap();
     let blocker = rival.mutex("x").fixed_lease(LONG).lock().await.unwrap();
     let awaited = client.mutex("x");
-    let waiter = tokio::spawn(async move { awaited.lock().await });
+    let waiter = spawn(async move { awaited.lock().await });
 
     for rotation in 1..=3 {
         waiters_parked(&client).await;
@@ -145,7 +145,7 @@ async fn every_open_connection_authenticates_again_before_the_expiry() {
     let guard = client.mutex("held").lock().await.unwrap();
     let _blocker = rival.mutex("x").lock().await.unwrap();
     let awaited = client.mutex("x");
-    let _waiter = tokio::spawn(async move { awaited.lock().await });
+    let _waiter = spawn(async move { awaited.lock().await });
     eventually("the command, renewal and pub/sub connections", async || {
         connections(&server).await.len() == 3
     })
@@ -182,7 +182,7 @@ async fn a_lock_survives_a_provider_that_lags_behind_the_server() {
     })
     .await;
     let other = client.mutex("other");
-    let waiter = tokio::spawn(async move { other.lock().await });
+    let waiter = spawn(async move { other.lock().await });
     tokio::task::yield_now().await;
     vault.set(Ok(Credentials::new("new")));
     drop(step("the waiter", waiter).await.unwrap().unwrap());

@@ -7,7 +7,7 @@ use std::time::Duration;
 use leasehold::testing::stats;
 use leasehold::{Client, LeaderObserver};
 use leasehold_test::proxy::Trigger;
-use leasehold_test::{Group, LONG, Proxy, Server, TTL, eventually, long_timeouts, step};
+use leasehold_test::{Group, LONG, Proxy, Server, TTL, eventually, long_timeouts, spawn, step};
 use tokio::sync::mpsc;
 
 const RECORD: &str = "{x}:leasehold_leader";
@@ -102,7 +102,7 @@ async fn run_and_observers_outlast_an_outage() {
         .outage(Duration::from_millis(200));
     let (mut observer, candidate) = (election.observe(), election.clone());
     let (started, mut leases) = mpsc::unbounded_channel();
-    let running = tokio::spawn(async move {
+    let running = spawn(async move {
         let work = candidate.run("a", async |leadership| {
             started.send(leadership.lease()).unwrap();
             pending::<()>().await;

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use leasehold::testing::{self, Call};
 use leasehold::{Client, Error, HoldId, Refusal, Token};
-use leasehold_test::{Backend, Kind, LONG, Server, TTL, eventually};
+use leasehold_test::{Backend, Kind, LONG, Server, TTL, TaskSet, eventually};
 
 const KEY: &str = "redisson_lock_token:{m}";
 
@@ -27,7 +27,7 @@ async fn redis() -> (Server, Client) {
 async fn tokens_increase_in_acquisition_order(kind: Kind) {
     let store = Backend::start(kind).await;
     let order = Arc::new(Mutex::new(vec![]));
-    let mut tasks = tokio::task::JoinSet::new();
+    let mut tasks = TaskSet::default();
     for number in 0..6 {
         let (client, order) = (store.client().await, Arc::clone(&order));
         tasks.spawn(async move {

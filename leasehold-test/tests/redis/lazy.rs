@@ -1,7 +1,7 @@
 //! Lazy clients and the health check, on every topology.
 
 use leasehold::{Client, Error, Refusal};
-use leasehold_test::{Cluster, Group, Server, eventually, long_timeouts, step};
+use leasehold_test::{Cluster, Group, Server, eventually, long_timeouts, spawn, step};
 
 /// The call timeout is longer than the hang guard, so a health check that retried would hang.
 async fn lazy(url: &str) -> Client {
@@ -33,7 +33,7 @@ async fn a_lazy_client_starts_before_its_server_or_seed_node() {
         let client = lazy(&format!("{scheme}://127.0.0.1:{}", server.port())).await;
         assert_unavailable(&client).await;
         let mutex = client.mutex(scheme);
-        let waiter = tokio::spawn(async move { mutex.lock().await.unwrap() });
+        let waiter = spawn(async move { mutex.lock().await.unwrap() });
         server.restart().await;
         step("the lock", waiter)
             .await
@@ -53,7 +53,7 @@ async fn a_lazy_client_starts_before_its_sentinels() {
     group.sentinels.iter().for_each(Server::pause);
     let client = lazy(&group.url()).await;
     let mutex = client.mutex("x");
-    let waiter = tokio::spawn(async move { mutex.lock().await.unwrap() });
+    let waiter = spawn(async move { mutex.lock().await.unwrap() });
     group.sentinels.iter().for_each(Server::resume);
     step("the lock", waiter)
         .await

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use leasehold::Error;
-use leasehold_test::{LONG, Server, long_timeouts, step, waiters_parked};
+use leasehold_test::{LONG, Server, long_timeouts, spawn, step, waiters_parked};
 
 #[tokio::test]
 async fn a_waiter_restores_the_semaphore_after_a_restart() {
@@ -15,7 +15,7 @@ async fn a_waiter_restores_the_semaphore_after_a_restart() {
     let semaphore = semaphore.fixed_lease(lease).outage(LONG);
     let lost = semaphore.acquire_many(2).await.unwrap();
     let waiting = semaphore.clone();
-    let waiter = tokio::spawn(async move { waiting.acquire().await });
+    let waiter = spawn(async move { waiting.acquire().await });
     waiters_parked(&client).await;
     server.restart().await;
     let first = step("the waiter", waiter).await.unwrap().unwrap();

@@ -22,11 +22,11 @@ use leasehold_test::proxy::{Action, Point, Trigger};
 use leasehold_test::time::TEST_TIMEOUT;
 use leasehold_test::tolerant::raw_connection;
 use leasehold_test::{
-    HANG, Kind, LONG, NO_SYNC_DELAY, Proxy, Random, Server, TTL, WAIT, assert_timed_out,
-    eventually, flush_retries, long_timeouts, soak, step, within,
+    HANG, Kind, LONG, NO_SYNC_DELAY, Proxy, Random, Server, TTL, TaskSet, WAIT, assert_timed_out,
+    eventually, flush_retries, long_timeouts, soak, spawn, step, within,
 };
 use redis::RedisResult;
-use tokio::task::{JoinSet, LocalSet};
+use tokio::task::LocalSet;
 use tokio::time::{Instant, sleep, timeout};
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -231,7 +231,7 @@ async fn a_permit_without_a_lease_is_waited_for_and_can_be_adopted() {
     assert_timed_out(Kind::Redis, begun, wait);
     let attempts = server.calls("evalsha").await - before;
     assert!(attempts <= 3, "{attempts} attempts");
-    let waiter = tokio::spawn({
+    let waiter = spawn({
         let semaphore = semaphore.clone();
         async move { semaphore.acquire().await.unwrap() }
     });
@@ -531,7 +531,7 @@ async fn check_fault(
     };
     let fault = proxy.inject(Trigger::script(script), point, then);
     let release = script == "permit_release";
-    let step = tokio::spawn(async move {
+    let step = spawn(async move {
         match held {
             None => semaphore.acquire_many(2).await.map(Some),
             Some(held) if release => held.release().await.map(|()| None),
@@ -558,7 +558,7 @@ async fn check_fault(
 #[tokio::test]
 async fn a_fault_at_any_point_preserves_the_permit_count() {
     let server = Arc::new(Server::start().await);
-    let (local, mut cells) = (LocalSet::new(), JoinSet::new());
+    let (local, mut cells) = (LocalSet::new(), TaskSet::default());
     for script in ["permit_acquire", "permit_release", "permit_renew"] {
         for point in [
             Point::BeforeExecution,
@@ -614,7 +614,7 @@ async fn run_all_operations(url: &str) -> leasehold::Result<bool> {
     let (ours, theirs) = (one.permit_semaphore("s"), two.permit_semaphore("s"));
     ours.set_permits(1).await?;
     let held = ours.fixed_lease(LONG).acquire().await?;
-    let waiter = tokio::spawn(async move {
+    let waiter = spawn(async move {
         let permit = theirs.acquire().await?;
         theirs.available_permits().await?;
         permit.release().await?;
@@ -720,7 +720,7 @@ async fn random_disconnects_neither_add_nor_lose_a_permit() {
     semaphore.set_permits(3).await.unwrap();
     let mut random = Random::seeded("connections_that_fail_at_random");
     let (inside, rounds) = (Arc::new(AtomicU16::new(0)), Arc::new(AtomicUsize::new(0)));
-    let (mut proxies, mut workers) = (vec![], JoinSet::new());
+    let (mut proxies, mut workers) = (vec![], TaskSet::default());
     for index in 0..5 {
         let proxy = Proxy::start(server.port()).await;
         let own = Random::seeded(&format!("worker {index}"));

@@ -8,8 +8,9 @@ use leasehold::testing::stats;
 use leasehold::{Answer, Client, Error, RedLock, Refusal, Wire};
 use leasehold_test::proxy::{Action, Point, Proxy, Trigger};
 use leasehold_test::tolerant::red_lock;
-use leasehold_test::{DURABLE, HANG, Random, Server, eventually, step, within, within_blocking};
-use tokio::task::JoinSet;
+use leasehold_test::{
+    DURABLE, HANG, Random, Server, TaskSet, eventually, step, within, within_blocking,
+};
 use tokio::time::timeout;
 
 const LOCK_COUNT: usize = 64;
@@ -38,7 +39,7 @@ fn locks(clients: &[Client], wire: Wire) -> Vec<RedLock> {
 }
 
 async fn lock_and_release(locks: Vec<RedLock>) {
-    let mut tasks = JoinSet::new();
+    let mut tasks = TaskSet::default();
     for lock in locks {
         tasks.spawn(async move { lock.lock().await.unwrap().release().await.unwrap() });
     }
@@ -128,7 +129,7 @@ async fn cancellation_at_any_point_leaks_no_lock() {
     let (servers, clients) = three_servers().await;
     let mut random = Random::seeded("cancellation at any point");
     for round in 0..20 {
-        let mut tasks = JoinSet::new();
+        let mut tasks = TaskSet::default();
         for lock in locks(&clients, WIRES[round % 2]) {
             let wait_timeout = random.up_to(Duration::from_millis(4));
             tasks.spawn(async move { timeout(wait_timeout, lock.lock()).await });

@@ -11,7 +11,8 @@ use leasehold_test::proxy::{Action, Point, Trigger};
 use leasehold_test::server::query;
 use leasehold_test::tolerant::raw_subscriber;
 use leasehold_test::{
-    Proxy, Server, TTL, WAIT, eventually, long_timeouts, step, waiters_parked, within,
+    Proxy, Server, TTL, TaskSet, WAIT, eventually, long_timeouts, spawn, step, waiters_parked,
+    within,
 };
 use redis::aio::MultiplexedConnection;
 use tokio::time::Instant;
@@ -158,7 +159,7 @@ async fn an_unpublished_release_is_detected_by_polling() {
     let (_server, client, mut peer) = start().await;
     assert!(peer.lock("30000").await);
     let mutex = plain(&client);
-    let waiter = tokio::spawn(async move { mutex.lock().await.unwrap() });
+    let waiter = spawn(async move { mutex.lock().await.unwrap() });
     eventually("the waiter polls", async || {
         stats(&client).woken_to_look > 4
     })
@@ -208,7 +209,7 @@ async fn a_waiter_polls_every_250_ms_and_at_expiry() {
     let tick = Duration::from_millis(5);
     let _ = plain(&holder).lock().await.unwrap().forget();
     let mutex = plain(&waiter).fixed_lease(TTL);
-    let waiting = tokio::spawn(async move { mutex.lock().await.unwrap() });
+    let waiting = spawn(async move { mutex.lock().await.unwrap() });
     tokio::time::sleep(Duration::from_secs(10)).await;
     assert!(stats(&waiter).woken_to_look >= 40);
     assert!(testing::delete(&holder, "m").unwrap());
@@ -227,7 +228,7 @@ async fn a_leasehold_release_publishes_a_notification() {
     let two = Client::connect(&server.url()).await.unwrap();
     let guard = plain(&one).lock().await.unwrap();
     let mutex = plain(&two);
-    let waiter = tokio::spawn(async move { mutex.lock().await.unwrap() });
+    let waiter = spawn(async move { mutex.lock().await.unwrap() });
     let subscribed = async || server.subscribers(CHANNEL).await == 1;
     eventually("the waiter is subscribed", subscribed).await;
     let mut subscriber = raw_subscriber(&server.url(), CHANNEL).await;
@@ -244,7 +245,7 @@ async fn a_notification_wakes_a_waiter_between_polls() {
     let [holder, waiter] = [(); 2].map(|()| Client::builder().memory(&memory));
     let guard = plain(&holder).lock().await.unwrap();
     let mutex = plain(&waiter);
-    let waiting = tokio::spawn(async move { mutex.lock().await.unwrap() });
+    let waiting = spawn(async move { mutex.lock().await.unwrap() });
     eventually("the waiter has polled", async || {
         stats(&waiter).woken_to_look > 3
     })
@@ -268,7 +269,7 @@ async fn critical_sections_of_peers_and_leasehold_never_overlap() {
         total.store(seen + 1, Ordering::SeqCst);
         inside.fetch_sub(1, Ordering::SeqCst);
     };
-    let mut tasks = tokio::task::JoinSet::new();
+    let mut tasks = TaskSet::default();
     for value in ["q83vEjRWeJCrze8SNFZ4kA==", "EjRWeJCrze8SNFZ4kKvN7w=="] {
         let connection = server.connection().await;
         let mut peer = Peer { connection, value };
@@ -403,7 +404,7 @@ async fn force_unlocking_a_peers_lock_wakes_a_waiter() {
     let operator = Client::connect(&server.url()).await.unwrap();
     assert!(peer.lock("30000").await);
     let mutex = plain(&client);
-    let waiter = tokio::spawn(async move { mutex.lock().await.unwrap() });
+    let waiter = spawn(async move { mutex.lock().await.unwrap() });
     eventually("the waiter polls", async || {
         stats(&client).woken_to_look > 0
     })

@@ -6,9 +6,8 @@ use futures_util::future::join_all;
 use leasehold::{Answer, Client, Error, LeaseState, RedLock, Wire, testing};
 use leasehold_test::tolerant::red_lock;
 use leasehold_test::{
-    DURABLE, HANG, LONG, Server, TTL, WAIT, eventually, long_timeouts, step, within,
+    DURABLE, HANG, LONG, Server, TTL, TaskSet, WAIT, eventually, long_timeouts, spawn, step, within,
 };
-use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -246,7 +245,7 @@ async fn status_by_server_tells_own_holds_from_those_of_others() {
     .await;
     // Spawning shows that the future is `Send`.
     let handle = lock.clone().longest_lease(LONG);
-    let replies = tokio::spawn(async move { handle.status_by_server().await });
+    let replies = spawn(async move { handle.status_by_server().await });
     let replies = replies.await.unwrap().unwrap();
     let [
         (Answer::Busy, Some(status)),
@@ -304,7 +303,7 @@ async fn tokens_increase_across_different_majorities() {
 #[tokio::test]
 async fn contenders_exclude_each_other_and_all_make_progress() {
     let servers = servers(5, &DURABLE).await;
-    let mut tasks = JoinSet::new();
+    let mut tasks = TaskSet::default();
     let inside = std::sync::Arc::new(std::sync::atomic::AtomicUsize::new(0));
     for _ in 0..4 {
         let clients = clients(&servers).await;
@@ -340,7 +339,7 @@ async fn a_release_wakes_the_waiter() {
         // The paused clock advances only when every task is idle.
         sleep(SECOND / 100).await;
         let lock = red_lock(&waiter, "x");
-        let waiting = tokio::spawn(async move { lock.lock().await.unwrap() });
+        let waiting = spawn(async move { lock.lock().await.unwrap() });
         sleep(SECOND / 100).await;
         assert!(!waiting.is_finished());
         guard.release().await.unwrap();

@@ -9,9 +9,8 @@ use leasehold::{Client, Wire};
 use leasehold_test::proxy::{Action, Direction, Flow, Point, Trigger};
 use leasehold_test::tolerant::red_lock;
 use leasehold_test::{
-    DURABLE, LONG, Proxy, Server, eventually, long_timeouts, step, waiters_parked,
+    DURABLE, LONG, Proxy, Server, TaskSet, eventually, long_timeouts, spawn, step, waiters_parked,
 };
-use tokio::task::JoinSet;
 
 /// The proxy's number for a client's command connection.
 const COMMANDS: usize = 0;
@@ -83,7 +82,7 @@ async fn free_permits_are_requested_without_waiting_for_a_reply() {
 #[tokio::test]
 async fn permits_that_become_free_together_are_not_granted_one_per_round_trip() {
     let (server, proxy, client) = start().await;
-    let mut waiters = JoinSet::new();
+    let mut waiters = TaskSet::default();
     for semaphore in vec![client.semaphore("s"); 500] {
         waiters.spawn(async move { semaphore.acquire().await.unwrap() });
     }
@@ -106,7 +105,7 @@ async fn a_local_waiter_acquires_a_permit_in_the_round_trip_of_its_release() {
     let permits = client.permit_semaphore("p");
     permits.try_set_permits(1).await.unwrap();
     let first = permits.acquire().await.unwrap();
-    let second = tokio::spawn(async move { permits.acquire().await.unwrap() });
+    let second = spawn(async move { permits.acquire().await.unwrap() });
     waiters_parked(&client).await;
     let scripts = server.calls("evalsha").await;
     proxy.set_flow(Direction::Replies, Flow::Stopped);
@@ -124,7 +123,7 @@ async fn a_local_waiter_acquires_in_the_round_trip_of_the_release() {
     let (server, proxy, client) = start().await;
     let first = client.mutex("m").lock().await.unwrap();
     let [second, third] = [client.mutex("m"), client.mutex("m")]
-        .map(|mutex| tokio::spawn(async move { mutex.lock().await.unwrap() }));
+        .map(|mutex| spawn(async move { mutex.lock().await.unwrap() }));
     waiters_parked(&client).await;
 
     proxy.set_flow(Direction::Replies, Flow::Stopped);
@@ -186,7 +185,7 @@ async fn a_release_whose_connection_ends_before_the_publish_still_notifies() {
     let held = client.mutex("m").ttl(LONG).lock().await.unwrap();
     let other = long_timeouts().connect(&server.url()).await.unwrap();
     let mutex = other.mutex("m");
-    let waiter = tokio::spawn(async move { mutex.lock().await.unwrap() });
+    let waiter = spawn(async move { mutex.lock().await.unwrap() });
     waiters_parked(&other).await;
     let publish = Trigger::command("PUBLISH").on(COMMANDS);
     let fault = proxy.inject(publish, Point::BeforeExecution, Action::Disconnect);
@@ -217,7 +216,7 @@ async fn a_fair_lock_passes_to_the_next_waiter_of_its_client_without_waiting_for
         let (server, proxy, client) = start().await;
         let mutex = client.fair_mutex("f").keep_place(LONG);
         let holder = mutex.lock().await.unwrap();
-        let mut waiters = JoinSet::new();
+        let mut waiters = TaskSet::default();
         for count in [1, 2] {
             let mutex = mutex.clone();
             waiters.spawn(async move { mutex.lock().await.unwrap() });
@@ -231,7 +230,7 @@ async fn a_fair_lock_passes_to_the_next_waiter_of_its_client_without_waiting_for
         if is_dropped {
             drop(first);
         } else {
-            tokio::spawn(first.release());
+            spawn(first.release());
         }
         eventually("the second waiter has the lock", async || {
             !server

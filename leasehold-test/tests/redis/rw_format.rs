@@ -17,7 +17,7 @@ use std::time::Duration;
 use leasehold::testing::{self, Call, RwCall};
 use leasehold::{Client, Error, Memory};
 use leasehold_test::proxy::{Action, Point, Trigger};
-use leasehold_test::{HANG, PAST_TTL, Proxy, Server, TTL, waiters_parked};
+use leasehold_test::{HANG, PAST_TTL, Proxy, Server, TTL, spawn, waiters_parked};
 use tokio::time::{Instant, sleep};
 
 const A: &str = "71b96ce8-2746-4f0c-9d6e-0d0000000000:1";
@@ -343,7 +343,7 @@ async fn a_leasehold_read_release_preserves_a_java_reader() {
     assert!(begun.elapsed() >= Duration::from_secs(2));
     fixture.java(JAVA_READ, JAVA, "30000").await;
     let lock = waiting.rw_lock("rw");
-    let next = tokio::spawn(async move { lock.write().await.unwrap() });
+    let next = spawn(async move { lock.write().await.unwrap() });
     waiters_parked(&waiting).await;
     assert_eq!(fixture.java(JAVA_READ_UNLOCK, JAVA, "").await, Some(1));
     next.await.unwrap().release().await.unwrap();

@@ -14,7 +14,9 @@ use std::path::Path;
 use futures_util::future::join_all;
 use leasehold::{Client, ClientBuilder, Error, LeaseState, Refusal};
 use leasehold_test::test_ca::{CertifiedKey, TestCa};
-use leasehold_test::{Cluster, Group, HANG, Port, Server, WAIT, eventually, long_timeouts, step};
+use leasehold_test::{
+    Cluster, Group, HANG, Port, Server, WAIT, eventually, long_timeouts, spawn, step,
+};
 use tempfile::TempDir;
 use tokio::time::{Instant, timeout};
 
@@ -77,7 +79,7 @@ async fn acquire_wait_and_handover_work_over_tls() {
     let (one, two) = (by_name.unwrap(), by_address.unwrap());
     let guard = one.mutex("m").lock().await.unwrap();
     let mutex = two.mutex("m");
-    let waiting = tokio::spawn(async move { mutex.lock().await.unwrap() });
+    let waiting = spawn(async move { mutex.lock().await.unwrap() });
     eventually("the waiter is subscribed", async || {
         let channels: Vec<String> = tls.server.query(&["PUBSUB", "CHANNELS"]).await;
         channels == ["redisson_lock__channel:{m}"]
@@ -273,7 +275,7 @@ async fn a_plaintext_reply_is_reported_as_missing_tls() {
     use tokio::io::AsyncWriteExt;
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let url = format!("rediss://{}/", listener.local_addr().unwrap());
-    let plain = tokio::spawn(async move {
+    let plain = spawn(async move {
         let (mut stream, _) = listener.accept().await.unwrap();
         stream.write_all(b"-ERR unknown command\r\n").await.unwrap();
         stream
@@ -351,7 +353,7 @@ async fn check_handover(builder: impl Fn() -> ClientBuilder, url: &str) {
     let (one, two) = (client().await, client().await);
     let guard = one.mutex("m").lock().await.unwrap();
     let mutex = two.mutex("m");
-    let waiting = tokio::spawn(async move { mutex.lock().await.unwrap() });
+    let waiting = spawn(async move { mutex.lock().await.unwrap() });
     eventually("the waiter is subscribed", async || {
         leasehold::testing::stats(&two).listening == 1
     })

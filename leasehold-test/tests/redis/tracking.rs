@@ -7,7 +7,7 @@ use leasehold::{Client, MutexGuard, Wire};
 use leasehold_test::proxy::{Direction, Flow};
 use leasehold_test::{
     Cluster, Group, LONG, Proxy, Server, TTL, assert_lost_at_renewal, eventually, long_timeouts,
-    step,
+    spawn, step,
 };
 
 /// Acquires a lock whose first renewal comes after every hang guard, and waits for its first check.
@@ -102,7 +102,7 @@ async fn a_waiter_is_woken_when_a_foreign_holder_changes_the_key() {
         .query::<()>(&["SET", "x", "foreign", "PX", "600000"])
         .await;
     let mutex = client.mutex("x").wire(Wire::Plain);
-    let waiter = tokio::spawn(async move { mutex.lock().await.unwrap() });
+    let waiter = spawn(async move { mutex.lock().await.unwrap() });
     // A poll can win the race against a single change, so the holder keeps renewing.
     eventually("an invalidation wakes the waiter", async || {
         server.query::<u64>(&["PEXPIRE", "x", "600000"]).await;

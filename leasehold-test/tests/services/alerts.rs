@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use leasehold::{Client, Memory, RedLock};
 use leasehold_test::{
-    DURABLE, HolderProcess, LONG, Server, TTL, eventually, isolated_async, waiters_parked,
+    DURABLE, HolderProcess, LONG, Server, TTL, eventually, isolated_async, spawn, waiters_parked,
 };
 use serde_json::json;
 use tokio::time::sleep;
@@ -130,7 +130,7 @@ async fn a_killed_runner_fires_an_alert_on_a_waiting_replica() {
         assert_eq!(runner.line().await, "running");
         let client = Client::connect(&server.url()).await.unwrap();
         let job = client.job("x", CENTURY);
-        tokio::spawn(async move { job.run_until(pending::<()>(), async |_, _| ()).await });
+        spawn(async move { job.run_until(pending::<()>(), async |_, _| ()).await });
         waiters_parked(&client).await;
         let healthy = metrics.scrape();
 

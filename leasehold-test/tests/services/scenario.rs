@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use leasehold::testing::stats;
 use leasehold::{Client, MutexGuard, Severity, Topic, Wire};
-use leasehold_test::{LONG, eventually, step, waiters_parked};
+use leasehold_test::{LONG, eventually, spawn, step, waiters_parked};
 use tokio::task::JoinHandle;
 
 use crate::service::Service;
@@ -197,7 +197,7 @@ impl Handover {
         let guard = step("the acquire", holder.mutex(name).ttl(ttl).lock()).await;
         let guard = guard.unwrap();
         let mutex = waiter.mutex(name);
-        let waiting = tokio::spawn(async move { mutex.lock().await });
+        let waiting = spawn(async move { mutex.lock().await });
         eventually("the waiter is queued", async || stats(waiter).lines > 0).await;
         // The first round trip lets the waiter run, and the second queues behind its request.
         for _ in 0..2 {

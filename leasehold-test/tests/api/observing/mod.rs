@@ -17,7 +17,7 @@ use std::time::Duration;
 
 use leasehold::{Client, Error, Memory, MutexGuard, RedLock};
 use leasehold_test::timing::REPLY_TIMEOUT;
-use leasehold_test::{Server, TTL, eventually, isolated_async, waiters_parked, within};
+use leasehold_test::{Server, TTL, eventually, isolated_async, spawn, waiters_parked, within};
 use tokio::task::JoinHandle;
 
 use recorder::Recorder;
@@ -51,7 +51,7 @@ impl Capture {
 
 fn waiter(client: &Client, name: &str) -> JoinHandle<Result<MutexGuard, Error>> {
     let mutex = client.mutex(name).ttl(TTL);
-    tokio::spawn(async move { mutex.lock().await })
+    spawn(async move { mutex.lock().await })
 }
 
 async fn lead_and_run_a_job(client: &Client) {
@@ -246,7 +246,7 @@ async fn metrics_track_a_hold_from_wait_to_end() {
             let lease = Duration::from_secs(30);
             let guard = one.mutex("m").lock().await.unwrap();
             let mutex = two.mutex("m");
-            let waiting = tokio::spawn(async move { mutex.lock().await.unwrap() });
+            let waiting = spawn(async move { mutex.lock().await.unwrap() });
             tokio::time::sleep(lease).await;
             assert_eq!(capture.metrics.value("leasehold_holds"), 1.0);
             assert_eq!(capture.metrics.value("leasehold_waiters"), 1.0);

@@ -4,7 +4,7 @@ use std::future::pending;
 use std::time::Duration;
 
 use leasehold::{Client, Memory, RedLock};
-use leasehold_test::{LONG, Server, TTL, eventually, isolated_async, long_timeouts};
+use leasehold_test::{LONG, Server, TTL, eventually, isolated_async, long_timeouts, spawn};
 use tokio::time::sleep;
 
 use super::Capture;
@@ -16,11 +16,11 @@ async fn each_outage_is_reported_once() {
         let (memory, minute) = (Memory::new(), Duration::from_secs(60));
         let client = Client::builder().memory(&memory);
         let (job, election) = (client.job("j", minute / 6), client.election("e"));
-        tokio::spawn(async move {
+        spawn(async move {
             job.run_until(pending::<()>(), async |_, _| Err::<(), _>("no"))
                 .await
         });
-        tokio::spawn(async move { election.run("", async |_| pending::<()>().await).await });
+        spawn(async move { election.run("", async |_| pending::<()>().await).await });
         for outages in 1..=2 {
             sleep(minute / 4).await;
             memory.set_available(false);

@@ -1,7 +1,7 @@
 //! `Client::force_unlock`, which detects the kind of lock.
 
 use leasehold::{Error, LockKind, Wire};
-use leasehold_test::{Backend, Kind};
+use leasehold_test::{Backend, Kind, spawn};
 
 use super::status::{A, A_WRITES, B, C, PERMIT_1, PERMIT_2, write_non_lock_keys};
 
@@ -15,7 +15,7 @@ pub(super) async fn force_unlock_removes_a_mutex_of_either_format(kind: Kind) {
         let mutex = one.mutex("m").wire(wire);
         let guard = mutex.lock().await.unwrap();
         let waiter = two.mutex("m").wire(wire);
-        let waiter = tokio::spawn(async move { waiter.lock().await.unwrap() });
+        let waiter = spawn(async move { waiter.lock().await.unwrap() });
         leasehold_test::eventually("the waiter is waiting", async || {
             leasehold::testing::stats(&two).listening == 1
         })

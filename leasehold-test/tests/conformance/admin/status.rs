@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use leasehold::{Client, Error, LockKind, Status, Wire};
-use leasehold_test::{Backend, Kind, eventually};
+use leasehold_test::{Backend, Kind, eventually, spawn};
 
 /// Two holds of one client, and one of another.
 pub(super) const A: &str = "71b96ce8-2746-4f0c-9d6e-0d7c1f3a5b11:1";
@@ -58,7 +58,7 @@ pub(super) async fn handles_report_permit_holders_and_fair_waiters(kind: Kind) {
     let fair = one.fair_mutex("printer");
     let guard = fair.lock().await.unwrap();
     let next = two.fair_mutex("printer");
-    let waits = tokio::spawn(async move { next.lock().await });
+    let waits = spawn(async move { next.lock().await });
     eventually("one waiter is queued", async || {
         let status = fair.status().await.unwrap().unwrap();
         (status.holding, status.waiters.len()) == (1, 1)

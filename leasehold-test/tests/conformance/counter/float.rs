@@ -4,8 +4,7 @@
 use std::ops::Bound;
 
 use leasehold::Error;
-use leasehold_test::{Backend, Kind};
-use tokio::task::JoinSet;
+use leasehold_test::{Backend, Kind, TaskSet};
 
 /// Redisson: `RedissonAtomicDoubleTest`.
 pub(super) async fn a_missing_float_is_zero(kind: Kind) {
@@ -94,7 +93,7 @@ pub(super) async fn an_infinite_sum_is_an_error_and_changes_nothing(kind: Kind) 
 
 pub(super) async fn concurrent_float_updates_are_not_lost(kind: Kind) {
     let store = Backend::start(kind).await;
-    let mut tasks = JoinSet::new();
+    let mut tasks = TaskSet::default();
     for _ in 0..4 {
         let counter = store.client().await.float_counter("f");
         tasks.spawn(async move {

@@ -3,8 +3,7 @@
 use std::ops::Bound;
 
 use leasehold::Error;
-use leasehold_test::{Backend, Kind};
-use tokio::task::JoinSet;
+use leasehold_test::{Backend, Kind, TaskSet};
 
 /// Redisson: `RedissonAtomicLongTest`.
 pub(super) async fn a_missing_integer_is_zero(kind: Kind) {
@@ -125,7 +124,7 @@ pub(super) async fn large_integers_compare_exactly(kind: Kind) {
 
 pub(super) async fn concurrent_integer_updates_are_not_lost(kind: Kind) {
     let store = Backend::start(kind).await;
-    let mut tasks = JoinSet::new();
+    let mut tasks = TaskSet::default();
     for _ in 0..4 {
         let client = store.client().await;
         tasks.spawn(async move {

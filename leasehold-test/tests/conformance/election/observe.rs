@@ -6,7 +6,7 @@ use futures_util::future::join_all;
 use futures_util::{FutureExt, StreamExt};
 use leasehold::testing::{self, stats};
 use leasehold::{Client, Error, Leader, LeaderObserver};
-use leasehold_test::{Backend, Kind, LONG, TTL, limit, step, waiters_parked};
+use leasehold_test::{Backend, Kind, LONG, TTL, limit, spawn, step, waiters_parked};
 use tokio::time::Instant;
 
 async fn next(observer: &mut LeaderObserver) -> Option<Leader> {
@@ -92,7 +92,7 @@ pub(super) async fn closing_the_client_ends_the_stream(kind: Kind) {
     let store = Backend::start(kind).await;
     let client = store.client().await;
     let mut observer = client.election("x").observe();
-    let items = tokio::spawn(async move {
+    let items = spawn(async move {
         let items: Vec<_> = observer.by_ref().collect().await;
         (items, observer.next().await)
     });
@@ -115,7 +115,7 @@ pub(super) async fn observers_do_not_keep_candidates_from_taking_turns(kind: Kin
     // Every client observes, and two of them also campaign.
     let observe = |client: &Client| {
         let observer = client.election("x").observe();
-        tokio::spawn(observer.for_each(async |change| drop(change.unwrap())))
+        spawn(observer.for_each(async |change| drop(change.unwrap())))
     };
     let observers: Vec<_> = clients.iter().map(observe).collect();
     let campaigns = clients[..2].iter().map(async |client| {

@@ -4,7 +4,7 @@ use std::future::pending;
 use std::sync::atomic::{AtomicU32, Ordering};
 
 use leasehold::Error;
-use leasehold_test::{Backend, Kind, LONG, TTL, step};
+use leasehold_test::{Backend, Kind, LONG, TTL, spawn, step};
 use tokio::sync::{mpsc, oneshot};
 
 pub(super) async fn run_cancels_its_work_at_a_loss_and_campaigns_again(kind: Kind) {
@@ -13,7 +13,7 @@ pub(super) async fn run_cancels_its_work_at_a_loss_and_campaigns_again(kind: Kin
     let (started, mut terms) = mpsc::unbounded_channel();
     let election = a.election("x").ttl(TTL);
     // The future must be `Send` although the closure borrows from it.
-    let running = tokio::spawn(async move {
+    let running = spawn(async move {
         let calls = AtomicU32::new(0);
         let output = election.run("a", async |leadership| {
             let call = calls.fetch_add(1, Ordering::Relaxed) + 1;

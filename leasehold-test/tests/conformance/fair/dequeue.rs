@@ -5,7 +5,7 @@ use std::time::Duration;
 use leasehold::testing::stats;
 use leasehold::{Backoff, Error, Wait};
 use leasehold_test::timing::{at_once, busy_timeout, settles};
-use leasehold_test::{Backend, HANG, Kind, LONG, Random, eventually, limit};
+use leasehold_test::{Backend, HANG, Kind, LONG, Random, eventually, limit, spawn};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::{assert_no_leaks, settle, waiter};
@@ -49,7 +49,7 @@ pub(super) async fn a_dropped_waiter_is_dequeued_and_the_next_acquires(kind: Kin
         let guard = one.fair_mutex("m").lock().await.unwrap();
         let first = waiter(&two, &two.fair_mutex("m").keep_place(waiter_ttl)).await;
         let second = waiter(&one, &one.fair_mutex("m").keep_place(waiter_ttl)).await;
-        let release = tokio::spawn(guard.release());
+        let release = spawn(guard.release());
         sleep(random.up_to(Duration::from_millis(2))).await;
         first.abort();
         let _ = first.await;
@@ -119,7 +119,7 @@ pub(super) async fn close_dequeues_the_clients_waiters(kind: Kind) {
     let (one, two) = store.clients().await;
     let guard = one.fair_mutex("m").lock().await.unwrap();
     let mutex = two.fair_mutex("m");
-    let waiting = tokio::spawn(async move { mutex.lock().await });
+    let waiting = spawn(async move { mutex.lock().await });
     eventually("the waiter subscribes", async || stats(&two).listening == 1).await;
     let report = two.close().await;
     assert_eq!((report.released, report.unreleased), (1, 0));

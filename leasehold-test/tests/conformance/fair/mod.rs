@@ -7,13 +7,13 @@ use std::time::Duration;
 
 use leasehold::fair::Fair;
 use leasehold::{Client, Mutex, MutexGuard, testing};
-use leasehold_test::{Backend, eventually, waiters_parked};
+use leasehold_test::{Backend, eventually, spawn, waiters_parked};
 use tokio::task::JoinHandle;
 
 /// Spawns a waiter and returns once it is queued and subscribed.
 async fn waiter(client: &Client, mutex: &Mutex<Fair>) -> JoinHandle<MutexGuard> {
     let (before, mutex) = (testing::stats(client).listening, mutex.clone());
-    let waiting = tokio::spawn(async move { mutex.lock().await.unwrap() });
+    let waiting = spawn(async move { mutex.lock().await.unwrap() });
     eventually("the waiter subscribes", async || {
         testing::stats(client).listening > before
     })

@@ -4,7 +4,7 @@ use std::sync::{Arc, Mutex};
 
 use leasehold::testing::stats;
 use leasehold_test::timing::{LEASE, assert_no_timer_wake, at_once};
-use leasehold_test::{Backend, Kind, LONG, limit};
+use leasehold_test::{Backend, Kind, LONG, limit, spawn};
 use tokio::time::{Instant, timeout};
 
 use super::{assert_no_leaks, settle, waiter};
@@ -31,7 +31,7 @@ pub(super) async fn waiters_of_several_clients_acquire_in_fifo_order(kind: Kind)
         }
         let waiting = waiter(client, &mutex).await;
         let order = Arc::clone(&order);
-        waiters.push(tokio::spawn(async move {
+        waiters.push(spawn(async move {
             let guard = waiting.await.unwrap();
             if reenters {
                 mutex.lock().await.unwrap().release().await.unwrap();

@@ -4,13 +4,14 @@ use std::time::Duration;
 
 use leasehold::{Client, testing};
 use leasehold_test::timing::{assert_no_timer_wake, at_once, busy_timeout, settles};
-use leasehold_test::{Backend, HANG, Kind, assert_timed_out, eventually, waiters_parked};
-use tokio::task::JoinSet;
+use leasehold_test::{
+    Backend, HANG, Kind, TaskSet, assert_timed_out, eventually, spawn, waiters_parked,
+};
 use tokio::time::{Instant, timeout};
 
 /// Spawns `count` waiters for the latch `l` and returns once they are subscribed.
-async fn waiters(client: &Client, count: usize) -> JoinSet<()> {
-    let mut waiters = JoinSet::new();
+async fn waiters(client: &Client, count: usize) -> TaskSet<()> {
+    let mut waiters = TaskSet::default();
     for _ in 0..count {
         let latch = client.latch("l");
         waiters.spawn(async move { latch.wait().await.unwrap() });
@@ -64,7 +65,7 @@ pub(super) async fn concurrent_count_downs_wake_all_waiters(kind: Kind) {
         store.client().await,
     ];
     clients[0].latch("l").try_set(12).await.unwrap();
-    let mut tasks = JoinSet::new();
+    let mut tasks = TaskSet::default();
     for index in 0..12 {
         let (waiting, counting) = (clients[index % 3].latch("l"), clients[index / 4].latch("l"));
         tasks.spawn(async move {
@@ -96,7 +97,7 @@ pub(super) async fn try_wait_for_succeeds_if_the_latch_opens_in_time(kind: Kind)
     let (one, two) = store.clients().await;
     one.latch("l").try_set(1).await.unwrap();
     let latch = two.latch("l");
-    let waiting = tokio::spawn(async move { latch.try_wait_for(3 * HANG).await });
+    let waiting = spawn(async move { latch.try_wait_for(3 * HANG).await });
     eventually("the waiter subscribes", async || {
         testing::stats(&two).listening == 1
     })

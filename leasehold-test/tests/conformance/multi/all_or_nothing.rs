@@ -5,7 +5,7 @@ use std::time::Duration;
 use leasehold::testing::stats;
 use leasehold::{Backoff, Client, Member, MultiLock, Wait};
 use leasehold_test::timing::busy_timeout;
-use leasehold_test::{Backend, Kind, assert_timed_out, eventually, limit};
+use leasehold_test::{Backend, Kind, assert_timed_out, eventually, limit, spawn};
 use tokio::time::Instant;
 
 use super::{NAMES, held_count, mutexes, variants};
@@ -60,7 +60,7 @@ pub(super) async fn a_waiter_acquires_when_the_last_member_is_released(kind: Kin
     {
         let [a, b, c] = mutexes(&one);
         let (a, b, c) = tokio::join!(a.lock(), b.lock(), c.lock());
-        let waiting = tokio::spawn(async move { locks.lock().await.unwrap() });
+        let waiting = spawn(async move { locks.lock().await.unwrap() });
         for busy in [b, a, c] {
             eventually("the waiter subscribes", async || stats(&two).listening > 0).await;
             assert!(!waiting.is_finished());
@@ -82,7 +82,7 @@ pub(super) async fn a_polling_waiter_acquires_without_subscribing(kind: Kind) {
     for locks in variants(&two) {
         let busy = one.mutex(NAMES[1]).lock().await.unwrap();
         let locks = locks.wait(Wait::Poll(Backoff::default()));
-        let waiting = tokio::spawn(async move { locks.lock().await.unwrap() });
+        let waiting = spawn(async move { locks.lock().await.unwrap() });
         eventually("the waiter is waiting", async || stats(&two).lines > 0).await;
         busy.release().await.unwrap();
         waiting.await.unwrap().release().await.unwrap();
@@ -169,7 +169,7 @@ pub(super) async fn members_on_different_stores_are_acquired_together(kind: Kind
     assert_eq!(guard.holds().len(), 4);
     let others = locks(&here.client().await, &there.client().await);
     assert!(others.try_lock().await.unwrap().is_none());
-    let waiting = tokio::spawn(async move { others.lock().await.unwrap() });
+    let waiting = spawn(async move { others.lock().await.unwrap() });
     guard.release().await.unwrap();
     waiting.await.unwrap().release().await.unwrap();
     for client in [one, two] {

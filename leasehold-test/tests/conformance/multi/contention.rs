@@ -8,8 +8,7 @@ use std::time::Duration;
 use leasehold::testing::stats;
 use leasehold::{Client, MultiLock};
 use leasehold_test::timing::at_once;
-use leasehold_test::{Backend, HANG, Kind, Random, eventually};
-use tokio::task::JoinSet;
+use leasehold_test::{Backend, HANG, Kind, Random, TaskSet, eventually};
 use tokio::time::{Instant, sleep};
 
 use super::{NAMES, held_count};
@@ -68,7 +67,7 @@ async fn lock_random_members(
     }
 }
 
-async fn finish(mut tasks: JoinSet<()>) {
+async fn finish(mut tasks: TaskSet<()>) {
     while let Some(ended) = tasks.join_next().await {
         ended.unwrap();
     }
@@ -83,7 +82,7 @@ pub(super) async fn opposite_lock_orders_do_not_deadlock(kind: Kind) {
     let inside = Occupancy::default();
     let (one, two) = store.clients().await;
     for strategies in STRATEGIES {
-        let mut tasks = JoinSet::new();
+        let mut tasks = TaskSet::default();
         for client in [&one, &two, &one, &two, &one, &two] {
             let (client, random) = (client.clone(), Random::fixed(random.number()));
             tasks.spawn(lock_random_members(
@@ -108,7 +107,7 @@ pub(super) async fn exactly_one_concurrent_try_lock_succeeds(kind: Kind) {
     let (one, two) = store.clients().await;
     for strategy in [0, 1, 2] {
         let begun = Instant::now();
-        let mut tasks = JoinSet::new();
+        let mut tasks = TaskSet::default();
         for client in [&one, &two].into_iter().cycle().take(10) {
             let locks = super::variants(client)[strategy].clone();
             let locks = locks.fixed_lease(3 * HANG);
@@ -131,7 +130,7 @@ pub(super) async fn single_lock_contention_does_not_starve_a_multi_lock(kind: Ki
     for strategies in STRATEGIES {
         let (inside, done) = (Occupancy::default(), Arc::new(AtomicBool::new(false)));
         let client = store.client().await;
-        let (mut others, mut tasks) = (JoinSet::new(), JoinSet::new());
+        let (mut others, mut tasks) = (TaskSet::default(), TaskSet::default());
         for number in [0, 1, 2, 0, 1, 2] {
             let single = locks(&client, &[number], strategies.start);
             let (inside, done) = (Arc::clone(&inside), Arc::clone(&done));

@@ -8,9 +8,9 @@ use leasehold::testing::stats;
 use leasehold::{Client, Error, LeaseState, Member, MultiLock};
 use leasehold_test::timing::{at_once, busy_timeout};
 use leasehold_test::{
-    Backend, Kind, Random, TTL, assert_lost_at_renewal, assert_timed_out, eventually, limit,
+    Backend, Kind, Random, TTL, TaskSet, assert_lost_at_renewal, assert_timed_out, eventually,
+    limit, spawn,
 };
-use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout};
 
 use super::held_count;
@@ -108,7 +108,7 @@ pub(super) async fn a_waiter_acquires_once_a_busy_member_of_any_kind_is_released
     for conflicting in conflicting_locks(&two) {
         let busy = conflicting.lock().await.unwrap();
         let locks = MultiLock::of(members(&one, &one));
-        let waiting = tokio::spawn(async move { locks.lock().await.unwrap() });
+        let waiting = spawn(async move { locks.lock().await.unwrap() });
         eventually("the waiter subscribes", async || stats(&one).listening > 0).await;
         assert!(!waiting.is_finished());
         let begun = Instant::now();
@@ -208,7 +208,7 @@ pub(super) async fn opposite_orders_of_mixed_members_do_not_deadlock(kind: Kind)
     let mut random = Random::seeded("opposite_orders_of_mixed_members");
     let inside = Occupancy::default();
     let clients: [Client; 2] = store.clients().await.into();
-    let mut tasks = JoinSet::new();
+    let mut tasks = TaskSet::default();
     for _ in 0..8 {
         let mut random = Random::fixed(random.number());
         let (clients, inside) = (clients.clone(), Arc::clone(&inside));

@@ -5,7 +5,7 @@ use std::time::Duration;
 use leasehold::testing::stats;
 use leasehold::{Error, LeaseState};
 use leasehold_test::timing::{LEASE, at_once};
-use leasehold_test::{Backend, Kind, eventually, limit};
+use leasehold_test::{Backend, Kind, eventually, limit, spawn};
 use tokio::time::Instant;
 
 pub(super) async fn close_aborts_the_clients_waiters(kind: Kind) {
@@ -15,7 +15,7 @@ pub(super) async fn close_aborts_the_clients_waiters(kind: Kind) {
     let mut waiters = vec![];
     for number in 0..20 {
         let mutex = two.mutex("m");
-        waiters.push(tokio::spawn(async move {
+        waiters.push(spawn(async move {
             match number % 2 {
                 0 => mutex.lock().await.err(),
                 _ => mutex.try_lock_for(Duration::from_secs(50)).await.err(),
@@ -107,7 +107,7 @@ pub(super) async fn close_and_release_marks_holds_lost_and_unlocks_immediately(k
     }
     let leases: Vec<_> = guards.iter().map(|guard| guard.lease()).collect();
     let mutex = two.mutex("m:0");
-    let waiter = tokio::spawn(async move {
+    let waiter = spawn(async move {
         let guard = mutex.lock().await.unwrap();
         // The old holder must see the loss before another client acquires the lock.
         assert!(

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use leasehold::Error;
 use leasehold_test::timing::{at_once, busy_timeout};
-use leasehold_test::{Backend, Kind, Random, assert_timed_out, eventually};
+use leasehold_test::{Backend, Kind, Random, TaskSet, assert_timed_out, eventually, spawn};
 use tokio::time::Instant;
 
 /// Redisson: `RedissonLockTest` (`testLockUnlock`), `RedissonFairLockTest` (`testLockUnlock`).
@@ -39,7 +39,7 @@ pub(super) async fn critical_sections_never_overlap(kind: Kind) {
     const ROUNDS: u64 = 8;
     let store = Backend::start(kind).await;
     let (inside, total) = (Arc::new(AtomicU64::new(0)), Arc::new(AtomicU64::new(0)));
-    let mut tasks = tokio::task::JoinSet::new();
+    let mut tasks = TaskSet::default();
     for _ in 0..4 {
         let client = store.client().await;
         let (inside, total) = (Arc::clone(&inside), Arc::clone(&total));
@@ -66,7 +66,7 @@ pub(super) async fn critical_sections_never_overlap(kind: Kind) {
 pub(super) async fn a_hundred_clients_each_acquire_once(kind: Kind) {
     let store = Backend::start(kind).await;
     let inside = Arc::new(AtomicU64::new(0));
-    let mut tasks = tokio::task::JoinSet::new();
+    let mut tasks = TaskSet::default();
     let clients = 100;
     for _ in 0..clients {
         let (client, inside) = (store.client().await, Arc::clone(&inside));
@@ -86,7 +86,7 @@ pub(super) async fn mixed_timed_and_untimed_waits_on_many_names_all_finish(kind:
     let store = Backend::start(kind).await;
     let mut random = Random::seeded("mixed_timed_and_untimed_waits");
     let clients = [store.client().await, store.client().await];
-    let mut tasks = tokio::task::JoinSet::new();
+    let mut tasks = TaskSet::default();
     for number in 0..20 {
         let client = clients[number % 2].clone();
         let mut random = Random::fixed(random.number());
@@ -215,7 +215,7 @@ pub(super) async fn names_with_hash_tags_work_like_other_names(kind: Kind) {
     }
     let waiters = names.map(|name| {
         let mutex = two.mutex(name);
-        tokio::spawn(async move { mutex.lock().await.unwrap().release().await })
+        spawn(async move { mutex.lock().await.unwrap().release().await })
     });
     for guard in guards {
         guard.release().await.unwrap();

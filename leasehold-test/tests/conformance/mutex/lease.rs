@@ -5,7 +5,7 @@ use std::time::Duration;
 use leasehold::testing::stats;
 use leasehold::{Error, LeaseState};
 use leasehold_test::timing::{LEASE, assert_held, may_have_expired};
-use leasehold_test::{Backend, Kind, PAST_TTL, TTL, Variant, eventually, limit};
+use leasehold_test::{Backend, Kind, PAST_TTL, TTL, TaskSet, Variant, eventually, limit};
 use tokio::time::Instant;
 
 const fn ms(millis: u64) -> Duration {
@@ -249,7 +249,7 @@ pub(super) async fn a_deeply_reentered_hold_is_released_with_its_last_guard(kind
 pub(super) async fn renewal_stops_after_a_release(kind: Kind) {
     let store = Backend::start(kind).await;
     let client = store.client().await;
-    let mut rounds = tokio::task::JoinSet::new();
+    let mut rounds = TaskSet::default();
     // Vary the hold time so that some releases race with an in-flight renewal.
     for round in 0..20 {
         let mutex = client.mutex(&format!("m:{round}")).ttl(TTL);

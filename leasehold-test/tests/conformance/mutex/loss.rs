@@ -5,7 +5,9 @@ use std::time::Duration;
 use leasehold::testing::stats;
 use leasehold::{Error, LeaseState};
 use leasehold_test::timing::assert_held;
-use leasehold_test::{Backend, Kind, PAST_TTL, TTL, assert_lost_at_renewal, eventually, limit};
+use leasehold_test::{
+    Backend, Kind, PAST_TTL, TTL, assert_lost_at_renewal, eventually, limit, spawn,
+};
 use tokio::time::{Instant, timeout};
 
 /// Redisson: `RedissonLockTest` (`testLockListener`).
@@ -188,7 +190,7 @@ pub(super) async fn force_unlock_frees_the_lock_and_wakes_a_waiter(kind: Kind) {
     let (one, two) = store.clients().await;
     let evicted = one.mutex("m").ttl(TTL).lock().await.unwrap();
     let mutex = two.mutex("m");
-    let waiter = tokio::spawn(async move { mutex.lock().await.unwrap() });
+    let waiter = spawn(async move { mutex.lock().await.unwrap() });
     eventually("the waiter subscribes", async || stats(&two).listening == 1).await;
     assert!(
         store

@@ -9,7 +9,7 @@ use leasehold::{Client, Error, LeaseState, Mutex, MutexGuard};
 use leasehold_test::timing::{assert_held, at_once};
 use leasehold_test::{
     Backend, Kind, PAST_TTL, Random, TTL, assert_lost_at_renewal, eventually, isolated_async,
-    limit, waiters_parked,
+    limit, spawn, waiters_parked,
 };
 use tokio::time::{sleep, timeout};
 
@@ -88,7 +88,7 @@ pub(super) async fn two_owners_exclude_each_other(kind: Kind) {
     let guard = mine.lock().await.unwrap();
     assert!(yours.try_lock().await.unwrap().is_none());
     assert!(client.mutex("m").try_lock().await.unwrap().is_none());
-    let waiter = tokio::spawn({
+    let waiter = spawn({
         let yours = yours.clone();
         async move { yours.lock().await.unwrap() }
     });
@@ -124,7 +124,7 @@ pub(super) async fn tasks_of_one_owner_share_the_hold(kind: Kind) {
     let waiters: Vec<_> = (0..5)
         .map(|_| {
             let mutex = mutex.clone();
-            tokio::spawn(async move { mutex.lock().await.unwrap() })
+            spawn(async move { mutex.lock().await.unwrap() })
         })
         .collect();
     eventually("the waiters subscribe", async || {
@@ -134,7 +134,7 @@ pub(super) async fn tasks_of_one_owner_share_the_hold(kind: Kind) {
     let other_waiters: Vec<_> = (0..3)
         .map(|_| {
             let mutex = client.mutex("m");
-            tokio::spawn(async move { mutex.lock().await.unwrap().release().await.unwrap() })
+            spawn(async move { mutex.lock().await.unwrap().release().await.unwrap() })
         })
         .collect();
     busy.release().await.unwrap();
@@ -157,7 +157,7 @@ pub(super) async fn an_owners_waiter_reenters_when_the_owner_acquires_elsewhere(
     let (client, other) = store.clients().await;
     let mutex = client.mutex("m").owner(&client.owner());
     let busy = other.mutex("m").lock().await.unwrap();
-    let waiter = tokio::spawn({
+    let waiter = spawn({
         let mutex = mutex.clone();
         async move { mutex.lock().await.unwrap() }
     });
@@ -293,13 +293,9 @@ pub(super) async fn random_reentries_leak_nothing(kind: Kind) {
     let mut tasks = vec![];
     for _ in 0..6 {
         let random = Random::fixed(random.number());
-        tasks.push(tokio::spawn(churn(
-            mutex.clone(),
-            Arc::clone(&inside),
-            random,
-        )));
+        tasks.push(spawn(churn(mutex.clone(), Arc::clone(&inside), random)));
     }
-    let competitor = tokio::spawn(async move {
+    let competitor = spawn(async move {
         let mutex = other.mutex("m");
         while !tasks.iter().all(tokio::task::JoinHandle::is_finished) {
             let Some(guard) = mutex.try_lock().await.unwrap() else {

@@ -3,7 +3,7 @@
 use std::time::{Duration, SystemTime};
 
 use leasehold::{Client, Holder};
-use leasehold_test::{Backend, Kind};
+use leasehold_test::{Backend, Kind, spawn};
 
 const HOSTNAME_PATH: &str = "/proc/sys/kernel/hostname";
 
@@ -95,7 +95,7 @@ pub(super) async fn a_prefix_is_applied_once_and_hidden_from_results(kind: Kind)
     assert_eq!((shop.mutex("m").name(), guard.name()), ("m", "m"));
     let waiter = {
         let mutex = all.mutex("shop:m");
-        tokio::spawn(async move { mutex.lock().await.unwrap() })
+        spawn(async move { mutex.lock().await.unwrap() })
     };
     leasehold_test::eventually("the waiter is waiting", async || {
         leasehold::testing::stats(&all).listening == 1

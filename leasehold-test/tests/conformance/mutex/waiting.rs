@@ -6,7 +6,7 @@ use std::time::Duration;
 use leasehold::testing::{Stats, stats};
 use leasehold::{Backoff, Client, MutexGuard, Wait};
 use leasehold_test::timing::{assert_no_timer_wake, at_once, busy_timeout, settles};
-use leasehold_test::{Backend, Kind, Random, eventually, limit, waiters_parked};
+use leasehold_test::{Backend, Kind, Random, eventually, limit, spawn, waiters_parked};
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
@@ -14,7 +14,7 @@ use tokio::time::Instant;
 async fn subscribed_waiter(client: &Client) -> JoinHandle<MutexGuard> {
     let before = stats(client).listening;
     let mutex = client.mutex("m");
-    let waiter = tokio::spawn(async move { mutex.lock().await.unwrap() });
+    let waiter = spawn(async move { mutex.lock().await.unwrap() });
     wait_subscribed(client, before + 1).await;
     waiter
 }
@@ -134,7 +134,7 @@ pub(super) async fn waiters_of_one_client_acquire_in_order_and_share_a_subscript
     let mut waiters = vec![];
     for number in 0..WAITERS {
         let (mutex, order) = (two.mutex("m"), Arc::clone(&order));
-        waiters.push(tokio::spawn(async move {
+        waiters.push(spawn(async move {
             let guard = mutex.lock().await.unwrap();
             order.lock().unwrap().push(number);
             guard.release().await.unwrap();
@@ -164,7 +164,7 @@ pub(super) async fn a_polling_waiter_acquires_without_subscribing(kind: Kind) {
     let guard = one.mutex("m").lock().await.unwrap();
     let backoff = Backoff::constant(Duration::from_millis(10));
     let mutex = two.mutex("m").wait(Wait::Poll(backoff));
-    let waiter = tokio::spawn(async move { mutex.lock().await.unwrap() });
+    let waiter = spawn(async move { mutex.lock().await.unwrap() });
     eventually("the waiter is waiting", async || stats(&two).lines == 1).await;
     assert_eq!(stats(&two).listening, 0);
     let begun = Instant::now();
@@ -197,7 +197,7 @@ pub(super) async fn a_cancelled_waiter_passes_its_wakeup_to_the_next(kind: Kind)
     let guard = one.mutex("m").lock().await.unwrap();
     let first = subscribed_waiter(&two).await;
     let mutex = two.mutex("m");
-    let second = tokio::spawn(async move { mutex.lock().await.unwrap() });
+    let second = spawn(async move { mutex.lock().await.unwrap() });
     tokio::task::yield_now().await;
     // The notification may reach the first waiter as it is cancelled. The second must acquire.
     guard.release().await.unwrap();

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use leasehold::{Error, testing};
-use leasehold_test::{Backend, Kind, Random, eventually};
+use leasehold_test::{Backend, Kind, Random, TaskSet, eventually};
 
 use super::{handle, setup};
 
@@ -49,7 +49,7 @@ async fn contend(kind: Kind, permits: u64, wants: &'static [u16]) {
     const ROUNDS: usize = 8;
     let (store, one, _two) = setup(kind, permits).await;
     let inside = Arc::new(AtomicU64::new(0));
-    let mut tasks = tokio::task::JoinSet::new();
+    let mut tasks = TaskSet::default();
     for number in 0..4 {
         let client = store.client().await;
         let inside = Arc::clone(&inside);

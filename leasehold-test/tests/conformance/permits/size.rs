@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use leasehold::{Client, Error, PermitSemaphore, testing};
-use leasehold_test::{Backend, Kind, step, waiters_parked};
+use leasehold_test::{Backend, Kind, spawn, step, waiters_parked};
 
 use super::{handle, setup};
 
@@ -91,7 +91,7 @@ pub(super) async fn a_waiter_restores_a_lost_count_after_a_release(kind: Kind) {
     let (one, two) = store.clients().await;
     let held = sized(&one, 1).acquire().await.unwrap();
     let semaphore = sized(&two, 1);
-    let waiter = tokio::spawn(async move { semaphore.acquire().await });
+    let waiter = spawn(async move { semaphore.acquire().await });
     waiters_parked(&two).await;
     one.counter("s").take().await.unwrap();
     held.release().await.unwrap();
@@ -104,7 +104,7 @@ pub(super) async fn a_sized_waiter_does_not_queue_behind_one_without_a_size(kind
     let store = Backend::start(kind).await;
     let client = store.client().await;
     let semaphore = handle(&client);
-    let waiter = tokio::spawn(async move { semaphore.acquire().await });
+    let waiter = spawn(async move { semaphore.acquire().await });
     waiters_parked(&client).await;
     let semaphore = sized(&client, 2);
     let first = step("the acquire", semaphore.acquire()).await.unwrap();

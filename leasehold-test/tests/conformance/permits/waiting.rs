@@ -5,7 +5,9 @@ use std::time::Duration;
 use leasehold::testing::stats;
 use leasehold::{Client, Permit};
 use leasehold_test::timing::{assert_no_timer_wake, at_once, busy_timeout};
-use leasehold_test::{Backend, HANG, Kind, assert_timed_out, eventually, limit, waiters_parked};
+use leasehold_test::{
+    Backend, HANG, Kind, assert_timed_out, eventually, limit, spawn, waiters_parked,
+};
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
@@ -16,7 +18,7 @@ const SECOND: Duration = Duration::from_secs(1);
 /// Spawns a waiter for `permits` permits and returns once it is subscribed.
 async fn waiter(client: &Client, permits: u16) -> JoinHandle<Permit> {
     let (semaphore, before) = (handle(client), stats(client).lines);
-    let waiter = tokio::spawn(async move { semaphore.acquire_many(permits).await.unwrap() });
+    let waiter = spawn(async move { semaphore.acquire_many(permits).await.unwrap() });
     let waits = async || stats(client).lines > before && stats(client).listening > 0;
     eventually("the waiter subscribes", waits).await;
     waiters_parked(client).await;
@@ -101,7 +103,7 @@ pub(super) async fn releasing_several_permits_wakes_several_waiters(kind: Kind) 
         let held = handle(&one).acquire_many(3).await.unwrap();
         let tasks = wants.iter().map(|&want| {
             let semaphore = handle(&two);
-            tokio::spawn(async move { semaphore.acquire_many(want).await.unwrap() })
+            spawn(async move { semaphore.acquire_many(want).await.unwrap() })
         });
         let tasks: Vec<_> = tasks.collect();
         waiters_parked(&two).await;

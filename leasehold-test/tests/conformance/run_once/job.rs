@@ -7,7 +7,7 @@ use std::time::{Duration, UNIX_EPOCH};
 use futures_util::future::join_all;
 use leasehold::testing::{RunOnceCall, call_run_once};
 use leasehold::{Error, Job, JobOutcome, Period};
-use leasehold_test::{Backend, Kind, PAST_TTL, TTL, step};
+use leasehold_test::{Backend, Kind, PAST_TTL, TTL, spawn, step};
 use tokio::sync::Notify;
 use tokio::time::sleep;
 
@@ -154,7 +154,7 @@ pub(super) async fn closing_the_client_ends_the_loop(kind: Kind) {
     let job = client.job("x", CENTURY);
     let (ran, mut runs) = tokio::sync::mpsc::unbounded_channel();
     let work = async move |period, _lease| ran.send(period).unwrap();
-    let task = tokio::spawn(async move { job.run_forever(work).await });
+    let task = spawn(async move { job.run_forever(work).await });
     step("the first run", runs.recv()).await.unwrap();
     client.close().await;
     let result = step("the end of the loop", task).await.unwrap();

@@ -5,7 +5,7 @@ use std::time::Duration;
 use leasehold::testing::{self, Call, RunOnceCall};
 use leasehold::{Error, MultiLock, Mutex, Wire};
 use leasehold_test::time::{ROUNDING, TEST_TIMEOUT};
-use leasehold_test::{Backend, Kind, LONG, TTL, eventually, limit, step, waiters_parked};
+use leasehold_test::{Backend, Kind, LONG, TTL, eventually, limit, spawn, step, waiters_parked};
 use tokio::time::{Instant, sleep};
 
 const WIRES: [(&str, Wire); 2] = [("hash", Wire::Redisson), ("plain", Wire::Plain)];
@@ -47,7 +47,7 @@ pub(super) async fn waiters_acquire_when_the_minimum_ends(kind: Kind) {
         let mutex = one.mutex(&name).wire(wire).ttl(LONG).min_hold(TTL);
         let guard = mutex.lock().await.unwrap();
         let other = waiting.mutex(&name).wire(wire);
-        let waiter = tokio::spawn(async move { other.lock().await });
+        let waiter = spawn(async move { other.lock().await });
         waiters_parked(waiting).await;
         guard.release().await.unwrap();
         let _guard = step("the waiter", waiter).await.unwrap().unwrap();

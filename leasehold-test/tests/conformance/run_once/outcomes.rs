@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 
 use leasehold::testing::{RunOnceCall, call_run_once};
 use leasehold::{Job, JobOutcome, JobRun, RunOutcome};
-use leasehold_test::{Backend, Kind, PAST_TTL, TTL, eventually, step};
+use leasehold_test::{Backend, Kind, PAST_TTL, TTL, eventually, spawn, step};
 use tokio::sync::Notify;
 use tokio::time::sleep;
 
@@ -65,7 +65,7 @@ pub(super) async fn a_run_that_does_not_return_is_recorded_as_such(kind: Kind) {
     drop(dropped.try_start().await.unwrap().unwrap());
     drop(claimed.try_claim().await.unwrap().unwrap());
     let job = panicked.clone();
-    let task = tokio::spawn(async move { job.try_run(async |_, _| panic!("on purpose")).await });
+    let task = spawn(async move { job.try_run(async |_, _| panic!("on purpose")).await });
     assert!(task.await.unwrap_err().is_panic());
     for (job, outcome) in [
         (lost, RunOutcome::Lost),

@@ -3,7 +3,7 @@
 use leasehold::testing::stats;
 use leasehold::{Backoff, Error, Wait};
 use leasehold_test::timing::{at_once, busy_timeout};
-use leasehold_test::{Backend, HANG, Kind, PAST_TTL, TTL, eventually};
+use leasehold_test::{Backend, HANG, Kind, PAST_TTL, TTL, eventually, spawn};
 use tokio::time::sleep;
 
 /// Report: <https://github.com/redisson/redisson/issues/758>
@@ -33,7 +33,7 @@ pub(super) async fn an_owner_that_acquires_the_write_lock_admits_its_waiting_rea
     // The reader polls so rarely that the writer acquires first.
     let slow_poll = Wait::Poll(Backoff::constant(30 * HANG));
     let reads = lock.clone().wait(slow_poll);
-    let reader = tokio::spawn(async move { reads.read().await.unwrap() });
+    let reader = spawn(async move { reads.read().await.unwrap() });
     eventually("the reader waits", async || stats(&one).owners > 0).await;
     // This query follows the reader's first request on the same connection.
     assert!(lock.is_write_locked().await.unwrap());

@@ -6,7 +6,7 @@ use leasehold::testing::stats;
 use leasehold::{Backoff, Client, RwLock, Wait, WriteGuard};
 use leasehold_test::time::ROUNDING;
 use leasehold_test::{
-    Backend, Kind, LONG, WAIT, eventually, flush_retries, limit, step, waiters_parked,
+    Backend, Kind, LONG, WAIT, eventually, flush_retries, limit, spawn, step, waiters_parked,
 };
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep};
@@ -30,7 +30,7 @@ async fn until_readers_are_blocked(client: &Client) {
 /// Starts a writer with preference, and returns once it waits for a notification.
 async fn waiting_writer(client: &Client) -> JoinHandle<WriteGuard> {
     let lock = client.rw_lock("m").prefer_writers();
-    let writer = tokio::spawn(async move { lock.write().await.unwrap() });
+    let writer = spawn(async move { lock.write().await.unwrap() });
     waiters_parked(client).await;
     until_readers_are_blocked(client).await;
     writer
@@ -40,7 +40,7 @@ async fn waiting_writer(client: &Client) -> JoinHandle<WriteGuard> {
 /// unless that one would have to wait.
 async fn overlapping_readers(lock: RwLock) -> JoinHandle<()> {
     let mut current = lock.read().await.unwrap();
-    tokio::spawn(async move {
+    spawn(async move {
         loop {
             sleep(WORK).await;
             let next = lock.try_read().await.unwrap();
@@ -93,7 +93,7 @@ pub(super) async fn readers_get_in_between_constant_writers(kind: Kind) {
     let first = one.rw_lock("m").write().await.unwrap();
     let writers = [&one, &one, &two].map(|client| {
         let lock = client.rw_lock("m").prefer_writers();
-        tokio::spawn(async move {
+        spawn(async move {
             loop {
                 lock.with_write(async |_| sleep(WORK).await).await.unwrap();
             }
@@ -119,12 +119,12 @@ pub(super) async fn a_waiting_writer_goes_before_new_readers(kind: Kind) {
     let first = one.rw_lock("m").read().await.unwrap();
     // A writer without preference must not keep the other from recording its intent.
     let lock = two.rw_lock("m");
-    let plain = tokio::spawn(async move { lock.write().await.map(drop) });
+    let plain = spawn(async move { lock.write().await.map(drop) });
     waiters_parked(&two).await;
     let writer = waiting_writer(&two).await;
     plain.abort();
     let lock = one.rw_lock("m");
-    let second = tokio::spawn(async move { lock.read().await.unwrap() });
+    let second = spawn(async move { lock.read().await.unwrap() });
     waiters_parked(&one).await;
     let listed = one.list("*").await.unwrap();
     assert_eq!(listed.len(), 1, "{listed:?}");
@@ -187,7 +187,7 @@ pub(super) async fn the_last_canceled_writer_wakes_the_readers(kind: Kind) {
     assert!(!admits_readers(&one).await);
 
     let lock = one.rw_lock("m");
-    let second = tokio::spawn(async move { lock.read().await.unwrap() });
+    let second = spawn(async move { lock.read().await.unwrap() });
     waiters_parked(&one).await;
     let begun = Instant::now();
     last.abort();
@@ -209,7 +209,7 @@ pub(super) async fn a_writer_that_does_not_wait_any_more_blocks_nobody(kind: Kin
     eventually("the rollback ends", async || stats(&two).left() == 0).await;
     assert!(admits_readers(&one).await);
 
-    let writer = tokio::spawn(async move { lock.try_write_for(LONG).await });
+    let writer = spawn(async move { lock.try_write_for(LONG).await });
     until_readers_are_blocked(&one).await;
     two.close().await;
     assert!(admits_readers(&one).await);

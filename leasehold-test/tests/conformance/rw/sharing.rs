@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use leasehold::Error;
 use leasehold_test::timing::busy_timeout;
-use leasehold_test::{Backend, Kind, Random};
+use leasehold_test::{Backend, Kind, Random, spawn};
 
 /// Redisson: `RedissonReadWriteLockTest` (`testMultiRead`).
 pub(super) async fn readers_share_the_lock_and_exclude_writers(kind: Kind) {
@@ -78,7 +78,7 @@ pub(super) async fn random_readers_and_writers_never_overlap(kind: Kind) {
     for task in 0..12 {
         let (lock, resource) = (clients[task % 2].rw_lock("m"), Arc::clone(&resource));
         let steps: Vec<_> = (0..8).map(|_| random.between(0, 4)).collect();
-        tasks.push(tokio::spawn(async move {
+        tasks.push(spawn(async move {
             for step in steps {
                 if step > 1 {
                     let guard = lock.read().await.unwrap();

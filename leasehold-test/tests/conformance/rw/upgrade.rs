@@ -5,7 +5,7 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use leasehold::Error;
 use leasehold::testing::stats;
-use leasehold_test::{Backend, Kind, LONG, PAST_TTL, TTL, eventually, step, waiters_parked};
+use leasehold_test::{Backend, Kind, LONG, PAST_TTL, TTL, eventually, spawn, step, waiters_parked};
 use tokio::time::sleep;
 
 pub(super) async fn the_sole_reader_upgrades_ahead_of_a_waiting_writer(kind: Kind) {
@@ -14,7 +14,7 @@ pub(super) async fn the_sole_reader_upgrades_ahead_of_a_waiting_writer(kind: Kin
     let (lock, other) = (one.rw_lock("m"), two.rw_lock("m"));
     let reader = lock.read().await.unwrap();
     let rival = other.clone();
-    let rival = tokio::spawn(async move { rival.write().await.unwrap() });
+    let rival = spawn(async move { rival.write().await.unwrap() });
     waiters_parked(&two).await;
 
     let writer = reader.try_upgrade().await.unwrap().unwrap();

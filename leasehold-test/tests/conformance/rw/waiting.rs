@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use leasehold::testing::stats;
 use leasehold::{Client, RwLock};
-use leasehold_test::{Backend, Kind, eventually, limit, waiters_parked};
+use leasehold_test::{Backend, Kind, eventually, limit, spawn, waiters_parked};
 use tokio::sync::Barrier;
 use tokio::time::Instant;
 
@@ -19,7 +19,7 @@ fn assert_woken_only_by_messages(client: &Client) {
 fn spawn_readers(lock: &RwLock, barrier: &Arc<Barrier>, count: usize) -> Vec<Task> {
     let reader = |_| {
         let (lock, barrier) = (lock.clone(), Arc::clone(barrier));
-        tokio::spawn(async move {
+        spawn(async move {
             let guard = lock.read().await.unwrap();
             barrier.wait().await;
             guard.release().await.unwrap();
@@ -35,7 +35,7 @@ pub(super) async fn a_writer_is_woken_by_the_last_reader(kind: Kind) {
     let (one, two) = store.clients().await;
     let (first, last) = (one.rw_lock("m").read().await, one.rw_lock("m").read().await);
     let lock = two.rw_lock("m");
-    let writer = tokio::spawn(async move { lock.write().await.unwrap() });
+    let writer = spawn(async move { lock.write().await.unwrap() });
     waiters_parked(&two).await;
     first.unwrap().release().await.unwrap();
     assert!(!writer.is_finished());
@@ -87,7 +87,7 @@ pub(super) async fn writers_of_one_client_share_a_queue_and_acquire_in_turn(kind
     let writers: Vec<_> = (0..5)
         .map(|_| {
             let lock = two.rw_lock("m");
-            tokio::spawn(async move { lock.write().await.unwrap().release().await.unwrap() })
+            spawn(async move { lock.write().await.unwrap().release().await.unwrap() })
         })
         .collect();
     waiters_parked(&two).await;
@@ -108,7 +108,7 @@ pub(super) async fn a_waiting_writer_notices_when_the_longest_reader_releases(ki
     let _ = lock.fixed_lease(lease).read().await.unwrap().forget();
     let begun = Instant::now();
     let lock = two.rw_lock("m");
-    let writer = tokio::spawn(async move { lock.write().await.unwrap() });
+    let writer = spawn(async move { lock.write().await.unwrap() });
     waiters_parked(&two).await;
     long.release().await.unwrap();
     writer.await.unwrap().release().await.unwrap();

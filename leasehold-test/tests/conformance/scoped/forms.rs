@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use leasehold::{Client, Lease, MultiLock, RedLock};
 use leasehold_test::timing::busy_timeout;
-use leasehold_test::{Backend, HANG, Kind, assert_timed_out};
+use leasehold_test::{Backend, HANG, Kind, assert_timed_out, spawn};
 use tokio::time::{Instant, sleep};
 
 /// Checks both forms of `$handle` while `$holder`'s guard blocks it, and afterward. The checks run
@@ -12,7 +12,7 @@ use tokio::time::{Instant, sleep};
 macro_rules! check_forms {
     ($kind:expr, $holder:expr, $handle:expr, $try_with:ident, $try_with_for:ident) => {{
         let (kind, guard, handle) = ($kind, $holder.await.unwrap(), $handle);
-        tokio::spawn(async move {
+        spawn(async move {
             let mut runs = 0;
             let result = handle.$try_with(async |_| runs += 1).await;
             assert_eq!(result.unwrap(), None);

@@ -4,7 +4,7 @@ use std::future::pending;
 
 use leasehold::WorkOutcome::{Canceled, Completed, CompletedButLost};
 use leasehold::{Client, Error, Loss, RedLock, testing};
-use leasehold_test::{Backend, Kind, TTL, eventually};
+use leasehold_test::{Backend, Kind, TTL, eventually, spawn};
 
 pub(super) async fn run_cancels_work_when_the_lock_is_removed(kind: Kind) {
     let store = Backend::start(kind).await;
@@ -17,8 +17,8 @@ pub(super) async fn run_cancels_work_when_the_lock_is_removed(kind: Kind) {
     let guard = mutex.lock().await.unwrap();
     let lease = guard.lease();
     let multi = client.multi_lock(["a", "b"]).ttl(TTL).lock().await.unwrap();
-    let single = tokio::spawn(guard.run(async |_| pending::<()>().await));
-    let multi = tokio::spawn(multi.run(async |_| pending::<()>().await));
+    let single = spawn(guard.run(async |_| pending::<()>().await));
+    let multi = spawn(multi.run(async |_| pending::<()>().await));
     store.remove("m").await;
     store.remove("b").await;
     assert_eq!(single.await.unwrap(), Canceled(Loss::Removed));
@@ -65,7 +65,7 @@ async fn run_on_a_red_lock_reports_a_loss_only_without_a_majority() {
             }
             sum
         };
-        assert_eq!(tokio::spawn(guard.run(work)).await.unwrap(), expected);
+        assert_eq!(spawn(guard.run(work)).await.unwrap(), expected);
     }
 }
 

@@ -3,8 +3,7 @@
 use std::time::Duration;
 
 use leasehold::testing;
-use leasehold_test::{Backend, Kind, Random, eventually};
-use tokio::task::JoinSet;
+use leasehold_test::{Backend, Kind, Random, TaskSet, eventually};
 use tokio::time::timeout;
 
 pub(super) async fn a_dropped_wait_acquires_nothing(kind: Kind) {
@@ -46,7 +45,7 @@ pub(super) async fn random_cancellation_preserves_the_permit_count(kind: Kind) {
     let semaphore = store.client().await.semaphore("s");
     semaphore.try_set_permits(PERMITS).await.unwrap();
     let mut random = Random::seeded("random_cancellation_preserves_the_permit_count");
-    let (mut workers, mut clients) = (JoinSet::new(), vec![]);
+    let (mut workers, mut clients) = (TaskSet::default(), vec![]);
     for _ in 0..3 {
         let client = store.client().await;
         for _ in 0..4 {

@@ -6,14 +6,16 @@ use std::time::Duration;
 
 use leasehold::{Client, Error, testing};
 use leasehold_test::timing::{assert_no_timer_wake, at_once, busy_timeout};
-use leasehold_test::{Backend, HANG, Kind, assert_timed_out, eventually, waiters_parked};
-use tokio::task::{JoinHandle, JoinSet};
+use leasehold_test::{
+    Backend, HANG, Kind, TaskSet, assert_timed_out, eventually, spawn, waiters_parked,
+};
+use tokio::task::JoinHandle;
 use tokio::time::{Instant, timeout};
 
 /// Spawns a waiter for `permits` permits of `s` and returns once it is subscribed.
 async fn waiter(client: &Client, permits: u32) -> JoinHandle<()> {
     let (before, semaphore) = (testing::stats(client).lines, client.semaphore("s"));
-    let waiting = tokio::spawn(async move { semaphore.acquire_many(permits).await.unwrap() });
+    let waiting = spawn(async move { semaphore.acquire_many(permits).await.unwrap() });
     eventually("the waiter is queued", async || {
         let seen = testing::stats(client);
         seen.lines > before && seen.listening == 1
@@ -108,7 +110,7 @@ pub(super) async fn try_acquire_for_acquires_permits_that_are_released_in_time(k
     let (one, two) = store.clients().await;
     let semaphore = one.semaphore("s");
     let acquiring = two.semaphore("s");
-    let waiting = tokio::spawn(async move { acquiring.try_acquire_many_for(4, 3 * HANG).await });
+    let waiting = spawn(async move { acquiring.try_acquire_many_for(4, 3 * HANG).await });
     eventually("the waiter subscribes", async || {
         testing::stats(&two).listening == 1
     })
@@ -129,7 +131,7 @@ pub(super) async fn releasing_several_permits_wakes_several_waiters(kind: Kind) 
     let (one, two) = store.clients().await;
     let semaphore = one.semaphore("s");
     for wanted in [&[1, 1, 1][..], &[2, 1], &[1, 2], &[3]] {
-        let mut waiters = JoinSet::new();
+        let mut waiters = TaskSet::default();
         for &permits in wanted {
             let semaphore = two.semaphore("s");
             waiters.spawn(async move { semaphore.acquire_many(permits).await.unwrap() });
@@ -162,7 +164,7 @@ async fn contend(store: &Backend, permits: u32, takes: fn(usize) -> u32) {
     let first = store.client().await.semaphore("s");
     first.try_set_permits(permits).await.unwrap();
     let taken = Arc::new(AtomicU32::new(0));
-    let mut workers = JoinSet::new();
+    let mut workers = TaskSet::default();
     for _ in 0..4 {
         let client = store.client().await;
         for worker in 0..3 {
@@ -219,7 +221,7 @@ pub(super) async fn close_aborts_the_clients_waiters(kind: Kind) {
     let store = Backend::start(kind).await;
     let client = store.client().await;
     let semaphore = client.semaphore("s");
-    let waiting = tokio::spawn({
+    let waiting = spawn({
         let semaphore = semaphore.clone();
         async move { semaphore.acquire().await }
     });

@@ -1,7 +1,7 @@
 //! The next holder learns whether the previous one finished.
 
 use leasehold::ValueMutex;
-use leasehold_test::{Backend, Kind};
+use leasehold_test::{Backend, Kind, spawn};
 
 async fn assert_abandoned_until_released(mutex: &ValueMutex) {
     assert!(mutex.lock().await.unwrap().was_abandoned());
@@ -17,7 +17,7 @@ pub(super) async fn a_panic_a_loss_and_a_close_abandon_the_lock(kind: Kind) {
     let backend = Backend::start(kind).await;
     let (one, two) = backend.clients().await;
     let (mutex, other) = (one.value_mutex("v"), two.value_mutex("v"));
-    let task = tokio::spawn(async move {
+    let task = spawn(async move {
         let _guard = other.lock().await.unwrap();
         panic!("expected");
     });

@@ -3,12 +3,11 @@
 use std::future::pending;
 
 use leasehold::{Client, Error, OldValue};
-use leasehold_test::{Backend, Kind, step, waiters_parked};
+use leasehold_test::{Backend, Kind, TaskSet, spawn, step, waiters_parked};
 use tokio::sync::oneshot;
-use tokio::task::JoinSet;
 
 /// Starts callers that would each compute another number, and waits until they sleep.
-async fn waiters(client: &Client) -> JoinSet<u32> {
+async fn waiters(client: &Client) -> TaskSet<u32> {
     let call = |number| {
         let mutex = client.value_mutex("v").json();
         async move {
@@ -44,7 +43,7 @@ pub(super) async fn one_waiter_takes_over_from_a_caller_that_stores_nothing(kind
                 Err(_) => pending().await,
             }
         };
-        let first = tokio::spawn(async move { mutex.get_or_compute(compute).await });
+        let first = spawn(async move { mutex.get_or_compute(compute).await });
         started.await.unwrap();
         let waiters = waiters(&two).await;
         match ending {
@@ -71,7 +70,7 @@ pub(super) async fn only_the_waiters_with_the_setting_share_a_failure(kind: Kind
     let fail_with_waiter = async |waiter: leasehold::ValueMutex<u32>, client: &Client| {
         let compute = async |_| {
             let call = async move { waiter.get_or_compute(async |_| Err("own")).await };
-            let task = tokio::spawn(call);
+            let task = spawn(call);
             waiters_parked(client).await;
             Err(task)
         };

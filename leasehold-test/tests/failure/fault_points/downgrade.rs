@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use leasehold::testing::stats;
 use leasehold_test::proxy::{Action, Point, Proxy, Trigger};
-use leasehold_test::{HANG, Server, eventually, long_timeouts, within};
+use leasehold_test::{HANG, Server, eventually, long_timeouts, spawn, within};
 use tokio::task::{JoinSet, LocalSet};
 use tokio::time::timeout;
 
@@ -28,7 +28,7 @@ async fn downgrade_with_fault(
     let lock = subject.rw_lock(&label).fixed_lease(LEASE);
     let writer = lock.write().await.unwrap();
     let fault = proxy.inject(Trigger::script(script), point, then);
-    let downgrade = tokio::spawn(writer.downgrade());
+    let downgrade = spawn(writer.downgrade());
     fault.fired().await;
     if awaited {
         let reader = within(&label, downgrade).await.unwrap().unwrap();

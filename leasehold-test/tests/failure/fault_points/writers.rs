@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use leasehold::testing::stats;
 use leasehold_test::proxy::{Action, Point, Proxy, Trigger};
-use leasehold_test::{Server, eventually, long_timeouts, step};
+use leasehold_test::{Server, eventually, long_timeouts, spawn, step};
 use tokio::task::{JoinSet, LocalSet};
 
 use crate::fault_points::{LEASE, RESPONSE_TIMEOUT};
@@ -65,7 +65,7 @@ async fn write_with_fault(server: Arc<Server>, case: Case) {
         };
         let fault = proxy.inject(Trigger::script("rw_write"), case.point, case.then);
         let lock = subject.rw_lock(&label).fixed_lease(LEASE).prefer_writers();
-        let writer = tokio::spawn(async move { lock.write().await.unwrap() });
+        let writer = spawn(async move { lock.write().await.unwrap() });
         fault.fired().await;
         if case.awaited {
             drop(reader);

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use leasehold::{Error, testing};
-use leasehold_test::{Backend, HANG, Port, Server, eventually, long_timeouts, step};
+use leasehold_test::{Backend, HANG, Port, Server, eventually, long_timeouts, spawn, step};
 use tokio::net::TcpListener;
 use tokio::time::timeout;
 
@@ -90,7 +90,7 @@ async fn a_cancelled_task_still_releases_its_lock(backend: Backend) {
     let (a, c) = backend.clients().await;
     let (held, wait) = tokio::sync::oneshot::channel();
     let mutex = a.mutex("x").fixed_lease(Duration::from_secs(60));
-    let scope = tokio::spawn(async move {
+    let scope = spawn(async move {
         let _guard = mutex.lock().await.unwrap();
         held.send(()).unwrap();
         std::future::pending::<()>().await;
@@ -99,7 +99,7 @@ async fn a_cancelled_task_still_releases_its_lock(backend: Backend) {
     let inside = Arc::new(AtomicU32::new(0));
     let waiters = [a.clone(), c].map(|client| {
         let inside = Arc::clone(&inside);
-        tokio::spawn(async move {
+        spawn(async move {
             let guard = client
                 .mutex("x")
                 .try_lock_for(HANG)

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use leasehold::{Client, ClientBuilder, Error, MutexGuard, Wire, testing};
 use leasehold_test::proxy::{Action, Direction, Flow, Point, Proxy, Trigger};
-use leasehold_test::{HANG, Server, TTL, WAIT, eventually, long_timeouts, step, within};
+use leasehold_test::{HANG, Server, TTL, WAIT, eventually, long_timeouts, spawn, step, within};
 use tokio::time::{Instant, sleep, timeout};
 
 const LEASE: Duration = Duration::from_secs(60);
@@ -91,7 +91,7 @@ async fn a_release_retried_after_a_lost_reply_reports_no_loss() {
             .proxy
             .inject(release, Point::AfterExecution, Action::Disconnect);
         pair.proxy.set_upstream(0);
-        let releasing = tokio::spawn(guard.release());
+        let releasing = spawn(guard.release());
         fault.fired().await;
         // Another client holds the lock when the release is retried.
         let next = pair.acquire_as_b().await;
@@ -117,7 +117,7 @@ async fn a_cancelled_acquire_is_rolled_back_before_its_reply_arrives() {
         .proxy
         .inject(acquire, Point::AfterExecution, Action::Stall);
     let mutex = pair.a.mutex("x").fixed_lease(LEASE);
-    let acquiring = tokio::spawn(async move { mutex.lock().await.map(drop) });
+    let acquiring = spawn(async move { mutex.lock().await.map(drop) });
     fault.fired().await;
     acquiring.abort();
     assert!(acquiring.await.unwrap_err().is_cancelled());
@@ -145,7 +145,7 @@ async fn a_release_is_retried_after_a_disconnect() {
             let fault = pair
                 .proxy
                 .inject(Trigger::command("HDEL"), point, Action::Disconnect);
-            let releasing = tokio::spawn(guard.release());
+            let releasing = spawn(guard.release());
             fault.fired().await;
             assert_eq!(testing::stats(&pair.a).watched, 0, "{point:?}");
             if cancelled {

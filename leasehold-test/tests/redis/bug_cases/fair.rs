@@ -8,7 +8,7 @@ use leasehold::fair::Fair;
 use leasehold::{Client, Mutex, MutexGuard, testing};
 use leasehold_test::{
     HANG, Kind, LONG, Random, Server, TTL, WAIT, assert_lost_at_renewal, assert_timed_out,
-    eventually, waiters_parked,
+    eventually, spawn, waiters_parked,
 };
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep, timeout};
@@ -49,7 +49,7 @@ fn without_timers(client: &Client) -> Mutex<Fair> {
 /// Spawns a waiter and returns once it is queued.
 async fn spawn_queued_waiter(server: &Server, mutex: Mutex<Fair>) -> JoinHandle<MutexGuard> {
     let before = queue_len(server).await;
-    let waiting = tokio::spawn(async move { mutex.lock().await.unwrap() });
+    let waiting = spawn(async move { mutex.lock().await.unwrap() });
     eventually("the waiter is queued", async || {
         queue_len(server).await > before
     })
@@ -94,7 +94,7 @@ async fn each_waiter_times_out_at_its_own_deadline(server: Server) {
     let mut tries = vec![];
     for number in 0..200 {
         let mutex = clients[number % 5].fair_mutex("x");
-        tries.push(tokio::spawn(async move {
+        tries.push(spawn(async move {
             let begun = Instant::now();
             let got = mutex.try_lock_for(2 * WAIT).await.unwrap();
             assert!(got.is_none());
@@ -190,7 +190,7 @@ async fn a_grant_that_races_with_a_timeout_is_released(server: Server) {
         let hold = 40 * MILLI;
         let wait = hold - 5 * MILLI + random.up_to(10 * MILLI);
         let mutex = without_timers(&b);
-        let tried = tokio::spawn(async move {
+        let tried = spawn(async move {
             // A reply that misses the timeout is an error, which also leaves no hold.
             let got = mutex.try_lock_for(wait).await.ok().flatten();
             if let Some(guard) = got {
@@ -198,7 +198,7 @@ async fn a_grant_that_races_with_a_timeout_is_released(server: Server) {
             }
         });
         let next = without_timers(&c);
-        let next = tokio::spawn(async move { next.lock().await.unwrap() });
+        let next = spawn(async move { next.lock().await.unwrap() });
         sleep(hold).await;
         held.release().await.unwrap();
         let next = timeout(HANG, next).await;
@@ -218,7 +218,7 @@ async fn hundreds_of_waiters_do_not_stall_the_queue(server: Server) {
     for number in 0..200 {
         let mutex = without_timers(&clients[number % 6]);
         let inside = Arc::clone(&inside);
-        tasks.push(tokio::spawn(async move {
+        tasks.push(spawn(async move {
             for _ in 0..2 {
                 let guard = mutex.lock().await.unwrap();
                 assert_eq!(inside.fetch_add(1, Ordering::SeqCst), 0, "two holders");
@@ -292,7 +292,7 @@ async fn a_java_client_with_clock_skew_blocks_no_waiter(server: Server) {
     .await;
     held.release().await.unwrap();
     // The order may have changed, so each waiter releases immediately.
-    let passes = waiters.map(|waiter| tokio::spawn(async { drop(waiter.await.unwrap()) }));
+    let passes = waiters.map(|waiter| spawn(async { drop(waiter.await.unwrap()) }));
     for pass in passes {
         let passed = timeout(HANG, pass).await;
         passed.expect("the waiter acquires the lock").unwrap();

@@ -1,8 +1,7 @@
 //! A closed client sends no more requests and reports its remaining holds accurately.
 
 use leasehold::{Error, testing};
-use leasehold_test::{Backend, TTL, flush_retries, limit};
-use tokio::task::JoinSet;
+use leasehold_test::{Backend, TTL, TaskSet, flush_retries, limit};
 use tokio::time::{Instant, sleep};
 
 use crate::bug_cases::{kind_of, on_stores};
@@ -32,7 +31,7 @@ async fn close_stops_renewals_and_waiters(backend: Backend) {
                 .unwrap(),
         );
     }
-    let mut waiters = JoinSet::new();
+    let mut waiters = TaskSet::default();
     for number in 0..20 {
         let mutex = a.mutex(&format!("l{number}"));
         waiters.spawn(async move { mutex.lock().await.map(drop) });

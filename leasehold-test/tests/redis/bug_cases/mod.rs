@@ -3,7 +3,7 @@
 //! names any other source.
 
 use leasehold::{Client, Mutex, MutexGuard, testing};
-use leasehold_test::{Backend, Kind, eventually, waiters_parked};
+use leasehold_test::{Backend, Kind, eventually, spawn, waiters_parked};
 use tokio::task::JoinHandle;
 
 mod acl;
@@ -28,7 +28,7 @@ mod watchdog;
 /// Spawns a waiter and returns once it is subscribed, so that the next release must wake it.
 async fn waiter(client: &Client, mutex: &Mutex) -> JoinHandle<MutexGuard> {
     let (before, mutex) = (testing::stats(client).live, mutex.clone());
-    let waiting = tokio::spawn(async move { mutex.lock().await.unwrap() });
+    let waiting = spawn(async move { mutex.lock().await.unwrap() });
     let subscribed = async || testing::stats(client).live > before;
     eventually("the waiter is subscribed", subscribed).await;
     waiters_parked(client).await;

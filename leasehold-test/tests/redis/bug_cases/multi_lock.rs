@@ -5,8 +5,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use leasehold::{Client, MultiLock};
-use leasehold_test::{Backend, LONG, Random, TTL, eventually, limit};
-use tokio::task::JoinSet;
+use leasehold_test::{Backend, LONG, Random, TTL, TaskSet, eventually, limit, spawn};
 use tokio::time::{Instant, sleep};
 
 use crate::bug_cases::{kind_of, on_stores};
@@ -38,7 +37,7 @@ fn variants(client: &Client, names: [&str; 3]) -> [MultiLock; 2] {
     [client.multi_lock(names), MultiLock::of(single)]
 }
 
-async fn join_tasks(mut tasks: JoinSet<()>) {
+async fn join_tasks(mut tasks: TaskSet<()>) {
     while let Some(ended) = tasks.join_next().await {
         ended.unwrap();
     }
@@ -49,7 +48,7 @@ async fn contending_multi_locks_make_progress(backend: Backend) {
     const HOLD: Duration = Duration::from_millis(20);
     let mut random = Random::seeded("contending multi-locks");
     let begun = Instant::now();
-    let mut tasks = JoinSet::new();
+    let mut tasks = TaskSet::default();
     for number in 0..6 {
         let client = backend.client().await;
         let mut names = NAMES;
@@ -74,7 +73,7 @@ async fn contending_multi_locks_make_progress(backend: Backend) {
 async fn a_fixed_lease_without_a_wait_timeout_is_exclusive(backend: Backend) {
     let inside = Arc::new(AtomicU32::new(0));
     let (one, two) = backend.clients().await;
-    let mut tasks = JoinSet::new();
+    let mut tasks = TaskSet::default();
     for (number, client) in [&one, &two].into_iter().cycle().take(8).enumerate() {
         let locks = variants(client, NAMES)[number / 2 % 2].clone();
         let locks = locks.fixed_lease(LONG);
@@ -98,7 +97,7 @@ async fn all_members_are_held_when_the_acquire_returns(backend: Backend) {
     let check = async |variant: usize, names: [&str; 3]| {
         let busy = b.mutex(names[2]).lock().await.unwrap();
         let locks = variants(&a, names)[variant].clone().fixed_lease(TTL);
-        let waiting = tokio::spawn(async move { locks.lock().await.unwrap() });
+        let waiting = spawn(async move { locks.lock().await.unwrap() });
         sleep(TTL * 9 / 8).await;
         let released = Instant::now();
         busy.release().await.unwrap();

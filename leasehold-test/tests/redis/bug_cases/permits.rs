@@ -3,7 +3,9 @@
 use std::time::Duration;
 
 use leasehold::{Client, Error, testing};
-use leasehold_test::{Backend, LONG, Server, TTL, eventually, step, waiters_parked, within};
+use leasehold_test::{
+    Backend, LONG, Server, TTL, TaskSet, eventually, spawn, step, waiters_parked, within,
+};
 use tokio::time::sleep;
 
 use crate::bug_cases::{on_server, on_stores};
@@ -40,7 +42,7 @@ on_server! {
 
 /// Report: <https://github.com/redisson/redisson/issues/4678>
 async fn one_concurrent_try_set_permits_succeeds_on_a_permit_semaphore(backend: Backend) {
-    let mut racers = tokio::task::JoinSet::new();
+    let mut racers = TaskSet::default();
     for _ in 0..10 {
         let client = backend.client().await;
         racers.spawn(async move { client.permit_semaphore("x").try_set_permits(2).await });
@@ -67,7 +69,7 @@ async fn leased_permit_counts_can_exceed_32_bits(backend: Backend) {
     b.add_permits(-4_999_999_999).await.unwrap();
     let _last = a.acquire().await.unwrap();
     let waiting = b.clone();
-    let waiter = tokio::spawn(async move { waiting.acquire_many(1000).await });
+    let waiter = spawn(async move { waiting.acquire_many(1000).await });
     a.add_permits(4_999_999_999).await.unwrap();
     let held = within("the waiter", waiter).await.unwrap().unwrap();
     assert_eq!(a.available_permits().await.unwrap(), 4_999_998_999);
@@ -99,7 +101,7 @@ async fn an_unexpected_message_causes_at_most_one_permit_attempt(server: Server)
     semaphore.set_permits(1).await.unwrap();
     let held = semaphore.acquire().await.unwrap();
     let waiting = semaphore.clone();
-    let waiter = tokio::spawn(async move { waiting.acquire().await });
+    let waiter = spawn(async move { waiting.acquire().await });
     waiters_parked(&client).await;
     let before = server.calls("evalsha").await;
     let odd = ["", "text", "\u{0}\u{1}\r\n$", "-4", "99999999999", " 0 "];

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use leasehold::{Client, Error, HoldId, Refusal, testing};
-use leasehold_test::{Backend, HANG, PAST_TTL, Server, TTL, eventually};
+use leasehold_test::{Backend, HANG, PAST_TTL, Server, TTL, eventually, spawn};
 use tokio::time::sleep;
 
 use crate::bug_cases::keys::assert_idle;
@@ -118,7 +118,7 @@ async fn every_read_lock_key_is_prefixed_once(server: Server) {
     let client = builder.connect(&server.url()).await.unwrap();
     let (lock, plain) = (client.rw_lock("m"), Client::connect(&server.url()).await);
     let reader = lock.read().await.unwrap();
-    let next = tokio::spawn(async move { lock.write().await.unwrap() });
+    let next = spawn(async move { lock.write().await.unwrap() });
     eventually("the waiter is subscribed", async || {
         let channels: Vec<String> = server.query(&["PUBSUB", "CHANNELS"]).await;
         channels == ["redisson_rwlock:{p:m}"]

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use leasehold::HoldId;
 use leasehold::testing::{Call, call};
-use leasehold_test::{Backend, Random};
+use leasehold_test::{Backend, Random, spawn};
 use tokio::time::Instant;
 
 use crate::bug_cases::on_stores;
@@ -75,7 +75,7 @@ async fn constantly_expiring_leases_never_overlap(backend: Backend) {
     for _ in 0..2 {
         let client = backend.client().await;
         let (claims, mut random) = (Arc::clone(&claims), Random::fixed(random.number()));
-        tasks.push(tokio::spawn(async move {
+        tasks.push(spawn(async move {
             let mutex = client.mutex("x").fixed_lease(Duration::from_millis(20));
             while claims.lock().unwrap().len() <= 50 {
                 let Some(guard) = mutex.try_lock().await.unwrap() else {

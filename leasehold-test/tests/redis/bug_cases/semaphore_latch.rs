@@ -5,9 +5,8 @@ use std::time::Duration;
 use leasehold::{Client, Error, Refusal, testing};
 use leasehold_test::proxy::{Action, Point, Proxy, Trigger};
 use leasehold_test::{
-    Backend, HANG, Server, WAIT, eventually, long_timeouts, step, waiters_parked,
+    Backend, HANG, Server, TaskSet, WAIT, eventually, long_timeouts, spawn, step, waiters_parked,
 };
-use tokio::task::JoinSet;
 use tokio::time::timeout;
 
 use crate::bug_cases::{on_server, on_stores};
@@ -42,7 +41,7 @@ on_server! {
 
 /// Report: <https://github.com/redisson/redisson/issues/4678>
 async fn one_concurrent_try_set_permits_succeeds(backend: Backend) {
-    let mut racers = JoinSet::new();
+    let mut racers = TaskSet::default();
     for permits in 1..=10 {
         let semaphore = backend.client().await.semaphore("s");
         racers.spawn(async move {
@@ -65,7 +64,7 @@ async fn permit_counts_can_exceed_32_bits(server: Server) {
         [server.url(), server.url()].map(|url| async move { Client::connect(&url).await.unwrap() });
     let (one, two) = (one.await, two.await);
     server.query::<()>(&["SET", "s", "5000000000"]).await;
-    let mut workers = JoinSet::new();
+    let mut workers = TaskSet::default();
     for client in [&one, &two] {
         let semaphore = client.semaphore("s");
         workers.spawn(async move {
@@ -93,7 +92,7 @@ async fn a_semaphore_can_be_deleted_while_in_use(backend: Backend) {
     semaphore.try_set_permits(3).await.unwrap();
     semaphore.acquire_many(3).await.unwrap();
     let waiting = b.semaphore("s");
-    let waiting = tokio::spawn(async move { waiting.acquire().await.unwrap() });
+    let waiting = spawn(async move { waiting.acquire().await.unwrap() });
     waiters_parked(&b).await;
     assert!(semaphore.delete().await.unwrap());
     assert!(!semaphore.release_if_exists(1).await.unwrap());
@@ -119,7 +118,7 @@ async fn a_latch_wait_completes_without_a_subscription(server: Server) {
     assert!(!open.unwrap(), "the latch is still closed");
     mute.fired().await;
     let latch = b.latch("l");
-    let waiting = tokio::spawn(async move { latch.wait().await.unwrap() });
+    let waiting = spawn(async move { latch.wait().await.unwrap() });
     a.latch("l").count_down().await.unwrap();
     // The waiter either polls or subscribes again.
     let done = timeout(HANG, waiting).await;
@@ -134,7 +133,7 @@ async fn concurrent_countdowns_delete_the_latch_at_zero(backend: Backend) {
         latch.try_set(1).await.unwrap(),
         "the countdown created a key"
     );
-    let mut counting = JoinSet::new();
+    let mut counting = TaskSet::default();
     for _ in 0..10 {
         let latch = backend.client().await.latch("l");
         counting.spawn(async move { latch.count_down().await.unwrap() });
@@ -153,7 +152,7 @@ async fn reusing_a_latch_strands_no_waiter(backend: Backend) {
     let latch = driver.latch("l");
     for _ in 0..20 {
         latch.try_set(1).await.unwrap();
-        let mut waiters = JoinSet::new();
+        let mut waiters = TaskSet::default();
         for _ in 0..10 {
             let latch = others.latch("l");
             waiters.spawn(async move { latch.try_wait_for(HANG).await.unwrap() });
@@ -174,7 +173,7 @@ async fn unexpected_messages_do_not_complete_a_semaphore_or_latch_wait(server: S
     let client = Client::connect(&server.url()).await.unwrap();
     let (semaphore, latch) = (client.semaphore("s"), client.latch("l"));
     latch.try_set(1).await.unwrap();
-    let waiting = tokio::spawn(async move { tokio::join!(semaphore.acquire(), latch.wait()) });
+    let waiting = spawn(async move { tokio::join!(semaphore.acquire(), latch.wait()) });
     let subscribed = async || testing::stats(&client).live == 2;
     eventually("both waiters are subscribed", subscribed).await;
     waiters_parked(&client).await;

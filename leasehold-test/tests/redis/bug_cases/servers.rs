@@ -5,9 +5,9 @@ use std::time::Duration;
 use leasehold::{Client, Error, LeaseState, Mutex, Refusal, testing};
 use leasehold_test::server::query;
 use leasehold_test::{
-    DURABLE, HANG, PAST_TTL, Server, TTL, assert_lost_at_renewal, eventually, within,
+    DURABLE, HANG, PAST_TTL, Server, TTL, TaskSet, assert_lost_at_renewal, eventually, spawn,
+    within,
 };
-use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
 use crate::bug_cases::keys::{assert_idle, kinds};
@@ -37,7 +37,7 @@ async fn run_all_operations(client: Client, mutex: Mutex, other: Mutex) {
     for _ in 0..2 {
         let guard = mutex.lock().await.unwrap();
         let waiting = other.clone();
-        let waiting = tokio::spawn(async move { waiting.lock().await.unwrap() });
+        let waiting = spawn(async move { waiting.lock().await.unwrap() });
         // Hold the lock until a renewal has succeeded.
         let deadline = testing::deadline(&guard.lease());
         while testing::deadline(&guard.lease()) == deadline {
@@ -59,7 +59,7 @@ async fn run_all_operations(client: Client, mutex: Mutex, other: Mutex) {
 /// Report: <https://github.com/leandromoreira/redlock-rb/issues/27>
 async fn operations_succeed_during_repeated_script_flushes(server: Server) {
     let clients = [client(&server).await, client(&server).await];
-    let mut work = JoinSet::new();
+    let mut work = TaskSet::default();
     let [one, two] = clients.each_ref().map(one_of_each);
     for ((_, mutex), (_, other)) in one.into_iter().zip(two) {
         let (mutex, other) = (mutex.ttl(TTL), other.ttl(TTL));
@@ -219,7 +219,7 @@ async fn a_release_in_another_database_does_not_grant_the_lock(server: Server) {
     let mut taken = a1.mutex("x").lock().await.unwrap();
     for round in 0..100 {
         let next = [&b1, &a1][round % 2].mutex("x");
-        let next = tokio::spawn(async move { next.lock().await.unwrap() });
+        let next = spawn(async move { next.lock().await.unwrap() });
         taken.release().await.unwrap();
         taken = timeout(HANG, next).await.unwrap().unwrap();
         assert!(

@@ -5,10 +5,10 @@ use std::time::Duration;
 use leasehold::{Client, Mutex, MutexGuard, Wire, testing};
 use leasehold_test::proxy::{Action, Point, Proxy, Trigger};
 use leasehold_test::{
-    HANG, Kind, Random, Server, WAIT, assert_timed_out, eventually, flush_retries, long_timeouts,
-    step, waiters_parked, within,
+    HANG, Kind, Random, Server, TaskSet, WAIT, assert_timed_out, eventually, flush_retries,
+    long_timeouts, spawn, step, waiters_parked, within,
 };
-use tokio::task::{JoinHandle, JoinSet};
+use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep, timeout};
 
 const LEASE: Duration = Duration::from_secs(60);
@@ -47,7 +47,7 @@ impl Pair {
 
     fn wait(&self, limit: Duration) -> JoinHandle<Option<MutexGuard>> {
         let mutex = self.waiter.mutex("x");
-        tokio::spawn(async move { mutex.try_lock_for(limit).await.unwrap() })
+        spawn(async move { mutex.try_lock_for(limit).await.unwrap() })
     }
 }
 
@@ -184,7 +184,7 @@ async fn timeouts_during_client_pause_leave_the_wait_queue_consistent() {
     })
     .await;
     let waiting = mutex.clone();
-    let waiter = tokio::spawn(async move { waiting.lock().await.unwrap() });
+    let waiter = spawn(async move { waiting.lock().await.unwrap() });
     eventually("the waiter is subscribed", async || {
         channels(&server).await == 1
     })
@@ -209,7 +209,7 @@ async fn repeated_disconnects_lose_no_subscription() {
     const NAMES: usize = 300;
     let pair = Pair::start().await;
     let mut held = Vec::new();
-    let mut waiters = JoinSet::new();
+    let mut waiters = TaskSet::default();
     for name in 0..NAMES {
         let name = name.to_string();
         held.push(pair.hold(&name).await);
@@ -267,7 +267,7 @@ async fn subscription_churn_loses_no_wakeup() {
         names.chain(plain).collect::<Vec<_>>()
     };
     let (ours, theirs) = (mutexes(&pair.waiter), mutexes(&pair.holder));
-    let mut tasks = JoinSet::new();
+    let mut tasks = TaskSet::default();
     for _ in 0..32 {
         for mutexes in [&ours, &theirs] {
             tasks.spawn(churn(mutexes.clone(), Random::fixed(random.number())));
@@ -308,7 +308,7 @@ async fn one_connection_serves_waiters_for_thousands_of_locks() {
     server.query::<()>(&["EVAL", &each(hold), "0"]).await;
     let builder = Client::builder().response_timeout(LEASE);
     let client = builder.connect(&server.url()).await.unwrap();
-    let mut waiters = JoinSet::new();
+    let mut waiters = TaskSet::default();
     for name in 1..=NAMES {
         let mutex = client.mutex(&name.to_string());
         waiters.spawn(async move { drop(mutex.lock().await.unwrap()) });

@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use leasehold::{Client, Error, Memory, Wire, testing};
 use leasehold_test::{
-    Backend, HANG, Server, WAIT, assert_lost_at_renewal, assert_timed_out, eventually, limit, step,
+    Backend, HANG, Server, WAIT, assert_lost_at_renewal, assert_timed_out, eventually, limit,
+    spawn, step,
 };
 use tokio::time::{Instant, timeout};
 
@@ -72,7 +73,7 @@ async fn a_lock_without_a_ttl_is_polled() {
     let _ = a.mutex("x").lock().await.unwrap().forget();
     assert!(testing::persist(&a, "x").unwrap());
     let mutex = b.mutex("x");
-    let waiting = tokio::spawn(async move { mutex.lock().await.unwrap() });
+    let waiting = spawn(async move { mutex.lock().await.unwrap() });
     tokio::time::sleep(300 * SECOND).await;
     assert!(!waiting.is_finished());
     // Deleting the key publishes no notification.

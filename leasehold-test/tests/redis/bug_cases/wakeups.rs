@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use leasehold::{Client, Memory, testing};
+use leasehold_test::spawn;
 use tokio::time::Instant;
 
 const SHORT_DELAY: Duration = Duration::from_millis(10);
@@ -28,7 +29,7 @@ async fn a_release_before_the_subscription_is_detected_on_confirmation() {
         .unwrap();
     testing::hold_back_subscriptions(&b, true).unwrap();
     let waiting = b.mutex("x");
-    let waiter = tokio::spawn(async move { waiting.lock().await.unwrap() });
+    let waiter = spawn(async move { waiting.lock().await.unwrap() });
     tokio::time::sleep(SHORT_DELAY).await;
     guard.release().await.unwrap();
     tokio::time::sleep(SHORT_DELAY).await;
@@ -77,7 +78,7 @@ async fn a_release_and_a_confirmation_during_an_attempt_are_not_missed() {
         .unwrap();
     testing::hold_back_subscriptions(&b, true).unwrap();
     let waiting = b.mutex("x");
-    let waiter = tokio::spawn(async move { waiting.lock().await.unwrap() });
+    let waiter = spawn(async move { waiting.lock().await.unwrap() });
     tokio::time::sleep(SHORT_DELAY).await;
     let (operator, confirmed) = (a.clone(), b.clone());
     // Without a confirmation, the waiter polls after one second.
@@ -142,7 +143,7 @@ async fn a_timed_out_waiter_does_not_delay_later_waiters() {
     let begun = Instant::now();
     let wait = |limit| {
         let mutex = b.mutex("x");
-        tokio::spawn(async move { mutex.try_lock_for(limit).await.unwrap() })
+        spawn(async move { mutex.try_lock_for(limit).await.unwrap() })
     };
     let first = wait(Duration::from_millis(20));
     tokio::time::sleep(SHORT_DELAY).await;

@@ -5,8 +5,9 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use leasehold::testing;
-use leasehold_test::{Backend, HANG, PAST_TTL, Random, Server, TTL, eventually, long_timeouts};
-use tokio::task::JoinSet;
+use leasehold_test::{
+    Backend, HANG, PAST_TTL, Random, Server, TTL, TaskSet, eventually, long_timeouts, spawn,
+};
 use tokio::time::{Instant, sleep};
 
 use crate::bug_cases::{on_server, on_stores};
@@ -48,7 +49,7 @@ async fn concurrent_holds_neither_leak_nor_skip_renewal(backend: Backend) {
     let holders: Arc<[AtomicU32; 4]> = Arc::default();
     let mut random = Random::seeded("concurrent holds");
     let barrier = Arc::new(tokio::sync::Barrier::new(4));
-    let mut tasks = JoinSet::new();
+    let mut tasks = TaskSet::default();
     for task in 0..16 {
         let (client, holders) = (client.clone(), Arc::clone(&holders));
         let mut random = Random::fixed(random.number());
@@ -134,7 +135,7 @@ async fn ten_thousand_holds_are_renewed_in_batches(backend: Backend) {
     };
     let client = backend.build(long_timeouts()).await;
     let ttl = Duration::from_secs(18);
-    let mut workers = JoinSet::new();
+    let mut workers = TaskSet::default();
     for worker in 0..100 {
         let client = client.clone();
         workers.spawn(async move {
@@ -201,7 +202,7 @@ async fn a_lease_setting_affects_only_its_own_hold(backend: Backend) {
     let left = mutex.remaining().await.unwrap().unwrap();
     assert!(left > Duration::from_secs(40), "{left:?}");
     fixed.release().await.unwrap();
-    let mut tasks = JoinSet::new();
+    let mut tasks = TaskSet::default();
     for number in 1..=20_u64 {
         let own = client.mutex(&format!("y{number}"));
         let lease = Duration::from_secs(number * 60);
@@ -261,7 +262,7 @@ async fn a_renewed_reentry_keeps_renewing_until_the_last_release(backend: Backen
 async fn a_release_that_races_with_a_renewal_reports_no_loss(backend: Backend) {
     let client = backend.client().await;
     let mut random = Random::seeded("release during a renewal");
-    let mut tasks = JoinSet::new();
+    let mut tasks = TaskSet::default();
     for number in 0..60 {
         let mutex = client.mutex(&format!("l{number}")).ttl(TTL);
         let mut random = Random::fixed(random.number());
@@ -269,7 +270,7 @@ async fn a_release_that_races_with_a_renewal_reports_no_loss(backend: Backend) {
             for _ in 0..4 {
                 let guard = mutex.lock().await.unwrap();
                 let lease = guard.lease();
-                let watcher = tokio::spawn(async move { lease.lost().await });
+                let watcher = spawn(async move { lease.lost().await });
                 // Release at about the time when a renewal is in flight.
                 sleep(
                     TTL / 3 - Duration::from_millis(30) + random.up_to(Duration::from_millis(60)),

@@ -3,10 +3,9 @@
 use std::io;
 use std::sync::Arc;
 
-use leasehold_test::Server;
+use leasehold_test::{Server, TaskSet};
 use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::{TcpListener, TcpStream};
-use tokio::task::JoinSet;
 
 /// A command and its arguments.
 pub(super) type Request = Vec<String>;
@@ -14,7 +13,7 @@ pub(super) type Request = Vec<String>;
 /// Dropping it closes every connection.
 pub(super) struct Front {
     pub(super) url: String,
-    _accepting: JoinSet<()>,
+    _accepting: TaskSet<()>,
 }
 
 impl Front {
@@ -37,9 +36,9 @@ impl Front {
     ) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let url = format!("redis://{}/", listener.local_addr().unwrap());
-        let (port, rewrite, mut accepting) = (server.port(), Arc::new(rewrite), JoinSet::new());
+        let (port, rewrite, mut accepting) = (server.port(), Arc::new(rewrite), TaskSet::default());
         accepting.spawn(async move {
-            let mut connections = JoinSet::new();
+            let mut connections = TaskSet::default();
             while let Ok((client, _)) = listener.accept().await {
                 let rewrite = Arc::clone(&rewrite);
                 connections.spawn(async move { forward(client, port, &*rewrite).await });

@@ -21,7 +21,9 @@ use fixture::{
 };
 use leasehold::{Client, Error, Refusal, testing};
 use leasehold_test::proxy::{Action, Direction, Flow, Point, Trigger};
-use leasehold_test::{HANG, LONG, Proxy, Server, WAIT, eventually, step, waiters_parked, within};
+use leasehold_test::{
+    HANG, LONG, Proxy, Server, WAIT, eventually, spawn, step, waiters_parked, within,
+};
 use tokio::time::{Instant, timeout};
 
 /// The default wait timeout of a Java client, in ms.
@@ -104,7 +106,7 @@ async fn a_dead_java_waiter_stays_queued_until_its_deadline() {
     let guard = mutex.clone().lock().await.unwrap();
     assert!(!fixture.java("acquire", &java(1), 2_000, -TTL).await);
     let mutex = mutex.keep_place(leasehold_test::TTL);
-    let next = tokio::spawn(async move { mutex.lock().await });
+    let next = spawn(async move { mutex.lock().await });
     eventually("the waiter is queued", async || {
         fixture.queue().await.len() == 2
     })
@@ -140,7 +142,7 @@ async fn waiters_acquire_in_order_as_leases_expire() {
     for number in 1..4 {
         let mutex = fixture.client.fair_mutex(LOCK).fixed_lease(LEASE);
         let mutex = mutex.keep_place(leasehold_test::TTL);
-        waiters.push(tokio::spawn(async move {
+        waiters.push(spawn(async move {
             // Times out before the 30 s lease of the first holder would expire.
             let got = mutex.try_lock_for(HANG).await.unwrap();
             let _never_released = got.expect("the waiter acquires the lock").forget();
@@ -168,7 +170,7 @@ async fn every_queue_key_is_prefixed() {
     let client = builder.connect(&fixture.server.url()).await.unwrap();
     let guard = client.fair_mutex("m").lock().await.unwrap();
     let mutex = client.fair_mutex("m");
-    let next = tokio::spawn(async move { mutex.lock().await.unwrap() });
+    let next = spawn(async move { mutex.lock().await.unwrap() });
     let expected = [
         "app:m",
         "leasehold_waiting:{app:m}",
@@ -207,7 +209,7 @@ async fn a_handover_takes_one_release_and_one_acquire() {
             let builder = Client::builder().key_tracking(false);
             let next = builder.connect(&fixture.server.url()).await.unwrap();
             clients.push(next.clone());
-            let waiting = tokio::spawn(lock(next.clone()));
+            let waiting = spawn(lock(next.clone()));
             waiters_parked(&next).await;
             let before = fixture.server.calls("evalsha").await;
             guard.release().await.unwrap();
@@ -289,7 +291,7 @@ async fn the_queue_recovers_from_a_deleted_key() {
         for number in 1..4 {
             let mutex = fixture.client.fair_mutex(LOCK);
             let mutex = mutex.keep_place(leasehold_test::TTL);
-            waiters.push(tokio::spawn(async move {
+            waiters.push(spawn(async move {
                 let guard = mutex.lock().await.unwrap();
                 guard.release().await.unwrap();
             }));
@@ -401,7 +403,7 @@ async fn assert_waiters_fail_after(fault: impl AsyncFnOnce(&Server, &Proxy)) {
     let _guard = lock.lock().await.unwrap();
     let waiters = [(); 2].map(|()| {
         let lock = lock.clone().outage(WAIT);
-        tokio::spawn(async move { lock.lock().await })
+        spawn(async move { lock.lock().await })
     });
     eventually("both waiters have subscribed", async || {
         testing::stats(&client).live == 2
@@ -424,7 +426,7 @@ async fn waiters_send_nothing_because_a_heartbeat_is_late() {
     let lock = client.fair_mutex(LOCK).fixed_lease(LONG);
     let _guard = lock.lock().await.unwrap();
     let lock = lock.keep_place(Duration::from_secs(3));
-    let waiter = tokio::spawn(async move { lock.lock().await });
+    let waiter = spawn(async move { lock.lock().await });
     let watch = |trigger| {
         proxy.inject(
             trigger,

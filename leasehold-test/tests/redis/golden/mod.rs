@@ -19,7 +19,7 @@ use std::time::Duration;
 
 use leasehold::testing::{self, Call};
 use leasehold::{Client, Error, HoldId};
-use leasehold_test::{HANG, Server, WAIT, waiters_parked};
+use leasehold_test::{HANG, Server, WAIT, spawn, waiters_parked};
 use tokio::time::Instant;
 
 const A: &str = "71b96ce8-2746-4f0c-9d6e-0d7c1f3a5b11:1";
@@ -294,7 +294,7 @@ async fn an_unpublished_release_is_detected_when_the_ttl_elapses() {
     let begun = Instant::now();
     server.query::<u64>(&["PEXPIRE", "foo", "2000"]).await;
     let mutex = fixture.client.mutex("foo");
-    let waiter = tokio::spawn(async move { mutex.lock().await.unwrap() });
+    let waiter = spawn(async move { mutex.lock().await.unwrap() });
     leasehold_test::eventually("the waiter is subscribed", async || {
         let numsub: (String, u64) = server.query(&["PUBSUB", "NUMSUB", CHANNEL]).await;
         numsub.1 == 1
@@ -324,7 +324,7 @@ async fn a_notification_does_not_grant_the_lock() {
         .await
         .unwrap();
     let mutex = other.mutex("foo");
-    let waiter = tokio::spawn(async move { mutex.lock().await.unwrap() });
+    let waiter = spawn(async move { mutex.lock().await.unwrap() });
     waiters_parked(&other).await;
     for (woken, payload) in ["0", "1", "", "x", "\u{1F512}", "-9223372036854775808"]
         .iter()
@@ -381,7 +381,7 @@ async fn a_lock_without_a_ttl_is_held_with_unknown_remaining_time() {
     assert!(mutex.try_lock_for(WAIT).await.unwrap().is_none());
     let tries = fixture.server.calls("evalsha").await - before;
     assert!(tries <= 4, "{tries}");
-    let waiter = tokio::spawn(async move { mutex.lock().await });
+    let waiter = spawn(async move { mutex.lock().await });
     leasehold_test::eventually("the waiter is subscribed", async || {
         let numsub: (String, u64) = fixture.server.query(&["PUBSUB", "NUMSUB", CHANNEL]).await;
         numsub.1 == 1

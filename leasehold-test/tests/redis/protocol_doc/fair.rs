@@ -1,6 +1,6 @@
 //! The fair lock.
 
-use leasehold_test::eventually;
+use leasehold_test::{eventually, spawn};
 
 use crate::protocol_doc::document::Section;
 use crate::protocol_doc::example::{Example, assert_near};
@@ -89,7 +89,7 @@ async fn check_contention(section: &Section) {
     };
     let wait = || {
         let mutex = mutex.clone();
-        tokio::spawn(async move { mutex.lock().await.unwrap() })
+        spawn(async move { mutex.lock().await.unwrap() })
     };
     let wait_for_len = async |length: u64| {
         let has_len = async || fixture.server.query::<u64>(&["LLEN", QUEUE]).await == length;

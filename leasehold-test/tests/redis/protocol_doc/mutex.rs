@@ -1,6 +1,6 @@
 //! The mutex, and its fencing tokens.
 
-use leasehold_test::within;
+use leasehold_test::{spawn, within};
 
 use crate::protocol_doc::document::Section;
 use crate::protocol_doc::example::{Example, assert_near};
@@ -116,7 +116,7 @@ async fn check_wakeups(section: &Section) {
     let lock = Mutex::new(section, &fixture.foreign, "m");
     assert_eq!(lock.acquire(A, "1", "30000").await, None);
     let mutex = fixture.ours.mutex("m");
-    let waiter = tokio::spawn(async move { mutex.lock().await.unwrap() });
+    let waiter = spawn(async move { mutex.lock().await.unwrap() });
     fixture.wait_until_subscribed().await;
     assert_eq!(lock.release(A, "0").await, 1);
     let guard = fixture.join_notified(waiter).await;

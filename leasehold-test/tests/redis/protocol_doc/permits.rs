@@ -1,5 +1,7 @@
 //! Permits with leases.
 
+use leasehold_test::spawn;
+
 use crate::protocol_doc::document::Section;
 use crate::protocol_doc::example::{Example, assert_near};
 use crate::protocol_doc::fixture::{Fixture, ForeignClient};
@@ -81,7 +83,7 @@ async fn check_contention(section: &Section) {
         ours.clone(),
         fixture.server.subscribe("redisson_sc:{s}").await,
     );
-    let waiter = tokio::spawn(async move { other.acquire().await.unwrap() });
+    let waiter = spawn(async move { other.acquire().await.unwrap() });
     fixture.wait_until_subscribed().await;
     assert!(pool.release(one).await);
     assert!(!pool.release(one).await);

@@ -1,7 +1,7 @@
 //! The plain format.
 
 use leasehold::Wire;
-use leasehold_test::within;
+use leasehold_test::{spawn, within};
 
 use crate::protocol_doc::document::Section;
 use crate::protocol_doc::example::Example;
@@ -39,7 +39,7 @@ pub(crate) async fn run(section: &Section) {
         "only the holder can release"
     );
     let other = mutex.clone();
-    let waiter = tokio::spawn(async move { other.lock().await.unwrap() });
+    let waiter = spawn(async move { other.lock().await.unwrap() });
     fixture.wait_until_subscribed().await;
     assert!(release(section, foreign, "m", A).await);
     let guard = within("the waiter", waiter).await.unwrap();

@@ -1,6 +1,7 @@
 //! The read-write lock.
 
 use leasehold::Client;
+use leasehold_test::spawn;
 
 use crate::protocol_doc::document::Section;
 use crate::protocol_doc::example::{Example, assert_near};
@@ -103,7 +104,7 @@ async fn check_shared_reads(section: &Section) {
     let writer = Client::connect(&fixture.server.url()).await.unwrap();
     assert!(writer.rw_lock("m").try_write().await.unwrap().is_none());
     let ours = fixture.ours.rw_lock("m");
-    let waiter = tokio::spawn(async move { ours.write().await.unwrap() });
+    let waiter = spawn(async move { ours.write().await.unwrap() });
     fixture.wait_until_subscribed().await;
     assert!(lock.release(A).await);
     fixture.join_notified(waiter).await.release().await.unwrap();
@@ -129,7 +130,7 @@ async fn check_exclusive_writes(section: &Section) {
     assert!(ours.try_write().await.unwrap().is_none());
     assert!(ours.try_read().await.unwrap().is_none());
     let reader = ours.clone();
-    let waiter = tokio::spawn(async move { reader.read().await.unwrap() });
+    let waiter = spawn(async move { reader.read().await.unwrap() });
     fixture.wait_until_subscribed().await;
     assert!(lock.release(&writes).await);
     fixture.join_notified(waiter).await.release().await.unwrap();

@@ -1,5 +1,7 @@
 //! The semaphore and the latch.
 
+use leasehold_test::spawn;
+
 use crate::protocol_doc::document::Section;
 use crate::protocol_doc::example::Example;
 use crate::protocol_doc::fixture::{Fixture, ForeignClient};
@@ -43,7 +45,7 @@ pub(crate) async fn run_semaphore(section: &Section) {
     assert!(!acquire(foreign, "s", "1").await);
     assert!(!ours.try_acquire().await.unwrap());
     let other = ours.clone();
-    let waiter = tokio::spawn(async move { other.acquire().await.unwrap() });
+    let waiter = spawn(async move { other.acquire().await.unwrap() });
     fixture.wait_until_subscribed().await;
     release(foreign, "s").await;
     fixture.join_notified(waiter).await;
@@ -86,7 +88,7 @@ pub(crate) async fn run_latch(section: &Section) {
     let (ours, foreign) = (fixture.ours.latch("l"), &fixture.foreign);
     assert!(ours.try_set(2).await.unwrap());
     let other = ours.clone();
-    let waiter = tokio::spawn(async move { other.wait().await.unwrap() });
+    let waiter = spawn(async move { other.wait().await.unwrap() });
     fixture.wait_until_subscribed().await;
     assert_eq!(count_down(section, foreign, "l").await, 1);
     assert_eq!(ours.count().await.unwrap(), 1);

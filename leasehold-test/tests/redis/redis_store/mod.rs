@@ -11,7 +11,7 @@ use leasehold::testing::stats;
 use leasehold::{Client, Error, LeaseState};
 use leasehold_test::proxy::{Action, Point, Proxy, Trigger};
 use leasehold_test::tolerant::raw_connection;
-use leasehold_test::{HANG, LONG, Server, eventually, step, waiters_parked};
+use leasehold_test::{HANG, LONG, Server, eventually, spawn, step, waiters_parked};
 use redis::aio::MultiplexedConnection;
 use redis::{FromRedisValue, RedisResult};
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
@@ -57,7 +57,7 @@ impl Raw {
 
 fn waiter(client: &Client, name: &str) -> tokio::task::JoinHandle<leasehold::MutexGuard> {
     let mutex = client.mutex(name);
-    tokio::spawn(async move { mutex.lock().await.unwrap() })
+    spawn(async move { mutex.lock().await.unwrap() })
 }
 
 async fn subscribed(raw: &mut Raw, name: &str) {
@@ -463,7 +463,7 @@ async fn connections_killed_under_load_cause_no_hang_and_no_leak() {
     for n in 0..64 {
         // Some locks are contended, so that the kills hit both commands and subscriptions.
         let mutex = client.mutex(&format!("load{}", n % 48));
-        tasks.push(tokio::spawn(work(mutex, rounds.clone())));
+        tasks.push(spawn(work(mutex, rounds.clone())));
     }
     for _ in 0..6 {
         let next = *progress.borrow() + 64;

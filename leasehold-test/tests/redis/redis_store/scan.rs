@@ -5,7 +5,9 @@ use std::time::Duration;
 
 use leasehold::{Client, Error, LockKind, Scan};
 use leasehold_test::proxy::{Action, Point, Proxy, Trigger};
-use leasehold_test::{Backend, Cluster, Kind, LONG, Server, eventually, long_timeouts, step};
+use leasehold_test::{
+    Backend, Cluster, Kind, LONG, Server, eventually, long_timeouts, spawn, step,
+};
 
 /// The client that holds the locks that [`fill`] creates.
 const CLIENT: &str = "71b96ce8-2746-4f0c-9d6e-0d7c1f3a5b11";
@@ -247,6 +249,6 @@ async fn a_scan_can_move_to_a_task_and_fails_after_close() {
     let client = Client::memory();
     let mut scan = client.scan("*");
     client.close().await;
-    let page = tokio::spawn(async move { scan.next_page().await }).await;
+    let page = spawn(async move { scan.next_page().await }).await;
     assert!(matches!(page.unwrap(), Err(Error::Closed(_))));
 }
