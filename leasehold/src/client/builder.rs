@@ -577,9 +577,9 @@ impl ClientBuilder {
             Target::Local(path) => {
                 let reason = "the local store does not use TLS; remove it or use a rediss:// URL";
                 self.tls.reject_if_set(reason)?;
-                let store = LocalStore::open(path.as_deref(), events)?;
+                let store = Arc::new(LocalStore::open(path.as_deref(), events)?);
                 store.write_client_info(&config.client_info).await;
-                Store::Local(Arc::new(store))
+                Store::Local(store)
             }
             _ => {
                 let settings = self.redis_settings(&url, &config.client_info)?;

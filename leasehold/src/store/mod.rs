@@ -67,15 +67,7 @@ impl Store {
     ) -> Response<O::Reply> {
         let outcome = match self {
             Self::Memory(store) => store.submit(op, options),
-            Self::Local(store) => {
-                let store = Arc::clone(store);
-                Box::pin(async move {
-                    if options.track {
-                        store.track(&op.keys());
-                    }
-                    store.run(&op, &options.in_flight, options.deadline).await
-                })
-            }
+            Self::Local(store) => store.submit(op, options),
             Self::Redis(store) => match store.get() {
                 Ok(store) => store.submit(op, options),
                 Err(closed) => std::future::ready(Outcome::NotExecuted(closed)).boxed(),

@@ -6,9 +6,11 @@ use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use super::{Cursor, EventHandler, InFlight, KeyPage, Outcome, SharedClientInfo};
+use futures_util::future::BoxFuture;
+
+use super::{Cursor, EventHandler, KeyPage, Outcome, RequestOptions, SharedClientInfo};
 use crate::error::{Error, Result};
-use crate::model::{HoldId, LeaseTerm, Name, Timestamp};
+use crate::model::{HoldId, LeaseTerm, Name};
 use crate::op::Operation;
 
 #[derive(Debug)]
@@ -34,16 +36,11 @@ impl LocalStore {
         match *self {}
     }
 
-    pub(crate) async fn run<O: Operation>(
+    pub(crate) fn submit<O: Operation>(
         &self,
-        _: &O,
-        _: &Arc<InFlight>,
-        _: Timestamp,
-    ) -> Outcome<O::Reply> {
-        match *self {}
-    }
-
-    pub(crate) fn track(&self, _: &[&str]) {
+        _: O,
+        _: RequestOptions,
+    ) -> BoxFuture<'static, Outcome<O::Reply>> {
         match *self {}
     }
 

@@ -11,11 +11,12 @@ use std::time::Duration;
 
 use tokio::sync::oneshot;
 
+use super::call::{AnyReply, Call};
 use super::file::CommitError;
 use super::tokens::TokenFloor;
 use crate::error::Result;
 use crate::model::{Now, Timestamp};
-use crate::op::{KeyList, Keyspace, Operation};
+use crate::op::{KeyList, Keyspace};
 use crate::store::{Clock, InFlight, Outcome};
 use crate::sync::Mutex;
 
@@ -24,33 +25,32 @@ pub(super) const CONNECTION_ID: u64 = 1;
 /// How long a caller waits for the leader, whose future may no longer be polled.
 const LEADER_TIMEOUT: Duration = Duration::from_millis(25);
 
-/// An operation of any type, and the channel for its outcome.
-pub(super) trait Request: Send {
-    fn keys(&self) -> KeyList<'_>;
-    /// Applies the operation and keeps its reply. Returns whether it added a token key.
-    fn apply(&mut self, floor: &TokenFloor, state: &mut Keyspace, now: Now) -> Result<bool>;
-    /// Sends the outcome to the caller.
-    fn finish(self: Box<Self>, committed: Result<(), CommitError>);
+/// An operation, and the channel for its outcome.
+pub(super) struct Request {
+    call: Arc<dyn Call>,
+    reply: Option<AnyReply>,
+    sender: oneshot::Sender<Outcome<AnyReply>>,
 }
 
-struct TypedRequest<O: Operation> {
-    op: O,
-    reply: Option<O::Reply>,
-    sender: oneshot::Sender<Outcome<O::Reply>>,
-}
-
-impl<O: Operation> Request for TypedRequest<O> {
-    fn keys(&self) -> KeyList<'_> {
-        self.op.keys()
+impl Request {
+    pub(super) fn keys(&self) -> KeyList<'_> {
+        self.call.keys()
     }
 
-    fn apply(&mut self, floor: &TokenFloor, state: &mut Keyspace, now: Now) -> Result<bool> {
-        let (reply, added_token) = floor.apply(&self.op, state, now)?;
+    /// Applies the operation and keeps its reply. Returns whether it added a token key.
+    pub(super) fn apply(
+        &mut self,
+        floor: &TokenFloor,
+        state: &mut Keyspace,
+        now: Now,
+    ) -> Result<bool> {
+        let (reply, added_token) = floor.apply(&*self.call, state, now)?;
         self.reply = Some(reply);
         Ok(added_token)
     }
 
-    fn finish(self: Box<Self>, committed: Result<(), CommitError>) {
+    /// Sends the outcome to the caller.
+    pub(super) fn finish(self, committed: Result<(), CommitError>) {
         let outcome = match (committed, self.reply) {
             (Ok(()), Some(reply)) => Outcome::Done(reply),
             (Ok(()), None) => unreachable!("a committed request has been applied"),
@@ -71,21 +71,24 @@ pub(super) struct Batches {
 #[derive(Default)]
 struct Batch {
     /// In order of arrival.
-    requests: BTreeMap<u64, (Box<dyn Request>, Arc<InFlight>)>,
+    requests: BTreeMap<u64, (Request, Arc<InFlight>)>,
     leader: Arc<tokio::sync::Mutex<()>>,
 }
 
 impl Batches {
-    /// Adds `op` to the batch for the lock file at `path`.
-    pub(super) fn push<'a, O: Operation>(
+    /// Adds `call` to the batch for the lock file at `path`.
+    pub(super) fn push<'a>(
         &'a self,
         path: &'a Path,
-        op: O,
+        call: Arc<dyn Call>,
         in_flight: &Arc<InFlight>,
-    ) -> (QueuedRequest<'a>, oneshot::Receiver<Outcome<O::Reply>>) {
+    ) -> (QueuedRequest<'a>, oneshot::Receiver<Outcome<AnyReply>>) {
         let (sender, receiver) = oneshot::channel();
-        let reply = None;
-        let request = Box::new(TypedRequest { op, reply, sender });
+        let request = Request {
+            call,
+            reply: None,
+            sender,
+        };
         let mut by_file = self.by_file.lock();
         let id = self.next_id.fetch_add(1, Ordering::Relaxed);
         let batch = by_file.entry(path.to_owned()).or_default();
@@ -102,7 +105,7 @@ impl Batches {
     /// Takes the requests for `path`, which can then no longer be canceled.
     ///
     /// The caller must have the file locked, so that no later request overtakes them.
-    pub(super) fn take(&self, path: &Path) -> Vec<Box<dyn Request>> {
+    pub(super) fn take(&self, path: &Path) -> Vec<Request> {
         // Stay locked until all are marked, so that a canceled caller knows whether to roll back.
         let mut by_file = self.by_file.lock();
         let requests = by_file.remove(path).map(|batch| batch.requests);

@@ -10,6 +10,7 @@
 //! ([`batch`]), and idempotency keys do not accumulate in it ([`results`]).
 
 mod batch;
+mod call;
 #[cfg(test)]
 mod compat;
 mod dir;
@@ -34,16 +35,21 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use futures_util::future::BoxFuture;
 use tokio::task::AbortHandle;
 
 use self::batch::{Batches, CONNECTION_ID, Request};
+use self::call::{AnyReply, Call};
 use self::file::{CommitError, LockedFile};
 use self::results::RequestResults;
 use self::shared::{FILE_LOCK_TIMEOUT, LocalState};
 use self::sweep::Sweeper;
 use self::time::local_store_now;
 use self::tracking::Tracker;
-use super::{Clock, Cursor, EventHandler, InFlight, KeyPage, Outcome, PAGE_SIZE, SharedClientInfo};
+use super::{
+    Clock, Cursor, EventHandler, InFlight, KeyPage, Outcome, PAGE_SIZE, RequestOptions,
+    SharedClientInfo,
+};
 use crate::error::{Error, Result};
 use crate::model::{HoldId, LeaseTerm, Name, Timestamp};
 use crate::op::{Keyspace, Operation};
@@ -107,20 +113,28 @@ impl LocalStore {
         hasher.finish()
     }
 
-    /// Executes `op`, waiting until `deadline` for its lock file.
+    /// Returns a future that executes `op`, and waits for its lock file until the deadline.
     ///
-    /// If the future is dropped, `in_flight` tells whether the operation may take effect. No later
-    /// request overtakes it.
-    pub(crate) async fn run<O: Operation>(
-        &self,
-        op: &O,
-        in_flight: &Arc<InFlight>,
-        deadline: Timestamp,
-    ) -> Outcome<O::Reply> {
+    /// If the future is dropped, the request's [`InFlight`] tells whether the operation may take
+    /// effect. No later request overtakes it.
+    pub(crate) fn submit<O: Operation>(
+        self: &Arc<Self>,
+        op: O,
+        options: RequestOptions,
+    ) -> BoxFuture<'static, Outcome<O::Reply>> {
+        let store = Arc::clone(self);
+        Box::pin(async move { store.run(Arc::new(op), &options).await.map(call::downcast) })
+    }
+
+    async fn run(&self, call: Arc<dyn Call>, options: &RequestOptions) -> Outcome<AnyReply> {
+        let in_flight = &options.in_flight;
+        if options.track {
+            self.track(&call.keys());
+        }
         let path = match self
             .shared
             .restore_directory()
-            .and_then(|()| self.shared.lock_file_path(&op.keys()))
+            .and_then(|()| self.shared.lock_file_path(&call.keys()))
         {
             Ok(path) => path,
             Err(error) => return Outcome::NotExecuted(error),
@@ -128,7 +142,10 @@ impl LocalStore {
         let had_unanswered = in_flight.is_pending();
         let (mut batches, private) = (&self.batches, Batches::default());
         let outcome = loop {
-            match self.run_in(batches, &path, op, in_flight, deadline).await {
+            match self
+                .run_in(batches, &path, &call, in_flight, options.deadline)
+                .await
+            {
                 Some(outcome) => break outcome,
                 // Run each request of a failed batch alone, so that only the faulty one fails.
                 None => batches = &private,
@@ -143,16 +160,16 @@ impl LocalStore {
         outcome
     }
 
-    /// Executes `op` as part of a batch. Returns `None` if a batch of several was not written.
-    async fn run_in<O: Operation>(
+    /// Executes `call` as part of a batch. Returns `None` if a batch of several was not written.
+    async fn run_in(
         &self,
         batches: &Batches,
         path: &Path,
-        op: &O,
+        call: &Arc<dyn Call>,
         in_flight: &Arc<InFlight>,
         deadline: Timestamp,
-    ) -> Option<Outcome<O::Reply>> {
-        let (queued, mut outcome) = batches.push(path, op.clone(), in_flight);
+    ) -> Option<Outcome<AnyReply>> {
+        let (queued, mut outcome) = batches.push(path, Arc::clone(call), in_flight);
         let lead = async {
             let _leader = queued.lead(deadline).await;
             let locked = LockedFile::lock(path, true, deadline).await?;
@@ -173,7 +190,7 @@ impl LocalStore {
     }
 
     /// Reports when one of `keys`, which share a lock file, loses a hold.
-    pub(crate) fn track(&self, keys: &[&str]) {
+    fn track(&self, keys: &[&str]) {
         if let Ok(path) = self.shared.lock_file_path(keys) {
             self.tracker.track(path, keys);
         }
@@ -185,12 +202,12 @@ impl LocalStore {
     }
 
     /// Writes the client record. Failures are only logged.
-    pub(crate) async fn write_client_info(&self, client_info: &SharedClientInfo) {
+    pub(crate) async fn write_client_info(self: &Arc<Self>, client_info: &SharedClientInfo) {
         let Some(record) = client_info.record() else {
             return;
         };
         let deadline = Clock::Boot.now().after(FILE_LOCK_TIMEOUT);
-        match self.run(&record, &Arc::default(), deadline).await {
+        match self.submit(record, RequestOptions::new(deadline)).await {
             Outcome::Done(since) => client_info.written(since),
             Outcome::NotExecuted(error) | Outcome::Unknown(error) => {
                 log!(
@@ -276,7 +293,7 @@ impl LocalStore {
 
     /// Executes a batch and sends each caller its outcome. If several requests cannot be written,
     /// drops them instead.
-    fn execute(&self, locked: LockedFile, mut batch: Vec<Box<dyn Request>>) {
+    fn execute(&self, locked: LockedFile, mut batch: Vec<Request>) {
         let committed = self.apply_and_commit(locked, &mut batch);
         if batch.len() == 1 || !matches!(committed, Err(CommitError::NotWritten(_))) {
             for request in batch {
@@ -289,7 +306,7 @@ impl LocalStore {
     fn apply_and_commit(
         &self,
         locked: LockedFile,
-        batch: &mut [Box<dyn Request>],
+        batch: &mut [Request],
     ) -> Result<(), CommitError> {
         let (shared, now) = (&self.shared, local_store_now());
         let record = locked.read_record(&shared.boot_id);
@@ -358,7 +375,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let open =
             || LocalStore::open(Some(&dir.path().join("locks")), Arc::new(NoopHandler)).unwrap();
-        let store = open();
+        let store = Arc::new(open());
         let record = |ttl| {
             let info = ClientInfo {
                 host: "here".to_owned(),

@@ -285,6 +285,7 @@ mod tests {
     use crate::op::mutex::Acquire;
     use crate::op::reply::Acquired;
     use crate::store::Clock;
+    use crate::store::local::call::downcast;
     use crate::store::local::shared::NoopHandler;
 
     const TOKEN_KEY: &str = "redisson_lock_token:{x}";
@@ -323,7 +324,9 @@ mod tests {
             .shared
             .floor
             .apply(&acquire, &mut Keyspace::default(), epoch);
-        assert!(matches!(applied, Ok((Acquired::Held(Some(token)), true)) if token.get() == 501));
+        let (reply, added_token) = applied.unwrap();
+        assert!(matches!(downcast(reply), Acquired::Held(Some(token)) if token.get() == 501));
+        assert!(added_token);
     }
 
     #[tokio::test]
@@ -341,8 +344,8 @@ mod tests {
         };
         let token_at = |state: &mut Keyspace, second| {
             let now = Now::new(Clock::Boot.now(), Duration::from_secs(second));
-            match floor.apply(&acquire, state, now).unwrap() {
-                (Acquired::Held(Some(token)), _) => token,
+            match downcast(floor.apply(&acquire, state, now).unwrap().0) {
+                Acquired::Held(Some(token)) => token,
                 other => panic!("{other:?}"),
             }
         };

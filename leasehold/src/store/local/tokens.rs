@@ -6,10 +6,11 @@
 
 use std::path::{Path, PathBuf};
 
+use super::call::{AnyReply, Call};
 use super::file::{CommitError, LockAttempt, LockedFile, Record};
 use crate::error::{Error, Result};
 use crate::model::{Name, Now};
-use crate::op::{Keyspace, Operation, fence};
+use crate::op::{Keyspace, fence};
 
 /// Not a valid lock file name, so listings, sweeps and the first release ignore it.
 const FLOOR_FILE: &str = "token.floor";
@@ -30,24 +31,24 @@ impl TokenFloor {
         }
     }
 
-    /// Applies `op`, with the floor in place of a missing token. Also returns whether `op` added a
+    /// Applies `call`, with the floor in place of a missing token. Also returns whether it added a
     /// token key.
-    pub(super) fn apply<O: Operation>(
+    pub(super) fn apply(
         &self,
-        op: &O,
+        call: &dyn Call,
         state: &mut Keyspace,
         now: Now,
-    ) -> Result<(O::Reply, bool)> {
+    ) -> Result<(AnyReply, bool)> {
         let is_missing =
             |key: &&str| state.value(key).is_none() && lock_for_token_key(key).is_some();
-        let Some(key) = op.keys().into_iter().find(is_missing) else {
-            return Ok((op.apply(state, now)?, false));
+        let Some(key) = call.keys().into_iter().find(is_missing) else {
+            return Ok((call.apply(state, now)?, false));
         };
         let floor = self.read()?;
         if let Some(floor) = floor {
             state.set_string(key, &floor.to_string());
         }
-        let reply = op.apply(state, now)?;
+        let reply = call.apply(state, now)?;
         if floor.is_some() && read_integer(state, key) == floor {
             state.remove(key);
         }
