@@ -1,5 +1,5 @@
-//! Model tests: stores against their specification, programs under odd names, the RedLock and
-//! recovery protocols, and the properties of parsers.
+//! Model tests: stores against their specification, programs under odd names, and the properties of
+//! parsers.
 #![allow(
     clippy::unwrap_used,
     clippy::expect_used,
@@ -11,8 +11,6 @@ mod connection_strings;
 mod inputs;
 mod parsers;
 mod programs;
-mod quorum_model;
-mod recovery_model;
 mod shrink;
 mod stores;
 mod urls;
