@@ -17,26 +17,34 @@ use_cross_toolchain() {
     export LIBSQLITE3_SYS_USE_PKG_CONFIG=1
 }
 
+# Runs clippy for another system, after use_cross_toolchain: clippy_for TARGET ARGUMENT...
+clippy_for() {
+    # ring's C code needs each system's SDK. Type-checking links nothing, so override ring's build
+    # script, which cargo identifies by a name that contains the version.
+    local ring
+    ring=$(cargo pkgid --locked ring)
+    ring=${ring##*@}
+    echo "check: type-checking for $1"
+    cargo clippy --locked --target "$1" "${@:2}" \
+        --config "target.$1.ring_core_${ring//./_}_.rustc-link-lib=[]" -- -D warnings
+}
+
 part_platforms() (
     use_temporary_server
     cargo_test --test platform
 
     use_cross_toolchain
-    # ring's C code needs each system's SDK. Type-checking links nothing, so override ring's build
-    # script, which cargo identifies by a name that contains the version.
-    ring=$(cargo pkgid --locked ring)
-    ring=${ring##*@}
+    # Only the platform module depends on the system, so one check covers Windows and no features.
+    clippy_for x86_64-pc-windows-msvc -p leasehold --no-default-features
+    clippy_for aarch64-apple-darwin -p leasehold-cli
+)
+
+part_cross() (
+    use_cross_toolchain
     for target in aarch64-apple-darwin x86_64-pc-windows-msvc; do
-        echo "check: type-checking for $target"
-        cargo clippy -p leasehold --locked --lib --examples --test platform \
-            --features calendar,metrics,planted-faults,serde,test-util \
-            --target "$target" --config "target.$target.ring_core_${ring//./_}_.rustc-link-lib=[]" \
-            -- -D warnings
+        clippy_for "$target" -p leasehold --lib --examples --test platform \
+            --features calendar,metrics,planted-faults,serde,test-util
     done
-    echo "check: type-checking the CLI for aarch64-apple-darwin"
-    cargo clippy -p leasehold-cli --locked --target aarch64-apple-darwin \
-        --config "target.aarch64-apple-darwin.ring_core_${ring//./_}_.rustc-link-lib=[]" \
-        -- -D warnings
 )
 
 part_wine() (

@@ -169,7 +169,7 @@ fn no_test_is_skipped() {
 fn the_check_script_runs_every_test_binary() {
     let script = read("check") + &read(".ci/platforms.sh");
     let words: Vec<_> = script.split_whitespace().collect();
-    let runs_defaults = script.lines().any(|line| line.trim() == "cargo_test");
+    let runs_defaults = script.lines().any(|line| line.ends_with(" cargo_test"));
     assert!(runs_defaults, "./check does not run cargo's default tests");
     for (path, _) in files(".", "rs") {
         let parts: Vec<_> = path.trim_end_matches(".rs").split('/').collect();
