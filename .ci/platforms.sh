@@ -29,15 +29,21 @@ clippy_for() {
         --config "target.$1.ring_core_${ring//./_}_.rustc-link-lib=[]" -- -D warnings
 }
 
-part_platforms() (
-    use_temporary_server
-    cargo_test --test platform
-
+lint_other_systems() (
     use_cross_toolchain
     # Only the platform module depends on the system, so one check covers Windows and no features.
     clippy_for x86_64-pc-windows-msvc -p leasehold --no-default-features
     clippy_for aarch64-apple-darwin -p leasehold-cli
 )
+
+part_platforms() {
+    (
+        use_temporary_server
+        cargo_test --test platform
+    )
+    wait_for_background_builds
+    lint_other_systems
+}
 
 part_cross() (
     use_cross_toolchain

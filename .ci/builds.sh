@@ -1,0 +1,57 @@
+# shellcheck shell=bash
+# The builds of ./check that have their own directories. Each is skipped if it is up to date.
+
+need_driver_tools() {
+    need javac openjdk-17-jdk-headless
+    need mvn maven
+    need pip3 python3-pip
+}
+
+build_schedulers() {
+    leasehold-test/interop/schedulers/build target/interop/schedulers
+    leasehold-test/interop/old-leasehold/build target/interop/leasehold-0.1.1 26bdfb22 \
+        leasehold cron_runner
+}
+
+build_drivers() {
+    local language version
+    for language in java go python node; do
+        echo "check: building the $language driver"
+        "leasehold-test/interop/$language/build" "target/interop/$language" ||
+            die "could not build the $language driver"
+    done
+    for version in 2.2.12 3.3.2 3.52.0; do
+        leasehold-test/interop/old-redisson/build "target/interop/redisson-$version" "$version" ||
+            die "could not build the driver for Redisson $version"
+    done
+    leasehold-test/interop/old-leasehold/build target/interop/old-leasehold 1d36195 peer ||
+        die "could not build the driver for release 1d36195"
+    ln -sf peer target/interop/old-leasehold/driver
+}
+
+# The process group of the background builds, while they may be running.
+background_builds=
+
+# Most suites leave a core idle while they wait for leases, so run the builds of later parts in that
+# time. Their output is not needed: each part repeats a build that has failed, and shows its error.
+start_background_builds() {
+    need_driver_tools
+    set -m
+    (
+        chrt --idle --pid 0 $BASHPID
+        build_schedulers
+        build_drivers
+        lint_other_systems
+    ) </dev/null &>/dev/null &
+    set +m
+    background_builds=$!
+    trap 'kill -- "-$background_builds" 2>/dev/null || true' EXIT
+}
+
+wait_for_background_builds() {
+    [ -n "$background_builds" ] || return 0
+    echo "check: waiting for the background builds"
+    wait "$background_builds" || true
+    background_builds=
+    trap - EXIT
+}
