@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::{Duration, SystemTime};
 
 use leasehold::{Calendar, Client, Job, Memory};
-use leasehold_test::Random;
+use leasehold_test::{Random, iterations};
 use tokio::time::sleep;
 
 use crate::hosts::{Hosts, Version};
@@ -56,7 +56,7 @@ async fn call(job: &Job, (delay, wait): (Duration, Duration)) -> Option<SystemTi
 /// This is the calendar of `run --cron`. On a paused clock, a host that is ahead costs no time.
 #[tokio::test(start_paused = true)]
 async fn three_skewed_hosts_run_each_firing_once() {
-    for mut random in seeds(100) {
+    for mut random in seeds(iterations(25, 100)) {
         let ((minute, hour), zone) = (times(&mut random), *random.one_of(&ZONES));
         let scheduler = *random.one_of(&["cron", "kubernetes"]);
         let days = if random.between(0, 4) == 0 {

@@ -24,9 +24,9 @@ pub(crate) const ZONES: [&str; 7] = [
 ];
 
 /// Returns `count` generators, or as many as `SEEDS` asks for.
-pub(crate) fn seeds(count: u64) -> impl Iterator<Item = Random> {
+pub(crate) fn seeds(count: usize) -> impl Iterator<Item = Random> {
     let count = std::env::var("SEEDS").map_or(count, |text| text.parse().unwrap());
-    (1..=count).map(Random::fixed)
+    (1..).take(count).map(Random::fixed)
 }
 
 /// `scheduler` is `cron` or `kubernetes`.
