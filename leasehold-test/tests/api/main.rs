@@ -1,4 +1,4 @@
-//! The public API, async and blocking, on the memory, local and Redis stores.
+//! The blocking API, and the parts of the async API that the conformance suite does not cover.
 #![allow(
     clippy::unwrap_used,
     clippy::expect_used,
