@@ -142,13 +142,13 @@ jobs:
           persist-credentials: false
       - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal
       # With --workspace, the binary would get the library's test features.
-      - run: cargo build --release --locked -p leasehold-cli
-      - run: target/release/leasehold run --url local:"$RUNNER_TEMP/locks" lock:smoke -- true
+      - run: cargo build --profile dist --locked -p leasehold-cli
+      - run: target/dist/leasehold run --url local:"$RUNNER_TEMP/locks" lock:smoke -- true
       - name: Pack the binary
         run: |
           name=leasehold-$GITHUB_REF_NAME-$(rustc --print host-tuple)
           mkdir "$name"
-          cp target/release/leasehold leasehold-cli/README.md LICENSE-* "$name"
+          cp target/dist/leasehold leasehold-cli/README.md LICENSE-* "$name"
           tar -czf "$name.tar.gz" "$name"
           shasum -a 256 "$name.tar.gz" >"$name.tar.gz.sha256"
       - name: Attach it to the release

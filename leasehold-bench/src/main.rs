@@ -81,7 +81,7 @@ enum What {
         #[arg(long)]
         page: Option<PathBuf>,
         /// The `leasehold` binary to measure.
-        #[arg(long, default_value = "target/release/leasehold")]
+        #[arg(long, default_value = "target/dist/leasehold")]
         cli: PathBuf,
     },
     /// Run waiters, stores, hand-over, queue and readers.

@@ -44,7 +44,7 @@ const FILL: &str = "
 /// Measures the binary at `cli`.
 pub(crate) async fn measure(run: &Run, report: &mut Report, cli: &Path) -> Result<(), BoxError> {
     if !cli.is_file() {
-        let fix = "run `cargo build --release -p leasehold-cli`, or set --cli";
+        let fix = "run `cargo build --profile dist -p leasehold-cli`, or set --cli";
         return Err(format!("there is no binary at {cli:?}; {fix}").into());
     }
     measure_ls(run, report, cli).await?;
