@@ -31,7 +31,7 @@ clippy_for() {
 
 lint_other_systems() (
     use_cross_toolchain
-    # Only the platform module depends on the system, so one check covers Windows and no features.
+    # This also serves as the check without features. `cross` and `features` have the others.
     clippy_for x86_64-pc-windows-msvc -p leasehold --no-default-features
     clippy_for aarch64-apple-darwin -p leasehold-cli
 )
