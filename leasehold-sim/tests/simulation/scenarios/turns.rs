@@ -10,7 +10,7 @@ use leasehold_sim::{Backoff, Client, Result, Wait, Wire};
 
 use super::support::{millis, secs};
 use crate::world::link::{Effect, Scope};
-use crate::world::runner::simulate;
+use crate::world::runner::{reseed, simulate};
 use crate::world::server::Server;
 use crate::world::wire;
 
@@ -114,7 +114,10 @@ impl Workload {
             client.close().await;
             times
         });
-        client.await.unwrap()
+        let times = client.await.unwrap();
+        // The event loop looks at every thread in each step.
+        host.halt();
+        times
     }
 
     async fn run_task(self, client: &Client, end: Duration) -> Vec<Duration> {
@@ -370,13 +373,16 @@ fn a_client_that_polls_stops_yielding_without_notifications() {
 fn no_client_starves_at_random_distances_and_hold_times() {
     simulate(async {
         let server = Server::start("").await;
-        for _ in 0..12 {
+        for round in 0..12 {
+            reseed(round);
             let kind = fastrand::choice(Kind::LEASED).unwrap();
             let nearest = millis(1) + random_time([2, 40, 150]);
+            // Several tasks on a plain lock are among the documented limits of turns.
+            let most_tasks = if matches!(kind, Kind::Plain) { 1 } else { 3 };
             let random_workload = || Workload {
                 kind,
                 round_trip: nearest,
-                tasks: fastrand::choice([1, 1, 3]).unwrap(),
+                tasks: fastrand::choice([1, 1, most_tasks]).unwrap(),
                 hold: millis(2) + random_time([10, 60, 300]),
                 rest: random_time([0, 60, 300]),
                 release: fastrand::choice([Release::Await, Release::Drop]).unwrap(),

@@ -20,6 +20,13 @@ pub(crate) fn simulate(scenario: impl Future<Output = ()> + Send + 'static) {
     }
 }
 
+/// Makes the next random choices depend only on `SEED` and `round`. The scheduler and the library
+/// draw from the same generator, so any change to them would otherwise choose another workload.
+pub(crate) fn reseed(round: u64) {
+    let seed = number_in(SEED_VARIABLE).expect("called outside a simulation");
+    fastrand::seed(seed.rotate_left(32) ^ round);
+}
+
 /// Ends the simulation with a message. Unlike a panic, it prints no backtrace.
 pub(crate) fn fail(message: &str) -> ! {
     eprintln!("{message}");

@@ -7,7 +7,7 @@ use leasehold_sim::sim::time::{now, sleep};
 use super::workload::Workload;
 use super::{Caller, NODE_TIMEOUT, connect_callers, set_stale_keys, start_servers};
 use crate::scenarios::support::{millis, secs};
-use crate::world::runner::simulate;
+use crate::world::runner::{reseed, simulate};
 use crate::world::server::Server;
 
 /// The length of a run. A cycle has time for one hold of each caller.
@@ -56,16 +56,18 @@ fn a_new_caller_gets_turns_from_callers_that_met_while_the_first_server_was_paus
 #[test]
 fn no_caller_starves_at_random_distances_and_hold_times() {
     simulate(async {
-        for _ in 0..6 {
-            let servers = start_servers(fastrand::usize(3..=5)).await;
-            let distances = [(); 4].map(|()| millis(fastrand::u64(1..=20)));
-            let round_trip = |caller: usize, _| {
-                distances[caller] + Duration::from_micros(fastrand::u64(..4_000))
-            };
-            let (callers, _links) =
-                connect_callers(&servers, fastrand::usize(2..=4), round_trip).await;
+        for round in 0..6 {
+            reseed(round);
+            let round_trips = [(); 4].map(|()| {
+                let distance = millis(fastrand::u64(1..=20));
+                [(); 5].map(|()| distance + Duration::from_micros(fastrand::u64(..4_000)))
+            });
+            let round_trip = |caller: usize, server: usize| round_trips[caller][server];
+            let caller_count = fastrand::usize(2..=4);
             let hold = millis(fastrand::u64(200..3_000));
             let timeout = fastrand::choice([secs(1), secs(600)]).unwrap();
+            let servers = start_servers(fastrand::usize(3..=5)).await;
+            let (callers, _links) = connect_callers(&servers, caller_count, round_trip).await;
             assert_none_starves(&callers, hold, timeout).await;
             servers.into_iter().for_each(Server::kill);
         }
