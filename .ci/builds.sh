@@ -5,6 +5,8 @@ need_driver_tools() {
     need javac openjdk-17-jdk-headless
     need mvn maven
     need pip3 python3-pip
+    command -v go >/dev/null || die "go is missing: install Go 1.26 or newer"
+    command -v npm >/dev/null || die "npm is missing: install Node 20 or newer"
 }
 
 build_schedulers() {

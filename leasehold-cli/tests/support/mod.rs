@@ -408,12 +408,14 @@ impl Server {
     pub(crate) fn launch(prepare: &dyn Fn(&mut Command) -> &mut Command) -> Self {
         let port = Port::reserve();
         let binary = std::env::var("LEASEHOLD_REDIS_SERVER");
-        let mut command = Command::new(binary.as_deref().unwrap_or("redis-server"));
+        let binary = binary.as_deref().unwrap_or("redis-server");
+        let mut command = Command::new(binary);
         let child = prepare(&mut command)
             .args(["--port", &port.number().to_string(), "--bind", "127.0.0.1"])
             .stdout(Stdio::null())
             .spawn()
-            .expect("cannot start redis-server");
+            .map_err(|error| format!("{binary}: {error}"))
+            .expect("cannot start the server; install it, or set LEASEHOLD_REDIS_SERVER");
         let mut server = Self { child, port };
         eventually("the server to listen", || {
             let exit = server.child.try_wait().expect("cannot wait");
