@@ -4,6 +4,7 @@ use std::io;
 
 use tokio::runtime::Handle;
 
+pub(crate) use crate::sim::dns::look_up;
 use crate::sim::{Host, thread};
 
 pub(crate) static RENEWAL: Thread = Thread::new("leasehold-renew");

@@ -6,6 +6,7 @@
 
 use std::cell::Cell;
 use std::io;
+use std::net::{SocketAddr, ToSocketAddrs};
 
 use tokio::runtime::{Builder, Handle, Runtime};
 use tokio::sync::oneshot;
@@ -23,6 +24,20 @@ thread_local! {
 
 pub(crate) fn is_renewal_thread() -> bool {
     IS_RENEWAL.get()
+}
+
+/// Asks the system's resolver on a new thread, which then calls `on_answer`.
+///
+/// Tokio's lookup panics if it cannot start a thread, and one that hangs keeps the runtime from
+/// shutting down.
+pub(crate) fn look_up(
+    host: String,
+    port: u16,
+    on_answer: impl FnOnce(io::Result<Vec<SocketAddr>>) + Send + 'static,
+) -> io::Result<()> {
+    let thread = std::thread::Builder::new().name("leasehold-dns".to_owned());
+    thread.spawn(move || on_answer((host, port).to_socket_addrs().map(Vec::from_iter)))?;
+    Ok(())
 }
 
 /// A thread with its own runtime. It starts on first use, and ends when this is dropped.

@@ -1,5 +1,6 @@
-//! The simulated clock, threads and sockets. All of them run on one real thread.
+//! The simulated clock, threads, resolver and sockets. All of them run on one real thread.
 
+pub mod dns;
 pub mod socket;
 pub(crate) mod thread;
 pub mod time;

@@ -275,8 +275,7 @@ impl Endpoint {
                 return Ok(Box::new(Socket::new(stream)));
             }
         };
-        let found = tokio::net::lookup_host((host, port)).await;
-        let addresses: Vec<_> = found.map_err(unreachable)?.collect();
+        let addresses = resolve(host, port).await.map_err(unreachable)?;
         let stream = connect(&addresses, deadline).await.map_err(unreachable)?;
         platform::configure_tcp(&stream).map_err(unreachable)?;
         let stream = Socket::new(stream);
@@ -288,6 +287,15 @@ impl Endpoint {
         in_tls_handshake.store(false, Ordering::Relaxed);
         Ok(Box::new(stream))
     }
+}
+
+async fn resolve(host: &str, port: u16) -> io::Result<Vec<SocketAddr>> {
+    if let Ok(ip) = host.parse() {
+        return Ok(vec![SocketAddr::new(ip, port)]);
+    }
+    let (sender, answer) = tokio::sync::oneshot::channel();
+    crate::threads::look_up(host.to_owned(), port, |found| drop(sender.send(found)))?;
+    answer.await.map_err(io::Error::other)?
 }
 
 /// Tries each address for its share of the time until `deadline`. An address that drops packets,
