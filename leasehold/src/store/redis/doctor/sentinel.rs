@@ -15,6 +15,7 @@ use crate::store::redis::reply::pairs;
 use crate::store::redis::resp::{Value, cmd};
 use crate::store::redis::topology::sentinel;
 use crate::store::redis::topology::sentinel::Group;
+use crate::store::redis::topology::sentinel::choice::{Report, leading};
 
 /// With fewer sentinels, one host failure may leave no majority.
 const MIN_SENTINELS: u64 = 3;
@@ -32,7 +33,7 @@ struct SentinelReport {
     quorum_error: Option<String>,
 }
 
-/// Queries all sentinels. Returns the report, and the master with the highest configuration epoch.
+/// Queries all sentinels. Returns the report, and the master that a new client would choose.
 pub(super) async fn check(group: &Group) -> Result<(Examined, Endpoint)> {
     let mut queries = vec![];
     for logins in &group.sentinels {
@@ -47,12 +48,17 @@ pub(super) async fn check(group: &Group) -> Result<(Examined, Endpoint)> {
         }
     }
     reports.sort_by_key(|report| std::cmp::Reverse(report.epoch));
-    let Some(newest) = reports.first() else {
+    let vote = |report: &SentinelReport| Report {
+        epoch: report.epoch.unwrap_or(0),
+        master: report.master.clone(),
+    };
+    let votes: Vec<_> = reports.iter().map(vote).collect();
+    let Some(chosen) = leading(votes.iter()) else {
         return Err(most_relevant_error(
             failed.into_iter().map(|(_, error)| error),
         ));
     };
-    let master = group.server.at(&newest.master)?;
+    let master = group.server.at(&chosen.master)?;
     let mut findings = findings(&reports, group.sentinels.len());
     findings.extend(reports.iter().filter_map(skipped_checks));
     findings.extend(failed.iter().map(|(name, error)| {
@@ -119,10 +125,8 @@ fn findings(reports: &[SentinelReport], listed: usize) -> Vec<Finding> {
         .iter()
         .any(|report| report.master != reports[0].master)
     {
-        let master = |report: &SentinelReport| {
-            let Address { host, port } = &report.master;
-            format!("{} reports {host}:{port}", report.sentinel)
-        };
+        let master =
+            |report: &SentinelReport| format!("{} reports {}", report.sentinel, report.master);
         let masters: Vec<_> = reports.iter().map(master).collect();
         add(
             Severity::Error,
@@ -131,8 +135,8 @@ fn findings(reports: &[SentinelReport], listed: usize) -> Vec<Finding> {
                 masters.join(", ")
             ),
             "clients may acquire the same lock on different masters",
-            "check again in a minute; if they still disagree, run SENTINEL RESET on the sentinels \
-             that report the old master",
+            "check again in a minute; if they still disagree, restore the links between the \
+             sentinels, or correct the wrong ones with SENTINEL REMOVE and SENTINEL MONITOR",
         );
     }
     let known = reports.iter().filter_map(|report| report.known).max();

@@ -28,7 +28,7 @@ const FAIL_FAST_INTERVAL: Duration = Duration::from_millis(10);
 pub(crate) enum Topology {
     /// One master at a time, which may be named by sentinels or found in a host list.
     Single {
-        node: Node,
+        node: Arc<Node>,
         pubsub: PubSub,
         /// The server is sharded behind one endpoint, so a request must stay within one slot.
         enforces_slots: AtomicBool,
@@ -51,7 +51,7 @@ impl Topology {
             }
             Servers::Sentinel(group) => {
                 let monitor = SentinelMonitor::start(*group, &runtimes.supervisor).await?;
-                (monitor.masters.clone(), Some(monitor))
+                (monitor.masters(), Some(monitor))
             }
             Servers::Cluster(seeds) => {
                 return Ok(Self::Cluster(
@@ -74,6 +74,10 @@ impl Topology {
             }
             (node, server.is_cluster_node || server.may_misroute_keys())
         };
+        let node = Arc::new(node);
+        if let Some(sentinels) = &sentinels {
+            sentinels.observe(&node);
+        }
         let channels = (PubSubMode::Global, Arc::default());
         Ok(Self::Single {
             pubsub: PubSub::start(node.endpoint(), events, channels),

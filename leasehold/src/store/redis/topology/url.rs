@@ -1,5 +1,7 @@
 //! Converts a URL into the endpoints of a host list, a Sentinel deployment or a cluster.
 
+use std::collections::BTreeSet;
+
 use super::sentinel::Group;
 use crate::error::{Error, Result};
 use crate::store::redis::connect::dial::Endpoint;
@@ -31,7 +33,10 @@ impl Servers {
             Target::Hosts(hosts) => Self::Listed(endpoints(hosts)?),
             Target::Cluster(hosts) => Self::Cluster(endpoints(hosts)?),
             Target::Sentinels(hosts, service) => {
-                let sentinels = endpoints(hosts)?;
+                let mut sentinels = endpoints(hosts)?;
+                // A sentinel that is listed twice has only one vote.
+                let mut listed = BTreeSet::new();
+                sentinels.retain(|sentinel| listed.insert(sentinel.address()));
                 Self::Sentinel(Box::new(Group {
                     sentinels: sentinels
                         .iter()

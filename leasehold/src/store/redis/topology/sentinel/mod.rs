@@ -1,18 +1,21 @@
 //! Discovers the master through Redis Sentinel and follows failovers.
 //!
 //! The client polls and subscribes to every sentinel, since any of them may learn of a failover
-//! first. The report with the highest configuration epoch wins, so a partitioned sentinel cannot
-//! override the others.
+//! first. [`choice`] decides which report it follows.
 
-use std::collections::BTreeMap;
+pub(crate) mod choice;
+
+use std::collections::BTreeSet;
 use std::convert::Infallible;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use tokio::runtime::Handle;
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 
+use self::choice::{Choice, Master, Report, Tally};
+use super::node::{Candidates, Node};
 use crate::error::{Error, Refusal, Result};
 use crate::model::Timestamp;
 use crate::store::Clock;
@@ -30,7 +33,8 @@ use crate::telemetry;
 
 /// How often each sentinel is polled, in case a notification is missed.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
-/// How long startup waits for the other sentinels after the first one has replied.
+/// How long startup waits for the other sentinels once a majority agrees. The leader of a failover
+/// knows the new master before they do.
 const STARTUP_GRACE_PERIOD: Duration = Duration::from_millis(100);
 /// The failover channels. Every sentinel publishes `+switch-master`; the failover leader publishes
 /// `+promoted-slave` before that.
@@ -48,56 +52,67 @@ pub(crate) struct Group {
 }
 
 /// Monitors the sentinels until it is dropped.
-#[derive(Debug)]
 pub(crate) struct SentinelMonitor {
-    pub(crate) masters: watch::Receiver<Vec<Arc<Endpoint>>>,
+    state: Arc<SentinelState>,
     _tasks: JoinSet<()>,
 }
 
 impl SentinelMonitor {
-    /// Starts monitoring, and waits until a sentinel has reported the master and the others have
-    /// had time to reply. If all fail, returns the last error.
+    /// Starts monitoring, and chooses the first master. If all sentinels fail, returns the last
+    /// error.
     pub(crate) async fn start(group: Group, runtime: &Handle) -> Result<Self> {
-        let (sender, masters) = watch::channel(vec![]);
         let (startup, mut outcomes) = mpsc::unbounded_channel();
+        // The other hosts of a host list get the same time.
+        let majority_timeout = group.server.connect_timeout / 3;
         let state = Arc::new(SentinelState {
             service: group.service,
             server: group.server,
-            reports: Mutex::default(),
-            masters: sender,
+            view: Mutex::new(View {
+                tally: Tally::new(group.sentinels.len()),
+                choice: None,
+                node: Weak::new(),
+                logged_disagreement: BTreeSet::new(),
+            }),
+            masters: watch::Sender::default(),
         });
         let mut tasks = JoinSet::new();
-        for sentinel in group.sentinels {
-            tasks.spawn_on(
-                Arc::clone(&state).monitor(sentinel, startup.clone()),
-                runtime,
-            );
+        for (index, logins) in group.sentinels.into_iter().enumerate() {
+            let monitor = Arc::clone(&state).monitor(index, logins, startup.clone());
+            tasks.spawn_on(monitor, runtime);
         }
         drop(startup);
-        let mut last_error = Error::config("the URL does not specify a sentinel");
-        let (mut known, mut deadline) = (false, Timestamp::NEVER);
+        let mut last_error = Error::unavailable("the connections to the sentinels were lost");
+        let mut deadline = Timestamp::NEVER;
         while let Some(Some(outcome)) = Clock::Boot.timeout_at(deadline, outcomes.recv()).await {
-            match outcome {
-                Err(error) => last_error = error,
-                // The first reply may be stale, so wait briefly for the others.
-                Ok(()) if !known => {
-                    (known, deadline) = (true, Clock::Boot.now().after(STARTUP_GRACE_PERIOD));
+            let wait = match outcome {
+                Ok(()) if state.view.lock().tally.has_majority() => STARTUP_GRACE_PERIOD,
+                Ok(()) => majority_timeout,
+                Err(error) => {
+                    last_error = error;
+                    continue;
                 }
-                Ok(()) => {}
-            }
+            };
+            deadline = deadline.min(Clock::Boot.now().after(wait));
         }
-        if !known {
-            return Err(last_error);
-        }
+        let mut view = state.view.lock();
+        let choice = Choice::new(&view.tally, Clock::Boot.now()).ok_or(last_error)?;
+        state.publish(view.choice.insert(choice).master())?;
+        drop(view);
         Ok(Self {
-            masters,
+            state,
             _tasks: tasks,
         })
     }
-}
 
-/// A sentinel's configuration epoch and the master address that it reports.
-type MasterReport = (u64, Address);
+    pub(crate) fn masters(&self) -> Candidates {
+        self.state.masters.subscribe()
+    }
+
+    /// Lets the choice depend on whether `node`, which follows it, is connected.
+    pub(crate) fn observe(&self, node: &Arc<Node>) {
+        self.state.view.lock().node = Arc::downgrade(node);
+    }
+}
 
 /// Receives the result of each sentinel's first query.
 type StartupSender = mpsc::UnboundedSender<Result<()>>;
@@ -106,18 +121,31 @@ type StartupSender = mpsc::UnboundedSender<Result<()>>;
 struct SentinelState {
     service: String,
     server: Endpoint,
-    /// The latest report of each sentinel, by its address.
-    reports: Mutex<BTreeMap<String, MasterReport>>,
+    view: Mutex<View>,
     masters: watch::Sender<Vec<Arc<Endpoint>>>,
+}
+
+struct View {
+    tally: Tally,
+    /// `None` during startup.
+    choice: Option<Choice>,
+    node: Weak<Node>,
+    /// The masters of the latest warning.
+    logged_disagreement: BTreeSet<Address>,
 }
 
 impl SentinelState {
     /// Monitors one sentinel, reconnecting after every failure.
-    async fn monitor(self: Arc<Self>, mut logins: Vec<Endpoint>, startup: StartupSender) {
+    async fn monitor(
+        self: Arc<Self>,
+        index: usize,
+        mut logins: Vec<Endpoint>,
+        startup: StartupSender,
+    ) {
         let (mut startup, mut backoff) = (Some(startup), ReconnectBackoff::default());
         while let Some(sentinel) = logins.first().cloned() {
             let Err(error) = self
-                .run_connection(&sentinel, &mut startup, &mut backoff)
+                .run_connection(index, &sentinel, &mut startup, &mut backoff)
                 .await;
             if matches!(error, Error::Refused(Refusal::Auth(_))) && logins.len() > 1 {
                 logins.remove(0);
@@ -128,7 +156,7 @@ impl SentinelState {
             if let Some(startup) = startup.take() {
                 let _ = startup.send(Err(error));
             }
-            self.discard_report(&sentinel);
+            self.view.lock().tally.on_failure(index);
             backoff.sleep().await;
         }
     }
@@ -136,6 +164,7 @@ impl SentinelState {
     /// Subscribes and polls over one connection until it fails.
     async fn run_connection(
         &self,
+        index: usize,
         sentinel: &Endpoint,
         startup: &mut Option<StartupSender>,
         backoff: &mut ReconnectBackoff,
@@ -155,7 +184,8 @@ impl SentinelState {
         }
         loop {
             let (state, master) = query(&connection, &self.service).await?;
-            self.record_report(sentinel, (parse_epoch(&state), master))?;
+            let epoch = parse_epoch(&state);
+            self.on_report(index, Report { epoch, master })?;
             if let Some(startup) = startup.take() {
                 let _ = startup.send(Ok(()));
             }
@@ -170,14 +200,35 @@ impl SentinelState {
         }
     }
 
-    /// Stores a sentinel's report, and publishes the master with the highest epoch.
-    fn record_report(&self, sentinel: &Endpoint, report: MasterReport) -> Result<()> {
-        let mut reports = self.reports.lock();
-        reports.insert(sentinel.to_string(), report);
-        let newest = reports.values().max_by_key(|(epoch, _)| *epoch);
-        let Some((_, address)) = newest else {
+    /// Updates the choice. The polls also drive the rules that depend on time.
+    fn on_report(&self, index: usize, report: Report) -> Result<()> {
+        let view = &mut *self.view.lock();
+        let now = Clock::Boot.now();
+        view.tally.on_report(index, report, now);
+        let Some(choice) = &mut view.choice else {
             return Ok(());
         };
+        let master = match view.node.upgrade().and_then(|node| node.try_session()) {
+            Some(_) => Master::Connected,
+            None => Master::Disconnected,
+        };
+        choice.update(&view.tally, master, now);
+        let named = view.tally.settled_masters(now);
+        if named.len() > 1 && !named.iter().copied().eq(&view.logged_disagreement) {
+            let masters: Vec<_> = named.iter().map(ToString::to_string).collect();
+            telemetry::config_warning(&format!(
+                "the sentinels disagree on the master of {:?} ({}); this client uses {}; \
+                 `leasehold doctor` shows what each sentinel reports",
+                self.service,
+                masters.join(", "),
+                choice.master(),
+            ));
+            view.logged_disagreement = named.into_iter().cloned().collect();
+        }
+        self.publish(choice.master())
+    }
+
+    fn publish(&self, address: &Address) -> Result<()> {
         let master = self.server.at(address)?;
         self.masters.send_if_modified(|known| {
             let is_new = !known.first().is_some_and(|known| known.is_at(&master));
@@ -187,14 +238,6 @@ impl SentinelState {
             is_new
         });
         Ok(())
-    }
-
-    /// Discards a sentinel's report, unless it is the only one.
-    fn discard_report(&self, sentinel: &Endpoint) {
-        let mut reports = self.reports.lock();
-        if reports.len() > 1 {
-            reports.remove(&sentinel.to_string());
-        }
     }
 }
 

@@ -1,0 +1,380 @@
+//! Chooses the master from the reports of the sentinels. Performs no I/O.
+//!
+//! Invariants:
+//!
+//! - The choice changes only to a report that a reachable sentinel makes.
+//! - While a reachable sentinel confirms the choice, its epoch does not fall.
+//! - Only a higher epoch or more votes change the choice at once. Anything else must last for
+//!   [`SETTLE_TIME`].
+
+use std::cmp::{Ordering, Reverse};
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use crate::model::Timestamp;
+use crate::store::redis::address::Address;
+
+/// How long weaker evidence must last. Sentinels exchange their configurations every two seconds,
+/// so one that is merely behind has caught up by then.
+pub(super) const SETTLE_TIME: Duration = Duration::from_secs(5);
+
+/// The master that a sentinel names, and the epoch of that configuration.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) struct Report {
+    pub(crate) epoch: u64,
+    pub(crate) master: Address,
+}
+
+/// Returns the report with the highest epoch, and among those the most frequent one. The address
+/// breaks a tie, so that the order of a URL's sentinels does not matter.
+pub(crate) fn leading<'a>(reports: impl Iterator<Item = &'a Report> + Clone) -> Option<&'a Report> {
+    let votes = |report| reports.clone().filter(|other| *other == report).count();
+    let rank = |report: &&'a Report| (report.epoch, votes(*report), Reverse(&report.master));
+    reports.clone().max_by_key(rank)
+}
+
+/// What the client knows of one listed sentinel.
+#[derive(Clone, Debug)]
+enum Sentinel {
+    /// It has never replied.
+    Unknown,
+    /// It has made this report without interruption since this time.
+    Reachable(Report, Timestamp),
+    /// This was its last report.
+    Unreachable(Report),
+}
+
+/// The reports of the listed sentinels.
+#[derive(Clone, Debug)]
+pub(super) struct Tally(Vec<Sentinel>);
+
+impl Tally {
+    pub(super) fn new(listed: usize) -> Self {
+        Self(vec![Sentinel::Unknown; listed])
+    }
+
+    pub(super) fn on_report(&mut self, index: usize, report: Report, now: Timestamp) {
+        if !matches!(&self.0[index], Sentinel::Reachable(previous, _) if *previous == report) {
+            self.0[index] = Sentinel::Reachable(report, now);
+        }
+    }
+
+    pub(super) fn on_failure(&mut self, index: usize) {
+        if let Sentinel::Reachable(report, _) = &self.0[index] {
+            self.0[index] = Sentinel::Unreachable(report.clone());
+        }
+    }
+
+    pub(super) fn leading(&self) -> Option<&Report> {
+        leading(self.reports())
+    }
+
+    /// Returns `true` if a majority of the listed sentinels make the leading report.
+    pub(super) fn has_majority(&self) -> bool {
+        self.leading()
+            .is_some_and(|report| self.is_majority(self.votes(report)))
+    }
+
+    /// Returns the masters that sentinels have named for [`SETTLE_TIME`]. More than one is a
+    /// disagreement that no failover explains.
+    pub(super) fn settled_masters(&self, now: Timestamp) -> BTreeSet<&Address> {
+        self.settled_reports(now)
+            .map(|report| &report.master)
+            .collect()
+    }
+
+    /// Returns the reports of the reachable sentinels.
+    fn reports(&self) -> impl Iterator<Item = &Report> + Clone {
+        self.0.iter().filter_map(|sentinel| match sentinel {
+            Sentinel::Reachable(report, _) => Some(report),
+            Sentinel::Unknown | Sentinel::Unreachable(_) => None,
+        })
+    }
+
+    fn settled_reports(&self, now: Timestamp) -> impl Iterator<Item = &Report> {
+        self.0.iter().filter_map(move |sentinel| match sentinel {
+            Sentinel::Reachable(report, since) if now.since(*since) >= SETTLE_TIME => Some(report),
+            _ => None,
+        })
+    }
+
+    fn votes(&self, report: &Report) -> usize {
+        self.reports().filter(|other| *other == report).count()
+    }
+
+    /// Also counts the last votes of unreachable sentinels, which have not withdrawn them.
+    fn standing_votes(&self, report: &Report) -> usize {
+        let is_last_vote = |sentinel: &&Sentinel| matches!(sentinel, Sentinel::Unreachable(last) if last == report);
+        self.votes(report) + self.0.iter().filter(is_last_vote).count()
+    }
+
+    fn is_majority(&self, votes: usize) -> bool {
+        votes * 2 > self.0.len()
+    }
+}
+
+/// Whether the client has a connection to the chosen master.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Master {
+    Connected,
+    Disconnected,
+}
+
+/// The report that the client follows.
+#[derive(Clone, Debug)]
+pub(super) struct Choice {
+    current: Report,
+    /// When the master was chosen, or last seen connected.
+    worked_at: Timestamp,
+    /// The masters that have lost against better evidence.
+    replaced: BTreeSet<Address>,
+}
+
+impl Choice {
+    /// Makes the first choice. Returns `None` if no sentinel is reachable.
+    pub(super) fn new(tally: &Tally, now: Timestamp) -> Option<Self> {
+        let mut choice = Self {
+            current: tally.leading()?.clone(),
+            worked_at: now,
+            replaced: BTreeSet::new(),
+        };
+        choice.remember_losers(tally);
+        Some(choice)
+    }
+
+    pub(super) fn master(&self) -> &Address {
+        &self.current.master
+    }
+
+    pub(super) fn update(&mut self, tally: &Tally, master: Master, now: Timestamp) {
+        if master == Master::Connected {
+            self.worked_at = now;
+        }
+        let Some(leading) = tally.leading() else {
+            return;
+        };
+        if is_better(leading, &self.current, tally) {
+            self.replaced.insert(self.current.master.clone());
+            self.follow(leading, now);
+        } else if self.accepts_reset(leading, tally, now) {
+            self.follow(leading, now);
+        }
+        self.remember_losers(tally);
+    }
+
+    fn follow(&mut self, report: &Report, now: Timestamp) {
+        self.current = report.clone();
+        self.worked_at = now;
+        self.replaced.remove(&report.master);
+    }
+
+    /// Returns `true` if `report`, which is no better than the choice, must be followed because the
+    /// sentinels have been set up anew.
+    fn accepts_reset(&self, report: &Report, tally: &Tally, now: Timestamp) -> bool {
+        let settled = tally.settled_reports(now);
+        let votes = settled.filter(|other| *other == report).count();
+        if votes == 0 || tally.votes(&self.current) > 0 {
+            return false;
+        }
+        let is_master_gone = now.since(self.worked_at) >= SETTLE_TIME;
+        if tally.is_majority(votes) {
+            // A single name may lead to another sentinel after each reconnect.
+            votes > 1 || is_master_gone || report.master == self.current.master
+        } else {
+            is_master_gone && !self.replaced.contains(&report.master)
+        }
+    }
+
+    /// Records the masters that reachable sentinels name in spite of a better report.
+    fn remember_losers(&mut self, tally: &Tally) {
+        for report in tally.reports() {
+            if report.master != self.current.master && is_better(&self.current, report, tally) {
+                self.replaced.insert(report.master.clone());
+            }
+        }
+    }
+}
+
+/// Returns `true` if reachable sentinels make `report`, and it is newer or more widely shared than
+/// `other`.
+fn is_better(report: &Report, other: &Report, tally: &Tally) -> bool {
+    match report.epoch.cmp(&other.epoch) {
+        Ordering::Greater => tally.votes(report) > 0,
+        Ordering::Equal => tally.votes(report) > tally.standing_votes(other),
+        Ordering::Less => false,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use fastrand::Rng;
+
+    use super::*;
+
+    const SETTLE_SECONDS: u64 = SETTLE_TIME.as_secs();
+
+    /// The epoch and the master's port that a sentinel reports, or `None` if it is unreachable.
+    type Reply = Option<(u64, u16)>;
+
+    /// A client that polls its sentinels once per second.
+    struct Client {
+        tally: Tally,
+        choice: Choice,
+        now: Timestamp,
+    }
+
+    fn record(tally: &mut Tally, index: usize, reply: Reply, now: Timestamp) {
+        let Some((epoch, port)) = reply else {
+            return tally.on_failure(index);
+        };
+        let host = "host".to_owned();
+        let master = Address { host, port };
+        tally.on_report(index, Report { epoch, master }, now);
+    }
+
+    impl Client {
+        fn start(replies: &[Reply]) -> Self {
+            let now = Timestamp::from_origin(Duration::ZERO);
+            let mut tally = Tally::new(replies.len());
+            for (index, reply) in replies.iter().enumerate() {
+                record(&mut tally, index, *reply, now);
+            }
+            let choice = Choice::new(&tally, now).unwrap();
+            Self { tally, choice, now }
+        }
+
+        /// Returns the port of the master afterwards.
+        fn poll(&mut self, seconds: u64, replies: &[Reply], master: Master) -> u16 {
+            for _ in 0..seconds {
+                self.now = self.now.after(Duration::from_secs(1));
+                for (index, reply) in replies.iter().enumerate() {
+                    record(&mut self.tally, index, *reply, self.now);
+                    self.choice.update(&self.tally, master, self.now);
+                }
+            }
+            self.choice.master().port
+        }
+    }
+
+    fn any_reply(rng: &mut Rng, max_epoch: u64) -> Reply {
+        (rng.u8(..3) > 0).then(|| (rng.u64(..=max_epoch), rng.u16(1..4)))
+    }
+
+    fn any_master(rng: &mut Rng) -> Master {
+        [Master::Connected, Master::Disconnected][rng.usize(..2)]
+    }
+
+    /// Returns a client that has seen arbitrary reports with epochs up to 3.
+    fn any_client(rng: &mut Rng, listed: usize) -> Client {
+        let mut client = Client::start(&vec![Some((0, 1)); listed]);
+        for _ in 0..rng.u8(..6) {
+            let replies: Vec<_> = (0..listed).map(|_| any_reply(rng, 3)).collect();
+            client.poll(rng.u64(1..8), &replies, any_master(rng));
+        }
+        client
+    }
+
+    #[test]
+    fn a_minority_without_a_higher_epoch_never_moves_a_connected_client() {
+        for seed in 0..200 {
+            let rng = &mut Rng::with_seed(seed);
+            let listed = rng.usize(2..=5);
+            let right = Some((2, 2));
+            let mut client = Client::start(&vec![right; listed]);
+            for _ in 0..10 {
+                let mut replies: Vec<_> =
+                    (0..listed).map(|_| right.filter(|_| rng.bool())).collect();
+                replies[..listed / 2].fill_with(|| any_reply(rng, 2));
+                let port = client.poll(rng.u64(1..8), &replies, Master::Connected);
+                assert_eq!(port, 2, "seed {seed}");
+            }
+        }
+    }
+
+    #[test]
+    fn a_stale_minority_never_brings_back_a_replaced_master() {
+        for seed in 0..200 {
+            let rng = &mut Rng::with_seed(seed);
+            let old = Some((0, 1));
+            let new = Some((1, 2));
+            let at_start = if rng.bool() { old } else { new };
+            let mut client = Client::start(&[old, at_start, at_start]);
+            client.poll(1, &[None, new, new], Master::Connected);
+            for _ in 0..10 {
+                let replies = [old, new, new].map(|reply| reply.filter(|_| rng.bool()));
+                let port = client.poll(rng.u64(1..12), &replies, any_master(rng));
+                assert_eq!(port, 2, "seed {seed}");
+            }
+        }
+    }
+
+    #[test]
+    fn one_report_of_a_higher_epoch_wins_at_once_after_any_history() {
+        for seed in 0..200 {
+            let rng = &mut Rng::with_seed(seed);
+            let mut replies: Vec<_> = (0..rng.u8(1..=5)).map(|_| any_reply(rng, 3)).collect();
+            let port = rng.u16(1..4);
+            replies[0] = Some((4, port));
+            rng.shuffle(&mut replies);
+            let mut client = any_client(rng, replies.len());
+            assert_eq!(
+                client.poll(1, &replies, any_master(rng)),
+                port,
+                "seed {seed}"
+            );
+        }
+    }
+
+    #[test]
+    fn after_any_history_a_client_agrees_with_a_new_one_that_has_a_majority() {
+        for seed in 0..200 {
+            let rng = &mut Rng::with_seed(seed);
+            let listed = rng.usize(2..=5);
+            let epoch = rng.u64(..=3);
+            let port = rng.u16(1..4);
+            let mut replies = vec![Some((epoch, port)); listed];
+            replies[..(listed - 1) / 2].fill_with(|| any_reply(rng, epoch));
+            rng.shuffle(&mut replies);
+            assert_eq!(
+                Client::start(&replies).choice.master().port,
+                port,
+                "seed {seed}"
+            );
+            let mut client = any_client(rng, listed);
+            let chosen = client.poll(SETTLE_SECONDS + 1, &replies, any_master(rng));
+            assert_eq!(chosen, port, "seed {seed}");
+        }
+    }
+
+    #[test]
+    fn a_majority_with_a_lower_epoch_must_be_unopposed_and_last() {
+        let high = Some((3, 1));
+        let low = Some((0, 2));
+        let mut client = Client::start(&[high; 3]);
+        assert_eq!(client.poll(60, &[low, low, high], Master::Disconnected), 1);
+        let mut client = Client::start(&[high; 3]);
+        assert_eq!(client.poll(SETTLE_SECONDS, &[low; 3], Master::Connected), 1);
+        assert_eq!(client.poll(1, &[low; 3], Master::Connected), 2);
+    }
+
+    #[test]
+    fn one_sentinel_with_a_lower_epoch_wins_only_once_the_master_stays_unreachable() {
+        let low = Some((0, 2));
+        for replies in [&[low][..], &[None, None, low]] {
+            let mut client = Client::start(&vec![Some((3, 1)); replies.len()]);
+            assert_eq!(client.poll(60, replies, Master::Connected), 1);
+            assert_eq!(
+                client.poll(SETTLE_SECONDS - 1, replies, Master::Disconnected),
+                1
+            );
+            assert_eq!(client.poll(1, replies, Master::Disconnected), 2);
+        }
+    }
+
+    #[test]
+    fn the_first_failover_of_a_recreated_sentinel_is_followed_at_once() {
+        let mut client = Client::start(&[Some((3, 1))]);
+        client.poll(SETTLE_SECONDS + 1, &[Some((0, 1))], Master::Connected);
+        assert_eq!(client.poll(1, &[Some((1, 2))], Master::Connected), 2);
+    }
+}
