@@ -202,7 +202,8 @@ pub(crate) fn check_role(
     }
 }
 
-/// Parses the reply to `CLIENT INFO`. Returns `None` if the server rejected the command.
+/// Parses the reply to `CLIENT INFO`. Returns `None` if the server rejected the command, or if the
+/// reply does not identify the connection across a restart.
 pub(crate) fn parse_peer(reply: &Value) -> Option<Peer> {
     let info = string(reply);
     let field = |name: &str| {
@@ -214,7 +215,8 @@ pub(crate) fn parse_peer(reply: &Value) -> Option<Peer> {
     };
     Some(Peer {
         id: field("id")?,
-        address: field("addr")?,
+        // A restarted server reuses IDs, and all clients of a Unix socket have the address `PATH:0`.
+        address: field("addr").filter(|address| !address.ends_with(":0"))?,
     })
 }
 
