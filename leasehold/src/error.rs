@@ -333,24 +333,30 @@ impl Error {
         }
     }
 
-    /// Creates the error for a transient error reply after which the request may have executed.
-    pub(crate) fn outage_reply(message: String) -> Self {
+    /// Creates the error for a transient error reply that may concern only some of a request's keys.
+    pub(crate) fn keys_unavailable(message: String) -> Self {
         Self::Unavailable {
             message,
-            source: Some(Arc::new(OutageReply)),
-            outcome_unknown: true,
+            source: Some(Arc::new(KeysUnavailable)),
+            outcome_unknown: false,
         }
     }
 
-    /// Tells an [`Error::outage_reply`] from a missing reply.
-    pub(crate) fn is_outage_reply(&self) -> bool {
-        matches!(self, Self::Unavailable { source: Some(source), .. } if source.is::<OutageReply>())
+    /// Returns `true` if a request for fewer keys might succeed right away.
+    pub(crate) fn may_depend_on_keys(&self) -> bool {
+        match self {
+            Self::Unavailable {
+                source: Some(source),
+                ..
+            } => source.is::<KeysUnavailable>(),
+            other => !other.is_retryable(),
+        }
     }
 }
 
 #[derive(Debug, thiserror::Error)]
 #[error("the server replied with an error")]
-struct OutageReply;
+struct KeysUnavailable;
 
 #[cfg(test)]
 mod tests {

@@ -272,7 +272,8 @@ impl Watchdog {
     /// Renews one batch, and schedules its holds again.
     ///
     /// A sharding proxy, a half-migrated slot or one bad key can fail a batch whose holds would
-    /// each succeed alone. Servers word that differently, so any error reply splits the batch.
+    /// each succeed alone. Servers word that differently, so an error reply splits the batch unless
+    /// it is known to concern the whole server.
     async fn renew(self: Arc<Self>, kind: Kind, holds: Vec<Arc<Hold>>) {
         let span = self.shared.telemetry.renew_span(holds.len());
         let errors = match self.send(kind, &holds, &span).await {
@@ -441,11 +442,9 @@ impl Watchdog {
                 let message = "the renewal reply does not have one result per lock";
                 (Error::protocol(message), false)
             }
-            Outcome::Unknown(error) if error.is_retryable() && !error.is_outage_reply() => {
-                (error, false)
-            }
             Outcome::NotExecuted(error) | Outcome::Unknown(error) => {
-                (error, shared.clock.is_before(deadline))
+                let rejected = error.may_depend_on_keys() && shared.clock.is_before(deadline);
+                (error, rejected)
             }
         };
         Err(Failure { error, rejected })

@@ -15,12 +15,24 @@ pub(crate) struct ErrorClass {
     pub(crate) error: Error,
     /// The command certainly changed nothing.
     pub(crate) no_effect: bool,
-    /// The connection must be replaced, to find the new master or to authenticate again.
-    pub(crate) reconnect: bool,
+    pub(crate) subject: Subject,
     /// The node to retry on.
     pub(crate) redirect: Option<Redirect>,
     /// The keys span several slots, so each slot needs its own request.
     pub(crate) cross_slot: bool,
+}
+
+/// What an error reply is about.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Subject {
+    /// This command or its keys.
+    Request,
+    /// The connection must be replaced, to find the new master or to authenticate again.
+    Connection,
+    /// The server refuses all writes for now. It may no longer be the master.
+    Server,
+    /// The reply has no known code, so only another request can tell.
+    Unknown,
 }
 
 /// A cluster redirect, with the slot and the target node.
@@ -55,7 +67,7 @@ impl ErrorClass {
         Self {
             error,
             no_effect: true,
-            reconnect: false,
+            subject: Subject::Request,
             redirect: None,
             cross_slot: false,
         }
@@ -63,7 +75,7 @@ impl ErrorClass {
 
     fn reconnect(error: Error) -> Self {
         Self {
-            reconnect: true,
+            subject: Subject::Connection,
             ..Self::no_effect(error)
         }
     }
@@ -130,7 +142,7 @@ pub(crate) fn classify(error: &ServerError, key: &str) -> ErrorClass {
     }
     // twemproxy has no system error to report if a shard closes its connection in an orderly way.
     if lower == "err unknown" || OUTAGE_PHRASES.iter().any(|phrase| lower.contains(phrase)) {
-        return ErrorClass::maybe_executed(Error::outage_reply(message));
+        return ErrorClass::maybe_executed(Error::keys_unavailable(message).into_unknown_outcome());
     }
     // `DELEX` reports a key of the wrong type without the usual code.
     if lower.contains("key should be of string type") {
@@ -156,13 +168,22 @@ pub(crate) fn classify(error: &ServerError, key: &str) -> ErrorClass {
                 "the server is in cluster mode; use a redis-cluster:// URL",
             ))
         },
-        "LOADING" | "MASTERDOWN" | "BUSY" | "TRYAGAIN" | "CLUSTERDOWN" | "NOREPLICAS"
-        | "MISCONF" | "NOSCRIPT" => ErrorClass::no_effect(Error::unavailable(message)),
+        // Only a replica sends this.
+        "MASTERDOWN" => ErrorClass::reconnect(Error::unavailable(message)),
+        "LOADING" | "BUSY" | "CLUSTERDOWN" | "NOREPLICAS" | "MISCONF" => ErrorClass {
+            subject: Subject::Server,
+            ..ErrorClass::no_effect(Error::unavailable(message))
+        },
+        "TRYAGAIN" => ErrorClass::no_effect(Error::keys_unavailable(message)),
+        "NOSCRIPT" => ErrorClass::no_effect(Error::unavailable(message)),
         // Dragonfly has no code for it.
         _ if lower.contains("out of memory") => {
             ErrorClass::no_effect(Error::Refused(Refusal::OutOfMemory(message)))
         }
-        _ => ErrorClass::maybe_executed(Error::protocol(message)),
+        _ => ErrorClass {
+            subject: Subject::Unknown,
+            ..ErrorClass::maybe_executed(Error::protocol(message))
+        },
     }
 }
 
@@ -170,7 +191,7 @@ pub(crate) fn classify(error: &ServerError, key: &str) -> ErrorClass {
 /// is about the server's current state, the credentials or the key's slot.
 pub(crate) fn refuses_command(error: &ServerError) -> bool {
     let class = classify(error, "");
-    !class.error.is_retryable() && !class.reconnect && class.redirect.is_none()
+    !class.error.is_retryable() && class.subject != Subject::Connection && class.redirect.is_none()
 }
 
 /// Returns the error code. Older servers embed the code of a script error in the message.

@@ -18,7 +18,7 @@ use futures_util::future::BoxFuture;
 use tokio::sync::OwnedSemaphorePermit;
 
 use super::connect::capabilities::Capabilities;
-use super::error::{self, ErrorClass, Redirect};
+use super::error::{self, ErrorClass, Redirect, Subject};
 use super::io::codec::Reply;
 use super::io::handle::PendingReply;
 use super::io::lanes::Priority;
@@ -29,6 +29,7 @@ use super::script;
 use super::script::ScriptMode;
 use super::session::demotion;
 use super::session::native;
+use super::session::outage::Failure;
 use super::session::state::Session;
 use super::slots::hash_tag;
 use super::topology::discovery::Discovery;
@@ -181,12 +182,12 @@ struct Target {
     is_asking: bool,
     /// An earlier request of the same hold was pending when this call was sent.
     follows_pending: bool,
+    queued_at: Timestamp,
 }
 
 /// A command that is queued on a connection.
 struct Sent {
     target: Target,
-    queued_at: Timestamp,
     reply: PendingReply,
     is_native: bool,
 }
@@ -205,6 +206,8 @@ enum Step {
     /// The server has not executed the request.
     Send(Form, Route),
     Verify(Target, ReplyChecks),
+    /// The server has replied with an unknown error, which an outage may explain.
+    Diagnose(Target, Error),
     Return(Outcome<()>),
 }
 
@@ -232,6 +235,9 @@ impl Request {
                     route = next;
                 }
                 Step::Verify(target, checks) => break Box::pin(self.verify(call, target, checks)),
+                Step::Diagnose(target, error) => {
+                    return Outcome::Unknown(Box::pin(self.diagnose(call, target, error)).await);
+                }
                 Step::Return(outcome) => return outcome,
             }
         };
@@ -239,13 +245,7 @@ impl Request {
     }
 
     async fn receive(&mut self) -> Result<Reply> {
-        let Some(Sent {
-            target,
-            queued_at,
-            reply,
-            ..
-        }) = &mut self.sent
-        else {
+        let Some(Sent { target, reply, .. }) = &mut self.sent else {
             unreachable!("only a request that was sent has a reply");
         };
         let connection = &target.session.connection;
@@ -253,9 +253,10 @@ impl Request {
         let is_last_attempt = self.options.fail_fast && self.options.late_reply_until.is_none();
         if self.idempotent && !is_last_attempt {
             // A retry on this connection could not be answered any sooner.
-            connection.receive(reply, *queued_at, deadline).await
+            connection.receive(reply, target.queued_at, deadline).await
         } else {
-            Box::pin(connection.promptly(connection.receive(reply, *queued_at, deadline))).await
+            Box::pin(connection.promptly(connection.receive(reply, target.queued_at, deadline)))
+                .await
         }
     }
 
@@ -355,8 +356,7 @@ impl Request {
             script::check_runs_before_6_2(call.script())?;
         }
         let merge = self.merge(call, capabilities);
-        let queued_at = Clock::Boot.now();
-        let target = self.mark_in_flight(session, is_asking, queued_at)?;
+        let target = self.mark_in_flight(session, is_asking, Clock::Boot.now())?;
         let priority = self.priority(&target);
         let sent = Commands::with_spare(|commands| {
             let handle = &target.session.connection.handle;
@@ -379,7 +379,6 @@ impl Request {
             };
             Sent {
                 target,
-                queued_at,
                 reply,
                 is_native,
             }
@@ -496,15 +495,13 @@ impl Request {
             session,
             is_asking,
             follows_pending,
+            queued_at: now,
         })
     }
 
     fn on_reply(&mut self, call: &mut dyn Call, reply: Result<Reply>) -> Step {
         let Some(Sent {
-            target,
-            is_native,
-            queued_at,
-            ..
+            target, is_native, ..
         }) = self.stop_waiting()
         else {
             unreachable!("only a request that was sent has a reply");
@@ -512,7 +509,7 @@ impl Request {
         match reply {
             Ok(reply) if reply.is_merged => self.on_merged_reply(call, target, reply.into_last()),
             Ok(reply) if is_native => self.on_native_reply(call, target, &reply.values),
-            Ok(reply) => self.on_script_reply(call, target, queued_at, reply),
+            Ok(reply) => self.on_script_reply(call, target, reply),
             Err(error) => {
                 self.topology.mark_stale();
                 Step::Return(Outcome::Unknown(error))
@@ -531,7 +528,7 @@ impl Request {
         }
     }
 
-    fn on_merged_reply(&self, call: &mut dyn Call, target: Target, reply: Value) -> Step {
+    fn on_merged_reply(&mut self, call: &mut dyn Call, target: Target, reply: Value) -> Step {
         let reason = match reply {
             Value::Int(entry) => match merge::script_reply(entry) {
                 Some(raw) => return self.accept(call, target, Ok(raw)),
@@ -540,6 +537,9 @@ impl Request {
             Value::Bytes(token) => return self.accept(call, target, Ok(Raw::Bytes(token))),
             Value::ServerError(error) => {
                 let rejection = error::classify(&error, "");
+                if rejection.subject == Subject::Server {
+                    return self.on_rejection(target, rejection);
+                }
                 if rejection.cross_slot {
                     self.topology.enforce_slots();
                 }
@@ -551,7 +551,8 @@ impl Request {
             other => format!("a script returned {other:?}"),
         };
         // The cause may be another caller's entry, so a retry, which is not merged, can succeed.
-        Step::Return(Outcome::Unknown(Error::outage_reply(reason)))
+        let error = Error::keys_unavailable(reason).into_unknown_outcome();
+        Step::Return(Outcome::Unknown(error))
     }
 
     /// Follows a shortcut that had no effect.
@@ -560,13 +561,7 @@ impl Request {
         Step::Send(Form::Script, Route::Master)
     }
 
-    fn on_script_reply(
-        &mut self,
-        call: &mut dyn Call,
-        target: Target,
-        queued_at: Timestamp,
-        mut reply: Reply,
-    ) -> Step {
+    fn on_script_reply(&mut self, call: &mut dyn Call, target: Target, mut reply: Reply) -> Step {
         let last = reply.values.pop().unwrap_or_default();
         let Value::ServerError(error) = &last else {
             return self.accept(call, target, script::raw(last));
@@ -583,7 +578,9 @@ impl Request {
                     Form::Reload => Form::Text,
                     // The other request was canceled or overtaken, or its load has failed.
                     Form::Reloaded => Form::Reload,
-                    _ if target.session.claim_reload(call.script(), queued_at) => Form::Reload,
+                    _ if target.session.claim_reload(call.script(), target.queued_at) => {
+                        Form::Reload
+                    }
                     _ => Form::Reloaded,
                 };
                 return Step::Send(next, Route::Same(target));
@@ -593,8 +590,11 @@ impl Request {
     }
 
     fn on_rejection(&mut self, target: Target, rejection: ErrorClass) -> Step {
-        if rejection.reconnect {
-            target.session.connection.close();
+        match rejection.subject {
+            Subject::Request => {}
+            Subject::Connection => target.session.connection.close(),
+            Subject::Server => target.session.doubt_role(),
+            Subject::Unknown => return Step::Diagnose(target, rejection.error),
         }
         if rejection.cross_slot {
             self.topology.enforce_slots();
@@ -613,6 +613,30 @@ impl Request {
             )));
         }
         Step::Send(Form::Script, Route::Redirect(target.session, redirect))
+    }
+
+    /// Makes an unknown `error` transient if the server was refusing all writes.
+    async fn diagnose(&self, call: &dyn Call, target: Target, error: Error) -> Error {
+        let session = &target.session;
+        let keys = call.keys();
+        let (Error::Protocol(message), Some(key)) = (&error, keys.first()) else {
+            return error;
+        };
+        let failure = Failure {
+            message,
+            key,
+            queued_at: target.queued_at,
+        };
+        let deadline = self.options.reply_deadline();
+        if !session
+            .outages
+            .explains(failure, &session.connection, deadline)
+            .await
+        {
+            return error;
+        }
+        session.doubt_role();
+        Error::unavailable(message).into_unknown_outcome()
     }
 
     /// Parses a script's reply, and decides whether the caller can rely on it yet.

@@ -146,6 +146,7 @@ pub(crate) fn disabled(error: &ServerError) -> ErrorClass {
     let mut class = error::classify(error, "");
     if matches!(class.error, Error::Protocol(_)) {
         class.error = Error::Refused(Refusal::ScriptsDisabled(error::server_message(error)));
+        class.subject = error::Subject::Request;
     }
     class
 }

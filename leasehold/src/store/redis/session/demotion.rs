@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use tokio::sync::Notify;
+
 use super::connection::Connection;
 use crate::error::{Error, Refusal, Result};
 use crate::model::Timestamp;
@@ -10,20 +12,29 @@ use crate::store::redis::connect::master::check_role;
 use crate::store::redis::io::lanes::Priority;
 use crate::store::redis::resp::{Value, cmd};
 
-/// How often the master of a host list is polled with `ROLE`.
+/// The minimum time between two checks with `ROLE`.
 const ROLE_POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Completes once the server reports that it is a replica. A demotion does not always close client
 /// connections.
-pub(crate) async fn wait_for_demotion(connection: &Connection) {
+///
+/// Checks after each notification of `doubted`, or else periodically.
+pub(crate) async fn wait_for_demotion(connection: &Connection, doubted: Option<&Notify>) {
+    let mut checked_at = connection.opened_at;
     loop {
-        Clock::Boot.sleep(ROLE_POLL_INTERVAL).await;
+        if let Some(doubted) = doubted {
+            doubted.notified().await;
+        }
+        Clock::Boot
+            .sleep_until(checked_at.after(ROLE_POLL_INTERVAL))
+            .await;
         let role = connection
             .send(&cmd(&["ROLE"]), Priority::Urgent, Timestamp::NEVER)
             .await;
         if role.is_ok_and(|role| is_replica(&role)) {
             return;
         }
+        checked_at = Clock::Boot.now();
     }
 }
 

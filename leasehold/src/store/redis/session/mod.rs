@@ -4,6 +4,7 @@ pub(super) mod connection;
 pub(super) mod demotion;
 pub(super) mod epoch;
 pub(super) mod native;
+pub(super) mod outage;
 pub(super) mod peers;
 pub(super) mod replicas;
 pub(super) mod state;

@@ -6,7 +6,7 @@ use super::connection::Connection;
 use crate::model::ClientId;
 use crate::op::reply::Released;
 use crate::op::{Native, Raw};
-use crate::store::redis::error;
+use crate::store::redis::error::{self, Subject};
 use crate::store::redis::io::handle::PendingReply;
 use crate::store::redis::io::lanes::Priority;
 use crate::store::redis::pubsub_mode::PubSubMode;
@@ -62,10 +62,11 @@ pub(crate) fn script_reply(replies: &[Value]) -> Option<Raw> {
 }
 
 /// Returns `true` if `error` must be handled like the script's, instead of sending the script to
-/// the same server: it is a redirect, or the command may have executed, as after a proxy's timeout.
+/// the same server: it is a redirect, the server refuses all writes, or the command may have
+/// executed, as after a proxy's timeout.
 pub(crate) fn is_final(error: &ServerError) -> bool {
     let class = error::classify(error, "");
-    class.redirect.is_some() || !class.no_effect
+    class.redirect.is_some() || class.subject == Subject::Server || !class.no_effect
 }
 
 /// A command that deletes a string if it has a given value.

@@ -211,10 +211,11 @@ fn write_failed(connection: &Connection, reply: &Value) -> Error {
         Value::ServerError(error) => error::server_message(error),
         _ => "the ACL user needs HSET and HDEL".to_owned(),
     };
-    Error::outage_reply(format!(
+    Error::keys_unavailable(format!(
         "{} rejected the write that precedes WAIT: {reason}",
         connection.server
     ))
+    .into_unknown_outcome()
 }
 
 /// Checks that the server supports `WAIT`.

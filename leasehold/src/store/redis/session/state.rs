@@ -8,6 +8,7 @@ use tokio::task::JoinSet;
 use super::connection::Connection;
 use super::epoch;
 use super::native::DeleteIfEqualProbe;
+use super::outage::OutageDetector;
 use super::peers::Peers;
 use super::replicas::Replication;
 use super::tracking::Tracking;
@@ -32,6 +33,8 @@ pub(crate) struct Session {
     replication: [Replication; 2],
     pub(crate) delete_if_equal: DeleteIfEqualProbe,
     pub(crate) tracking: Tracking,
+    pub(crate) outages: OutageDetector,
+    role_doubted: Arc<Notify>,
     checks: Arc<Semaphore>,
     is_for_renewals: bool,
     /// Notified when a renewal on this connection has waited too long for its reply.
@@ -52,6 +55,8 @@ pub(crate) struct SessionContext {
     pub(crate) events: Arc<dyn EventHandler>,
     /// Notified when the connection is lost or slow.
     pub(crate) on_trouble: Arc<Notify>,
+    /// Notified when a reply suggests that the server is no longer the master.
+    pub(crate) role_doubted: Arc<Notify>,
     peers: Arc<Peers>,
     is_for_renewals: bool,
 }
@@ -66,6 +71,7 @@ impl SessionContext {
             runtimes: runtimes.clone(),
             events: Arc::clone(events),
             on_trouble,
+            role_doubted: Arc::default(),
             peers: Arc::default(),
             is_for_renewals: false,
         }
@@ -112,6 +118,8 @@ impl Session {
                 Arc::clone(&context.events),
                 &mut tasks,
             ),
+            outages: OutageDetector::default(),
+            role_doubted: Arc::clone(&context.role_doubted),
             checks: Arc::new(Semaphore::new(MAX_CHECKED_HOLDS.into())),
             is_for_renewals: context.is_for_renewals,
             became_overdue: Notify::new(),
@@ -151,6 +159,11 @@ impl Session {
     pub(crate) fn mark_overdue(&self) {
         self.connection.handle.mark_overdue();
         self.became_overdue.notify_one();
+    }
+
+    /// Makes the supervisor check the server's role, and dial again if it is a replica.
+    pub(crate) fn doubt_role(&self) {
+        self.role_doubted.notify_one();
     }
 
     pub(crate) fn is_overdue(&self) -> bool {

@@ -298,14 +298,15 @@ impl Supervisor {
     async fn wait_for_loss(&mut self, connection: &Connection) -> &'static str {
         // A host list has no sentinels to announce a failover, so it polls the server's role.
         let is_host_list = self.candidates.borrow().len() > 1;
-        let mut demoted = pin!(wait_for_demotion(connection));
+        let doubted = (!is_host_list).then(|| Arc::clone(&self.context.role_doubted));
+        let mut demoted = pin!(wait_for_demotion(connection, doubted.as_deref()));
         let silence = &connection.handle.silence;
         let reason = loop {
             tokio::select! {
                 () = connection.closed() => return "the socket was closed",
                 // A cluster may replace a silent master before the connection ends.
                 () = silence.noticed.notified() => self.context.on_trouble.notify_one(),
-                () = &mut demoted, if is_host_list => break "the server was demoted to a replica",
+                () = &mut demoted => break "the server was demoted to a replica",
                 Ok(()) = self.candidates.changed() => {
                     if !self.is_still_listed() {
                         break "another server became the master";
