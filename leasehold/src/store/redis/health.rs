@@ -9,7 +9,6 @@ use super::resp::{Value, cmd};
 use super::session::demotion;
 use super::session::state::Session;
 use super::topology::discovery::Discovery;
-use super::topology::router::Topology;
 use crate::error::{Error, Result};
 use crate::model::Timestamp;
 use crate::store::RequestOptions;
@@ -18,7 +17,7 @@ pub(crate) async fn check(discovery: &Discovery, deadline: Timestamp) -> Result<
     let mut options = RequestOptions::new(deadline);
     options.fail_fast = true;
     let topology = discovery.wait(&options).await?;
-    if matches!(&*topology, Topology::Cluster(cluster) if !cluster.has_all_slots()) {
+    if !topology.has_all_slots() {
         topology.mark_stale();
         return Err(Error::unavailable("some cluster slots have no master"));
     }

@@ -43,6 +43,15 @@ pub(crate) async fn page(
         Cursor::Start | Cursor::Files(..) | Cursor::Masters(Masters::Abandoned) => HashMap::new(),
     };
     let sessions = topology.sessions(&RequestOptions::new(deadline)).await?;
+    if sessions.is_empty() {
+        topology.mark_stale();
+        return Err(Error::unavailable(
+            "no cluster slot has a master; check that the URL lists a node of the cluster",
+        ));
+    }
+    if masters.is_empty() && !topology.has_all_slots() {
+        config_warning("some cluster slots have no master, so the list may be incomplete");
+    }
     let Some(session) = first_incomplete(&sessions, &masters) else {
         return Ok(KeyPage::only(vec![]));
     };

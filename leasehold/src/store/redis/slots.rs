@@ -50,6 +50,48 @@ pub(crate) fn preferred_endpoints(reply: &Value) -> PreferredEndpoints {
     servers.filter_map(node).collect()
 }
 
+pub(crate) type NodeIds = BTreeSet<String>;
+
+/// Returns the IDs in a reply to `CLUSTER NODES`.
+pub(crate) fn node_ids(text: &str) -> NodeIds {
+    let lines = text.lines().filter_map(|line| line.split_once(' '));
+    lines.map(|(id, _)| id.to_owned()).collect()
+}
+
+/// What a node does in its cluster.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Role {
+    /// A master with slots.
+    Owner,
+    Replica,
+    /// A master without slots.
+    Unused,
+}
+
+impl Role {
+    /// Returns the role of the node that has sent this reply to `CLUSTER NODES`. A proxy that marks
+    /// no line as its own stands for the owners.
+    pub(crate) fn parse(text: &str) -> Self {
+        for line in text.lines() {
+            let fields: Vec<_> = line.split_whitespace().collect();
+            if let [_, _, flags, _, _, _, _, _, claims @ ..] = fields.as_slice()
+                && has_flag(flags, "myself")
+            {
+                return match claims {
+                    _ if !has_flag(flags, "master") => Self::Replica,
+                    [] => Self::Unused,
+                    _ => Self::Owner,
+                };
+            }
+        }
+        Self::Owner
+    }
+}
+
+fn has_flag(flags: &str, wanted: &str) -> bool {
+    flags.split(',').any(|flag| flag == wanted)
+}
+
 /// The owner of each slot, as reported by one or more nodes.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Slots {
@@ -57,6 +99,7 @@ pub(crate) struct Slots {
     ranges: BTreeMap<u16, (u16, Address, u64)>,
     /// All nodes of the cluster, including replicas.
     pub(crate) known: BTreeSet<Address>,
+    pub(crate) node_ids: NodeIds,
     /// Slots that are being migrated to another master.
     pub(crate) migrating: BTreeSet<u16>,
 }
@@ -65,7 +108,10 @@ impl Slots {
     /// Parses the reply to `CLUSTER NODES` from the node at `source`, which may not know its own
     /// address.
     pub(crate) fn parse(text: &str, endpoints: &PreferredEndpoints, source: &Address) -> Self {
-        let mut slots = Self::default();
+        let mut slots = Self {
+            node_ids: node_ids(text),
+            ..Self::default()
+        };
         for line in text.lines() {
             let fields: Vec<_> = line.split(' ').collect();
             let [id, node, flags, _, _, _, epoch, _, claims @ ..] = fields.as_slice() else {
@@ -81,7 +127,7 @@ impl Slots {
             // Leave room for the increments of `apply_moved`.
             let epoch = epoch.parse::<u64>().unwrap_or(0).min(u64::MAX / 2);
             slots.known.insert(address.clone());
-            if !flags.split(',').any(|flag| flag == "master") {
+            if !has_flag(flags, "master") {
                 continue;
             }
             for claim in claims {
@@ -107,6 +153,7 @@ impl Slots {
             self.claim((*first, last), address, *epoch);
         }
         self.known.extend(other.known.iter().cloned());
+        self.node_ids.extend(other.node_ids.iter().cloned());
         self.migrating.extend(&other.migrating);
     }
 
@@ -161,6 +208,15 @@ impl Slots {
     pub(crate) fn server(&self, slot: u16) -> Option<&Address> {
         let (_, (first, address, _)) = self.ranges.range(slot..).next()?;
         (*first <= slot).then_some(address)
+    }
+
+    pub(crate) fn shares_a_node_with(&self, other: &Self) -> bool {
+        !self.node_ids.is_disjoint(&other.node_ids)
+    }
+
+    /// Returns `true` if no slot has a master.
+    pub(crate) fn is_empty(&self) -> bool {
+        self.ranges.is_empty()
     }
 
     /// Returns `true` if every slot has a master.
@@ -266,6 +322,16 @@ e7d1 10.0.0.1:4@11004,,tls-port=0 myself,master - 0 0 1 connected 0-5460
         assert!(slots.is_complete() && !parse(&NODES.replace("0-5460", "1-5460")).is_complete());
         assert_eq!(slots.migrating, BTreeSet::from([5_461]));
         assert_eq!(Slots::default().server(1), None);
+    }
+
+    #[test]
+    fn the_line_of_the_replying_node_gives_its_role() {
+        assert_eq!(Role::parse(NODES), Role::Owner);
+        assert_eq!(Role::parse(&NODES.replace(" 0-5460", "")), Role::Unused);
+        assert_eq!(
+            Role::parse(&NODES.replace("myself,master", "myself,slave")),
+            Role::Replica
+        );
     }
 
     #[test]

@@ -11,6 +11,7 @@ use std::time::Duration;
 use tokio::runtime;
 
 use super::address_map::AddressMap;
+use super::membership::Membership;
 use super::negotiation::{Failure, Negotiation, RawConnection};
 use super::reauth::Reauthentication;
 use super::settings::Settings;
@@ -47,6 +48,8 @@ pub(crate) struct Endpoint {
     pub(crate) client_info: Arc<SharedClientInfo>,
     /// Set once the client has selected it as the only master of its host list.
     pub(crate) was_selected: Arc<AtomicBool>,
+    /// The cluster that has announced this address.
+    pub(crate) cluster: Option<Arc<Membership>>,
     history: Arc<Mutex<History>>,
     renewal_runtime: Option<runtime::Handle>,
 }
@@ -96,6 +99,7 @@ impl Endpoint {
             name: settings.connection_name.clone(),
             client_info: Arc::clone(&settings.client_info),
             was_selected: Arc::default(),
+            cluster: None,
             history: Arc::default(),
             renewal_runtime: settings.renewal_runtime.clone(),
         })

@@ -127,6 +127,9 @@ async fn handshake(endpoint: &Endpoint, handle: &Handle) -> Result<(Capabilities
         ))
     };
     let mut pipeline = Commands::default();
+    if endpoint.cluster.is_some() {
+        pipeline.cmd(&["CLUSTER", "NODES"]);
+    }
     pipeline.cmd(&["CLIENT", "SETNAME", &endpoint.name]);
     let record = endpoint.client_info.record();
     if let Some(record) = &record {
@@ -134,6 +137,9 @@ async fn handshake(endpoint: &Endpoint, handle: &Handle) -> Result<(Capabilities
         script::call(record, ScriptMode::Hash, PubSubMode::Global, &mut pipeline);
     }
     let (capabilities, server, mut replies) = Capabilities::probe(handle, &pipeline, lost).await?;
+    if let Some(cluster) = &endpoint.cluster {
+        cluster.check_reply(endpoint, replies.first().unwrap_or(&Value::Nil))?;
+    }
     // A proxy has no role to report while one of its shards is down.
     if capabilities.identity != Identity::Proxy || server.role != Value::Nil {
         check_role(Some(&server.role), endpoint, capabilities.is_cluster_node)?;

@@ -6,6 +6,7 @@ pub(super) mod capabilities;
 pub(super) mod dial;
 pub(super) mod identity;
 pub(super) mod master;
+pub(super) mod membership;
 pub(super) mod negotiation;
 pub(super) mod probe;
 pub(super) mod reauth;

@@ -109,6 +109,14 @@ impl Node {
             .chain(self.try_session())
     }
 
+    /// Closes the connections, so that the next handshake checks the server again.
+    pub(crate) fn reconnect(&self) {
+        self.renewal.close();
+        if let Some(session) = self.try_session() {
+            session.connection.close();
+        }
+    }
+
     /// Returns `true` if the latest attempt to connect failed.
     pub(crate) fn is_down(&self) -> bool {
         matches!(*self.state.borrow(), State::Down(_))

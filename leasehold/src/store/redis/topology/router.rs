@@ -143,6 +143,14 @@ impl Topology {
         self.with_node(slot, Node::is_down).unwrap_or(true)
     }
 
+    /// Returns `true` if every slot has a master.
+    pub(crate) fn has_all_slots(&self) -> bool {
+        match self {
+            Self::Single { .. } => true,
+            Self::Cluster(cluster) => cluster.has_all_slots(),
+        }
+    }
+
     /// Waits for a session with every master.
     pub(crate) async fn sessions(&self, options: &RequestOptions) -> Result<Vec<Arc<Session>>> {
         let slots = match self {

@@ -3,7 +3,9 @@
 //! A request goes to the last known owner of its slot. A redirect, a lost connection or a late
 //! reply triggers a refresh of the slot map, so requests resume as soon as a failover completes.
 
+mod choice;
 mod query;
+mod refresh;
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -12,31 +14,28 @@ use std::time::Duration;
 use tokio::sync::{Notify, watch};
 use tokio::task::JoinSet;
 
+use self::choice::Source;
 pub(crate) use self::query::discover;
-use self::query::{
-    SlotRequests, Source, merge_replies, parse_slot_map, query_node, slot_map_request,
-};
+use self::query::query_node;
+use self::refresh::Refresher;
 use super::node::Node;
 use crate::error::{Error, Result};
 use crate::model::Timestamp;
 use crate::store::redis::address::Address;
 use crate::store::redis::connect::dial::Endpoint;
+use crate::store::redis::connect::membership::Membership;
 use crate::store::redis::connect::settings::{Runtimes, Settings};
 use crate::store::redis::error::Redirect;
-use crate::store::redis::io::lanes::Priority;
 use crate::store::redis::pubsub::PubSub;
 use crate::store::redis::pubsub_mode::PubSubMode;
 use crate::store::redis::session::state::{Session, SessionContext};
 use crate::store::redis::slots::{Slots, slot_of};
 use crate::store::{Clock, Event, EventHandler};
 use crate::sync::Mutex;
-use crate::telemetry::{self, log};
+use crate::telemetry;
 
-/// How often the slot map is refreshed while the cluster is healthy.
-const REFRESH_INTERVAL: Duration = Duration::from_secs(5);
 /// The delay between refreshes starts here, and doubles while the slot map is unchanged.
 const MIN_REFRESH_DELAY: Duration = Duration::from_millis(50);
-const MAX_REFRESH_DELAY: Duration = Duration::from_millis(250);
 
 /// The connections to a cluster. Dropping it closes them.
 pub(crate) struct Cluster {
@@ -49,6 +48,7 @@ struct ClusterState {
     template: Endpoint,
     /// The hosts of the URL, which may outlast every address that the cluster has announced.
     seeds: Vec<Endpoint>,
+    membership: Arc<Membership>,
     runtimes: Runtimes,
     /// The pub/sub mode of release notifications.
     kind: PubSubMode,
@@ -72,6 +72,12 @@ impl Routes {
         self.servers.get(self.slots.server(slot)?)
     }
 
+    fn is_fully_connected(&self) -> bool {
+        self.servers
+            .values()
+            .all(|server| server.node.try_session().is_some())
+    }
+
     fn is_connected_to(&self, node: &Endpoint) -> bool {
         let server = node.address().and_then(|at| self.servers.get(&at));
         server.is_some_and(|server| server.node.try_session().is_some())
@@ -92,12 +98,14 @@ impl Cluster {
         events: Arc<dyn EventHandler>,
     ) -> Result<Self> {
         let template = seeds.first().cloned();
-        let template =
+        let mut template =
             template.ok_or_else(|| Error::config("the URL does not specify a server"))?;
         let (slots, detected) = discover(seeds.clone()).await?;
+        let membership = Arc::clone(template.cluster.insert(Arc::default()));
         let shared = Arc::new(ClusterState {
             template,
             seeds,
+            membership,
             runtimes: Runtimes::new(settings),
             kind: match settings.sharded_pubsub {
                 Some(true) => PubSubMode::Sharded,
@@ -110,7 +118,7 @@ impl Cluster {
             stale: Arc::default(),
         });
         shared.update_slots(|known| *known = slots, None)?;
-        let routes = Arc::clone(&shared.routes.borrow());
+        let routes = shared.routes();
         let all = async {
             for server in routes.servers.values() {
                 server.node.first_attempt().await;
@@ -122,7 +130,8 @@ impl Cluster {
             Clock::Boot.timeout_at(deadline, all).await;
         }
         let mut tasks = JoinSet::new();
-        tasks.spawn_on(Arc::clone(&shared).refresh(), &shared.runtimes.supervisor);
+        let refresher = Refresher::new(Arc::clone(&shared));
+        tasks.spawn_on(refresher.run(), &shared.runtimes.supervisor);
         Ok(Self {
             shared,
             _refresher: tasks,
@@ -141,14 +150,14 @@ impl Cluster {
         if node.address().is_none() {
             return Ok(None);
         }
-        match query_node(node.clone()).await {
+        match query_node(node.clone(), Source::Seed).await {
             // A cluster with unassigned slots may still be forming.
-            Ok((slots, _)) if slots.servers().len() > 1 || !slots.is_complete() => {}
+            Ok((view, _)) if view.slots.servers().len() > 1 || !view.slots.is_complete() => {}
             Err(error) if error.is_retryable() => return Err(error),
             _ => return Ok(None),
         }
         let cluster = Self::connect(vec![node], settings, events).await?;
-        let routes = Arc::clone(&cluster.shared.routes.borrow());
+        let routes = cluster.shared.routes();
         if routes.servers.is_empty() || !cluster.open_sessions().is_empty() {
             return Ok(Some(cluster));
         }
@@ -247,10 +256,10 @@ impl Cluster {
         self.shared.update_slots(mark_migrating, Some(at))?;
         if is_new {
             // The refresh task repeats this until the migration ends.
-            let routes = Arc::clone(&self.shared.routes.borrow());
+            let routes = self.shared.routes();
             self.shared.wake_waiters_on_migrating_slots(&routes.slots);
         }
-        let routes = Arc::clone(&self.shared.routes.borrow());
+        let routes = self.shared.routes();
         match routes.servers.get(at) {
             Some(server) => server.node.session(deadline).await,
             None => Err(Error::unavailable("the cluster topology is changing")),
@@ -280,6 +289,10 @@ impl Cluster {
 }
 
 impl ClusterState {
+    fn routes(&self) -> Arc<Routes> {
+        Arc::clone(&self.routes.borrow())
+    }
+
     fn master_for_channel(&self, channel: &str) -> Option<Arc<Master>> {
         let routes = self.routes.borrow();
         routes.server(slot_of(channel)).cloned()
@@ -317,88 +330,6 @@ impl ClusterState {
         address
     }
 
-    /// Refreshes the slot map periodically, and whenever it is marked stale.
-    async fn refresh(self: Arc<Self>) {
-        let mut delay = MIN_REFRESH_DELAY;
-        loop {
-            let routes = Arc::clone(&self.routes.borrow());
-            self.wake_waiters_on_migrating_slots(&routes.slots);
-            // The cluster does not notify clients of a failover or migration, so poll faster while
-            // one may be in progress.
-            let is_stable = routes.slots.migrating.is_empty()
-                && routes
-                    .servers
-                    .values()
-                    .all(|server| server.node.try_session().is_some());
-            let next = if is_stable {
-                REFRESH_INTERVAL
-            } else {
-                MAX_REFRESH_DELAY
-            };
-            let next = Clock::Boot.now().after(next);
-            let _ = Clock::Boot.timeout_at(next, self.stale.notified()).await;
-            if let Some(slots) = self.fetch_slots().await
-                && let Err(error) = self.update_slots(|known| *known = slots, None)
-            {
-                log!(warn, node_unusable, "cannot use a cluster node", error);
-            }
-            let has_changed = !Arc::ptr_eq(&routes, &self.routes.borrow());
-            delay = if has_changed {
-                MIN_REFRESH_DELAY
-            } else {
-                (delay * 2).min(MAX_REFRESH_DELAY)
-            };
-            Clock::Boot.sleep(delay).await;
-        }
-    }
-
-    /// Fetches and merges the slot maps of the reachable nodes. Returns `None` if none replies.
-    async fn fetch_slots(&self) -> Option<Slots> {
-        let routes = Arc::clone(&self.routes.borrow());
-        let mut requests = JoinSet::new();
-        for (address, server) in &routes.servers {
-            if let Some(session) = server.node.try_session() {
-                let address = address.clone();
-                requests.spawn(async move {
-                    let (connection, request) = (&session.connection, slot_map_request());
-                    let deadline = Clock::Boot.now().after(connection.response_timeout());
-                    let replies = connection
-                        .send_pipeline(&request, Priority::Urgent, deadline)
-                        .await
-                        .ok()?;
-                    Some((Source::Connected, parse_slot_map(&replies, &address).ok()?))
-                });
-            }
-        }
-        if !requests.is_empty() {
-            if requests.len() < routes.servers.len() || !routes.slots.is_complete() {
-                // The connected nodes may no longer be part of the cluster.
-                let seeds = self
-                    .seeds
-                    .iter()
-                    .filter(|seed| !routes.is_connected_to(seed));
-                self.dial_each(seeds.cloned(), &mut requests);
-            }
-            if let Some(slots) = merge_replies(&mut requests).await {
-                return Some(slots);
-            }
-        }
-        // No connected master replied. Try the seeds and every known node, including replicas.
-        let known = routes.slots.known.iter();
-        let known = known.filter_map(|address| self.template.at(address).ok());
-        let known = known.filter(|node| !self.seeds.iter().any(|seed| seed.is_at(node)));
-        self.dial_each(self.seeds.iter().cloned().chain(known), &mut requests);
-        merge_replies(&mut requests).await
-    }
-
-    /// Requests the slot map from each node over a new connection.
-    fn dial_each(&self, nodes: impl Iterator<Item = Endpoint>, requests: &mut SlotRequests) {
-        for node in nodes {
-            let request = query_node(node);
-            requests.spawn(async move { Some((Source::Dialled, request.await.ok()?.0)) });
-        }
-    }
-
     /// Applies `change` to the slot map: connects to new masters, drops those without slots, and
     /// moves subscriptions.
     ///
@@ -410,12 +341,13 @@ impl ClusterState {
     ) -> Result<()> {
         // Holding this lock throughout serializes updates, so that none is lost.
         let mut channels = self.channels.lock();
-        let old = Arc::clone(&self.routes.borrow());
+        let old = self.routes();
         let mut slots = old.slots.clone();
         change(&mut slots);
         if old.slots == slots && target.is_none_or(|target| old.servers.contains_key(target)) {
             return Ok(());
         }
+        self.membership.update(&slots.node_ids);
         let mut servers = BTreeMap::new();
         for address in slots.servers().into_iter().chain(target) {
             let server = match old.servers.get(address) {

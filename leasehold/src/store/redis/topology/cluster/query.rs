@@ -1,9 +1,11 @@
 //! Asks cluster nodes for their slot maps.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::task::JoinSet;
 
+use super::choice::{Source, View, most_shared};
 use crate::error::{Error, Result};
 use crate::model::Timestamp;
 use crate::store::Clock;
@@ -12,100 +14,136 @@ use crate::store::redis::connect::dial::Endpoint;
 use crate::store::redis::connect::probe::{ProbeConnection, discovery_failed};
 use crate::store::redis::error;
 use crate::store::redis::io::codec::Pushes;
+use crate::store::redis::io::lanes::Priority;
 use crate::store::redis::pubsub_mode::PubSubMode;
 use crate::store::redis::reply::string;
 use crate::store::redis::resp::{Commands, Value};
-use crate::store::redis::slots::{Slots, preferred_endpoints};
+use crate::store::redis::session::state::Session;
+use crate::store::redis::slots::{Role, Slots, preferred_endpoints};
 
 /// The minimum time to wait for more slot maps after the first one.
 const MERGE_WINDOW: Duration = Duration::from_millis(250);
 
-/// Where a slot map came from. Between equal epochs, a connected node wins: a seed may know the
-/// same master by another name, and switching would drop a healthy connection.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Source {
-    Connected,
-    Dialled,
+/// Returns until when to wait for other nodes, after a useful reply to a query from `started`. An
+/// unresponsive node must not delay the discovery of a new master.
+fn end_of_window(started: Timestamp) -> Timestamp {
+    let now = Clock::Boot.now();
+    now.after(MERGE_WINDOW + now.since(started) * 4)
 }
 
-pub(super) type SlotRequests = JoinSet<Option<(Source, Slots)>>;
+/// Concurrent queries to several nodes.
+#[derive(Default)]
+pub(super) struct Round(JoinSet<Result<View>>);
 
-/// Merges the first slot map that assigns any slot with those that arrive soon after it.
-pub(super) async fn merge_replies(requests: &mut SlotRequests) -> Option<Slots> {
-    let mut replies = vec![];
-    let started = Clock::Boot.now();
-    let mut deadline = Timestamp::NEVER;
-    while let Some(Some(reply)) = Clock::Boot.timeout_at(deadline, requests.join_next()).await {
-        let Ok(Some((source, slots))) = reply else {
-            continue;
-        };
-        // A node that was reset, or a new one at a reused address, knows nothing of the cluster.
-        if slots.servers().is_empty() {
-            continue;
-        }
-        // An unresponsive node must not delay the discovery of a new master.
-        let now = Clock::Boot.now();
-        deadline = deadline.min(now.after(MERGE_WINDOW + now.since(started) * 4));
-        replies.push((source, slots));
+impl Round {
+    /// Asks the master at `address` over its open connection.
+    pub(super) fn ask(&mut self, address: Address, session: Arc<Session>) {
+        self.0.spawn(async move {
+            let connection = &session.connection;
+            let deadline = Clock::Boot.now().after(connection.response_timeout());
+            let replies = connection
+                .send_pipeline(&slot_map_request(), Priority::Urgent, deadline)
+                .await?;
+            parse_view(&replies, address, Source::Connected)
+        });
     }
-    replies.sort_by_key(|(source, _)| *source);
-    let mut maps = replies.into_iter().map(|(_, slots)| slots);
-    let mut merged = maps.next()?;
-    maps.for_each(|slots| merged.merge(&slots));
-    Some(merged)
+
+    /// Asks `node` over a new connection.
+    pub(super) fn dial(&mut self, node: Endpoint, source: Source) {
+        self.0
+            .spawn(async move { Ok(query_node(node, source).await?.0) });
+    }
+
+    pub(super) fn is_pending(&self) -> bool {
+        !self.0.is_empty()
+    }
+
+    /// Returns the views that arrive until soon after the first that confirms the `known` cluster.
+    pub(super) async fn finish(mut self, known: &Slots) -> Vec<View> {
+        let mut views = vec![];
+        let started = Clock::Boot.now();
+        let mut deadline = Timestamp::NEVER;
+        while let Some(Some(reply)) = Clock::Boot.timeout_at(deadline, self.0.join_next()).await {
+            let Ok(Ok(view)) = reply else {
+                continue;
+            };
+            if view.confirms(known) {
+                deadline = deadline.min(end_of_window(started));
+            }
+            views.push(view);
+        }
+        views
+    }
 }
 
 /// Builds the request for slot ownership with epochs (`NODES`) and preferred endpoints (`SLOTS`).
-pub(super) fn slot_map_request() -> Commands {
+fn slot_map_request() -> Commands {
     let mut pipeline = Commands::default();
     pipeline.cmd(&["CLUSTER", "NODES"]);
     pipeline.cmd(&["CLUSTER", "SLOTS"]);
     pipeline
 }
 
-/// Parses the replies to [`slot_map_request`] from the node at `source`.
-pub(super) fn parse_slot_map(replies: &[Value], source: &Address) -> Result<Slots> {
+/// Parses the replies to [`slot_map_request`] from the node at `address`.
+fn parse_view(replies: &[Value], address: Address, source: Source) -> Result<View> {
     match replies {
         [Value::ServerError(rejection), ..] => {
             if error::server_message(rejection).contains("cluster support disabled") {
                 return Err(Error::config(format!(
-                    "{}:{} is not in cluster mode; use a redis:// URL",
-                    source.host, source.port
+                    "{address} is not in cluster mode; use a redis:// URL"
                 )));
             }
             Err(error::classify(rejection, "").error)
         }
-        [nodes, slots, ..] => Ok(Slots::parse(
-            &string(nodes),
-            &preferred_endpoints(slots),
-            source,
-        )),
+        [nodes, slots, ..] => {
+            let nodes = string(nodes);
+            Ok(View {
+                source,
+                role: Role::parse(&nodes),
+                slots: Slots::parse(&nodes, &preferred_endpoints(slots), &address),
+                address,
+            })
+        }
         _ => Err(Error::protocol("no reply to CLUSTER NODES")),
     }
 }
 
-/// Queries `servers` concurrently, and returns the first valid slot map and the supported pub/sub
-/// mode.
-pub(crate) async fn discover(servers: Vec<Endpoint>) -> Result<(Slots, PubSubMode)> {
-    let mut requests = JoinSet::new();
-    for server in servers {
-        requests.spawn(query_node(server));
-    }
+/// Returns the slot map that most `seeds` report, and the supported pub/sub mode. The map is empty
+/// only if no seed that replies knows any slot.
+pub(crate) async fn discover(seeds: Vec<Endpoint>) -> Result<(Slots, PubSubMode)> {
+    let listed = seeds.len();
+    let query = |seed| query_node(seed, Source::Seed);
+    let mut requests: JoinSet<_> = seeds.into_iter().map(query).collect();
+    let mut replies = vec![];
+    let mut chosen = None;
     let mut last_error = Error::unavailable("no cluster nodes are known");
-    while let Some(reply) = requests.join_next().await {
+    let started = Clock::Boot.now();
+    let mut deadline = Timestamp::NEVER;
+    while let Some(Some(reply)) = Clock::Boot.timeout_at(deadline, requests.join_next()).await {
         match reply {
-            Ok(Ok(reply)) => return Ok(reply),
+            Ok(Ok(reply)) => replies.push(reply),
             Ok(Err(error)) => last_error = error,
             Err(join_error) => last_error = Error::unavailable(join_error.to_string()),
         }
+        if let Some((slots, votes)) = most_shared(replies.iter().map(|(view, _)| view)) {
+            chosen = Some(slots);
+            if votes * 2 > listed {
+                break;
+            }
+            deadline = deadline.min(end_of_window(started));
+        }
     }
-    Err(last_error)
+    if let Some(slots) = &chosen {
+        replies.retain(|(view, _)| view.slots.shares_a_node_with(slots));
+    }
+    let (first, mode) = replies.into_iter().next().ok_or(last_error)?;
+    Ok((chosen.unwrap_or(first.slots), mode))
 }
 
 /// Connects to one node, and reads its slot map and its kind of pub/sub.
-pub(super) async fn query_node(server: Endpoint) -> Result<(Slots, PubSubMode)> {
+pub(super) async fn query_node(server: Endpoint, source: Source) -> Result<(View, PubSubMode)> {
     let no_address = || Error::config("a cluster node needs a host and a port");
-    let source = server.address().ok_or_else(no_address)?;
+    let address = server.address().ok_or_else(no_address)?;
     let connection = ProbeConnection::connect(&server, Pushes::Ignored).await?;
     let mut pipeline = slot_map_request();
     // This command succeeds only on servers that support sharded pub/sub.
@@ -122,5 +160,5 @@ pub(super) async fn query_node(server: Endpoint) -> Result<(Slots, PubSubMode)> 
         }
         _ => PubSubMode::Sharded,
     };
-    Ok((parse_slot_map(&replies, &source)?, kind))
+    Ok((parse_view(&replies, address, source)?, kind))
 }

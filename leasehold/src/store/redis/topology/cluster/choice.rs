@@ -1,0 +1,215 @@
+//! Chooses the slot map from the views of several nodes. Performs no I/O.
+//!
+//! An address can pass to a node of another cluster, whose epochs mean nothing in this one.
+//!
+//! Invariants:
+//!
+//! - Two maps are merged only if node IDs link them.
+//! - The client moves to another cluster only through a seed, and only after its own has been
+//!   silent for [`REBUILD_DELAY`].
+
+use std::cmp::Reverse;
+use std::time::Duration;
+
+use crate::model::Timestamp;
+use crate::store::redis::address::Address;
+use crate::store::redis::slots::{Role, Slots};
+
+/// How long no slot owner or replica must reply before the cluster counts as gone.
+const REBUILD_DELAY: Duration = Duration::from_secs(10);
+
+/// How the client has reached a node. Between equal epochs, the earlier variant wins: a seed may
+/// know the same master by another name, and switching would drop a healthy connection.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(super) enum Source {
+    Connected,
+    Announced,
+    Seed,
+}
+
+/// What one node knows of its cluster.
+#[derive(Clone, Debug)]
+pub(super) struct View {
+    pub(super) source: Source,
+    pub(super) address: Address,
+    pub(super) role: Role,
+    pub(super) slots: Slots,
+}
+
+impl View {
+    /// Returns `true` if this shows that the `known` cluster still exists.
+    pub(super) fn confirms(&self, known: &Slots) -> bool {
+        self.describes(known) && self.role != Role::Unused
+    }
+
+    /// A node that was reset can keep its ID, but knows no slots.
+    fn describes(&self, cluster: &Slots) -> bool {
+        !self.slots.is_empty() && self.slots.shares_a_node_with(cluster)
+    }
+}
+
+/// Returns the map of the cluster that most of `views` describe, and their number. The address
+/// breaks a tie, so that the order of the replies does not matter.
+pub(super) fn most_shared<'a>(
+    views: impl Iterator<Item = &'a View> + Clone,
+) -> Option<(Slots, usize)> {
+    let agreeing = |view: &'a View| views.clone().filter(|other| other.describes(&view.slots));
+    let rank = |view: &&'a View| (agreeing(view).count(), Reverse(&view.address));
+    let leading = views.clone().max_by_key(rank)?;
+    Some((merge(agreeing(leading))?, agreeing(leading).count()))
+}
+
+fn merge<'a>(views: impl Iterator<Item = &'a View>) -> Option<Slots> {
+    let mut views: Vec<_> = views.collect();
+    views.sort_by_key(|view| view.source);
+    let (first, others) = views.split_first()?;
+    let mut merged = first.slots.clone();
+    for view in others {
+        merged.merge(&view.slots);
+    }
+    Some(merged)
+}
+
+/// Whether the slot owners or replicas of the known cluster reply.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Contact {
+    Replying,
+    SilentSince(Timestamp),
+}
+
+impl Contact {
+    /// Returns the map that replaces `known` after one round of queries, if there is one.
+    pub(super) fn choose(
+        &mut self,
+        known: &Slots,
+        views: &[View],
+        now: Timestamp,
+    ) -> Option<Slots> {
+        if known.is_empty() {
+            return most_shared(views.iter()).map(|(slots, _)| slots);
+        }
+        *self = match *self {
+            _ if views.iter().any(|view| view.confirms(known)) => Self::Replying,
+            Self::Replying => Self::SilentSince(now),
+            silent @ Self::SilentSince(_) => silent,
+        };
+        let is_foreign_seed = |view: &&View| view.source == Source::Seed && !view.describes(known);
+        if let Self::SilentSince(since) = *self
+            && now.since(since) >= REBUILD_DELAY
+            && let Some((rebuilt, _)) = most_shared(views.iter().filter(is_foreign_seed))
+        {
+            *self = Self::Replying;
+            return Some(rebuilt);
+        }
+        merge(views.iter().filter(|view| view.describes(known)))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use fastrand::Rng;
+
+    use super::*;
+    use crate::store::redis::slots::PreferredEndpoints;
+
+    const OWN: u16 = 1;
+    const FOREIGN: u16 = 2;
+    const SOURCES: [Source; 3] = [Source::Connected, Source::Announced, Source::Seed];
+
+    /// Returns a view with any epoch. The number of the `cluster` is its master's ID and port.
+    fn view(rng: &mut Rng, cluster: u16, claim: &str, sources: &[Source]) -> View {
+        let epoch = rng.u8(..);
+        let line = format!("{cluster} host:{cluster}@1 master - 0 0 {epoch} connected {claim}");
+        let address = Address {
+            host: "host".to_owned(),
+            port: rng.u16(..),
+        };
+        View {
+            source: *rng.choice(sources).unwrap(),
+            role: [Role::Owner, Role::Replica][rng.usize(..2)],
+            slots: Slots::parse(&line, &PreferredEndpoints::new(), &address),
+            address,
+        }
+    }
+
+    fn complete(rng: &mut Rng, cluster: u16, sources: &[Source]) -> View {
+        view(rng, cluster, "0-16383", sources)
+    }
+
+    /// Returns views that must not count as a reply of the client's own cluster.
+    fn leftovers(rng: &mut Rng) -> Vec<View> {
+        let removed = View {
+            role: Role::Unused,
+            ..complete(rng, OWN, &SOURCES)
+        };
+        let mut views = vec![
+            removed,
+            view(rng, OWN, "", &SOURCES),
+            view(rng, 3, "", &SOURCES),
+            complete(rng, FOREIGN, &[Source::Connected, Source::Announced]),
+        ];
+        views.retain(|_| rng.bool());
+        views
+    }
+
+    /// Runs one round per second, and returns the first that leaves the own cluster.
+    fn time_of_move(seed: u64, more: impl Fn(&mut Rng, u64) -> Vec<View>) -> Option<Duration> {
+        let rng = &mut Rng::with_seed(seed);
+        let mut known = complete(rng, OWN, &SOURCES).slots;
+        let mut contact = Contact::Replying;
+        (0..40).map(Duration::from_secs).find(|time| {
+            let mut views = [leftovers(rng), more(rng, time.as_secs())].concat();
+            rng.shuffle(&mut views);
+            if let Some(slots) = contact.choose(&known, &views, Timestamp::from_origin(*time)) {
+                known = slots;
+            }
+            assert_eq!(known.node_ids.len(), 1, "seed {seed} mixes clusters");
+            known.server(0).unwrap().port != OWN
+        })
+    }
+
+    #[test]
+    fn an_occasional_reply_of_the_own_cluster_outweighs_any_foreign_node() {
+        for seed in 0..50 {
+            let views = |rng: &mut Rng, second: u64| {
+                let mut views = vec![complete(rng, FOREIGN, &SOURCES); 3];
+                if second.is_multiple_of(REBUILD_DELAY.as_secs()) {
+                    views.push(complete(rng, OWN, &SOURCES));
+                }
+                views
+            };
+            assert_eq!(time_of_move(seed, views), None, "seed {seed}");
+        }
+    }
+
+    #[test]
+    fn only_a_seed_leads_to_a_rebuilt_cluster_and_only_after_the_delay() {
+        for seed in 0..50 {
+            assert_eq!(time_of_move(seed, |_, _| vec![]), None, "seed {seed}");
+            let rebuilt = |rng: &mut Rng, _| vec![complete(rng, FOREIGN, &[Source::Seed])];
+            assert_eq!(
+                time_of_move(seed, rebuilt),
+                Some(REBUILD_DELAY),
+                "seed {seed}"
+            );
+        }
+    }
+
+    #[test]
+    fn a_new_client_follows_most_of_the_seeds_that_know_slots() {
+        for seed in 0..50 {
+            let rng = &mut Rng::with_seed(seed);
+            let own = rng.usize(1..4);
+            let mut views = vec![complete(rng, OWN, &SOURCES); own];
+            views.extend(vec![complete(rng, FOREIGN, &SOURCES); own - 1]);
+            views.extend(vec![view(rng, 3, "", &SOURCES); rng.usize(..5)]);
+            rng.shuffle(&mut views);
+            let (slots, votes) = most_shared(views.iter()).unwrap();
+            assert_eq!(
+                (slots.server(0).unwrap().port, votes),
+                (OWN, own),
+                "seed {seed}"
+            );
+        }
+    }
+}
