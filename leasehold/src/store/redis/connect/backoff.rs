@@ -9,6 +9,17 @@ use crate::store::Clock;
 /// them at once is therefore not flooded.
 const STABLE_CONNECTION: Duration = Duration::from_secs(1);
 
+/// How long after its last request a client counts as idle. One with a lock of the default TTL
+/// never does.
+const IDLE_AFTER: Duration = Duration::from_secs(10);
+const MAX_IDLE_DELAY: Duration = Duration::from_secs(5);
+
+/// Returns the additional delay between attempts that no request has needed since `needed_at`.
+pub(crate) fn idle_delay(needed_at: Timestamp) -> Duration {
+    let idle_for = Clock::Boot.now().since(needed_at.after(IDLE_AFTER));
+    (idle_for / 4).min(MAX_IDLE_DELAY)
+}
+
 #[derive(Debug, Default)]
 pub(crate) struct ReconnectBackoff {
     failures: u32,

@@ -101,7 +101,8 @@ impl SubscriberTask {
         }
     }
 
-    /// Retries until connected. Returns `None` if the [`PubSub`] handle is dropped.
+    /// Retries until connected, and pauses while no channel is wanted. Returns `None` if the
+    /// [`PubSub`] handle is dropped.
     async fn connect(
         &mut self,
         backoff: &mut ReconnectBackoff,
@@ -115,12 +116,15 @@ impl SubscriberTask {
             table,
         } = self;
         let events = Arc::clone(&table.events);
+        let (wanted, mut is_wanted) = watch::channel(true);
         let dialling = async {
             if is_reconnect {
                 backoff.sleep().await;
             }
             let mut logged = false;
             loop {
+                // An attempt that has begun may finish for the next waiter, but none follows it.
+                let _ = is_wanted.wait_for(|is_wanted| *is_wanted).await;
                 let endpoint = Arc::clone(&server.borrow_and_update());
                 if matches!(endpoint.dialect(), None | Some(Dialect::Minimal)) {
                     // Waiters poll until a command connection finds a server that has pub/sub.
@@ -161,7 +165,10 @@ impl SubscriberTask {
                     }
                     return Some(session);
                 }
-                command = commands.recv() => table.apply(command?),
+                command = commands.recv() => {
+                    table.apply(command?);
+                    wanted.send_replace(!table.is_idle());
+                }
             }
         }
     }

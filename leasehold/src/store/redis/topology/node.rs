@@ -3,13 +3,14 @@
 use std::pin::pin;
 use std::sync::Arc;
 
-use tokio::sync::watch;
+use futures_util::FutureExt;
+use tokio::sync::{Notify, watch};
 use tokio::task::JoinSet;
 
 use super::renewal::RenewalConnection;
 use crate::error::{Error, Result};
 use crate::model::Timestamp;
-use crate::store::redis::connect::backoff::ReconnectBackoff;
+use crate::store::redis::connect::backoff::{ReconnectBackoff, idle_delay};
 use crate::store::redis::connect::capabilities::Capabilities;
 use crate::store::redis::connect::dial::Endpoint;
 use crate::store::redis::connect::master::{Dialled, dial};
@@ -27,6 +28,8 @@ pub(crate) struct Node {
     state: watch::Receiver<State>,
     endpoint: watch::Receiver<Arc<Endpoint>>,
     renewal: Arc<RenewalConnection>,
+    /// Notified when a request waits for a connection.
+    needed: Arc<Notify>,
     _supervisor: JoinSet<()>,
 }
 
@@ -34,7 +37,7 @@ enum State {
     /// The first attempt to connect has not finished.
     New,
     Up(Arc<Session>),
-    /// The connection was lost, and no attempt to reconnect has finished.
+    /// The connection was lost, and no recent attempt to reconnect has finished.
     Lost(Error),
     /// The latest attempt to connect failed.
     Down(Error),
@@ -127,6 +130,7 @@ impl Node {
         if let Some(session) = self.try_session() {
             return Ok(session);
         }
+        self.needed.notify_one();
         let mut state = self.state.clone();
         let decided = state.wait_for(|state| match state {
             State::Up(session) => session.connection.is_open(),
@@ -170,6 +174,7 @@ struct Supervisor {
     endpoint: watch::Sender<Arc<Endpoint>>,
     context: SessionContext,
     renewal: Arc<RenewalConnection>,
+    needed: Arc<Notify>,
     /// Maintains the renewal connection of the current or last session.
     renewal_task: JoinSet<()>,
 }
@@ -182,6 +187,7 @@ impl Supervisor {
             endpoint: watch::Sender::new(endpoint),
             context,
             renewal: Arc::default(),
+            needed: Arc::default(),
             renewal_task: JoinSet::new(),
         }
     }
@@ -193,12 +199,14 @@ impl Supervisor {
         }
         let (state, endpoint) = (self.state.subscribe(), self.endpoint.subscribe());
         let (renewal, mut task) = (Arc::clone(&self.renewal), JoinSet::new());
+        let needed = Arc::clone(&self.needed);
         let runtime = self.context.runtimes.supervisor.clone();
         task.spawn_on(self.run(active), &runtime);
         Node {
             state,
             endpoint,
             renewal,
+            needed,
             _supervisor: task,
         }
     }
@@ -273,10 +281,15 @@ impl Supervisor {
         is_reconnect: bool,
     ) -> Dialled {
         let (mut has_failed, mut must_wait) = (false, is_reconnect);
+        let mut needed_at = Clock::Boot.now();
         loop {
             if std::mem::take(&mut must_wait) {
+                let pause = async {
+                    backoff.sleep().await;
+                    pause_if_idle(&self.state, &self.needed, &mut needed_at).await;
+                };
                 tokio::select! {
-                    () = backoff.sleep() => {}
+                    () = pause => {}
                     // The failures of the old master do not count against the new one.
                     Ok(()) = self.candidates.changed() => *backoff = ReconnectBackoff::default(),
                 }
@@ -325,5 +338,28 @@ impl Supervisor {
         connection.close();
         self.stop_renewals();
         reason
+    }
+}
+
+/// Delays the next attempt to connect for as long as no request needs it, up to a limit.
+async fn pause_if_idle(state: &watch::Sender<State>, needed: &Notify, needed_at: &mut Timestamp) {
+    // The node has one receiver, and each waiting request another.
+    if needed.notified().now_or_never().is_some() || state.receiver_count() > 1 {
+        *needed_at = Clock::Boot.now();
+    }
+    let delay = idle_delay(*needed_at);
+    if delay.is_zero() {
+        return;
+    }
+    // A request must wait for the next attempt, instead of failing with an old result.
+    state.send_modify(|state| {
+        if let State::Down(error) = state {
+            *state = State::Lost(error.clone());
+        }
+    });
+    tokio::select! {
+        biased;
+        () = needed.notified() => *needed_at = Clock::Boot.now(),
+        () = Clock::Boot.sleep(delay) => {}
     }
 }

@@ -8,6 +8,7 @@ use super::query::Round;
 use super::{ClusterState, MIN_REFRESH_DELAY, Routes};
 use crate::model::Timestamp;
 use crate::store::Clock;
+use crate::store::redis::connect::backoff::idle_delay;
 use crate::telemetry::log;
 
 /// How often the slot map is refreshed while the cluster is healthy.
@@ -19,6 +20,8 @@ pub(super) struct Refresher {
     contact: Contact,
     /// Before this time, the seeds are dialed only if no connected master replies.
     seeds_due_at: Timestamp,
+    /// When a request or a connection last marked the map as stale.
+    needed_at: Timestamp,
 }
 
 impl Refresher {
@@ -27,6 +30,7 @@ impl Refresher {
             cluster,
             contact: Contact::Replying,
             seeds_due_at: Clock::Boot.now(),
+            needed_at: Clock::Boot.now(),
         }
     }
 
@@ -51,15 +55,18 @@ impl Refresher {
     /// The cluster does not notify clients of a failover or migration, so this waits less while one
     /// may be in progress.
     async fn wait_until_due(&mut self, routes: &Routes) {
-        let interval = if routes.slots.migrating.is_empty() && routes.is_fully_connected() {
+        let interval = if !routes.slots.migrating.is_empty() {
+            MAX_REFRESH_DELAY
+        } else if routes.is_fully_connected() {
             REFRESH_INTERVAL
         } else {
-            MAX_REFRESH_DELAY
+            MAX_REFRESH_DELAY + idle_delay(self.needed_at)
         };
-        let due_at = Clock::Boot.now().after(interval);
-        Clock::Boot
-            .timeout_at(due_at, self.cluster.stale.notified())
-            .await;
+        tokio::select! {
+            biased;
+            () = self.cluster.stale.notified() => self.needed_at = Clock::Boot.now(),
+            () = Clock::Boot.sleep(interval) => {}
+        }
     }
 
     async fn refresh(&mut self) {
