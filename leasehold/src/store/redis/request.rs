@@ -18,6 +18,7 @@ use futures_util::future::BoxFuture;
 use tokio::sync::OwnedSemaphorePermit;
 
 use super::connect::capabilities::Capabilities;
+use super::connect::probe::discovery_failed;
 use super::error::{self, ErrorClass, Redirect, Subject};
 use super::io::codec::Reply;
 use super::io::handle::PendingReply;
@@ -208,6 +209,8 @@ enum Step {
     Verify(Target, ReplyChecks),
     /// The server has replied with an unknown error, which an outage may explain.
     Diagnose(Target, Error),
+    /// A single master has replied with a redirect.
+    Reroute(Target, Error),
     Return(Outcome<()>),
 }
 
@@ -237,6 +240,9 @@ impl Request {
                 Step::Verify(target, checks) => break Box::pin(self.verify(call, target, checks)),
                 Step::Diagnose(target, error) => {
                     return Outcome::Unknown(Box::pin(self.diagnose(call, target, error)).await);
+                }
+                Step::Reroute(target, error) => {
+                    return Outcome::NotExecuted(Box::pin(self.reroute(target, error)).await);
                 }
                 Step::Return(outcome) => return outcome,
             }
@@ -603,9 +609,12 @@ impl Request {
             return Step::Return(Outcome::Unknown(rejection.error));
         }
         self.on_not_executed(&target);
-        let (Some(redirect), Topology::Cluster(_)) = (rejection.redirect, &*self.topology) else {
+        let Some(redirect) = rejection.redirect else {
             return Step::Return(Outcome::NotExecuted(rejection.error));
         };
+        if let Topology::Single { .. } = *self.topology {
+            return Step::Reroute(target, rejection.error);
+        }
         self.redirects += 1;
         if self.redirects > MAX_REDIRECTS {
             return Step::Return(Outcome::NotExecuted(Error::unavailable(
@@ -613,6 +622,21 @@ impl Request {
             )));
         }
         Step::Send(Form::Script, Route::Redirect(target.session, redirect))
+    }
+
+    /// Makes the `error` of a redirect transient if the client can join the cluster, or if the
+    /// server has become a replica, in which case its address may lead to the new master.
+    async fn reroute(&self, target: Target, error: Error) -> Error {
+        target.session.doubt_role();
+        if self.topology.on_unexpected_redirect() {
+            return Error::unavailable("the cluster topology is changing");
+        }
+        let connection = &target.session.connection;
+        let role = demotion::verify(connection, Priority::High, self.options.reply_deadline());
+        match role.await {
+            Ok(()) => error,
+            Err(cause) => discovery_failed(&connection.server, cause),
+        }
     }
 
     /// Makes an unknown `error` transient if the server was refusing all writes.

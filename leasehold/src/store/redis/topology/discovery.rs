@@ -1,7 +1,7 @@
 //! A [`Topology`] that may still be connecting.
 //!
 //! A sentinel or a seed node must reply before the masters are known. A lazy client waits for that
-//! in a task.
+//! in a task. A single master is replaced by its cluster once it no longer serves every slot.
 
 use std::collections::HashSet;
 use std::sync::{Arc, OnceLock};
@@ -9,6 +9,8 @@ use std::sync::{Arc, OnceLock};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
+use super::entry::ClusterEntry;
+use super::node::Node;
 use super::router::Topology;
 use crate::error::{Error, Result};
 use crate::store::redis::connect::backoff::ReconnectBackoff;
@@ -28,19 +30,21 @@ pub(crate) struct Discovery {
 
 #[derive(Default)]
 struct State {
-    topology: OnceLock<Arc<Topology>>,
-    /// The channels to subscribe to once the topology is known.
+    first: OnceLock<Arc<Topology>>,
+    /// The cluster that has replaced a single master. Two cells spare each request a lock.
+    successor: OnceLock<Arc<Topology>>,
+    /// The channels to which a new topology must subscribe.
     channels: Mutex<HashSet<String>>,
 }
 
 impl Discovery {
     pub(crate) fn ready(topology: Topology) -> Self {
-        let state = State::default();
-        state.complete(topology);
+        let state = Arc::<State>::default();
+        let task = state.complete(topology);
         Self {
-            state: Arc::new(state),
+            state,
             attempts: watch::channel(Some(Ok(()))).1,
-            _task: JoinSet::new(),
+            _task: task,
         }
     }
 
@@ -65,8 +69,9 @@ impl Discovery {
                 // A lazy node reports its first connection itself.
                 events.on_event(Event::Reconnected);
             }
-            task_state.complete(topology);
+            let mut follower = task_state.complete(topology);
             sender.send_replace(Some(Ok(())));
+            follower.join_next().await;
         };
         task.spawn(discover);
         Self {
@@ -77,7 +82,7 @@ impl Discovery {
     }
 
     pub(crate) fn get(&self) -> Option<&Arc<Topology>> {
-        self.state.topology.get()
+        self.state.topology()
     }
 
     /// Returns `true` if the latest attempt has failed.
@@ -99,7 +104,7 @@ impl Discovery {
             };
             let decided = async { attempts.wait_for(is_final).await.is_ok() };
             let is_running = Clock::Boot.timeout_at(deadline, decided).await != Some(false);
-            if let Some(topology) = state.topology.get() {
+            if let Some(topology) = state.topology() {
                 return Ok(Arc::clone(topology));
             }
             Err(match &*attempts.borrow() {
@@ -112,27 +117,53 @@ impl Discovery {
 
     pub(crate) fn subscribe(&self, channel: &str) {
         let mut channels = self.state.channels.lock();
-        match self.get() {
-            Some(topology) => topology.subscribe(channel),
-            None => drop(channels.insert(channel.to_owned())),
+        channels.insert(channel.to_owned());
+        if let Some(topology) = self.get() {
+            topology.subscribe(channel);
         }
     }
 
     pub(crate) fn unsubscribe(&self, channel: &str) {
         let mut channels = self.state.channels.lock();
-        match self.get() {
-            Some(topology) => topology.unsubscribe(channel),
-            None => drop(channels.remove(channel)),
+        channels.remove(channel);
+        if let Some(topology) = self.get() {
+            topology.unsubscribe(channel);
         }
     }
 }
 
 impl State {
-    fn complete(&self, topology: Topology) {
-        let mut channels = self.channels.lock();
-        let topology = self.topology.get_or_init(|| Arc::new(topology));
-        for channel in channels.drain() {
-            topology.subscribe(&channel);
+    fn topology(&self) -> Option<&Arc<Topology>> {
+        self.successor.get().or_else(|| self.first.get())
+    }
+
+    /// Sets the first topology. Returns the task that replaces it, if that can become necessary.
+    fn complete(self: &Arc<Self>, topology: Topology) -> JoinSet<()> {
+        let mut task = JoinSet::new();
+        if let Topology::Single {
+            node,
+            entry: Some(entry),
+            ..
+        } = &topology
+        {
+            let follower = Arc::clone(self).follow_cluster(Arc::clone(node), Arc::clone(entry));
+            task.spawn_on(follower, &entry.runtimes.supervisor);
+        }
+        self.install(&self.first, topology);
+        task
+    }
+
+    async fn follow_cluster(self: Arc<Self>, node: Arc<Node>, entry: Arc<ClusterEntry>) {
+        let cluster = entry.wait_for_cluster(&node).await;
+        self.install(&self.successor, Topology::Cluster(cluster));
+        node.retire();
+    }
+
+    fn install(&self, cell: &OnceLock<Arc<Topology>>, topology: Topology) {
+        let channels = self.channels.lock();
+        let topology = cell.get_or_init(|| Arc::new(topology));
+        for channel in channels.iter() {
+            topology.subscribe(channel);
         }
     }
 }

@@ -14,9 +14,7 @@ use std::time::Duration;
 use tokio::sync::{Notify, watch};
 use tokio::task::JoinSet;
 
-use self::choice::Source;
-pub(crate) use self::query::discover;
-use self::query::query_node;
+pub(crate) use self::query::{describe, discover};
 use self::refresh::Refresher;
 use super::node::Node;
 use crate::error::{Error, Result};
@@ -32,7 +30,6 @@ use crate::store::redis::session::state::{Session, SessionContext};
 use crate::store::redis::slots::{Slots, slot_of};
 use crate::store::{Clock, Event, EventHandler};
 use crate::sync::Mutex;
-use crate::telemetry;
 
 /// The delay between refreshes starts here, and doubles while the slot map is unchanged.
 const MIN_REFRESH_DELAY: Duration = Duration::from_millis(50);
@@ -95,6 +92,7 @@ impl Cluster {
     pub(crate) async fn connect(
         seeds: Vec<Endpoint>,
         settings: &Settings,
+        runtimes: Runtimes,
         events: Arc<dyn EventHandler>,
     ) -> Result<Self> {
         let template = seeds.first().cloned();
@@ -106,7 +104,7 @@ impl Cluster {
             template,
             seeds,
             membership,
-            runtimes: Runtimes::new(settings),
+            runtimes,
             kind: match settings.sharded_pubsub {
                 Some(true) => PubSubMode::Sharded,
                 Some(false) => PubSubMode::Global,
@@ -138,40 +136,19 @@ impl Cluster {
         })
     }
 
-    /// Connects to the cluster of a node that a `redis:` URL names.
-    ///
-    /// Returns `None` if the node is the only master, does not reveal the others, or announces only
-    /// unreachable addresses. It then works as one server.
-    pub(crate) async fn of_node(
-        node: Endpoint,
-        settings: &Settings,
-        events: Arc<dyn EventHandler>,
-    ) -> Result<Option<Self>> {
-        if node.address().is_none() {
-            return Ok(None);
-        }
-        match query_node(node.clone(), Source::Seed).await {
-            // A cluster with unassigned slots may still be forming.
-            Ok((view, _)) if view.slots.servers().len() > 1 || !view.slots.is_complete() => {}
-            Err(error) if error.is_retryable() => return Err(error),
-            _ => return Ok(None),
-        }
-        let cluster = Self::connect(vec![node], settings, events).await?;
-        let routes = cluster.shared.routes();
-        if routes.servers.is_empty() || !cluster.open_sessions().is_empty() {
-            return Ok(Some(cluster));
+    /// Returns `true` if there are masters, and the first attempt to connect to each one fails.
+    pub(super) async fn is_unreachable(&self) -> bool {
+        let routes = self.shared.routes();
+        if routes.servers.is_empty() || !self.open_sessions().is_empty() {
+            return false;
         }
         for master in routes.servers.values() {
             master.node.first_attempt().await;
             if !master.node.is_down() {
-                return Ok(Some(cluster));
+                return false;
             }
         }
-        telemetry::config_warning(
-            "the server is a cluster node, but no address that it announces is reachable, so only \
-             the names in its own slots work; map the addresses with `map_addresses`",
-        );
-        Ok(None)
+        true
     }
 
     pub(crate) fn pubsub_mode(&self) -> PubSubMode {

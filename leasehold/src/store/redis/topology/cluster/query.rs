@@ -140,8 +140,14 @@ pub(crate) async fn discover(seeds: Vec<Endpoint>) -> Result<(Slots, PubSubMode)
     Ok((chosen.unwrap_or(first.slots), mode))
 }
 
+/// Returns the role and the slot map of one seed.
+pub(crate) async fn describe(seed: Endpoint) -> Result<(Role, Slots)> {
+    let (view, _) = query_node(seed, Source::Seed).await?;
+    Ok((view.role, view.slots))
+}
+
 /// Connects to one node, and reads its slot map and its kind of pub/sub.
-pub(super) async fn query_node(server: Endpoint, source: Source) -> Result<(View, PubSubMode)> {
+async fn query_node(server: Endpoint, source: Source) -> Result<(View, PubSubMode)> {
     let no_address = || Error::config("a cluster node needs a host and a port");
     let address = server.address().ok_or_else(no_address)?;
     let connection = ProbeConnection::connect(&server, Pushes::Ignored).await?;
