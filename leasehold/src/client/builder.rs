@@ -707,6 +707,7 @@ impl ClientBuilder {
             lazy: self.lazy,
             renewal_runtime: self.renewal_thread.then(renewal_runtime).flatten(),
             connection_name: self.connection_name(),
+            resolver: Arc::default(),
             client_info: Arc::clone(client_info),
         })
     }

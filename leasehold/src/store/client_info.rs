@@ -3,6 +3,7 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use crate::model::Ttl;
+use crate::op::Operation;
 use crate::op::record::WriteRecord;
 use crate::sync::Mutex;
 
@@ -34,6 +35,11 @@ impl SharedClientInfo {
     pub(crate) fn record(&self) -> Option<WriteRecord> {
         self.was_requested.store(true, Ordering::Relaxed);
         self.record.lock().clone()
+    }
+
+    pub(crate) fn key(&self) -> Option<String> {
+        let record = self.record.lock();
+        record.as_ref().map(|record| record.keys()[0].to_owned())
     }
 
     /// Returns `true` if the store may have the record.

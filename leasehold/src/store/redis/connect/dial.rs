@@ -1,19 +1,21 @@
 //! Opens a connection: DNS, TCP, TLS and authentication, all within the connect timeout.
 
 use std::fmt;
-use std::io;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use tokio::runtime;
 
 use super::address_map::AddressMap;
+use super::attempt::{Attempt, Handshake};
+use super::last_address::LastAddress;
 use super::membership::Membership;
 use super::negotiation::{Failure, Negotiation, RawConnection};
 use super::reauth::Reauthentication;
+use super::resolver::Resolver;
 use super::settings::Settings;
 use crate::error::{Error, Refusal, Result};
 use crate::model::Timestamp;
@@ -23,7 +25,6 @@ use crate::store::redis::address::Address;
 use crate::store::redis::error::{self, LoginError};
 use crate::store::redis::io::codec::Pushes;
 use crate::store::redis::io::dialect::Dialect;
-use crate::store::redis::io::handle::Handle;
 use crate::store::redis::io::task::Stream;
 use crate::store::redis::tls::{self, Tls};
 use crate::store::url::{Host, StoreUrl};
@@ -46,6 +47,9 @@ pub(crate) struct Endpoint {
     /// The name for `CLIENT SETNAME`.
     pub(crate) name: String,
     pub(crate) client_info: Arc<SharedClientInfo>,
+    /// The key of the client record, even if this endpoint does not write it.
+    pub(super) record_key: Option<String>,
+    pub(super) resolver: Arc<Resolver>,
     /// Set once the client has selected it as the only master of its host list.
     pub(crate) was_selected: Arc<AtomicBool>,
     /// The cluster that has announced this address.
@@ -61,6 +65,22 @@ struct History {
     dialect: Option<Dialect>,
     /// When the server first rejected the credentials since it last accepted a login.
     rejected_at: Option<Timestamp>,
+    last_address: Option<LastAddress>,
+}
+
+/// Where a socket connects to.
+#[derive(Clone, Copy)]
+pub(super) enum Destination<'a> {
+    Tcp(SocketAddr),
+    Unix(&'a Path),
+}
+
+/// How far the setup of a connection has got.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Stage {
+    Connecting,
+    TlsHandshake,
+    Commands,
 }
 
 #[derive(Clone)]
@@ -98,6 +118,8 @@ impl Endpoint {
             address_map: AddressMap::parse(&settings.address_map)?,
             name: settings.connection_name.clone(),
             client_info: Arc::clone(&settings.client_info),
+            record_key: settings.client_info.key(),
+            resolver: Arc::clone(&settings.resolver),
             was_selected: Arc::default(),
             cluster: None,
             history: Arc::default(),
@@ -160,32 +182,50 @@ impl Endpoint {
     pub(crate) async fn dial<T>(
         &self,
         pushes: Pushes,
-        handshake: impl AsyncFnOnce(&Self, &Handle) -> Result<T>,
+        handshake: Handshake<T>,
     ) -> Result<(RawConnection, T)> {
-        let deadline = Clock::Boot.now().after(self.connect_timeout);
-        let in_tls_handshake = AtomicBool::new(false);
-        let credentials = self.login.credentials(deadline).await?;
-        let setup = async {
-            let opened = self.open(credentials, pushes, deadline, &in_tls_handshake);
-            let connection = opened.await?;
-            let reply = handshake(self, &connection.handle).await?;
-            connection.handle.silence.limit(self.response_timeout);
-            Ok((connection, reply))
-        };
-        Clock::Boot
-            .timeout_at(deadline, setup)
-            .await
-            .unwrap_or_else(|| {
-                let hint = if in_tls_handshake.load(Ordering::Relaxed) {
-                    ": the TLS handshake did not complete; check that this port has TLS enabled"
-                } else {
-                    ""
+        let attempt = self.attempt(pushes, handshake).await?;
+        match &self.transport {
+            Transport::Tcp { host, port, .. } => {
+                let name = Address {
+                    host: host.clone(),
+                    port: *port,
                 };
-                Err(Error::unavailable(format!(
-                    "cannot connect to {self} within {:?}{hint}",
-                    self.connect_timeout
-                )))
-            })
+                attempt.connect_by_name(&name).await
+            }
+            Transport::Unix(path) => {
+                let connected = attempt.connect(Destination::Unix(path), None).await;
+                connected.map_err(|failure| failure.error)
+            }
+        }
+    }
+
+    /// Starts the connect timeout, and fetches the credentials.
+    pub(super) async fn attempt<T>(
+        &self,
+        pushes: Pushes,
+        handshake: Handshake<T>,
+    ) -> Result<Attempt<'_, T>> {
+        let deadline = Clock::Boot.now().after(self.connect_timeout);
+        Ok(Attempt {
+            endpoint: self,
+            credentials: self.login.credentials(deadline).await?,
+            pushes,
+            handshake,
+            deadline,
+        })
+    }
+
+    pub(super) fn last_address(&self) -> Option<LastAddress> {
+        self.history.lock().last_address.clone()
+    }
+
+    pub(super) fn set_last_address(&self, last: Option<LastAddress>) {
+        self.history.lock().last_address = last;
+    }
+
+    pub(super) fn set_dialect(&self, dialect: Dialect) {
+        self.history.lock().dialect = Some(dialect);
     }
 
     /// Returns the dialect of the latest command connection, or `None` before the first.
@@ -222,15 +262,16 @@ impl Endpoint {
         error
     }
 
-    async fn open(
+    /// Connects and authenticates.
+    pub(super) async fn open(
         &self,
+        destination: Destination<'_>,
         credentials: Option<Credentials>,
         pushes: Pushes,
-        deadline: Timestamp,
-        in_tls_handshake: &AtomicBool,
+        stage: &Mutex<Stage>,
     ) -> Result<RawConnection> {
         let negotiation = Negotiation {
-            connect: &|| Box::pin(self.open_stream(deadline, in_tls_handshake)),
+            connect: &|| Box::pin(self.open_stream(destination, stage)),
             credentials: credentials.as_ref(),
             database: self.database,
             previous: self.dialect(),
@@ -245,9 +286,6 @@ impl Endpoint {
         };
         self.login_succeeded(credentials.as_ref());
         let dialect = connection.handle.dialect;
-        if !is_subscriber {
-            self.history.lock().dialect = Some(dialect);
-        }
         // A RESP2 subscriber may not send `AUTH`. It reconnects once the server has closed it.
         if self.login.provider.is_some() && (dialect == Dialect::Resp3 || !is_subscriber) {
             let task = Reauthentication {
@@ -268,58 +306,29 @@ impl Endpoint {
 
     async fn open_stream(
         &self,
-        deadline: Timestamp,
-        in_tls_handshake: &AtomicBool,
+        destination: Destination<'_>,
+        stage: &Mutex<Stage>,
     ) -> Result<Box<dyn Stream>> {
         let unreachable = |cause| error::unreachable(&self.to_string(), cause);
-        let (host, port, tls) = match &self.transport {
-            Transport::Tcp { host, port, tls } => (host.as_str(), *port, tls),
-            Transport::Unix(path) => {
+        let stream = match destination {
+            Destination::Tcp(address) => TcpStream::connect(&address).await.map_err(unreachable)?,
+            Destination::Unix(path) => {
                 let stream = platform::connect_unix(path).await.map_err(unreachable)?;
                 return Ok(Box::new(Socket::new(stream)));
             }
         };
-        let addresses = resolve(host, port).await.map_err(unreachable)?;
-        let stream = connect(&addresses, deadline).await.map_err(unreachable)?;
         platform::configure_tcp(&stream).map_err(unreachable)?;
         let stream = Socket::new(stream);
-        let Some(tls) = tls else {
-            return Ok(Box::new(stream));
+        let stream: Box<dyn Stream> = match &self.transport {
+            Transport::Tcp { tls: Some(tls), .. } => {
+                *stage.lock() = Stage::TlsHandshake;
+                Box::new(tls.connect(stream, &self.to_string()).await?)
+            }
+            _ => Box::new(stream),
         };
-        in_tls_handshake.store(true, Ordering::Relaxed);
-        let stream = tls.connect(stream, &self.to_string()).await?;
-        in_tls_handshake.store(false, Ordering::Relaxed);
-        Ok(Box::new(stream))
+        *stage.lock() = Stage::Commands;
+        Ok(stream)
     }
-}
-
-async fn resolve(host: &str, port: u16) -> io::Result<Vec<SocketAddr>> {
-    if let Ok(ip) = host.parse() {
-        return Ok(vec![SocketAddr::new(ip, port)]);
-    }
-    let (sender, answer) = tokio::sync::oneshot::channel();
-    crate::threads::look_up(host.to_owned(), port, |found| drop(sender.send(found)))?;
-    answer.await.map_err(io::Error::other)?
-}
-
-/// Tries each address for its share of the time until `deadline`. An address that drops packets,
-/// such as IPv6 behind a firewall, then leaves time for the others.
-async fn connect(addresses: &[SocketAddr], deadline: Timestamp) -> io::Result<TcpStream> {
-    let mut last = io::Error::new(
-        io::ErrorKind::NotFound,
-        "the host name resolves to no address",
-    );
-    for (address, left) in addresses.iter().zip((1..=addresses.len()).rev()) {
-        let now = Clock::Boot.now();
-        let share = deadline.since(now) / u32::try_from(left).unwrap_or(u32::MAX);
-        let attempt = Clock::Boot.timeout_at(now.after(share), TcpStream::connect(address));
-        match attempt.await {
-            Some(Ok(stream)) => return Ok(stream),
-            Some(Err(error)) => last = error,
-            None => last = io::ErrorKind::TimedOut.into(),
-        }
-    }
-    Err(last)
 }
 
 impl fmt::Display for Endpoint {
@@ -365,6 +374,7 @@ mod tests {
             address_map: vec![],
             sharded_pubsub: None,
             lazy: false,
+            resolver: Arc::default(),
             renewal_runtime: None,
             connection_name: "test".to_owned(),
             client_info: Arc::new(SharedClientInfo::new(record)),
@@ -393,6 +403,7 @@ mod tests {
         *endpoint.history.lock() = History {
             dialect: Some(Dialect::Resp3),
             rejected_at: Some(Clock::Boot.now().before(ROTATION_GRACE)),
+            last_address: None,
         };
         let reject = || endpoint.login_failed(LoginError::WrongPassword, None);
         assert!(matches!(reject(), Error::Refused(Refusal::Auth(_))));
@@ -433,37 +444,6 @@ mod tests {
         ] {
             assert_eq!(parse(url).unwrap().to_string(), "/a/s");
         }
-    }
-
-    /// Returns a listener with a full backlog, which neither accepts nor refuses connections.
-    fn unresponsive() -> (socket2::Socket, Vec<std::net::TcpStream>) {
-        let socket = socket2::Socket::new(socket2::Domain::IPV4, socket2::Type::STREAM, None);
-        let socket = socket.unwrap();
-        let any: SocketAddr = "127.0.0.1:0".parse().unwrap();
-        socket.bind(&any.into()).unwrap();
-        socket.listen(0).unwrap();
-        let address = socket.local_addr().unwrap().as_socket().unwrap();
-        let wait = Duration::from_millis(100);
-        let next = || std::net::TcpStream::connect_timeout(&address, wait).ok();
-        let queued = std::iter::from_fn(next).collect();
-        (socket, queued)
-    }
-
-    #[tokio::test]
-    async fn an_unresponsive_address_leaves_time_for_the_next() {
-        let (unresponsive, _queued) = unresponsive();
-        let unresponsive = unresponsive.local_addr().unwrap().as_socket().unwrap();
-        let good = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
-        let good = good.local_addr().unwrap();
-        let soon = || Clock::Boot.now().after(Duration::from_millis(400));
-        // The first address uses up half of the timeout. The rest must outlast a scheduling stall.
-        let deadline = Clock::Boot.now().after(Duration::from_secs(3));
-        let stream = connect(&[unresponsive, good], deadline).await.unwrap();
-        assert_eq!(stream.peer_addr().unwrap(), good);
-        let error = connect(&[unresponsive], soon()).await.unwrap_err();
-        assert_eq!(error.kind(), io::ErrorKind::TimedOut);
-        let none = connect(&[], soon()).await.unwrap_err();
-        assert_eq!(none.kind(), io::ErrorKind::NotFound);
     }
 
     #[test]

@@ -8,6 +8,7 @@ use std::time::Duration;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 
+use super::attempt::Handshake;
 use super::capabilities::Capabilities;
 use super::dial::Endpoint;
 use super::identity::Identity;
@@ -107,6 +108,7 @@ async fn dial_after(
 ) -> Result<Dialled, (Arc<Endpoint>, Error)> {
     Clock::Boot.sleep(delay).await;
     let (sender, pushes) = mpsc::unbounded_channel();
+    let handshake: Handshake<_> = |endpoint, handle| Box::pin(handshake(endpoint, handle));
     match endpoint.dial(Pushes::Resp3(sender), handshake).await {
         Ok((connection, (capabilities, peer))) => Ok(Dialled {
             capabilities,

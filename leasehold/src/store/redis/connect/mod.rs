@@ -1,13 +1,16 @@
 //! Opens a connection, authenticates, and finds out what the server can do.
 
 pub(super) mod address_map;
+pub(super) mod attempt;
 pub(super) mod backoff;
 pub(super) mod capabilities;
 pub(super) mod dial;
 pub(super) mod identity;
+mod last_address;
 pub(super) mod master;
 pub(super) mod membership;
 pub(super) mod negotiation;
 pub(super) mod probe;
 pub(super) mod reauth;
+pub(super) mod resolver;
 pub(super) mod settings;

@@ -3,6 +3,7 @@
 use std::fmt::Display;
 use std::time::Duration;
 
+use super::attempt::NO_HANDSHAKE;
 use super::dial::Endpoint;
 use super::negotiation::RawConnection;
 use crate::error::{Error, Result};
@@ -21,7 +22,7 @@ pub(crate) struct ProbeConnection {
 
 impl ProbeConnection {
     pub(crate) async fn connect(server: &Endpoint, pushes: Pushes) -> Result<Self> {
-        let (connection, ()) = server.dial(pushes, async |_, _| Ok(())).await?;
+        let (connection, ()) = server.dial(pushes, NO_HANDSHAKE).await?;
         Ok(Self {
             connection,
             server: server.to_string(),

@@ -9,6 +9,7 @@ use tokio::sync::{Notify, mpsc};
 use super::state::{SubscriptionState, SubscriptionTable};
 use crate::error::Result;
 use crate::model::Timestamp;
+use crate::store::redis::connect::attempt::NO_HANDSHAKE;
 use crate::store::redis::connect::dial::Endpoint;
 use crate::store::redis::connect::negotiation::RawConnection;
 use crate::store::redis::error;
@@ -88,7 +89,7 @@ impl Subscriber {
     ) -> Result<Self> {
         let (others, pushes) = mpsc::unbounded_channel();
         let (connection, ()) = server
-            .dial(Pushes::PubSub { messages, others }, async |_, _| Ok(()))
+            .dial(Pushes::PubSub { messages, others }, NO_HANDSHAKE)
             .await?;
         // The name is only for `CLIENT LIST`, so the server may reject it.
         let name = cmd(&["CLIENT", "SETNAME", &server.name]);

@@ -1,0 +1,231 @@
+//! One attempt to connect: decides which addresses of an endpoint to try, and when.
+//!
+//! ```text
+//! look up the name ── answer ──► try each address until one completes the handshake
+//!        │ overdue or failed
+//!        └──► try the last address that worked, if it still has the same store
+//! ```
+
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use futures_util::StreamExt;
+use futures_util::future::{BoxFuture, join};
+use futures_util::stream::FuturesUnordered;
+
+use super::dial::{Destination, Endpoint, Stage};
+use super::last_address::{self, LastAddress};
+use super::negotiation::RawConnection;
+use crate::error::{Error, Result};
+use crate::model::Timestamp;
+use crate::store::Clock;
+use crate::store::credentials::Credentials;
+use crate::store::redis::address::Address;
+use crate::store::redis::io::codec::Pushes;
+use crate::store::redis::io::handle::Handle;
+use crate::sync::Mutex;
+use crate::telemetry::log;
+
+/// How long a lookup may take before the last address is tried. Leases may be expiring.
+const LOOKUP_OVERDUE: Duration = Duration::from_millis(250);
+/// The delay between the lookups for a connection that was opened without an answer.
+const RECHECK_DELAY: Duration = Duration::from_secs(1);
+
+/// The commands that follow the login, and decide whether the server is usable.
+pub(crate) type Handshake<T> = for<'a> fn(&'a Endpoint, &'a Handle) -> BoxFuture<'a, Result<T>>;
+
+/// Accepts every server.
+pub(crate) const NO_HANDSHAKE: Handshake<()> = |_, _| Box::pin(async { Ok(()) });
+
+pub(super) struct Attempt<'a, T> {
+    pub(super) endpoint: &'a Endpoint,
+    pub(super) credentials: Option<Credentials>,
+    pub(super) pushes: Pushes,
+    pub(super) handshake: Handshake<T>,
+    pub(super) deadline: Timestamp,
+}
+
+/// The error of one address, and how far its connection got.
+pub(super) struct Failure {
+    stage: Stage,
+    pub(super) error: Error,
+}
+
+impl<T> Attempt<'_, T> {
+    pub(super) async fn connect_by_name(&self, name: &Address) -> Result<(RawConnection, T)> {
+        let while_overdue = async {
+            Clock::Boot.sleep(LOOKUP_OVERDUE).await;
+            self.try_last_address(name).await
+        };
+        let answer = tokio::select! {
+            biased;
+            answer = self.look_up(name) => answer,
+            Some(connected) = while_overdue => return Ok(connected),
+        };
+        match answer {
+            Ok(addresses) => self.try_each(&addresses).await,
+            Err(error) if !Clock::Boot.is_before(self.deadline) => Err(error),
+            Err(error) => self.try_last_address(name).await.ok_or(error),
+        }
+    }
+
+    async fn look_up(&self, name: &Address) -> Result<Vec<SocketAddr>> {
+        let lookup = self.endpoint.resolver.resolve(name);
+        match Clock::Boot.timeout_at(self.deadline, lookup).await {
+            Some(Ok(addresses)) => Ok(addresses),
+            Some(Err(cause)) => Err(Error::Unavailable {
+                message: format!("cannot connect to {name}: the DNS lookup failed: {cause}"),
+                source: Some(cause),
+                outcome_unknown: false,
+            }),
+            None => Err(self.timed_out(": the DNS lookup did not finish")),
+        }
+    }
+
+    /// Starts on the next address when one has failed or has used its share of the time. One that
+    /// drops packets then leaves time for the others, and a slow one can still succeed.
+    async fn try_each(&self, addresses: &[SocketAddr]) -> Result<(RawConnection, T)> {
+        let mut untried = addresses.iter();
+        let mut running = FuturesUnordered::new();
+        let mut failures = vec![];
+        while failures.len() < addresses.len() {
+            if let Some(address) = untried.next() {
+                running.push(self.connect(Destination::Tcp(*address), None));
+            }
+            let now = Clock::Boot.now();
+            let next_at = match u32::try_from(untried.len()) {
+                Ok(others @ 1..) => now.after(self.deadline.since(now) / (others + 1)),
+                _ => Timestamp::NEVER,
+            };
+            match Clock::Boot
+                .timeout_at(next_at, running.next())
+                .await
+                .flatten()
+            {
+                Some(Ok(connected)) => return Ok(connected),
+                Some(Err(failure)) => failures.push(failure),
+                None => {}
+            }
+        }
+        // A server that listens on only one of its addresses has the more useful error there.
+        let relevance = |failure: &Failure| (failure.stage, !failure.error.is_retryable());
+        Err(match failures.into_iter().max_by_key(relevance) {
+            Some(failure) => failure.error,
+            None => Error::unavailable(format!(
+                "cannot connect to {}: the DNS lookup found no address",
+                self.endpoint
+            )),
+        })
+    }
+
+    /// Its errors are not reported, because another server may have the address by now.
+    async fn try_last_address(&self, name: &Address) -> Option<(RawConnection, T)> {
+        let last = self.endpoint.last_address()?;
+        let destination = Destination::Tcp(last.address);
+        // A subscriber only receives hints, and is replaced together with the command connection.
+        if self.pushes.is_pubsub() {
+            return self.connect(destination, None).await.ok();
+        }
+        let (mut connection, reply) = self.connect(destination, Some(&last)).await.ok()?;
+        log!(
+            warn,
+            dns_fallback,
+            "the DNS lookup is overdue or has failed; using the last address",
+            server = name,
+            address = last.address
+        );
+        let handle = connection.handle.clone();
+        let recheck = close_if_moved(self.endpoint.clone(), name.clone(), last.address, handle);
+        connection.tasks.spawn(recheck);
+        Some((connection, reply))
+    }
+
+    /// Logs in at one address, and runs the handshake if the server has the `expected` store.
+    pub(super) async fn connect(
+        &self,
+        destination: Destination<'_>,
+        expected: Option<&LastAddress>,
+    ) -> Result<(RawConnection, T), Failure> {
+        let endpoint = self.endpoint;
+        let stage = Mutex::new(Stage::Connecting);
+        let setup = async {
+            let credentials = self.credentials.clone();
+            let connection = endpoint
+                .open(destination, credentials, copy(&self.pushes), &stage)
+                .await?;
+            let handle = &connection.handle;
+            // This must come first, because the handshake writes the client record.
+            if let Some(expected) = expected
+                && !expected.has_same_store(endpoint, handle).await
+            {
+                return Err(Error::unavailable("the address may lead to another store"));
+            }
+            let reply = self.run_handshake(destination, handle).await?;
+            handle.silence.limit(endpoint.response_timeout);
+            Ok((connection, reply))
+        };
+        let result = Clock::Boot.timeout_at(self.deadline, Box::pin(setup)).await;
+        let stage = *stage.lock();
+        let error = match result {
+            Some(Ok(connected)) => return Ok(connected),
+            Some(Err(error)) => error,
+            None if stage == Stage::TlsHandshake => self.timed_out(
+                ": the TLS handshake did not complete; check that this port has TLS enabled",
+            ),
+            None => self.timed_out(""),
+        };
+        Err(Failure { stage, error })
+    }
+
+    /// Also records what later connections to the endpoint rely on.
+    async fn run_handshake(&self, destination: Destination<'_>, handle: &Handle) -> Result<T> {
+        let endpoint = self.endpoint;
+        let handshake = (self.handshake)(endpoint, handle);
+        if self.pushes.is_pubsub() {
+            return handshake.await;
+        }
+        endpoint.set_dialect(handle.dialect);
+        let (reply, last) = join(handshake, LastAddress::read(endpoint, destination, handle)).await;
+        reply.inspect(|_| endpoint.set_last_address(last))
+    }
+
+    fn timed_out(&self, hint: &str) -> Error {
+        Error::unavailable(format!(
+            "cannot connect to {} within {:?}{hint}",
+            self.endpoint, self.endpoint.connect_timeout
+        ))
+    }
+}
+
+/// Waits for an answer for `name`, and closes the connection to `address` if that answer leads to
+/// another server. A name can also rotate among the addresses of one server.
+async fn close_if_moved(endpoint: Endpoint, name: Address, address: SocketAddr, handle: Handle) {
+    loop {
+        if let Ok(addresses) = endpoint.resolver.resolve(&name).await {
+            if addresses.contains(&address) {
+                return;
+            }
+            if let Ok(attempt) = endpoint.attempt(Pushes::Ignored, NO_HANDSHAKE).await
+                && let Ok((named, ())) = attempt.try_each(&addresses).await
+            {
+                if !last_address::is_same_server(&handle, &named.handle).await {
+                    handle.driver.stop();
+                }
+                return;
+            }
+        }
+        Clock::Boot.sleep(RECHECK_DELAY).await;
+    }
+}
+
+/// The connections of one attempt can share a receiver, because none gets a push during its setup.
+fn copy(pushes: &Pushes) -> Pushes {
+    match pushes {
+        Pushes::Ignored => Pushes::Ignored,
+        Pushes::Resp3(sender) => Pushes::Resp3(sender.clone()),
+        Pushes::PubSub { messages, others } => Pushes::PubSub {
+            messages: messages.clone(),
+            others: others.clone(),
+        },
+    }
+}

@@ -1,0 +1,129 @@
+//! Shares the lookups of a host name between attempts to connect.
+//!
+//! The system's resolver can take longer than the connect timeout: glibc asks its second name
+//! server only after five seconds. A lookup therefore outlives the attempt that has started it, and
+//! serves whichever attempts are waiting when it ends.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::sync::watch;
+
+use crate::model::Timestamp;
+use crate::store::Clock;
+use crate::store::redis::address::Address;
+use crate::sync::Mutex;
+use crate::threads;
+
+/// The age at which a lookup no longer keeps another one from starting.
+const HUNG_AFTER: Duration = Duration::from_secs(2);
+/// The most lookups of one name that run at once. Each has a thread that cannot be canceled.
+const MAX_RUNNING: usize = 8;
+
+pub(super) type Resolved = Result<Vec<SocketAddr>, Arc<io::Error>>;
+
+/// The lookups of one client.
+#[derive(Debug, Default)]
+pub(crate) struct Resolver(Mutex<BTreeMap<Address, watch::Sender<Lookups>>>);
+
+/// The lookups of one name. Receivers are notified of each new `latest`.
+#[derive(Debug, Default)]
+struct Lookups {
+    /// Their start times, oldest first.
+    running: Vec<Timestamp>,
+    latest: Option<Finished>,
+}
+
+#[derive(Debug)]
+struct Finished {
+    started_at: Timestamp,
+    ended_at: Timestamp,
+    result: Resolved,
+}
+
+impl Resolver {
+    /// Returns the addresses of `name`. The caller must limit the wait.
+    pub(super) async fn resolve(&self, name: &Address) -> Resolved {
+        if let Ok(ip) = name.host.parse() {
+            return Ok(vec![SocketAddr::new(ip, name.port)]);
+        }
+        let lookups = self.lookups_of(name);
+        let mut updates = lookups.subscribe();
+        if let Some(addresses) = updates.borrow().fresh_answer(Clock::Boot.now()) {
+            return Ok(addresses.to_vec());
+        }
+        loop {
+            start_if_due(name, &lookups);
+            let hung_at = Clock::Boot.now().after(HUNG_AFTER);
+            if Clock::Boot
+                .timeout_at(hung_at, updates.changed())
+                .await
+                .is_some()
+                && let Some(latest) = &updates.borrow().latest
+            {
+                return latest.result.clone();
+            }
+        }
+    }
+
+    fn lookups_of(&self, name: &Address) -> watch::Sender<Lookups> {
+        let now = Clock::Boot.now();
+        let mut names = self.0.lock();
+        names.retain(|_, lookups| {
+            lookups.sender_count() > 1 || lookups.borrow().fresh_answer(now).is_some()
+        });
+        names.entry(name.clone()).or_default().clone()
+    }
+}
+
+fn start_if_due(name: &Address, lookups: &watch::Sender<Lookups>) {
+    let started_at = Clock::Boot.now();
+    let shared = lookups.clone();
+    let on_answer = move |result| {
+        shared.send_if_modified(|lookups| lookups.finish(started_at, result));
+    };
+    lookups.send_if_modified(|lookups| {
+        if !lookups.needs_another(started_at) {
+            return false;
+        }
+        lookups.running.push(started_at);
+        let Err(cause) = threads::look_up(name.host.clone(), name.port, on_answer) else {
+            return false;
+        };
+        let error = io::Error::other(format!("cannot start a thread: {cause}"));
+        lookups.finish(started_at, Err(error))
+    });
+}
+
+impl Lookups {
+    fn needs_another(&self, now: Timestamp) -> bool {
+        let is_hung = |started_at: &Timestamp| now.since(*started_at) >= HUNG_AFTER;
+        self.running.len() < MAX_RUNNING && self.running.iter().all(is_hung)
+    }
+
+    /// Records the end of a lookup. Returns `false` if a later one has already succeeded.
+    fn finish(&mut self, started_at: Timestamp, result: io::Result<Vec<SocketAddr>>) -> bool {
+        self.running.retain(|other| *other != started_at);
+        let is_better = |other: &Finished| other.started_at > started_at && other.result.is_ok();
+        if self.latest.as_ref().is_some_and(is_better) {
+            return false;
+        }
+        self.latest = Some(Finished {
+            started_at,
+            ended_at: Clock::Boot.now(),
+            result: result.map_err(Arc::new),
+        });
+        true
+    }
+
+    /// An answer stays in use for as long as its lookup took. One that is too late for an attempt
+    /// thus serves the next, while a fast resolver is asked every time.
+    fn fresh_answer(&self, now: Timestamp) -> Option<&[SocketAddr]> {
+        let latest = self.latest.as_ref()?;
+        let is_fresh = now.since(latest.ended_at) < latest.ended_at.since(latest.started_at);
+        latest.result.as_deref().ok().filter(|_| is_fresh)
+    }
+}
