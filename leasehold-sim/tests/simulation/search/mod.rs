@@ -4,6 +4,7 @@ mod conditions;
 mod counts;
 mod crowd;
 mod draw;
+mod environment;
 mod journal;
 mod locks;
 mod monitor;
@@ -25,10 +26,22 @@ const DEFAULT_SEEDS: u64 = 30;
 /// Every seed that is a multiple of this runs twice. The number of topologies is no factor of it.
 const REPEAT_EVERY: u64 = 7;
 
-/// Runs consecutive seeds from `SEED`: as many as `SEEDS` says, or for `SOAK` seconds.
 #[test]
 fn no_seed_violates_a_guarantee() {
     let simulation = Simulation::new(|seed| run::run(Plan::new(seed)));
+    run_seeds(&simulation, |seed| format!("{:?}", Plan::topology(seed)));
+}
+
+#[test]
+fn no_environment_leads_a_client_to_the_wrong_master() {
+    let simulation = Simulation::new(environment::run);
+    run_seeds(&simulation, |seed| {
+        format!("{:?}", environment::Fault::of(seed))
+    });
+}
+
+/// Runs consecutive seeds from `SEED`: as many as `SEEDS` says, or for `SOAK` seconds.
+fn run_seeds(simulation: &Simulation, category: fn(u64) -> String) {
     let soak = number_in("SOAK");
     let (first, count) = match (number_in("SEED"), soak) {
         (None, None) => (1, DEFAULT_SEEDS),
@@ -45,12 +58,9 @@ fn no_seed_violates_a_guarantee() {
     let summary = Mutex::new(Summary::default());
     let search = || {
         while let Some(seed) = next_seed() {
-            let result = run_seed(&simulation, seed);
+            let result = run_seed(simulation, seed);
             let mut summary = summary.lock().unwrap();
-            *summary
-                .seeds
-                .entry(format!("{:?}", Plan::topology(seed)))
-                .or_default() += 1;
+            *summary.seeds.entry(category(seed)).or_default() += 1;
             if let Err(output) = result {
                 eprintln!(
                     "seed {seed} failed after {} s of search:\n{output}",
@@ -74,7 +84,7 @@ fn no_seed_violates_a_guarantee() {
 
 #[derive(Default)]
 struct Summary {
-    /// The number of seeds that have run, by topology.
+    /// The number of seeds that have run, by topology or fault.
     seeds: BTreeMap<String, u32>,
     failed: Vec<u64>,
 }

@@ -9,12 +9,12 @@ use super::timeline::note;
 use super::wire;
 
 /// The address at which clients reach the master of [`Topology::MovingAddress`].
-const FLOATING_PORT: u16 = 6379;
+pub(crate) const FLOATING_PORT: u16 = 6379;
 const SERVICE: &str = "locks";
 /// How long servers may take to agree on their roles.
 const SETTLE_TIMEOUT: Duration = Duration::from_secs(180);
 /// A replica whose offset is still 0 is never promoted, so masters ping theirs often.
-const CLUSTER_SETTINGS: &str = "cluster-enabled yes
+pub(super) const CLUSTER_SETTINGS: &str = "cluster-enabled yes
 cluster-node-timeout 3000
 cluster-replica-validity-factor 0
 cluster-allow-replica-migration no
@@ -40,7 +40,7 @@ pub(crate) struct Deployment {
     pub(crate) topology: Topology,
     /// Each master with its replica, if it has one. Their roles can change.
     pub(crate) shards: Vec<Vec<Server>>,
-    sentinels: Vec<Server>,
+    pub(crate) sentinels: Vec<Server>,
 }
 
 impl Topology {
@@ -51,10 +51,22 @@ impl Topology {
 
 impl Deployment {
     pub(crate) async fn start(topology: Topology, settings: &str) -> Self {
-        let (shard_count, settings) = match topology {
-            Topology::Cluster => (3, format!("{settings}\n{CLUSTER_SETTINGS}")),
-            Topology::RedLock => (fastrand::usize(3..=5), settings.to_owned()),
-            _ => (1, settings.to_owned()),
+        let shard_count = match topology {
+            Topology::Cluster => 3,
+            Topology::RedLock => fastrand::usize(3..=5),
+            _ => 1,
+        };
+        Self::with_shards(shard_count, topology, settings).await
+    }
+
+    pub(crate) async fn with_shards(
+        shard_count: usize,
+        topology: Topology,
+        settings: &str,
+    ) -> Self {
+        let settings = match topology {
+            Topology::Cluster => format!("{settings}\n{CLUSTER_SETTINGS}"),
+            _ => settings.to_owned(),
         };
         let mut deployment = Self {
             topology,
@@ -84,12 +96,7 @@ impl Deployment {
     }
 
     async fn start_sentinels(&mut self, master: Server) {
-        let settings = format!(
-            "sentinel monitor {SERVICE} 127.0.0.1 {} 2
-             sentinel down-after-milliseconds {SERVICE} 3000
-             sentinel failover-timeout {SERVICE} 6000",
-            master.port
-        );
+        let settings = sentinel_settings(master.port);
         for _ in 0..3 {
             self.sentinels.push(Server::start_sentinel(&settings));
             // Sentinels whose timers fire together split every vote.
@@ -99,14 +106,8 @@ impl Deployment {
     }
 
     async fn form_cluster(&self) {
-        let slots: Vec<_> = (0..16384).map(|slot: u16| slot.to_string()).collect();
-        let slots: Vec<_> = slots.iter().map(String::as_str).collect();
-        let shares = slots.chunks(slots.len().div_ceil(self.shards.len()));
-        for (shard, share) in self.shards.iter().zip(shares) {
-            let () = shard[0]
-                .query(&[&["CLUSTER", "ADDSLOTS"], share].concat())
-                .await;
-        }
+        let masters: Vec<_> = self.shards.iter().map(|shard| shard[0]).collect();
+        assign_slots(&masters).await;
         let first = self.shards[0][0].port.to_string();
         for server in &self.servers()[1..] {
             let () = server
@@ -121,6 +122,16 @@ impl Deployment {
                 poll.wait().await;
             }
         }
+    }
+
+    /// Adds a master without slots or a replica to a cluster.
+    pub(crate) async fn add_shard(&mut self) -> Server {
+        let new = Server::start(CLUSTER_SETTINGS).await;
+        let port = self.shards[0][0].port.to_string();
+        let () = new.query(&["CLUSTER", "MEET", "127.0.0.1", &port]).await;
+        self.shards.push(vec![new]);
+        self.settle().await;
+        new
     }
 
     /// Returns the servers that store data.
@@ -199,7 +210,7 @@ impl Deployment {
                 let nodes: String = server.query(&["CLUSTER", "NODES"]).await;
                 is_settled &= info.contains("cluster_state:ok")
                     && !nodes.contains("fail")
-                    && nodes.matches("slave").count() == self.shards.len();
+                    && nodes.matches("slave").count() == self.servers().len() - self.shards.len();
             }
         }
         is_settled
@@ -290,12 +301,33 @@ impl Deployment {
             command.extend(keys.iter().map(String::as_str));
             let () = source.query(&command).await;
         }
-        for master in [target, source, others[1]] {
+        others.insert(1, source);
+        for master in others {
             let () = master
                 .query(&["CLUSTER", "SETSLOT", &slot, "NODE", &target_id])
                 .await;
         }
         note!("slot {slot} has migrated");
+    }
+}
+
+pub(super) fn sentinel_settings(master_port: u16) -> String {
+    format!(
+        "sentinel monitor {SERVICE} 127.0.0.1 {master_port} 2
+         sentinel down-after-milliseconds {SERVICE} 3000
+         sentinel failover-timeout {SERVICE} 6000"
+    )
+}
+
+/// Gives each master an equal share of the slots.
+pub(super) async fn assign_slots(masters: &[Server]) {
+    let slots: Vec<_> = (0..16384).map(|slot: u16| slot.to_string()).collect();
+    let slots: Vec<_> = slots.iter().map(String::as_str).collect();
+    let shares = slots.chunks(slots.len().div_ceil(masters.len()));
+    for (master, share) in masters.iter().zip(shares) {
+        let () = master
+            .query(&[&["CLUSTER", "ADDSLOTS"], share].concat())
+            .await;
     }
 }
 

@@ -6,6 +6,9 @@ use std::time::Duration;
 use leasehold_sim::sim::Host;
 use leasehold_sim::sim::socket::ConnectionId;
 
+/// A cluster node also listens on its port plus this.
+pub(super) const CLUSTER_BUS_OFFSET: u16 = 10_000;
+
 /// One end of a connection.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Node {
@@ -32,6 +35,8 @@ pub(crate) enum Scope {
     Link(Host, u16),
     /// Replication, and the connections of sentinels and of the cluster bus.
     BetweenServers,
+    /// Those of them between the two servers with these ports.
+    Between(u16, u16),
 }
 
 impl Scope {
@@ -40,6 +45,10 @@ impl Scope {
             Self::Connection(connection) => connection == id,
             Self::Host(host) => dialer == Node::Client(host),
             Self::Link(host, port) => dialer == Node::Client(host) && server == port,
+            Self::Between(one, other) => {
+                let ends = (dialer, server % CLUSTER_BUS_OFFSET);
+                ends == (Node::Server(one), other) || ends == (Node::Server(other), one)
+            }
             Self::BetweenServers => matches!(dialer, Node::Server(_)),
         }
     }

@@ -1,6 +1,7 @@
 //! The simulator: runs clients, the network and real servers in lockstep on virtual time.
 
 pub(crate) mod deployment;
+pub(crate) mod environment;
 mod event_loop;
 pub(crate) mod heap;
 pub(crate) mod link;

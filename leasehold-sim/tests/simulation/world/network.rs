@@ -14,7 +14,7 @@ use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use tokio::sync::mpsc::UnboundedSender;
 use tokio::sync::oneshot;
 
-use super::link::{Condition, Effect, Node, Scope};
+use super::link::{CLUSTER_BUS_OFFSET, Condition, Effect, Node, Scope};
 use super::pipe::{Packet, Pipe};
 use super::process::Process;
 use super::timeline::{self, note};
@@ -23,8 +23,6 @@ use super::trap::Trap;
 /// The indexes of a connection's two ends.
 const DIALER: usize = 0;
 const LISTENER: usize = 1;
-/// A cluster node also listens on its port plus this.
-const CLUSTER_BUS_OFFSET: u16 = 10_000;
 /// A server that has written this much may have filled its socket's buffer.
 const LARGE_OUTPUT: usize = 16 << 10;
 

@@ -48,10 +48,22 @@ impl Server {
     fn configure(settings: &str) -> Self {
         let mut servers = (FIRST_PORT..).map(|port| Self { port });
         let server = servers.find(|server| !server.directory().exists()).unwrap();
-        std::fs::create_dir(server.directory()).unwrap();
-        let settings = format!("bind 127.0.0.1\nport {}\n{settings}\n", server.port);
-        std::fs::write(server.directory().join("server.conf"), settings).unwrap();
+        server.create_directory(settings);
         server
+    }
+
+    fn create_directory(self, settings: &str) {
+        std::fs::create_dir(self.directory()).unwrap();
+        let settings = format!("bind 127.0.0.1\nport {}\n{settings}\n", self.port);
+        std::fs::write(self.directory().join("server.conf"), settings).unwrap();
+    }
+
+    /// Replaces the process with a sentinel that knows only `settings`.
+    pub(super) fn recreate_sentinel(self, settings: &str) {
+        self.kill();
+        std::fs::remove_dir_all(self.directory()).unwrap();
+        self.create_directory(settings);
+        self.launch(&["--sentinel"]);
     }
 
     fn directory(self) -> PathBuf {
@@ -148,6 +160,12 @@ impl Server {
             }
             sleep(Duration::from_millis(1)).await;
         }
+    }
+
+    /// Returns `true` if the server has `key`, whatever its role and slots are.
+    pub(crate) async fn has_key(self, key: &str) -> bool {
+        let keys = self.try_query::<Vec<String>>(&["KEYS", key]).await;
+        keys.is_ok_and(|keys| !keys.is_empty())
     }
 
     /// Returns a field of `INFO`, or an empty string if there is none.

@@ -32,6 +32,7 @@ static LEVEL: LazyLock<String> = LazyLock::new(|| {
 
 thread_local! {
     static DIGEST: RefCell<DefaultHasher> = RefCell::default();
+ static WARNINGS: RefCell<Vec<String>> = RefCell::default();
 }
 
 pub(crate) fn is_enabled() -> bool {
@@ -85,6 +86,11 @@ fn words(bytes: &[u8]) -> String {
     words
 }
 
+/// Counts the warnings of all clients that contain `text`.
+pub(crate) fn count_warnings(text: &str) -> usize {
+    WARNINGS.with_borrow(|warnings| warnings.iter().filter(|line| line.contains(text)).count())
+}
+
 /// Adds the library's log to the timeline.
 pub(super) struct LibraryLog;
 
@@ -100,6 +106,9 @@ impl Subscriber for LibraryLog {
             write!(fields, " {field}={value:?}").unwrap();
         });
         note!("{} {}{fields}", Host::current(), event.metadata().level());
+        if *event.metadata().level() == Level::WARN {
+            WARNINGS.with_borrow_mut(|warnings| warnings.push(fields));
+        }
     }
 
     fn new_span(&self, _: &Attributes<'_>) -> Id {

@@ -1,0 +1,220 @@
+//! The faults of the environment, and what each one allows a client to do.
+
+use std::time::Duration;
+
+use leasehold_sim::sim::dns;
+use leasehold_sim::sim::time::sleep;
+
+use super::{HELD, NAME};
+use crate::search::draw::{one_in, one_of, some_of, up_to};
+use crate::world::deployment::{Deployment, FLOATING_PORT, Topology};
+use crate::world::environment::{
+    DEAD_PORT, Foreign, demote, partition, recreate_sentinel, reuse_address,
+};
+use crate::world::server::Server;
+use crate::world::wire::{self, Impairment};
+
+/// A client that reaches the sentinels has received all of their reports after this time.
+const REPORT_TIME: Duration = Duration::from_secs(3);
+/// A lease of the default TTL outlasts a refusal of this length.
+const MAX_REFUSAL: Duration = Duration::from_secs(9);
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Fault {
+    /// One sentinel monitors another address.
+    WrongSentinel,
+    /// The master and one sentinel are cut off from the others, and miss a failover.
+    StaleSentinel,
+    /// All sentinels start again at epoch 0 after a failover, possibly with another master.
+    RecreatedSentinels,
+    /// A cluster node dies, and a foreign server gets its address.
+    ReusedAddress,
+    /// Every node dies, and a seed leads to a new cluster.
+    RebuiltCluster,
+    /// A cluster is down because one shard is cut off or frozen.
+    ClusterDown,
+    /// A one-shard cluster behind a `redis:` URL has a failover, or gets a second shard.
+    OneShardChanges,
+    /// The address moves to the replica, and the old master keeps its connections.
+    Demotion,
+    /// The master refuses writes for a while.
+    Refusal,
+    /// The name also resolves to the replica and to a dead address.
+    SeveralAnswers,
+    /// The name moves to the replica, and a foreign server gets the old address.
+    MovedName,
+}
+
+/// The state after a fault.
+#[derive(Default)]
+pub(super) struct Aftermath {
+    /// The running clients have received evidence against these servers.
+    pub(super) wrong: Vec<Server>,
+    /// That evidence lasts only while this server is reachable.
+    pub(super) witness: Option<Server>,
+    pub(super) has_lost_data: bool,
+    _partition: Vec<Impairment>,
+}
+
+impl Fault {
+    pub(crate) fn of(seed: u64) -> Self {
+        const ALL: [Fault; 11] = [
+            Fault::WrongSentinel,
+            Fault::StaleSentinel,
+            Fault::RecreatedSentinels,
+            Fault::ReusedAddress,
+            Fault::RebuiltCluster,
+            Fault::ClusterDown,
+            Fault::OneShardChanges,
+            Fault::Demotion,
+            Fault::Refusal,
+            Fault::SeveralAnswers,
+            Fault::MovedName,
+        ];
+        ALL[usize::try_from(seed).unwrap() % ALL.len()]
+    }
+
+    /// Starts the servers to which the fault applies, and returns their URL.
+    pub(super) async fn deploy(self) -> (Deployment, String) {
+        let (topology, shards) = match self {
+            Self::WrongSentinel | Self::StaleSentinel | Self::RecreatedSentinels => {
+                (Topology::Sentinel, 1)
+            }
+            Self::ReusedAddress | Self::RebuiltCluster | Self::ClusterDown => {
+                (Topology::Cluster, 3)
+            }
+            Self::OneShardChanges => (Topology::Cluster, 1),
+            Self::Demotion | Self::Refusal | Self::SeveralAnswers | Self::MovedName => {
+                (Topology::MovingAddress, 1)
+            }
+        };
+        let deployment = Deployment::with_shards(shards, topology, "").await;
+        if topology == Topology::Sentinel || shards > 1 {
+            let url = deployment.urls().remove(0);
+            return (deployment, url);
+        }
+        wire::route(FLOATING_PORT, deployment.shards[0][0].port);
+        dns::set_name(NAME, &[FLOATING_PORT]);
+        (deployment, format!("redis://{NAME}"))
+    }
+
+    pub(super) async fn inject(self, deployment: &mut Deployment) -> Aftermath {
+        let (master, replica) = deployment
+            .roles(fastrand::usize(..deployment.shards.len()))
+            .await;
+        let replica = replica.unwrap();
+        let mut aftermath = Aftermath::default();
+        match self {
+            Self::WrongSentinel => {
+                let foreign = Foreign::Standalone.start().await;
+                recreate_sentinel(
+                    one_of(&deployment.sentinels),
+                    one_of(&[foreign.port, DEAD_PORT]),
+                );
+                sleep(REPORT_TIME).await;
+                aftermath.wrong.push(foreign);
+            }
+            Self::StaleSentinel => {
+                aftermath._partition =
+                    partition(deployment, &[master, one_of(&deployment.sentinels)]);
+                deployment.promote(replica).await;
+                sleep(REPORT_TIME).await;
+                aftermath.wrong.push(master);
+                // The replica has missed the latest renewals.
+                aftermath.has_lost_data = true;
+            }
+            Self::RecreatedSentinels => {
+                return recreate_sentinels(deployment, master, replica).await;
+            }
+            Self::ReusedAddress => {
+                let foreign = one_of(&Foreign::ALL).start().await;
+                let shard = some_of(&[master, replica], 2);
+                reuse_address(shard[0], foreign);
+                aftermath.wrong.push(foreign);
+                // A seed may lead to another cluster once no node of the old one replies.
+                aftermath.witness = deployment.shards[0].contains(&master).then_some(shard[1]);
+            }
+            Self::RebuiltCluster => {
+                let rebuilt = Foreign::ClusterNode.start().await;
+                deployment.servers().into_iter().for_each(Server::kill);
+                wire::route(one_of(&deployment.shards[0]).port, rebuilt.port);
+                aftermath.has_lost_data = true;
+            }
+            Self::ClusterDown => {
+                stop_shard(deployment, [master, replica]).await;
+                // The shard can fail over when it returns.
+                aftermath.has_lost_data = true;
+            }
+            Self::OneShardChanges => change_only_shard(deployment, master, replica).await,
+            Self::Demotion => {
+                deployment.promote(replica).await;
+                demote(master, fastrand::bool()).await;
+            }
+            Self::Refusal => {
+                let setting = one_of(&["min-replicas-to-write", "maxmemory"]);
+                master.set_config(setting, "5").await;
+                sleep(up_to(MAX_REFUSAL)).await;
+                master.set_config(setting, "0").await;
+            }
+            Self::SeveralAnswers => {
+                dns::set_name(NAME, &some_of(&[master.port, replica.port, DEAD_PORT], 3));
+            }
+            Self::MovedName => {
+                let foreign = Foreign::Standalone.start().await;
+                deployment.promote(replica).await;
+                dns::set_name(NAME, &[replica.port]);
+                wire::route(FLOATING_PORT, foreign.port);
+                master.kill();
+                aftermath.wrong.push(foreign);
+            }
+        }
+        aftermath
+    }
+}
+
+async fn recreate_sentinels(deployment: &Deployment, master: Server, replica: Server) -> Aftermath {
+    deployment.switch_over(master, replica).await;
+    deployment.settle().await;
+    let (current, _) = deployment.roles(0).await;
+    let next = one_of(&[current, Foreign::Standalone.start().await]);
+    for sentinel in &deployment.sentinels {
+        recreate_sentinel(*sentinel, next.port);
+        sleep(up_to(REPORT_TIME)).await;
+    }
+    Aftermath {
+        has_lost_data: true,
+        ..Aftermath::default()
+    }
+}
+
+async fn stop_shard(deployment: &Deployment, shard: [Server; 2]) {
+    let allows_reads = one_of(&["yes", "yes", "no"]);
+    for server in deployment.servers() {
+        server
+            .set_config("cluster-allow-reads-when-down", allows_reads)
+            .await;
+    }
+    if one_in(2) {
+        let _partition = partition(deployment, &shard);
+        sleep(MAX_REFUSAL).await;
+    } else {
+        shard.iter().for_each(|server| server.set_paused(true));
+        sleep(MAX_REFUSAL).await;
+        shard.iter().for_each(|server| server.set_paused(false));
+    }
+    deployment.settle().await;
+}
+
+async fn change_only_shard(deployment: &mut Deployment, master: Server, replica: Server) {
+    let has_failover = fastrand::bool();
+    if has_failover {
+        deployment.switch_over(master, replica).await;
+        deployment.promote(replica).await;
+        sleep(up_to(REPORT_TIME)).await;
+        wire::route(FLOATING_PORT, replica.port);
+    }
+    if !has_failover || one_in(3) {
+        deployment.add_shard().await;
+        deployment.migrate(HELD, up_to(REPORT_TIME)).await;
+    }
+}

@@ -1,0 +1,185 @@
+//! The search for a wrong master: a seed chooses a fault of the environment, and then which servers
+//! and name servers the clients can reach. The crate's README lists the violations.
+
+mod fault;
+
+use std::convert::Infallible;
+use std::sync::Mutex;
+use std::time::Duration;
+
+use leasehold_sim::sim::Host;
+use leasehold_sim::sim::dns::{self, Behavior};
+use leasehold_sim::sim::time::{now, sleep, timeout};
+use leasehold_sim::{Client, testing};
+
+use super::draw::{any_scale, one_in, one_of, up_to};
+use crate::world::link::{Effect, Scope};
+use crate::world::runner::fail;
+use crate::world::server::Server;
+use crate::world::timeline::note;
+use crate::world::wire;
+pub(super) use fault::Fault;
+
+/// The host name of a deployment with one address.
+const NAME: &str = "locks.test";
+/// The lock that one client holds throughout, and for which another waits.
+const HELD: &str = "lock:held";
+/// How long a running client may lag behind a new one.
+const CATCH_UP: Duration = Duration::from_secs(20);
+/// Longer than any run.
+const HOUR: Duration = Duration::from_secs(3600);
+
+#[derive(Debug)]
+struct Plan {
+    fault: Fault,
+    resolver: Behavior,
+    /// Whether links become slow or silent, besides being cut.
+    impairs_links: bool,
+    renewal_thread: bool,
+}
+
+impl Plan {
+    fn new(seed: u64) -> Self {
+        let seconds = Duration::from_secs;
+        Self {
+            fault: Fault::of(seed),
+            resolver: one_of(&[
+                Behavior::HEALTHY,
+                Behavior::AnswersAfter(up_to(seconds(6))),
+                Behavior::AnswersAfter(seconds(5)),
+                Behavior::FailsAfter(one_of(&[seconds(0), seconds(20)])),
+                Behavior::NoThread,
+            ]),
+            impairs_links: fastrand::bool(),
+            renewal_thread: !one_in(4),
+        }
+    }
+
+    /// Returns `true` if the holder may be unable to reach its master.
+    fn may_isolate_holder(&self) -> bool {
+        let has_answers = matches!(self.resolver, Behavior::AnswersAfter(_));
+        self.impairs_links || (self.fault == Fault::MovedName && !has_answers)
+    }
+
+    fn fail(&self, violation: &str) -> ! {
+        fail(&format!("{self:?}\n{violation}"))
+    }
+
+    async fn connect(&self, host: Host, url: &str) -> Option<Client> {
+        let builder = Client::builder().renewal_thread(self.renewal_thread);
+        let url = url.to_owned();
+        let connected = host.spawn(async move { builder.connect(&url).await });
+        connected.await.unwrap().ok()
+    }
+}
+
+pub(super) async fn run(seed: u64) {
+    let plan = Plan::new(seed);
+    note!("{plan:?}");
+    let (mut deployment, url) = plan.fault.deploy().await;
+    let host = Host::start();
+    let holder = plan.connect(host, &url).await.unwrap();
+    let waiter = plan.connect(host, &url).await.unwrap();
+    testing::set_slow_poll(&waiter, true);
+    let guard = holder.mutex(HELD).lock().await.unwrap();
+    let mutex = waiter.mutex(HELD).outage(HOUR);
+    let waiting = host.spawn(async move { mutex.lock().await });
+    sleep(Duration::from_secs(1) + up_to(CATCH_UP)).await;
+
+    let wrong = Mutex::default();
+    let faults = async {
+        dns::set_behavior(plan.resolver);
+        let aftermath = plan.fault.inject(&mut deployment).await;
+        *wrong.lock().unwrap() = aftermath.wrong.clone();
+        let mut servers = [deployment.servers(), deployment.sentinels.clone()].concat();
+        servers.retain(|server| Some(*server) != aftermath.witness);
+        disturb_links(&plan, host, &servers).await;
+        dns::set_behavior(Behavior::HEALTHY);
+        sleep(CATCH_UP).await;
+        aftermath
+    };
+    let aftermath = tokio::select! {
+        biased;
+        aftermath = faults => aftermath,
+        never = keep_acquiring(&plan, &holder, &wrong) => match never {},
+    };
+
+    if let Some(loss) = guard.lease().loss()
+        && !aftermath.has_lost_data
+        && !plan.may_isolate_holder()
+    {
+        plan.fail(&format!("Lost: {loss}"));
+    }
+    compare_with_new_client(&plan, &url, [&holder, &waiter], &aftermath.wrong).await;
+    drop(guard);
+    match timeout(CATCH_UP * 2, waiting).await.map(Result::unwrap) {
+        Some(Ok(_)) => {}
+        Some(Err(error)) => plan.fail(&format!("Permanent: the wait ended with: {error}")),
+        None => plan.fail("LeftBehind: the waiter does not get the free lock"),
+    }
+}
+
+/// Changes several times which of `servers` the host can reach.
+async fn disturb_links(plan: &Plan, host: Host, servers: &[Server]) {
+    let has_cuts = !one_in(4);
+    for _ in 0..5 {
+        let mut impairments = vec![];
+        for server in servers.iter().filter(|_| plan.impairs_links && !one_in(3)) {
+            let delay = Effect::Delay(any_scale(Duration::from_millis(500), 4));
+            let effect = one_of(&[Effect::Silence, Effect::Silence, delay]);
+            impairments.push(wire::impair(Scope::Link(host, server.port), effect));
+        }
+        if has_cuts && one_in(2) {
+            wire::cut(Scope::Host(host));
+        }
+        sleep(up_to(CATCH_UP)).await;
+    }
+}
+
+/// Acquires new locks, and checks that none is granted by a server that was known to be `wrong`.
+async fn keep_acquiring(plan: &Plan, client: &Client, wrong: &Mutex<Vec<Server>>) -> Infallible {
+    loop {
+        let wrong = wrong.lock().unwrap().clone();
+        let name = format!("lock:{}", now().as_nanos());
+        match client.mutex(&name).try_lock().await {
+            Ok(_guard) if is_on_any(&wrong, &name).await => {
+                plan.fail(&format!("WrongMaster: one of {wrong:?} has granted {name}"));
+            }
+            Err(error) if !error.is_retryable() => plan.fail(&format!("Permanent: {error}")),
+            _ => {}
+        }
+        sleep(up_to(Duration::from_secs(2))).await;
+    }
+}
+
+/// Checks that the `running` clients see the locks of a new one, unless they know that it is wrong.
+async fn compare_with_new_client(plan: &Plan, url: &str, running: [&Client; 2], wrong: &[Server]) {
+    let Some(new) = plan.connect(Host::start(), url).await else {
+        plan.fail("Unreachable: a new client cannot connect");
+    };
+    // These are on different shards of a cluster.
+    for name in ["a", "b", "c"] {
+        let _guard = match new.mutex(name).lock().await {
+            Ok(guard) => guard,
+            Err(error) => plan.fail(&format!("Unreachable: a new client gets: {error}")),
+        };
+        if is_on_any(wrong, name).await {
+            return;
+        }
+        for client in running {
+            let result = client.mutex(name).try_lock().await;
+            if !matches!(result, Ok(None)) {
+                plan.fail(&format!("LeftBehind: a new client's lock gives {result:?}"));
+            }
+        }
+    }
+}
+
+async fn is_on_any(servers: &[Server], key: &str) -> bool {
+    for server in servers {
+        if server.has_key(key).await {
+            return true;
+        }
+    }
+    false
+}

@@ -1,0 +1,80 @@
+//! Faults that make a sentinel, a node or an address give a wrong account of the master.
+
+use std::time::Duration;
+
+use leasehold_sim::sim::time::sleep;
+
+use super::deployment::{CLUSTER_SETTINGS, Deployment, assign_slots, sentinel_settings};
+use super::link::{Effect, Scope};
+use super::server::Server;
+use super::wire::{self, Impairment};
+
+/// No server listens on this port.
+pub(crate) const DEAD_PORT: u16 = 6999;
+
+/// A server that is not part of the deployment.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Foreign {
+    Standalone,
+    /// A cluster node that knows no other, as after `CLUSTER RESET`.
+    EmptyNode,
+    /// The only node of another cluster, with a high epoch.
+    ClusterNode,
+}
+
+impl Foreign {
+    pub(crate) const ALL: [Self; 3] = [Self::Standalone, Self::EmptyNode, Self::ClusterNode];
+
+    pub(crate) async fn start(self) -> Server {
+        if self == Self::Standalone {
+            return Server::start("").await;
+        }
+        let node = Server::start(&format!(
+            "{CLUSTER_SETTINGS}\ncluster-announce-ip 127.0.0.1"
+        ))
+        .await;
+        if self == Self::ClusterNode {
+            let () = node.query(&["CLUSTER", "SET-CONFIG-EPOCH", "100"]).await;
+            assign_slots(&[node]).await;
+            // A new master refuses writes for two seconds.
+            sleep(Duration::from_secs(3)).await;
+        }
+        node
+    }
+}
+
+/// Restarts `sentinel` at epoch 0, with the master at `port`.
+pub(crate) fn recreate_sentinel(sentinel: Server, port: u16) {
+    sentinel.recreate_sentinel(&sentinel_settings(port));
+}
+
+/// Kills `old`, and gives its address to `new`.
+pub(crate) fn reuse_address(old: Server, new: Server) {
+    old.kill();
+    wire::route(old.port, new.port);
+}
+
+/// Separates `minority` from the other servers and sentinels. Clients still reach all of them.
+pub(crate) fn partition(deployment: &Deployment, minority: &[Server]) -> Vec<Impairment> {
+    let mut others = [deployment.servers(), deployment.sentinels.clone()].concat();
+    others.retain(|server| !minority.contains(server));
+    let mut impairments = vec![];
+    for one in minority {
+        for other in &others {
+            impairments.push(wire::impair(
+                Scope::Between(one.port, other.port),
+                Effect::Silence,
+            ));
+        }
+    }
+    impairments
+}
+
+/// Makes `master` a replica that never reaches its own master. That closes no connection.
+pub(crate) async fn demote(master: Server, serves_stale_data: bool) {
+    let setting = if serves_stale_data { "yes" } else { "no" };
+    master.set_config("replica-serve-stale-data", setting).await;
+    let () = master
+        .query(&["REPLICAOF", "127.0.0.1", &DEAD_PORT.to_string()])
+        .await;
+}
