@@ -1,0 +1,134 @@
+//! Foreign and removed nodes, rebuilt clusters, and a cluster behind a `redis:` URL.
+
+use leasehold_sim::sim::time::{sleep, timeout};
+
+use super::{assert_uses, connect};
+use crate::scenarios::support::{count_lost, millis, secs};
+use crate::world::deployment::{Deployment, FLOATING_PORT, Topology};
+use crate::world::environment::{Foreign, reuse_address};
+use crate::world::runner::simulate;
+use crate::world::server::Server;
+use crate::world::timeline::count_warnings;
+use crate::world::wire;
+
+fn url_of(seeds: &[Server]) -> String {
+    let addresses: Vec<_> = seeds.iter().map(|seed| seed.address()).collect();
+    format!("redis-cluster://{}", addresses.join(","))
+}
+
+#[test]
+fn a_foreign_server_at_the_address_of_a_dead_master_is_ignored() {
+    simulate(async {
+        let servers = Deployment::start(Topology::Cluster, "").await;
+        let url = url_of(&servers.servers());
+        let app = connect(&url).await;
+        let guards = app.hold(12).await;
+        for (shard, kind) in servers.shards.iter().zip(Foreign::ALL) {
+            let foreign = kind.start().await;
+            reuse_address(shard[0], foreign);
+            drop(app.client.multi_lock(["a", "b", "c"]).lock().await.unwrap());
+            sleep(secs(25)).await;
+            assert_eq!(count_lost(&guards), 0, "{kind:?}");
+            let new = connect(&url).await;
+            assert_eq!(new.client.list("lock:*").await.unwrap().len(), guards.len());
+            new.client.close().await;
+        }
+        assert_eq!(
+            count_warnings("ignoring a foreign server"),
+            Foreign::ALL.len()
+        );
+    });
+}
+
+#[test]
+fn a_rebuilt_cluster_is_followed_once_the_old_one_stays_silent() {
+    simulate(async {
+        let old = Foreign::ClusterNode.start().await;
+        let rebuilt = Foreign::ClusterNode.start().await;
+        let app = connect(&url_of(&[old])).await;
+        reuse_address(old, rebuilt);
+        app.client
+            .mutex("x")
+            .try_lock_for(secs(9))
+            .await
+            .unwrap_err();
+        assert_uses(&app, rebuilt).await;
+    });
+}
+
+#[test]
+fn a_listing_never_omits_slots_silently() {
+    simulate(async {
+        let removed = Foreign::EmptyNode.start().await;
+        let node = Foreign::ClusterNode.start().await;
+        let _guards = connect(&url_of(&[node])).await.hold(2).await;
+        for seeds in [[removed, node], [node, removed]] {
+            let app = connect(&url_of(&seeds)).await;
+            assert_eq!(app.client.list("*").await.unwrap().len(), 2);
+            app.client.check_health().await.unwrap();
+        }
+        let error = connect(&url_of(&[removed]))
+            .await
+            .client
+            .list("*")
+            .await
+            .unwrap_err();
+        assert!(error.to_string().contains("no cluster slot"), "{error}");
+        node.set_config("cluster-require-full-coverage", "no").await;
+        let () = node.query(&["CLUSTER", "DELSLOTS", "0"]).await;
+        connect(&url_of(&[node]))
+            .await
+            .client
+            .list("*")
+            .await
+            .unwrap();
+        assert_eq!(count_warnings("the list may be incomplete"), 1);
+    });
+}
+
+/// Checks that a holder and a waiter with a `redis:` URL work as before after `change`.
+async fn assert_follows(change: impl AsyncFnOnce(Deployment)) {
+    let servers = Deployment::with_shards(1, Topology::Cluster, "").await;
+    wire::route(FLOATING_PORT, servers.shards[0][0].port);
+    let url = format!("redis://127.0.0.1:{FLOATING_PORT}");
+    let guard = connect(&url).await.client.mutex("x").lock().await.unwrap();
+    let waiter = connect(&url).await;
+    let mutex = waiter.client.mutex("x");
+    let waiting = waiter.host.spawn(async move { mutex.lock().await });
+    sleep(secs(2)).await;
+    change(servers).await;
+    sleep(secs(45)).await;
+    assert!(!waiting.is_finished());
+    guard.release().await.unwrap();
+    let woken = timeout(millis(20), waiting)
+        .await
+        .expect("the waiter is not notified");
+    drop(woken.unwrap().unwrap());
+}
+
+async fn fail_over(servers: Deployment) {
+    servers
+        .switch_over(servers.shards[0][0], servers.shards[0][1])
+        .await;
+}
+
+async fn fail_over_and_move_address(servers: Deployment) {
+    wire::route(FLOATING_PORT, servers.shards[0][1].port);
+    fail_over(servers).await;
+}
+
+#[test]
+fn a_one_shard_cluster_is_followed_through_a_failover() {
+    simulate(async {
+        assert_follows(fail_over).await;
+        assert_follows(fail_over_and_move_address).await;
+    });
+}
+
+#[test]
+fn a_one_shard_cluster_is_followed_to_a_second_shard() {
+    simulate(assert_follows(async |mut servers: Deployment| {
+        servers.add_shard().await;
+        servers.migrate("x", millis(100)).await;
+    }));
+}
