@@ -44,6 +44,18 @@ pub async fn isolated_with_mounts(body: impl Future<Output = ()>) {
     }
 }
 
+/// Like [`isolated_with_mounts`], but also in a new network namespace, whose only interface is a
+/// loopback that the test must bring up.
+///
+/// # Panics
+///
+/// If the test fails in the child process.
+pub async fn isolated_with_network(body: impl Future<Output = ()>) {
+    if !run_in_child(&["unshare", "--map-root-user", "--mount", "--net"]) {
+        body.await;
+    }
+}
+
 /// Runs the current test in a child process, through a `wrapper` command that execs it. Returns
 /// `false` if this process is that child.
 fn run_in_child(wrapper: &[&str]) -> bool {

@@ -55,7 +55,7 @@ pub use deployment::Deployment;
 pub use group::Group;
 pub use history::History;
 pub use holder::HolderProcess;
-pub use isolation::{isolated, isolated_async, isolated_with_mounts};
+pub use isolation::{isolated, isolated_async, isolated_with_mounts, isolated_with_network};
 pub use long_holds::LongHolds;
 pub use nemesis::Nemesis;
 pub use peer::{Driver, Library, Object, Peer};
