@@ -8,7 +8,7 @@ use tokio::sync::{Notify, watch};
 use tokio::task::JoinSet;
 
 use super::renewal::RenewalConnection;
-use crate::error::{Error, Result};
+use crate::error::{Error, Refusal, Result};
 use crate::model::Timestamp;
 use crate::store::redis::connect::backoff::{ReconnectBackoff, idle_delay};
 use crate::store::redis::connect::capabilities::Capabilities;
@@ -44,6 +44,12 @@ enum State {
     Down(Error),
     /// The client has another topology now, which a retry will use.
     Retired,
+}
+
+impl State {
+    fn is_replica(&self) -> bool {
+        matches!(self, Self::Down(error) | Self::Lost(error) if matches!(error, Error::Refused(Refusal::ReadOnly(_))))
+    }
 }
 
 impl Node {
@@ -131,6 +137,11 @@ impl Node {
     /// Returns `true` if the latest attempt to connect failed.
     pub(crate) fn is_down(&self) -> bool {
         matches!(*self.state.borrow(), State::Down(_) | State::Retired)
+    }
+
+    /// Returns `true` if the latest attempt to connect reached a replica.
+    pub(crate) fn is_replica(&self) -> bool {
+        self.state.borrow().is_replica()
     }
 
     /// Waits for an open session until `deadline`, unless connecting has failed permanently.

@@ -75,14 +75,6 @@ impl Tally {
             .is_some_and(|report| self.is_majority(self.votes(report)))
     }
 
-    /// Returns the masters that sentinels have named for [`SETTLE_TIME`]. More than one is a
-    /// disagreement that no failover explains.
-    pub(super) fn settled_masters(&self, now: Timestamp) -> BTreeSet<&Address> {
-        self.settled_reports(now)
-            .map(|report| &report.master)
-            .collect()
-    }
-
     /// Returns the reports of the reachable sentinels.
     fn reports(&self) -> impl Iterator<Item = &Report> + Clone {
         self.0.iter().filter_map(|sentinel| match sentinel {
@@ -118,6 +110,8 @@ impl Tally {
 pub(super) enum Master {
     Connected,
     Disconnected,
+    /// It replies, but as a replica.
+    Demoted,
 }
 
 /// The report that the client follows.
@@ -146,6 +140,14 @@ impl Choice {
         &self.current.master
     }
 
+    /// Returns the masters of a disagreement that no failover explains, if there is one.
+    pub(super) fn disagreement(&self, tally: &Tally, now: Timestamp) -> Option<BTreeSet<Address>> {
+        let unconfirmed = (tally.votes(&self.current) == 0).then_some(&self.current);
+        let reports = tally.settled_reports(now).chain(unconfirmed);
+        let masters: BTreeSet<_> = reports.map(|report| report.master.clone()).collect();
+        (masters.len() > 1).then_some(masters)
+    }
+
     pub(super) fn update(&mut self, tally: &Tally, master: Master, now: Timestamp) {
         if master == Master::Connected {
             self.worked_at = now;
@@ -156,7 +158,7 @@ impl Choice {
         if is_better(leading, &self.current, tally) {
             self.replaced.insert(self.current.master.clone());
             self.follow(leading, now);
-        } else if self.accepts_reset(leading, tally, now) {
+        } else if self.accepts_reset(leading, tally, master, now) {
             self.follow(leading, now);
         }
         self.remember_losers(tally);
@@ -170,19 +172,24 @@ impl Choice {
 
     /// Returns `true` if `report`, which is no better than the choice, must be followed because the
     /// sentinels have been set up anew.
-    fn accepts_reset(&self, report: &Report, tally: &Tally, now: Timestamp) -> bool {
+    fn accepts_reset(
+        &self,
+        report: &Report,
+        tally: &Tally,
+        master: Master,
+        now: Timestamp,
+    ) -> bool {
         let settled = tally.settled_reports(now);
         let votes = settled.filter(|other| *other == report).count();
         if votes == 0 || tally.votes(&self.current) > 0 {
             return false;
         }
         let is_master_gone = now.since(self.worked_at) >= SETTLE_TIME;
-        if tally.is_majority(votes) {
-            // A single name may lead to another sentinel after each reconnect.
-            votes > 1 || is_master_gone || report.master == self.current.master
-        } else {
-            is_master_gone && !self.replaced.contains(&report.master)
-        }
+        // A single name may stand for several sentinels, so it needs a second witness.
+        let is_confirmed =
+            votes > 1 || master == Master::Demoted || report.master == self.current.master;
+        (tally.is_majority(votes) && is_confirmed)
+            || (is_master_gone && !self.replaced.contains(&report.master))
     }
 
     /// Records the masters that reachable sentinels name in spite of a better report.
@@ -200,7 +207,8 @@ impl Choice {
 fn is_better(report: &Report, other: &Report, tally: &Tally) -> bool {
     match report.epoch.cmp(&other.epoch) {
         Ordering::Greater => tally.votes(report) > 0,
-        Ordering::Equal => tally.votes(report) > tally.standing_votes(other),
+        // A name may lead to another sentinel after a reconnect, so its earlier vote still ties.
+        Ordering::Equal => tally.votes(report) > tally.standing_votes(other).max(1),
         Ordering::Less => false,
     }
 }
@@ -261,7 +269,7 @@ mod tests {
     }
 
     fn any_master(rng: &mut Rng) -> Master {
-        [Master::Connected, Master::Disconnected][rng.usize(..2)]
+        [Master::Connected, Master::Disconnected, Master::Demoted][rng.usize(..3)]
     }
 
     /// Returns a client that has seen arbitrary reports with epochs up to 3.
@@ -278,13 +286,14 @@ mod tests {
     fn a_minority_without_a_higher_epoch_never_moves_a_connected_client() {
         for seed in 0..200 {
             let rng = &mut Rng::with_seed(seed);
-            let listed = rng.usize(2..=5);
+            let listed = rng.usize(1..=5);
             let right = Some((2, 2));
             let mut client = Client::start(&vec![right; listed]);
             for _ in 0..10 {
                 let mut replies: Vec<_> =
                     (0..listed).map(|_| right.filter(|_| rng.bool())).collect();
                 replies[..listed / 2].fill_with(|| any_reply(rng, 2));
+                replies[0] = any_reply(rng, 2).filter(|(_, port)| *port != 2);
                 let port = client.poll(rng.u64(1..8), &replies, Master::Connected);
                 assert_eq!(port, 2, "seed {seed}");
             }
@@ -369,6 +378,15 @@ mod tests {
             );
             assert_eq!(client.poll(1, replies, Master::Disconnected), 2);
         }
+    }
+
+    #[test]
+    fn a_single_name_brings_back_a_replaced_master_only_if_its_successor_is_a_replica() {
+        let old = [Some((0, 1))];
+        let mut client = Client::start(&old);
+        client.poll(1, &[Some((1, 2))], Master::Connected);
+        assert_eq!(client.poll(60, &old, Master::Disconnected), 2);
+        assert_eq!(client.poll(1, &old, Master::Demoted), 1);
     }
 
     #[test]

@@ -208,13 +208,15 @@ impl SentinelState {
         let Some(choice) = &mut view.choice else {
             return Ok(());
         };
-        let master = match view.node.upgrade().and_then(|node| node.try_session()) {
-            Some(_) => Master::Connected,
-            None => Master::Disconnected,
+        let master = match view.node.upgrade() {
+            Some(node) if node.try_session().is_some() => Master::Connected,
+            Some(node) if node.is_replica() => Master::Demoted,
+            _ => Master::Disconnected,
         };
         choice.update(&view.tally, master, now);
-        let named = view.tally.settled_masters(now);
-        if named.len() > 1 && !named.iter().copied().eq(&view.logged_disagreement) {
+        if let Some(named) = choice.disagreement(&view.tally, now)
+            && named != view.logged_disagreement
+        {
             let masters: Vec<_> = named.iter().map(ToString::to_string).collect();
             telemetry::config_warning(&format!(
                 "the sentinels disagree on the master of {:?} ({}); this client uses {}; \
@@ -223,7 +225,7 @@ impl SentinelState {
                 masters.join(", "),
                 choice.master(),
             ));
-            view.logged_disagreement = named.into_iter().cloned().collect();
+            view.logged_disagreement = named;
         }
         self.publish(choice.master())
     }
