@@ -52,10 +52,22 @@ pub(crate) fn preferred_endpoints(reply: &Value) -> PreferredEndpoints {
 
 pub(crate) type NodeIds = BTreeSet<String>;
 
-/// Returns the IDs in a reply to `CLUSTER NODES`.
+/// Returns the IDs in a reply to `CLUSTER NODES`, without the temporary ones of handshakes.
 pub(crate) fn node_ids(text: &str) -> NodeIds {
-    let lines = text.lines().filter_map(|line| line.split_once(' '));
-    lines.map(|(id, _)| id.to_owned()).collect()
+    let id = |line: &str| match line.split(' ').collect::<Vec<_>>()[..] {
+        [id, _, flags, ..] if !has_flag(flags, "handshake") => Some(id.to_owned()),
+        _ => None,
+    };
+    text.lines().filter_map(id).collect()
+}
+
+/// Returns `true` if two sets of nodes describe one cluster.
+///
+/// A node keeps its ID if it joins another cluster after a soft reset, so one common ID suffices
+/// only if a set has no more than a master and its replica.
+pub(crate) fn is_same_cluster(one: &NodeIds, other: &NodeIds) -> bool {
+    let required = if one.len().min(other.len()) > 2 { 2 } else { 1 };
+    one.intersection(other).count() >= required
 }
 
 /// What a node does in its cluster.
@@ -210,8 +222,8 @@ impl Slots {
         (*first <= slot).then_some(address)
     }
 
-    pub(crate) fn shares_a_node_with(&self, other: &Self) -> bool {
-        !self.node_ids.is_disjoint(&other.node_ids)
+    pub(crate) fn is_same_cluster(&self, other: &Self) -> bool {
+        is_same_cluster(&self.node_ids, &other.node_ids)
     }
 
     /// Returns `true` if no slot has a master.
@@ -332,6 +344,13 @@ e7d1 10.0.0.1:4@11004,,tls-port=0 myself,master - 0 0 1 connected 0-5460
             Role::parse(&NODES.replace("myself,master", "myself,slave")),
             Role::Replica
         );
+    }
+
+    #[test]
+    fn a_node_that_has_joined_another_cluster_does_not_link_the_two() {
+        let two_replaced = NODES.replace("07c3", "1").replace("67ed", "2");
+        assert!(parse(NODES).is_same_cluster(&parse(&two_replaced)));
+        assert!(!parse(NODES).is_same_cluster(&parse(&two_replaced.replace("292f", "3"))));
     }
 
     #[test]

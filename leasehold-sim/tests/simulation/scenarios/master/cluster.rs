@@ -35,7 +35,8 @@ fn a_foreign_server_at_the_address_of_a_dead_master_is_ignored() {
         }
         assert_eq!(
             count_warnings("ignoring a foreign server"),
-            Foreign::ALL.len()
+            2,
+            "each foreign cluster node is reported once"
         );
     });
 }

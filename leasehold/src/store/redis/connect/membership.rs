@@ -3,11 +3,11 @@
 use std::collections::BTreeSet;
 use std::fmt::Display;
 
-use crate::error::{Error, Refusal, Result};
+use crate::error::{Error, Result};
 use crate::store::redis::error;
 use crate::store::redis::reply::string;
 use crate::store::redis::resp::Value;
-use crate::store::redis::slots::{NodeIds, node_ids};
+use crate::store::redis::slots::{NodeIds, is_same_cluster, node_ids};
 use crate::sync::Mutex;
 use crate::telemetry::log;
 
@@ -31,14 +31,14 @@ impl Membership {
         }
     }
 
-    /// Fails, and warns once, unless the `ids` that `server` knows include one of the cluster's.
+    /// Fails, and warns once, unless the `ids` that `server` knows are those of the cluster.
     pub(crate) fn check(&self, server: &impl Display, ids: &NodeIds) -> Result<()> {
         let mut members = self.0.lock();
-        if !members.ids.is_disjoint(ids) {
+        if is_same_cluster(&members.ids, ids) {
             return Ok(());
         }
         let error = Error::unavailable(format!(
-            "{server} is not part of this client's cluster: it knows none of its node IDs"
+            "{server} is not part of this client's cluster: it has other node IDs"
         ));
         let is_new = members.logged.insert(server.to_string());
         drop(members);
@@ -51,13 +51,11 @@ impl Membership {
     /// Checks the reply of `server` to `CLUSTER NODES`.
     pub(super) fn check_reply(&self, server: &impl Display, reply: &Value) -> Result<()> {
         if let Value::ServerError(rejection) = reply {
-            match error::classify(rejection, "").error {
-                // Locks need this permission on only one node.
-                Error::Refused(Refusal::Permission(_)) => return Ok(()),
-                error if error.is_retryable() => return Err(error),
-                // The server is no cluster node, and so knows no ID.
-                _ => {}
-            }
+            // This is transient, because the cluster may replace the node.
+            return Err(Error::unavailable(format!(
+                "cannot confirm that {server} is part of this client's cluster: {}",
+                error::server_message(rejection)
+            )));
         }
         self.check(server, &node_ids(&string(reply)))
     }

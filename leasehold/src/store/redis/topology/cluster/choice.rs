@@ -44,7 +44,7 @@ impl View {
 
     /// A node that was reset can keep its ID, but knows no slots.
     fn describes(&self, cluster: &Slots) -> bool {
-        !self.slots.is_empty() && self.slots.shares_a_node_with(cluster)
+        !self.slots.is_empty() && self.slots.is_same_cluster(cluster)
     }
 }
 

@@ -134,7 +134,7 @@ pub(crate) async fn discover(seeds: Vec<Endpoint>) -> Result<(Slots, PubSubMode)
         }
     }
     if let Some(slots) = &chosen {
-        replies.retain(|(view, _)| view.slots.shares_a_node_with(slots));
+        replies.retain(|(view, _)| view.slots.is_same_cluster(slots));
     }
     let (first, mode) = replies.into_iter().next().ok_or(last_error)?;
     Ok((chosen.unwrap_or(first.slots), mode))

@@ -18,8 +18,6 @@ const MAX_REFRESH_DELAY: Duration = Duration::from_millis(250);
 pub(super) struct Refresher {
     cluster: Arc<ClusterState>,
     contact: Contact,
-    /// Before this time, the seeds are dialed only if no connected master replies.
-    seeds_due_at: Timestamp,
     /// When a request or a connection last marked the map as stale.
     needed_at: Timestamp,
 }
@@ -29,7 +27,6 @@ impl Refresher {
         Self {
             cluster,
             contact: Contact::Replying,
-            seeds_due_at: Clock::Boot.now(),
             needed_at: Clock::Boot.now(),
         }
     }
@@ -101,7 +98,7 @@ impl Refresher {
     }
 
     /// Asks the connected masters, and if that is not enough, the seeds and every known node.
-    async fn query(&mut self, routes: &Routes) -> Vec<View> {
+    async fn query(&self, routes: &Routes) -> Vec<View> {
         let ClusterState {
             seeds, template, ..
         } = &*self.cluster;
@@ -112,9 +109,8 @@ impl Refresher {
             }
         }
         let is_healthy = routes.is_fully_connected() && routes.slots.is_complete();
-        if !is_healthy && round.is_pending() && !Clock::Boot.is_before(self.seeds_due_at) {
+        if !is_healthy && round.is_pending() {
             // The connected nodes may no longer be part of the cluster.
-            self.seeds_due_at = Clock::Boot.now().after(REFRESH_INTERVAL);
             for seed in seeds.iter().filter(|seed| !routes.is_connected_to(seed)) {
                 round.dial(seed.clone(), Source::Seed);
             }
