@@ -127,6 +127,19 @@ fn a_one_shard_cluster_is_followed_through_a_failover() {
 }
 
 #[test]
+fn a_one_shard_cluster_is_followed_if_its_master_restarts_as_a_replica() {
+    simulate(assert_follows(async |servers: Deployment| {
+        let (old, new) = servers.roles(0).await;
+        old.kill();
+        let () = new
+            .unwrap()
+            .query(&["CLUSTER", "FAILOVER", "TAKEOVER"])
+            .await;
+        old.launch(&[]);
+    }));
+}
+
+#[test]
 fn a_one_shard_cluster_is_followed_to_a_second_shard() {
     simulate(assert_follows(async |mut servers: Deployment| {
         servers.add_shard().await;

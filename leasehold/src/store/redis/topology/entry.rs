@@ -21,6 +21,8 @@ use crate::store::{Clock, EventHandler};
 
 /// The minimum time between two decisions.
 const RETRY: Backoff = Backoff::exponential(Duration::from_millis(50), Duration::from_secs(5), 2);
+/// How often the node's state is read. A replica gets no requests, and so sends no redirects.
+const ROLE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// What is behind the URL.
 pub(super) enum Found {
@@ -64,11 +66,15 @@ impl ClusterEntry {
         !self.is_blocked.load(Ordering::Relaxed)
     }
 
-    /// Decides again after each redirect, until the result is a cluster.
+    /// Decides again after each redirect and while the node is a replica, until the result is a cluster.
     pub(super) async fn wait_for_cluster(&self, node: &Node) -> Cluster {
         let mut attempts = 0;
         loop {
-            self.redirected.notified().await;
+            tokio::select! {
+                biased;
+                () = self.redirected.notified() => {}
+                () = Clock::Boot.sleep(ROLE_INTERVAL) => if !node.is_replica() { continue },
+            }
             if let Ok(Found::Cluster(cluster)) = self.decide(node).await {
                 return cluster;
             }
