@@ -460,11 +460,7 @@ impl Request {
     /// Rejects a request whose keys a proxy may keep on different shards. The engine then sends one
     /// request for each lock, as it does after `CROSSSLOT`.
     fn check_one_hash_tag(&self, call: &dyn Call) -> Result<()> {
-        let keys = call.keys();
-        if keys
-            .windows(2)
-            .all(|two| hash_tag(two[0]) == hash_tag(two[1]))
-        {
+        if has_one_hash_tag(&call.keys()) {
             return Ok(());
         }
         self.topology.enforce_slots();
@@ -660,7 +656,13 @@ impl Request {
             return error;
         }
         session.doubt_role();
-        Error::unavailable(message).into_unknown_outcome()
+        // Behind a sharding proxy, the probe has reached only the shard of the first key.
+        let outage = if has_one_hash_tag(&keys) {
+            Error::unavailable(message)
+        } else {
+            Error::keys_unavailable(message.clone())
+        };
+        outage.into_unknown_outcome()
     }
 
     /// Parses a script's reply, and decides whether the caller can rely on it yet.
@@ -744,6 +746,11 @@ impl Request {
         }
         Ok(())
     }
+}
+
+fn has_one_hash_tag(keys: &[&str]) -> bool {
+    keys.windows(2)
+        .all(|two| hash_tag(two[0]) == hash_tag(two[1]))
 }
 
 fn classify(call: &dyn Call, target: &Target, error: &ServerError) -> ErrorClass {
