@@ -69,6 +69,18 @@ fn the_last_address_is_used_only_with_evidence_of_the_same_store() {
 }
 
 #[test]
+fn an_address_that_the_name_has_left_is_not_used_again() {
+    simulate(async {
+        let app = connect_by_name(Server::start("").await).await;
+        dns::set_name(NAME, &[DEAD_PORT]);
+        wire::cut(Scope::Host(app.host));
+        sleep(secs(1)).await;
+        dns::set_behavior(BOTH_SILENT);
+        app.client.mutex("x").lock().await.unwrap_err();
+    });
+}
+
+#[test]
 fn a_lookup_outlives_the_connect_timeout() {
     simulate(async {
         let server = Server::start("").await;

@@ -14,7 +14,7 @@ use futures_util::future::{BoxFuture, join};
 use futures_util::stream::FuturesUnordered;
 
 use super::dial::{Destination, Endpoint, Stage};
-use super::last_address::{self, LastAddress};
+use super::last_address::LastAddress;
 use super::negotiation::RawConnection;
 use crate::error::{Error, Result};
 use crate::model::Timestamp;
@@ -63,7 +63,10 @@ impl<T> Attempt<'_, T> {
             Some(connected) = while_overdue => return Ok(connected),
         };
         match answer {
-            Ok(addresses) => self.try_each(&addresses).await,
+            Ok(addresses) => {
+                self.endpoint.forget_address_unless_in(&addresses);
+                self.try_each(&addresses).await
+            }
             Err(error) if !Clock::Boot.is_before(self.deadline) => Err(error),
             Err(error) => self.try_last_address(name).await.ok_or(error),
         }
@@ -108,7 +111,8 @@ impl<T> Attempt<'_, T> {
             }
         }
         // A server that listens on only one of its addresses has the more useful error there.
-        let relevance = |failure: &Failure| (failure.stage, !failure.error.is_retryable());
+        // Among servers, one that may recover matters more than one that refuses this client.
+        let relevance = |failure: &Failure| (failure.stage, failure.error.is_retryable());
         Err(match failures.into_iter().max_by_key(relevance) {
             Some(failure) => failure.error,
             None => Error::unavailable(format!(
@@ -135,7 +139,7 @@ impl<T> Attempt<'_, T> {
             address = last.address
         );
         let handle = connection.handle.clone();
-        let recheck = close_if_moved(self.endpoint.clone(), name.clone(), last.address, handle);
+        let recheck = close_if_moved(self.endpoint.clone(), name.clone(), last, handle);
         connection.tasks.spawn(recheck);
         Some((connection, reply))
     }
@@ -197,18 +201,20 @@ impl<T> Attempt<'_, T> {
     }
 }
 
-/// Waits for an answer for `name`, and closes the connection to `address` if that answer leads to
+/// Waits for an answer for `name`, and closes the connection to `last` if that answer leads to
 /// another server. A name can also rotate among the addresses of one server.
-async fn close_if_moved(endpoint: Endpoint, name: Address, address: SocketAddr, handle: Handle) {
+async fn close_if_moved(endpoint: Endpoint, name: Address, last: LastAddress, handle: Handle) {
     loop {
         if let Ok(addresses) = endpoint.resolver.resolve(&name).await {
-            if addresses.contains(&address) {
+            if addresses.contains(&last.address) {
                 return;
             }
-            if let Ok(attempt) = endpoint.attempt(Pushes::Ignored, NO_HANDSHAKE).await
+            let probe = endpoint.without_history();
+            if let Ok(attempt) = probe.attempt(Pushes::Ignored, NO_HANDSHAKE).await
                 && let Ok((named, ())) = attempt.try_each(&addresses).await
             {
-                if !last_address::is_same_server(&handle, &named.handle).await {
+                if !last.is_same_server(&handle, &named.handle).await {
+                    endpoint.forget_address_unless_in(&addresses);
                     handle.driver.stop();
                 }
                 return;

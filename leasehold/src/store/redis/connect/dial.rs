@@ -224,6 +224,20 @@ impl Endpoint {
         self.history.lock().last_address = last;
     }
 
+    /// Keeps later attempts from using an address that the name is known to have left.
+    pub(super) fn forget_address_unless_in(&self, answer: &[SocketAddr]) {
+        let last = &mut self.history.lock().last_address;
+        last.take_if(|last| !answer.contains(&last.address));
+    }
+
+    /// Returns the same endpoint for a connection from which later ones must learn nothing.
+    pub(super) fn without_history(&self) -> Self {
+        Self {
+            history: Arc::default(),
+            ..self.clone()
+        }
+    }
+
     pub(super) fn set_dialect(&self, dialect: Dialect) {
         self.history.lock().dialect = Some(dialect);
     }

@@ -51,7 +51,7 @@ impl LastAddress {
         if endpoint.cluster.is_some() {
             return true;
         }
-        if self.run_id.is_some() && read_run_id(handle).await == self.run_id {
+        if self.is_same_process(handle).await {
             return true;
         }
         let Some(record) = &endpoint.record_key else {
@@ -62,16 +62,23 @@ impl LastAddress {
             Ok(Value::Int(1))
         )
     }
+
+    /// Returns `true` if `other` reaches the same server as `own`, a connection to this address.
+    /// A former replica also has the client record, so this uses a new key instead.
+    pub(super) async fn is_same_server(&self, own: &Handle, other: &Handle) -> bool {
+        if self.is_same_process(other).await {
+            return self.is_same_process(own).await;
+        }
+        let (create, delete) = temporary_key(None);
+        own.send(&create).await.is_ok() && matches!(other.send(&delete).await, Ok(Value::Int(1)))
+    }
+
+    async fn is_same_process(&self, handle: &Handle) -> bool {
+        self.run_id.is_some() && read_run_id(handle).await == self.run_id
+    }
 }
 
 async fn read_run_id(handle: &Handle) -> Option<String> {
     let info = handle.send(&cmd(&["INFO", "server"])).await.ok()?;
     info_fields(&info).remove("run_id")
-}
-
-/// Returns `true` if `other` can delete a key that `one` has just created. Unlike a client record,
-/// that also tells a master from its former replica.
-pub(super) async fn is_same_server(one: &Handle, other: &Handle) -> bool {
-    let (create, delete) = temporary_key(None);
-    one.send(&create).await.is_ok() && matches!(other.send(&delete).await, Ok(Value::Int(1)))
 }

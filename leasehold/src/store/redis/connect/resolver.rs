@@ -22,6 +22,8 @@ use crate::threads;
 const HUNG_AFTER: Duration = Duration::from_secs(2);
 /// The most lookups of one name that run at once. Each has a thread that cannot be canceled.
 const MAX_RUNNING: usize = 8;
+/// Limits the reuse of an answer whose lookup has spanned a suspend.
+const MAX_ANSWER_AGE: Duration = Duration::from_secs(5);
 
 pub(super) type Resolved = Result<Vec<SocketAddr>, Arc<io::Error>>;
 
@@ -123,7 +125,8 @@ impl Lookups {
     /// thus serves the next, while a fast resolver is asked every time.
     fn fresh_answer(&self, now: Timestamp) -> Option<&[SocketAddr]> {
         let latest = self.latest.as_ref()?;
-        let is_fresh = now.since(latest.ended_at) < latest.ended_at.since(latest.started_at);
+        let lifetime = latest.ended_at.since(latest.started_at).min(MAX_ANSWER_AGE);
+        let is_fresh = now.since(latest.ended_at) < lifetime;
         latest.result.as_deref().ok().filter(|_| is_fresh)
     }
 }
