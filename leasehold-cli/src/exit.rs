@@ -130,6 +130,11 @@ impl From<&Error> for Exit {
     fn from(error: &Error) -> Self {
         match error {
             Error::Config(_) => Self::Usage,
+            // A lookup or a read of the URL file has met the process limit, as a failed fork does.
+            Error::Unavailable {
+                source: Some(cause),
+                ..
+            } if cause.to_string().starts_with("cannot start a thread") => Self::Internal,
             Error::Timeout(_) | Error::Unavailable { .. } => Self::Unavailable,
             Error::NoQuorum(answers) if !error.is_retryable() => {
                 let permanent = answers.iter().find_map(|answer| match answer {

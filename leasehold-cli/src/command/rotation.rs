@@ -2,9 +2,10 @@
 
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, PoisonError};
+use std::{io, thread};
 
 use leasehold::{ClientBuilder, Credentials, StoreUrl};
-use tokio::task::spawn_blocking;
+use tokio::sync::oneshot;
 
 use super::warnings::warn;
 use crate::config::{StoreConfig, url_file};
@@ -40,7 +41,7 @@ pub(super) fn follow_url_file(
         let line = Arc::clone(&line);
         builder = builder.sentinel_credentials_provider(move || {
             let line = Arc::clone(&line);
-            spawn_blocking(move || {
+            on_own_thread(move || {
                 line.credentials(StoreUrl::sentinel_username, StoreUrl::sentinel_password)
             })
         });
@@ -48,9 +49,20 @@ pub(super) fn follow_url_file(
     // A provider may run on the client's runtime, which must not wait for a file or for stderr.
     let builder = builder.credentials_provider(move || {
         let line = Arc::clone(&line);
-        spawn_blocking(move || line.credentials(StoreUrl::username, StoreUrl::password))
+        on_own_thread(move || line.credentials(StoreUrl::username, StoreUrl::password))
     });
     (builder, without_passwords)
+}
+
+/// Unlike `spawn_blocking`, this does not panic at the process limit, which would end the job.
+async fn on_own_thread(
+    read: impl FnOnce() -> Credentials + Send + 'static,
+) -> io::Result<Credentials> {
+    let (sender, receiver) = oneshot::channel();
+    thread::Builder::new()
+        .spawn(move || drop(sender.send(read())))
+        .map_err(|cause| io::Error::other(format!("cannot start a thread: {cause}")))?;
+    receiver.await.map_err(io::Error::other)
 }
 
 type Field = fn(&StoreUrl) -> Option<&str>;

@@ -59,7 +59,7 @@ fn block_on_with_worker(runtime: Arc<Runtime>, command: impl Future<Output = Exi
     exit
 }
 
-/// Tokio panics if it cannot start a thread, as for a DNS lookup, or create its socket for signals.
+/// Tokio panics if it cannot start a thread, or create its socket for signals.
 fn exit_if_tokio_lacks_a_resource() {
     let previous = panic::take_hook();
     panic::set_hook(Box::new(move |panic| {
