@@ -4,8 +4,8 @@
 //!
 //! - The choice changes only to a report that a reachable sentinel makes.
 //! - While a reachable sentinel confirms the choice, its epoch does not fall.
-//! - Only a higher epoch or more votes change the choice at once. Anything else must last for
-//!   [`SETTLE_TIME`].
+//! - Only a higher epoch, more votes or a witnessed failover change the choice at once. Anything
+//!   else must last for [`SETTLE_TIME`].
 
 use std::cmp::{Ordering, Reverse};
 use std::collections::BTreeSet;
@@ -38,8 +38,13 @@ pub(crate) fn leading<'a>(reports: impl Iterator<Item = &'a Report> + Clone) -> 
 enum Sentinel {
     /// It has never replied.
     Unknown,
-    /// It has made this report without interruption since this time.
-    Reachable(Report, Timestamp),
+    Reachable {
+        report: Report,
+        /// It has made the report without interruption since this time.
+        since: Timestamp,
+        /// The master that it named before, at a lower epoch and on the same connection.
+        predecessor: Option<Address>,
+    },
     /// This was its last report.
     Unreachable(Report),
 }
@@ -54,13 +59,22 @@ impl Tally {
     }
 
     pub(super) fn on_report(&mut self, index: usize, report: Report, now: Timestamp) {
-        if !matches!(&self.0[index], Sentinel::Reachable(previous, _) if *previous == report) {
-            self.0[index] = Sentinel::Reachable(report, now);
-        }
+        let predecessor = match &self.0[index] {
+            Sentinel::Reachable { report: last, .. } if *last == report => return,
+            Sentinel::Reachable { report: last, .. } if last.epoch < report.epoch => {
+                Some(last.master.clone())
+            }
+            _ => None,
+        };
+        self.0[index] = Sentinel::Reachable {
+            report,
+            since: now,
+            predecessor,
+        };
     }
 
     pub(super) fn on_failure(&mut self, index: usize) {
-        if let Sentinel::Reachable(report, _) = &self.0[index] {
+        if let Sentinel::Reachable { report, .. } = &self.0[index] {
             self.0[index] = Sentinel::Unreachable(report.clone());
         }
     }
@@ -78,14 +92,16 @@ impl Tally {
     /// Returns the reports of the reachable sentinels.
     fn reports(&self) -> impl Iterator<Item = &Report> + Clone {
         self.0.iter().filter_map(|sentinel| match sentinel {
-            Sentinel::Reachable(report, _) => Some(report),
+            Sentinel::Reachable { report, .. } => Some(report),
             Sentinel::Unknown | Sentinel::Unreachable(_) => None,
         })
     }
 
     fn settled_reports(&self, now: Timestamp) -> impl Iterator<Item = &Report> {
         self.0.iter().filter_map(move |sentinel| match sentinel {
-            Sentinel::Reachable(report, since) if now.since(*since) >= SETTLE_TIME => Some(report),
+            Sentinel::Reachable { report, since, .. } if now.since(*since) >= SETTLE_TIME => {
+                Some(report)
+            }
             _ => None,
         })
     }
@@ -98,6 +114,20 @@ impl Tally {
     fn standing_votes(&self, report: &Report) -> usize {
         let is_last_vote = |sentinel: &&Sentinel| matches!(sentinel, Sentinel::Unreachable(last) if last == report);
         self.votes(report) + self.0.iter().filter(is_last_vote).count()
+    }
+
+    /// Returns `true` if a sentinel has gone from the master of `old` to `new` since `time`, and
+    /// none confirms `old`. That order holds even if the sentinels count epochs from 0 again.
+    fn shows_failover(&self, old: &Report, new: &Report, time: Timestamp) -> bool {
+        let is_witness = |sentinel: &Sentinel| match sentinel {
+            Sentinel::Reachable {
+                report,
+                since,
+                predecessor,
+            } => report == new && *since > time && predecessor.as_ref() == Some(&old.master),
+            Sentinel::Unknown | Sentinel::Unreachable(_) => false,
+        };
+        self.votes(old) == 0 && self.0.iter().any(is_witness)
     }
 
     fn is_majority(&self, votes: usize) -> bool {
@@ -118,6 +148,7 @@ pub(super) enum Master {
 #[derive(Clone, Debug)]
 pub(super) struct Choice {
     current: Report,
+    chosen_at: Timestamp,
     /// When the master was chosen, or last seen connected.
     worked_at: Timestamp,
     /// The masters that have lost against better evidence.
@@ -129,6 +160,7 @@ impl Choice {
     pub(super) fn new(tally: &Tally, now: Timestamp) -> Option<Self> {
         let mut choice = Self {
             current: tally.leading()?.clone(),
+            chosen_at: now,
             worked_at: now,
             replaced: BTreeSet::new(),
         };
@@ -155,7 +187,9 @@ impl Choice {
         let Some(leading) = tally.leading() else {
             return;
         };
-        if is_better(leading, &self.current, tally) {
+        if is_better(leading, &self.current, tally)
+            || tally.shows_failover(&self.current, leading, self.chosen_at)
+        {
             self.replaced.insert(self.current.master.clone());
             self.follow(leading, now);
         } else if self.accepts_reset(leading, tally, master, now) {
@@ -166,6 +200,7 @@ impl Choice {
 
     fn follow(&mut self, report: &Report, now: Timestamp) {
         self.current = report.clone();
+        self.chosen_at = now;
         self.worked_at = now;
         self.replaced.remove(&report.master);
     }
@@ -292,8 +327,8 @@ mod tests {
             for _ in 0..10 {
                 let mut replies: Vec<_> =
                     (0..listed).map(|_| right.filter(|_| rng.bool())).collect();
-                replies[..listed / 2].fill_with(|| any_reply(rng, 2));
-                replies[0] = any_reply(rng, 2).filter(|(_, port)| *port != 2);
+                let wrong = || any_reply(rng, 2).filter(|(_, port)| *port != 2);
+                replies[..(listed / 2).max(1)].fill_with(wrong);
                 let port = client.poll(rng.u64(1..8), &replies, Master::Connected);
                 assert_eq!(port, 2, "seed {seed}");
             }
@@ -391,8 +426,24 @@ mod tests {
 
     #[test]
     fn the_first_failover_of_a_recreated_sentinel_is_followed_at_once() {
-        let mut client = Client::start(&[Some((3, 1))]);
-        client.poll(SETTLE_SECONDS + 1, &[Some((0, 1))], Master::Connected);
-        assert_eq!(client.poll(1, &[Some((1, 2))], Master::Connected), 2);
+        let mut client = Client::start(&[Some((3, 1)); 3]);
+        client.poll(1, &[None, None, Some((0, 1))], Master::Connected);
+        assert_eq!(
+            client.poll(1, &[None, None, Some((1, 2))], Master::Connected),
+            2
+        );
+    }
+
+    #[test]
+    fn a_sentinel_that_has_missed_the_failover_back_does_not_repeat_the_first() {
+        let away = Some((1, 2));
+        let back = Some((2, 1));
+        let mut client = Client::start(&[Some((0, 1)); 3]);
+        client.poll(1, &[away; 3], Master::Connected);
+        client.poll(1, &[back, back, away], Master::Connected);
+        assert_eq!(
+            client.poll(60, &[None, None, away], Master::Disconnected),
+            1
+        );
     }
 }
