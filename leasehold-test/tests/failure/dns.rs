@@ -34,7 +34,7 @@ async fn a_hold_survives_a_reconnect_while_the_name_servers_are_silent() {
         let server = Server::start().await;
         let url = format!("redis://locks.test:{}", server.port());
         let client = Client::connect(&url).await.unwrap();
-        let guard = client.mutex("x").ttl(2 * TTL).lock().await.unwrap();
+        let guard = client.mutex("x").ttl(5 * TTL).lock().await.unwrap();
 
         std::fs::write(&hosts, "").unwrap();
         server

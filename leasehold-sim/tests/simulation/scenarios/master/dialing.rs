@@ -24,7 +24,7 @@ const BOTH_SILENT: Behavior = Behavior::FailsAfter(secs(20));
 async fn connect_by_name(server: Server) -> App {
     dns::set_name(NAME, &[server.port]);
     dns::set_behavior(Behavior::HEALTHY);
-    App::connect(Client::builder().ttl(secs(3)), URL).await
+    App::connect(Client::builder().ttl(secs(6)), URL).await
 }
 
 #[test]
@@ -81,6 +81,18 @@ fn an_address_that_the_name_has_left_is_not_used_again() {
 }
 
 #[test]
+fn an_answer_within_the_connect_timeout_wins_over_the_last_address() {
+    simulate(async {
+        let app = connect_by_name(Server::start("").await).await;
+        let new = Server::start("").await;
+        dns::set_name(NAME, &[new.port]);
+        dns::set_behavior(Behavior::AnswersAfter(millis(2900)));
+        wire::cut(Scope::Host(app.host));
+        assert_uses(&app, new).await;
+    });
+}
+
+#[test]
 fn a_lookup_outlives_the_connect_timeout() {
     simulate(async {
         let server = Server::start("").await;
@@ -119,7 +131,7 @@ fn a_late_answer_ends_a_connection_only_if_it_leads_to_another_server() {
         let app = connect_by_name(servers.shards[0][0]).await;
         let reconnect = async || {
             wire::cut(Scope::Host(app.host));
-            sleep(secs(1)).await;
+            sleep(secs(4)).await;
             let first = app.connection(0);
             sleep(secs(20)).await;
             first

@@ -26,8 +26,6 @@ use crate::store::redis::io::handle::Handle;
 use crate::sync::Mutex;
 use crate::telemetry::log;
 
-/// How long a lookup may take before the last address is tried. Leases may be expiring.
-const LOOKUP_OVERDUE: Duration = Duration::from_millis(250);
 /// The delay between the lookups for a connection that was opened without an answer.
 const RECHECK_DELAY: Duration = Duration::from_secs(1);
 
@@ -54,7 +52,12 @@ pub(super) struct Failure {
 impl<T> Attempt<'_, T> {
     pub(super) async fn connect_by_name(&self, name: &Address) -> Result<(RawConnection, T)> {
         let while_overdue = async {
-            Clock::Boot.sleep(LOOKUP_OVERDUE).await;
+            // The name may have left a master that still accepts writes, so an answer gets the time
+            // of a whole attempt.
+            let started_at = self.endpoint.resolver.waiting_since(name)?;
+            Clock::Boot
+                .sleep_until(started_at.after(self.endpoint.connect_timeout))
+                .await;
             self.try_last_address(name).await
         };
         let answer = tokio::select! {

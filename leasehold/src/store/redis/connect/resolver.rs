@@ -71,6 +71,14 @@ impl Resolver {
         }
     }
 
+    /// Returns the start of the oldest running lookup of `name` that no answer has overtaken.
+    pub(super) fn waiting_since(&self, name: &Address) -> Option<Timestamp> {
+        let lookups = self.lookups_of(name);
+        let lookups = lookups.borrow();
+        let mut running = lookups.running.iter().copied();
+        running.find(|started_at| !lookups.is_overtaken(*started_at))
+    }
+
     fn lookups_of(&self, name: &Address) -> watch::Sender<Lookups> {
         let now = Clock::Boot.now();
         let mut names = self.0.lock();
@@ -106,11 +114,15 @@ impl Lookups {
         self.running.len() < MAX_RUNNING && self.running.iter().all(is_hung)
     }
 
+    fn is_overtaken(&self, started_at: Timestamp) -> bool {
+        let is_better = |other: &Finished| other.started_at > started_at && other.result.is_ok();
+        self.latest.as_ref().is_some_and(is_better)
+    }
+
     /// Records the end of a lookup. Returns `false` if a later one has already succeeded.
     fn finish(&mut self, started_at: Timestamp, result: io::Result<Vec<SocketAddr>>) -> bool {
         self.running.retain(|other| *other != started_at);
-        let is_better = |other: &Finished| other.started_at > started_at && other.result.is_ok();
-        if self.latest.as_ref().is_some_and(is_better) {
+        if self.is_overtaken(started_at) {
             return false;
         }
         self.latest = Some(Finished {
