@@ -17,6 +17,9 @@ use crate::store::redis::address::Address;
 /// How long weaker evidence must last. Sentinels exchange their configurations every two seconds,
 /// so one that is merely behind has caught up by then.
 pub(super) const SETTLE_TIME: Duration = Duration::from_secs(5);
+/// How long the master must be unreachable before a single name may lead to one that was replaced.
+/// The client cannot tell whether that sentinel is stale or was recreated.
+const ABANDON_TIME: Duration = Duration::from_secs(60);
 
 /// The master that a sentinel names, and the epoch of that configuration.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -220,9 +223,11 @@ impl Choice {
             return false;
         }
         let is_master_gone = now.since(self.worked_at) >= SETTLE_TIME;
-        // A single name may stand for several sentinels, so it needs a second witness.
-        let is_confirmed =
-            votes > 1 || master == Master::Demoted || report.master == self.current.master;
+        // A single name may stand for several sentinels, so it needs further evidence.
+        let is_confirmed = votes > 1
+            || master == Master::Demoted
+            || now.since(self.worked_at) >= ABANDON_TIME
+            || report.master == self.current.master;
         (tally.is_majority(votes) && is_confirmed)
             || (is_master_gone && !self.replaced.contains(&report.master))
     }
@@ -416,12 +421,14 @@ mod tests {
     }
 
     #[test]
-    fn a_single_name_brings_back_a_replaced_master_only_if_its_successor_is_a_replica() {
+    fn a_single_name_brings_back_a_replaced_master_only_if_its_successor_is_demoted_or_long_gone() {
         let old = [Some((0, 1))];
-        let mut client = Client::start(&old);
-        client.poll(1, &[Some((1, 2))], Master::Connected);
-        assert_eq!(client.poll(60, &old, Master::Disconnected), 2);
-        assert_eq!(client.poll(1, &old, Master::Demoted), 1);
+        for (seconds, master) in [(1, Master::Demoted), (10, Master::Disconnected)] {
+            let mut client = Client::start(&old);
+            client.poll(1, &[Some((1, 2))], Master::Connected);
+            assert_eq!(client.poll(50, &old, Master::Disconnected), 2);
+            assert_eq!(client.poll(seconds, &old, master), 1);
+        }
     }
 
     #[test]
