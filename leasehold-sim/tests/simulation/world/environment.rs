@@ -78,3 +78,8 @@ pub(crate) async fn demote(master: Server, serves_stale_data: bool) {
         .query(&["REPLICAOF", "127.0.0.1", &DEAD_PORT.to_string()])
         .await;
 }
+
+/// Promotes a cluster's `replica` without a vote, as a cluster with one shard requires.
+pub(crate) async fn take_over(replica: Server) {
+    let () = replica.query(&["CLUSTER", "FAILOVER", "TAKEOVER"]).await;
+}

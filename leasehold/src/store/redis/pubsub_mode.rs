@@ -3,9 +3,10 @@
 use crate::model::Name;
 
 /// The pub/sub mode of release notifications.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) enum PubSubMode {
     /// Messages are broadcast to every node.
+    #[default]
     Global,
     /// Messages stay on the shard that owns the channel's slot.
     Sharded,

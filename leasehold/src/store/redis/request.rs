@@ -14,6 +14,7 @@
 
 use std::sync::Arc;
 
+use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use tokio::sync::OwnedSemaphorePermit;
 
@@ -225,7 +226,7 @@ impl Request {
     /// Sends the request unless it is sent, and takes it to its outcome.
     async fn finish(&mut self, call: &mut dyn Call) -> Outcome<()> {
         let mut route = Route::Master;
-        let verified = loop {
+        let follow_up: BoxFuture<'_, _> = loop {
             if self.sent.is_none()
                 && let Err(error) = Box::pin(self.send_when_connected(call, route)).await
             {
@@ -239,15 +240,15 @@ impl Request {
                 }
                 Step::Verify(target, checks) => break Box::pin(self.verify(call, target, checks)),
                 Step::Diagnose(target, error) => {
-                    return Outcome::Unknown(Box::pin(self.diagnose(call, target, error)).await);
+                    break Box::pin(self.diagnose(call, target, error).map(Outcome::Unknown));
                 }
                 Step::Reroute(target, error) => {
-                    return Outcome::NotExecuted(Box::pin(self.reroute(target, error)).await);
+                    break Box::pin(self.reroute(target, error).map(Outcome::NotExecuted));
                 }
                 Step::Return(outcome) => return outcome,
             }
         };
-        verified.await
+        follow_up.await
     }
 
     async fn receive(&mut self) -> Result<Reply> {
@@ -620,13 +621,10 @@ impl Request {
         Step::Send(Form::Script, Route::Redirect(target.session, redirect))
     }
 
-    /// Makes the `error` of a redirect transient if the client can join the cluster, or if the
-    /// server has become a replica, in which case its address may lead to the new master.
+    /// Makes the `error` of a redirect transient if the server has become a replica, in which case
+    /// its address may lead to the new master.
     async fn reroute(&self, target: Target, error: Error) -> Error {
         target.session.doubt_role();
-        if self.topology.on_unexpected_redirect() {
-            return Error::unavailable("the cluster topology is changing");
-        }
         let connection = &target.session.connection;
         let role = demotion::verify(connection, Priority::High, self.options.reply_deadline());
         match role.await {

@@ -52,13 +52,59 @@ pub(crate) fn preferred_endpoints(reply: &Value) -> PreferredEndpoints {
 
 pub(crate) type NodeIds = BTreeSet<String>;
 
+/// One line of a reply to `CLUSTER NODES`.
+struct NodeLine<'a> {
+    id: &'a str,
+    address: &'a str,
+    flags: &'a str,
+    epoch: u64,
+    claims: Vec<&'a str>,
+}
+
+impl<'a> NodeLine<'a> {
+    fn parse(line: &'a str) -> Option<Self> {
+        let fields: Vec<_> = line.split_whitespace().collect();
+        let [id, address, flags, _, _, _, epoch, _, ref claims @ ..] = fields[..] else {
+            return None;
+        };
+        Some(Self {
+            id,
+            address,
+            flags,
+            // Leave room for the increments of `apply_moved`.
+            epoch: epoch.parse::<u64>().unwrap_or(0).min(u64::MAX / 2),
+            claims: claims.to_vec(),
+        })
+    }
+
+    fn has_flag(&self, wanted: &str) -> bool {
+        self.flags.split(',').any(|flag| flag == wanted)
+    }
+
+    /// The node at `source` has sent the line, and may not know its own host.
+    fn address(&self, endpoints: &PreferredEndpoints, source: &Address) -> Address {
+        let preferred = endpoints.get(self.id).cloned();
+        let mut address = preferred.unwrap_or_else(|| parse_node_address(self.address));
+        if address.host.is_empty() {
+            address.host.clone_from(&source.host);
+        }
+        address
+    }
+
+    fn role(&self) -> Role {
+        match self.claims[..] {
+            _ if !self.has_flag("master") => Role::Replica,
+            [] => Role::Unused,
+            _ => Role::Owner,
+        }
+    }
+}
+
 /// Returns the IDs in a reply to `CLUSTER NODES`, without the temporary ones of handshakes.
 pub(crate) fn node_ids(text: &str) -> NodeIds {
-    let id = |line: &str| match line.split(' ').collect::<Vec<_>>()[..] {
-        [id, _, flags, ..] if !has_flag(flags, "handshake") => Some(id.to_owned()),
-        _ => None,
-    };
-    text.lines().filter_map(id).collect()
+    let nodes = text.lines().filter_map(NodeLine::parse);
+    let members = nodes.filter(|node| !node.has_flag("handshake"));
+    members.map(|node| node.id.to_owned()).collect()
 }
 
 /// Returns `true` if two sets of nodes describe one cluster.
@@ -80,28 +126,29 @@ pub(crate) enum Role {
     Unused,
 }
 
-impl Role {
-    /// Returns the role of the node that has sent this reply to `CLUSTER NODES`. A proxy that marks
-    /// no line as its own stands for the owners.
-    pub(crate) fn parse(text: &str) -> Self {
-        for line in text.lines() {
-            let fields: Vec<_> = line.split_whitespace().collect();
-            if let [_, _, flags, _, _, _, _, _, claims @ ..] = fields.as_slice()
-                && has_flag(flags, "myself")
-            {
-                return match claims {
-                    _ if !has_flag(flags, "master") => Self::Replica,
-                    [] => Self::Unused,
-                    _ => Self::Owner,
-                };
-            }
-        }
-        Self::Owner
-    }
+/// What a node says about itself in its reply to `CLUSTER NODES`.
+#[derive(Clone, Debug)]
+pub(crate) struct Myself {
+    pub(crate) id: String,
+    pub(crate) announced: Address,
+    pub(crate) role: Role,
 }
 
-fn has_flag(flags: &str, wanted: &str) -> bool {
-    flags.split(',').any(|flag| flag == wanted)
+impl Myself {
+    /// Returns `None` for a proxy that marks no line as its own.
+    pub(crate) fn parse(
+        text: &str,
+        endpoints: &PreferredEndpoints,
+        source: &Address,
+    ) -> Option<Self> {
+        let mut nodes = text.lines().filter_map(NodeLine::parse);
+        let node = nodes.find(|node| node.has_flag("myself"))?;
+        Some(Self {
+            id: node.id.to_owned(),
+            announced: node.address(endpoints, source),
+            role: node.role(),
+        })
+    }
 }
 
 /// The owner of each slot, as reported by one or more nodes.
@@ -112,6 +159,8 @@ pub(crate) struct Slots {
     /// All nodes of the cluster, including replicas.
     pub(crate) known: BTreeSet<Address>,
     pub(crate) node_ids: NodeIds,
+    /// The highest config epoch of a slot owner, and that node's ID.
+    pub(crate) newest_owner: (u64, String),
     /// Slots that are being migrated to another master.
     pub(crate) migrating: BTreeSet<u16>,
 }
@@ -124,25 +173,14 @@ impl Slots {
             node_ids: node_ids(text),
             ..Self::default()
         };
-        for line in text.lines() {
-            let fields: Vec<_> = line.split(' ').collect();
-            let [id, node, flags, _, _, _, epoch, _, claims @ ..] = fields.as_slice() else {
-                continue;
-            };
-            let mut address = endpoints
-                .get(*id)
-                .cloned()
-                .unwrap_or_else(|| parse_node_address(node));
-            if address.host.is_empty() {
-                address.host.clone_from(&source.host);
-            }
-            // Leave room for the increments of `apply_moved`.
-            let epoch = epoch.parse::<u64>().unwrap_or(0).min(u64::MAX / 2);
+        for node in text.lines().filter_map(NodeLine::parse) {
+            let address = node.address(endpoints, source);
             slots.known.insert(address.clone());
-            if !has_flag(flags, "master") {
+            if node.role() != Role::Owner {
                 continue;
             }
-            for claim in claims {
+            slots.newest_owner = slots.newest_owner.max((node.epoch, node.id.to_owned()));
+            for claim in node.claims {
                 // The current owner lists a migrating slot as `[slot->-node]`.
                 let migrating = claim
                     .strip_prefix('[')
@@ -152,7 +190,7 @@ impl Slots {
                 }
                 let (first, last) = claim.split_once('-').unwrap_or((claim, claim));
                 if let (Ok(first), Ok(last)) = (first.parse(), last.parse()) {
-                    slots.claim((first, last), &address, epoch);
+                    slots.claim((first, last), &address, node.epoch);
                 }
             }
         }
@@ -167,6 +205,27 @@ impl Slots {
         self.known.extend(other.known.iter().cloned());
         self.node_ids.extend(other.node_ids.iter().cloned());
         self.migrating.extend(&other.migrating);
+        self.newest_owner = (&self.newest_owner).max(&other.newest_owner).clone();
+    }
+
+    /// Merges only the claims of `owner`.
+    pub(crate) fn merge_claims_of(&mut self, owner: &Address, other: &Self) {
+        for (&last, (first, address, epoch)) in &other.ranges {
+            if address == owner {
+                self.claim((*first, last), address, *epoch);
+            }
+        }
+    }
+
+    /// Gives the node at `old` the address `new`.
+    pub(crate) fn rename(&mut self, old: &Address, new: &Address) {
+        for (_, address, _) in self.ranges.values_mut() {
+            if address == old {
+                address.clone_from(new);
+            }
+        }
+        self.known.remove(old);
+        self.known.insert(new.clone());
     }
 
     /// Assigns a range to `address`, except for slots already claimed with an equal or higher
@@ -238,6 +297,11 @@ impl Slots {
             .iter()
             .map(|(last, (first, ..))| last - first + 1);
         lengths.sum::<u16>() == SLOTS
+    }
+
+    /// Returns `true` if one master has every slot.
+    pub(crate) fn is_one_shard(&self) -> bool {
+        self.servers().len() == 1 && self.is_complete()
     }
 
     /// Returns one slot for each master that owns any.
@@ -338,10 +402,15 @@ e7d1 10.0.0.1:4@11004,,tls-port=0 myself,master - 0 0 1 connected 0-5460
 
     #[test]
     fn the_line_of_the_replying_node_gives_its_role() {
-        assert_eq!(Role::parse(NODES), Role::Owner);
-        assert_eq!(Role::parse(&NODES.replace(" 0-5460", "")), Role::Unused);
+        let role = |text: &str| {
+            Myself::parse(text, &PreferredEndpoints::new(), &at(9))
+                .unwrap()
+                .role
+        };
+        assert_eq!(role(NODES), Role::Owner);
+        assert_eq!(role(&NODES.replace(" 0-5460", "")), Role::Unused);
         assert_eq!(
-            Role::parse(&NODES.replace("myself,master", "myself,slave")),
+            role(&NODES.replace("myself,master", "myself,slave")),
             Role::Replica
         );
     }

@@ -5,7 +5,8 @@ use leasehold_sim::sim::time::{sleep, timeout};
 use super::{assert_uses, connect};
 use crate::scenarios::support::{count_lost, millis, secs};
 use crate::world::deployment::{Deployment, FLOATING_PORT, Topology};
-use crate::world::environment::{Foreign, reuse_address};
+use crate::world::environment::{Foreign, partition, reuse_address, take_over};
+use crate::world::link::Scope;
 use crate::world::runner::simulate;
 use crate::world::server::Server;
 use crate::world::timeline::count_warnings;
@@ -127,16 +128,64 @@ fn a_one_shard_cluster_is_followed_through_a_failover() {
 }
 
 #[test]
-fn a_one_shard_cluster_is_followed_if_its_master_restarts_as_a_replica() {
-    simulate(assert_follows(async |servers: Deployment| {
-        let (old, new) = servers.roles(0).await;
-        old.kill();
-        let () = new
-            .unwrap()
-            .query(&["CLUSTER", "FAILOVER", "TAKEOVER"])
+fn a_one_shard_cluster_is_followed_whatever_becomes_of_its_old_master() {
+    simulate(async {
+        let foreign = Foreign::ClusterNode.start().await;
+        let fates: [&(dyn Fn(Server) + Sync); 3] = [&|_| {}, &|old| old.launch(&[]), &|_| {
+            wire::route(FLOATING_PORT, foreign.port);
+        }];
+        for fate in fates {
+            assert_follows(async |servers: Deployment| {
+                servers.shards[0][0].kill();
+                take_over(servers.shards[0][1]).await;
+                fate(servers.shards[0][0]);
+            })
             .await;
-        old.launch(&[]);
-    }));
+        }
+    });
+}
+
+#[test]
+fn a_one_shard_cluster_needs_none_of_its_announced_addresses() {
+    simulate(async {
+        let mut servers = Deployment::with_shards(1, Topology::Cluster, "").await;
+        wire::route(FLOATING_PORT, servers.shards[0][0].port);
+        for server in servers.servers() {
+            server
+                .set_config("cluster-announce-hostname", "unknown.test")
+                .await;
+            server
+                .set_config("cluster-preferred-endpoint-type", "hostname")
+                .await;
+        }
+        let app = connect(&format!("redis://127.0.0.1:{FLOATING_PORT}")).await;
+        let guards = app.hold(1).await;
+        fail_over_and_move_address(servers.clone()).await;
+        servers.add_shard().await;
+        servers.migrate("x", millis(100)).await;
+        sleep(secs(10)).await;
+        wire::cut(Scope::Host(app.host));
+        sleep(secs(45)).await;
+        assert_eq!(count_lost(&guards), 0);
+    });
+}
+
+#[test]
+fn a_node_that_has_missed_a_failover_does_not_undo_it() {
+    simulate(async {
+        let servers = Deployment::with_shards(1, Topology::Cluster, "").await;
+        let [old, new] = servers.shards[0][..].try_into().unwrap();
+        let _partition = partition(&servers, &[old]);
+        take_over(new).await;
+        let app = connect(&url_of(&[old, new])).await;
+        assert_uses(&app, new).await;
+        new.kill();
+        app.client.mutex("x").lock().await.unwrap_err();
+        let nodes: String = old.query(&["CLUSTER", "NODES"]).await;
+        let line = nodes.lines().find(|line| !line.contains("myself")).unwrap();
+        let () = old.query(&["CLUSTER", "FORGET", &line[..40]]).await;
+        assert_uses(&app, old).await;
+    });
 }
 
 #[test]

@@ -52,7 +52,7 @@ pub(crate) struct Endpoint {
     pub(super) resolver: Arc<Resolver>,
     /// Set once the client has selected it as the only master of its host list.
     pub(crate) was_selected: Arc<AtomicBool>,
-    /// The cluster that has announced this address.
+    /// The cluster to which the server must belong.
     pub(crate) cluster: Option<Arc<Membership>>,
     history: Arc<Mutex<History>>,
     renewal_runtime: Option<runtime::Handle>,
@@ -134,6 +134,14 @@ impl Endpoint {
             database: 0,
             history: Arc::default(),
             ..self.clone()
+        }
+    }
+
+    /// Returns the same address for connections that must reach a node of `cluster`.
+    pub(crate) fn in_cluster(&self, cluster: &Arc<Membership>) -> Self {
+        Self {
+            cluster: Some(Arc::clone(cluster)),
+            ..self.without_history()
         }
     }
 

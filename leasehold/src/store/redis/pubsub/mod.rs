@@ -37,7 +37,6 @@ impl PubSub {
         (kind, slots_stale): (PubSubMode, Arc<Notify>),
     ) -> Self {
         let (sender, commands) = mpsc::unbounded_channel();
-        let mut node = server.clone();
         let supervisor = SubscriberTask {
             server,
             kind,
@@ -46,14 +45,7 @@ impl PubSub {
             table: SubscriptionTable::new(events),
         };
         let mut tasks = JoinSet::new();
-        tasks.spawn(async move {
-            tokio::select! {
-                biased;
-                // This fails once the node is retired.
-                _ = node.wait_for(|_| false) => {}
-                () = supervisor.run() => {}
-            }
-        });
+        tasks.spawn(supervisor.run());
         Self {
             commands: sender,
             _supervisor: tasks,

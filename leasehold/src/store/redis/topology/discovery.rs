@@ -1,7 +1,7 @@
 //! A [`Topology`] that may still be connecting.
 //!
 //! A sentinel or a seed node must reply before the masters are known. A lazy client waits for that
-//! in a task. A single master is replaced by its cluster once it no longer serves every slot.
+//! in a task.
 
 use std::collections::HashSet;
 use std::sync::{Arc, OnceLock};
@@ -9,8 +9,6 @@ use std::sync::{Arc, OnceLock};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
-use super::entry::ClusterEntry;
-use super::node::Node;
 use super::router::Topology;
 use crate::error::{Error, Result};
 use crate::store::redis::connect::backoff::ReconnectBackoff;
@@ -30,21 +28,19 @@ pub(crate) struct Discovery {
 
 #[derive(Default)]
 struct State {
-    first: OnceLock<Arc<Topology>>,
-    /// The cluster that has replaced a single master. Two cells spare each request a lock.
-    successor: OnceLock<Arc<Topology>>,
-    /// The channels to which a new topology must subscribe.
+    topology: OnceLock<Arc<Topology>>,
+    /// The channels to subscribe to once the topology is known.
     channels: Mutex<HashSet<String>>,
 }
 
 impl Discovery {
     pub(crate) fn ready(topology: Topology) -> Self {
-        let state = Arc::<State>::default();
-        let task = state.complete(topology);
+        let state = State::default();
+        state.complete(topology);
         Self {
-            state,
+            state: Arc::new(state),
             attempts: watch::channel(Some(Ok(()))).1,
-            _task: task,
+            _task: JoinSet::new(),
         }
     }
 
@@ -69,9 +65,8 @@ impl Discovery {
                 // A lazy node reports its first connection itself.
                 events.on_event(Event::Reconnected);
             }
-            let mut follower = task_state.complete(topology);
+            task_state.complete(topology);
             sender.send_replace(Some(Ok(())));
-            follower.join_next().await;
         };
         task.spawn(discover);
         Self {
@@ -82,7 +77,7 @@ impl Discovery {
     }
 
     pub(crate) fn get(&self) -> Option<&Arc<Topology>> {
-        self.state.topology()
+        self.state.topology.get()
     }
 
     /// Returns `true` if the latest attempt has failed.
@@ -104,7 +99,7 @@ impl Discovery {
             };
             let decided = async { attempts.wait_for(is_final).await.is_ok() };
             let is_running = Clock::Boot.timeout_at(deadline, decided).await != Some(false);
-            if let Some(topology) = state.topology() {
+            if let Some(topology) = state.topology.get() {
                 return Ok(Arc::clone(topology));
             }
             Err(match &*attempts.borrow() {
@@ -117,53 +112,27 @@ impl Discovery {
 
     pub(crate) fn subscribe(&self, channel: &str) {
         let mut channels = self.state.channels.lock();
-        channels.insert(channel.to_owned());
-        if let Some(topology) = self.get() {
-            topology.subscribe(channel);
+        match self.get() {
+            Some(topology) => topology.subscribe(channel),
+            None => drop(channels.insert(channel.to_owned())),
         }
     }
 
     pub(crate) fn unsubscribe(&self, channel: &str) {
         let mut channels = self.state.channels.lock();
-        channels.remove(channel);
-        if let Some(topology) = self.get() {
-            topology.unsubscribe(channel);
+        match self.get() {
+            Some(topology) => topology.unsubscribe(channel),
+            None => drop(channels.remove(channel)),
         }
     }
 }
 
 impl State {
-    fn topology(&self) -> Option<&Arc<Topology>> {
-        self.successor.get().or_else(|| self.first.get())
-    }
-
-    /// Sets the first topology. Returns the task that replaces it, if that can become necessary.
-    fn complete(self: &Arc<Self>, topology: Topology) -> JoinSet<()> {
-        let mut task = JoinSet::new();
-        if let Topology::Single {
-            node,
-            entry: Some(entry),
-            ..
-        } = &topology
-        {
-            let follower = Arc::clone(self).follow_cluster(Arc::clone(node), Arc::clone(entry));
-            task.spawn_on(follower, &entry.runtimes.supervisor);
-        }
-        self.install(&self.first, topology);
-        task
-    }
-
-    async fn follow_cluster(self: Arc<Self>, node: Arc<Node>, entry: Arc<ClusterEntry>) {
-        let cluster = entry.wait_for_cluster(&node).await;
-        self.install(&self.successor, Topology::Cluster(cluster));
-        node.retire();
-    }
-
-    fn install(&self, cell: &OnceLock<Arc<Topology>>, topology: Topology) {
-        let channels = self.channels.lock();
-        let topology = cell.get_or_init(|| Arc::new(topology));
-        for channel in channels.iter() {
-            topology.subscribe(channel);
+    fn complete(&self, topology: Topology) {
+        let mut channels = self.channels.lock();
+        let topology = self.topology.get_or_init(|| Arc::new(topology));
+        for channel in channels.drain() {
+            topology.subscribe(&channel);
         }
     }
 }

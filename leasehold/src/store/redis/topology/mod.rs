@@ -2,7 +2,6 @@
 
 pub(super) mod cluster;
 pub(super) mod discovery;
-mod entry;
 pub(super) mod node;
 pub(super) mod renewal;
 pub(super) mod router;

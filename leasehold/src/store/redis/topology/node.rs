@@ -30,7 +30,6 @@ pub(crate) struct Node {
     renewal: Arc<RenewalConnection>,
     /// Notified when a request waits for a connection.
     needed: Arc<Notify>,
-    retired: Arc<Notify>,
     _supervisor: JoinSet<()>,
 }
 
@@ -42,8 +41,6 @@ enum State {
     Lost(Error),
     /// The latest attempt to connect failed.
     Down(Error),
-    /// The client has another topology now, which a retry will use.
-    Retired,
 }
 
 impl State {
@@ -129,14 +126,9 @@ impl Node {
         }
     }
 
-    /// Closes the connections for good, and makes waiting requests fail with a transient error.
-    pub(crate) fn retire(&self) {
-        self.retired.notify_one();
-    }
-
     /// Returns `true` if the latest attempt to connect failed.
     pub(crate) fn is_down(&self) -> bool {
-        matches!(*self.state.borrow(), State::Down(_) | State::Retired)
+        matches!(*self.state.borrow(), State::Down(_))
     }
 
     /// Returns `true` if the latest attempt to connect reached a replica.
@@ -155,7 +147,6 @@ impl Node {
             State::Up(session) => session.connection.is_open(),
             State::Down(error) => !error.is_retryable(),
             State::New | State::Lost(_) => false,
-            State::Retired => true,
         });
         let (state, timed_out) = match Clock::Boot.timeout_at(deadline, decided).await {
             Some(Ok(state)) => (state, false),
@@ -169,7 +160,6 @@ impl Node {
             ))),
             State::Up(session) => Ok(Arc::clone(session)),
             State::Lost(error) | State::Down(error) => Err(error.clone()),
-            State::Retired => Err(Error::unavailable("the cluster topology is changing")),
             State::New => Err(Error::unavailable("not connected to the server yet")),
         }
     }
@@ -222,33 +212,17 @@ impl Supervisor {
         let (renewal, mut task) = (Arc::clone(&self.renewal), JoinSet::new());
         let needed = Arc::clone(&self.needed);
         let runtime = self.context.runtimes.supervisor.clone();
-        let retired = Arc::default();
-        task.spawn_on(self.run(active, Arc::clone(&retired)), &runtime);
+        task.spawn_on(self.run(active), &runtime);
         Node {
             state,
             endpoint,
             renewal,
             needed,
-            retired,
             _supervisor: task,
         }
     }
 
-    async fn run(mut self, active: Option<ActiveSession>, retired: Arc<Notify>) {
-        tokio::select! {
-            biased;
-            () = retired.notified() => {}
-            () = self.keep_connected(active) => return,
-        }
-        self.stop_renewals();
-        if let State::Up(session) = self.state.send_replace(State::Retired) {
-            session.connection.close();
-        }
-        // The successor must confirm the holds, and track their keys.
-        self.context.events.on_event(Event::Reconnected);
-    }
-
-    async fn keep_connected(&mut self, mut active: Option<ActiveSession>) {
+    async fn run(mut self, mut active: Option<ActiveSession>) {
         let mut backoff = ReconnectBackoff::default();
         loop {
             let is_reconnect = active.is_some();

@@ -7,7 +7,6 @@ use std::time::Duration;
 use tokio::sync::watch;
 
 use super::cluster::Cluster;
-use super::entry::{ClusterEntry, Found};
 use super::node::Node;
 use super::sentinel::SentinelMonitor;
 use super::url::Servers;
@@ -20,7 +19,6 @@ use crate::store::redis::session::state::{Session, SessionContext};
 use crate::store::redis::slots::slot_of;
 use crate::store::url::StoreUrl;
 use crate::store::{Clock, EventHandler, RequestOptions};
-use crate::telemetry;
 
 /// How often a request that must fail fast checks whether connecting has failed.
 const FAIL_FAST_INTERVAL: Duration = Duration::from_millis(10);
@@ -33,8 +31,6 @@ pub(crate) enum Topology {
         pubsub: PubSub,
         /// The server is sharded behind one endpoint, so a request must stay within one slot.
         enforces_slots: AtomicBool,
-        /// Set if the server is a cluster node.
-        entry: Option<Arc<ClusterEntry>>,
         _sentinels: Option<SentinelMonitor>,
     },
     Cluster(Cluster),
@@ -62,23 +58,19 @@ impl Topology {
                 ));
             }
         };
-        let first = masters.borrow().first().cloned();
+        let hosts = masters.borrow().clone();
+        let first = hosts.first().cloned();
         let context = SessionContext::new(&runtimes, &events, Arc::default());
-        let mut entry = None;
         let (node, is_sharded) = if let Some(first) = first.filter(|_| settings.lazy) {
             (Node::lazy(first, masters, context), false)
         } else {
             let (node, server) = Node::connect(masters, context).await?;
             if server.is_cluster_node {
-                let entry = entry.insert(Arc::new(ClusterEntry::new(settings, runtimes, &events)));
-                match entry.decide(&node).await? {
-                    Found::Cluster(cluster) => return Ok(Self::Cluster(cluster)),
-                    Found::OnlyMaster | Found::Hidden => {}
-                    Found::Unreachable => telemetry::config_warning(
-                        "the server is a cluster node, but no address that it announces is \
-                         reachable, so only the names in its own slots work; map the addresses \
-                         with `map_addresses`",
-                    ),
+                let first = Arc::clone(&node.endpoint().borrow());
+                let events = Arc::clone(&events);
+                let cluster = Cluster::of_node(&first, &hosts, settings, runtimes, events);
+                if let Some(cluster) = cluster.await? {
+                    return Ok(Self::Cluster(cluster));
                 }
             }
             (node, server.is_cluster_node || server.may_misroute_keys())
@@ -92,7 +84,6 @@ impl Topology {
             pubsub: PubSub::start(node.endpoint(), events, channels),
             node,
             enforces_slots: AtomicBool::new(is_sharded),
-            entry,
             _sentinels: sentinels,
         })
     }
@@ -180,11 +171,6 @@ impl Topology {
             Self::Single { node, .. } => node.try_session().into_iter().collect(),
             Self::Cluster(cluster) => cluster.open_sessions(),
         }
-    }
-
-    /// Handles a redirect from a single master. Returns `true` if a retry may reach its target.
-    pub(crate) fn on_unexpected_redirect(&self) -> bool {
-        matches!(self, Self::Single { entry: Some(entry), .. } if entry.on_redirect())
     }
 
     /// Makes a cluster client refresh its slot map, because a master may have failed.

@@ -5,6 +5,7 @@
 //! Invariants:
 //!
 //! - Two maps are merged only if node IDs link them.
+//! - A node that has missed a failover cannot undo it.
 //! - The client moves to another cluster only through a seed, and only after its own has been
 //!   silent for [`REBUILD_DELAY`].
 
@@ -13,7 +14,7 @@ use std::time::Duration;
 
 use crate::model::Timestamp;
 use crate::store::redis::address::Address;
-use crate::store::redis::slots::{Role, Slots};
+use crate::store::redis::slots::{Myself, Role, Slots};
 
 /// How long no slot owner or replica must reply before the cluster counts as gone.
 const REBUILD_DELAY: Duration = Duration::from_secs(10);
@@ -31,15 +32,30 @@ pub(super) enum Source {
 #[derive(Clone, Debug)]
 pub(super) struct View {
     pub(super) source: Source,
+    /// The address at which the client has reached it.
     pub(super) address: Address,
-    pub(super) role: Role,
+    /// `None` for a proxy, which stands for the slot owners.
+    pub(super) myself: Option<Myself>,
     pub(super) slots: Slots,
 }
 
 impl View {
     /// Returns `true` if this shows that the `known` cluster still exists.
     pub(super) fn confirms(&self, known: &Slots) -> bool {
-        self.describes(known) && self.role != Role::Unused
+        let role = self.myself.as_ref().map(|myself| myself.role);
+        self.describes(known) && role != Some(Role::Unused)
+    }
+
+    /// Replaces a master's announced address with the one that has reached it, if it is the only
+    /// master or the client already uses that address.
+    pub(super) fn keep_address(&mut self, known: &Slots) {
+        if let Some(myself) = &self.myself
+            && myself.role == Role::Owner
+            && self.source != Source::Announced
+            && (self.slots.is_one_shard() || known.servers().contains(&self.address))
+        {
+            self.slots.rename(&myself.announced, &self.address);
+        }
     }
 
     /// A node that was reset can keep its ID, but knows no slots.
@@ -61,13 +77,26 @@ pub(super) fn most_shared<'a>(
 
 fn merge<'a>(views: impl Iterator<Item = &'a View>) -> Option<Slots> {
     let mut views: Vec<_> = views.collect();
-    views.sort_by_key(|view| view.source);
-    let (first, others) = views.split_first()?;
-    let mut merged = first.slots.clone();
-    for view in others {
+    views.sort_by_key(|view| (view.source, &view.address));
+    let mut merged = Slots::default();
+    // An address at which a master has replied wins over the one that other nodes know.
+    for view in &views {
+        merged.merge_claims_of(&view.address, &view.slots);
+    }
+    for view in &views {
         merged.merge(&view.slots);
     }
-    Some(merged)
+    (!views.is_empty()).then_some(merged)
+}
+
+/// Returns `true` if `merged` comes from `views` that have missed the latest `known` change. An
+/// epoch can really fall only if its node is forgotten, or reports that itself.
+fn is_outdated(merged: &Slots, known: &Slots, views: &[View]) -> bool {
+    let (epoch, id) = &known.newest_owner;
+    let mut repliers = views.iter().filter_map(|view| view.myself.as_ref());
+    merged.newest_owner.0 < *epoch
+        && merged.node_ids.contains(id)
+        && !repliers.any(|myself| myself.id == *id)
 }
 
 /// Whether the slot owners or replicas of the known cluster reply.
@@ -102,6 +131,7 @@ impl Contact {
             return Some(rebuilt);
         }
         merge(views.iter().filter(|view| view.describes(known)))
+            .filter(|merged| !is_outdated(merged, known, views))
     }
 }
 
@@ -126,7 +156,11 @@ mod tests {
         };
         View {
             source: *rng.choice(sources).unwrap(),
-            role: [Role::Owner, Role::Replica][rng.usize(..2)],
+            myself: Some(Myself {
+                id: cluster.to_string(),
+                announced: address.clone(),
+                role: [Role::Owner, Role::Replica][rng.usize(..2)],
+            }),
             slots: Slots::parse(&line, &PreferredEndpoints::new(), &address),
             address,
         }
@@ -138,10 +172,8 @@ mod tests {
 
     /// Returns views that must not count as a reply of the client's own cluster.
     fn leftovers(rng: &mut Rng) -> Vec<View> {
-        let removed = View {
-            role: Role::Unused,
-            ..complete(rng, OWN, &SOURCES)
-        };
+        let mut removed = complete(rng, OWN, &SOURCES);
+        removed.myself.as_mut().unwrap().role = Role::Unused;
         let mut views = vec![
             removed,
             view(rng, OWN, "", &SOURCES),

@@ -6,6 +6,7 @@
 mod choice;
 mod query;
 mod refresh;
+mod start;
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -14,15 +15,14 @@ use std::time::Duration;
 use tokio::sync::{Notify, watch};
 use tokio::task::JoinSet;
 
-pub(crate) use self::query::{describe, discover};
-use self::refresh::Refresher;
+pub(crate) use self::query::discover;
 use super::node::Node;
 use crate::error::{Error, Result};
 use crate::model::Timestamp;
 use crate::store::redis::address::Address;
 use crate::store::redis::connect::dial::Endpoint;
 use crate::store::redis::connect::membership::Membership;
-use crate::store::redis::connect::settings::{Runtimes, Settings};
+use crate::store::redis::connect::settings::Runtimes;
 use crate::store::redis::error::Redirect;
 use crate::store::redis::pubsub::PubSub;
 use crate::store::redis::pubsub_mode::PubSubMode;
@@ -40,15 +40,26 @@ pub(crate) struct Cluster {
     _refresher: JoinSet<()>,
 }
 
+/// The kind of URL that has led to the cluster.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Scheme {
+    Cluster,
+    /// A `redis:` URL. It may be the only way to a cluster with one shard, and other clients may use
+    /// that as a single server, without sharded pub/sub.
+    Server,
+}
+
 struct ClusterState {
+    scheme: Scheme,
     /// The credentials and TLS settings for every node.
     template: Endpoint,
     /// The hosts of the URL, which may outlast every address that the cluster has announced.
     seeds: Vec<Endpoint>,
     membership: Arc<Membership>,
     runtimes: Runtimes,
-    /// The pub/sub mode of release notifications.
-    kind: PubSubMode,
+    /// The user's choice of the pub/sub mode.
+    sharded_pubsub: Option<bool>,
+    supported_pubsub: PubSubMode,
     events: Arc<dyn EventHandler>,
     routes: watch::Sender<Arc<Routes>>,
     /// The master that each channel is subscribed on, or `None` while its slot has no owner.
@@ -62,6 +73,7 @@ struct ClusterState {
 struct Routes {
     slots: Slots,
     servers: BTreeMap<Address, Arc<Master>>,
+    pubsub_mode: PubSubMode,
 }
 
 impl Routes {
@@ -82,77 +94,13 @@ impl Routes {
 }
 
 struct Master {
-    node: Node,
+    node: Arc<Node>,
     pubsub: PubSub,
 }
 
 impl Cluster {
-    /// Discovers the cluster from `seeds` and connects to its masters. Detects the pub/sub mode
-    /// unless `settings` specify it.
-    pub(crate) async fn connect(
-        seeds: Vec<Endpoint>,
-        settings: &Settings,
-        runtimes: Runtimes,
-        events: Arc<dyn EventHandler>,
-    ) -> Result<Self> {
-        let template = seeds.first().cloned();
-        let mut template =
-            template.ok_or_else(|| Error::config("the URL does not specify a server"))?;
-        let (slots, detected) = discover(seeds.clone()).await?;
-        let membership = Arc::clone(template.cluster.insert(Arc::default()));
-        let shared = Arc::new(ClusterState {
-            template,
-            seeds,
-            membership,
-            runtimes,
-            kind: match settings.sharded_pubsub {
-                Some(true) => PubSubMode::Sharded,
-                Some(false) => PubSubMode::Global,
-                None => detected,
-            },
-            events,
-            routes: watch::Sender::default(),
-            channels: Mutex::default(),
-            stale: Arc::default(),
-        });
-        shared.update_slots(|known| *known = slots, None)?;
-        let routes = shared.routes();
-        let all = async {
-            for server in routes.servers.values() {
-                server.node.first_attempt().await;
-            }
-        };
-        // An unresponsive master must not block startup.
-        if !settings.lazy {
-            let deadline = Clock::Boot.now().after(settings.response_timeout);
-            Clock::Boot.timeout_at(deadline, all).await;
-        }
-        let mut tasks = JoinSet::new();
-        let refresher = Refresher::new(Arc::clone(&shared));
-        tasks.spawn_on(refresher.run(), &shared.runtimes.supervisor);
-        Ok(Self {
-            shared,
-            _refresher: tasks,
-        })
-    }
-
-    /// Returns `true` if there are masters, and the first attempt to connect to each one fails.
-    pub(super) async fn is_unreachable(&self) -> bool {
-        let routes = self.shared.routes();
-        if routes.servers.is_empty() || !self.open_sessions().is_empty() {
-            return false;
-        }
-        for master in routes.servers.values() {
-            master.node.first_attempt().await;
-            if !master.node.is_down() {
-                return false;
-            }
-        }
-        true
-    }
-
     pub(crate) fn pubsub_mode(&self) -> PubSubMode {
-        self.shared.kind
+        self.shared.routes.borrow().pubsub_mode
     }
 
     /// Calls `read` with the master of `slot`, if it has one.
@@ -321,20 +269,33 @@ impl ClusterState {
         let old = self.routes();
         let mut slots = old.slots.clone();
         change(&mut slots);
-        if old.slots == slots && target.is_none_or(|target| old.servers.contains_key(target)) {
+        let pubsub_mode = match target {
+            // One redirect does not tell a second shard from a failover.
+            Some(_) => old.pubsub_mode,
+            None => self.pubsub_mode_for(&slots),
+        };
+        if old.slots == slots
+            && old.pubsub_mode == pubsub_mode
+            && target.is_none_or(|target| old.servers.contains_key(target))
+        {
             return Ok(());
         }
         self.membership.update(&slots.node_ids);
+        let _runtime = self.runtimes.client.enter();
         let mut servers = BTreeMap::new();
         for address in slots.servers().into_iter().chain(target) {
             let server = match old.servers.get(address) {
-                Some(server) => Arc::clone(server),
-                None => Arc::new(self.start_master(address)?),
+                Some(server) if old.pubsub_mode == pubsub_mode => Arc::clone(server),
+                Some(server) => self.start_pubsub(Arc::clone(&server.node), pubsub_mode),
+                None => self.start_pubsub(self.start_node(address)?, pubsub_mode),
             };
             servers.insert(address.clone(), server);
         }
-        self.routes
-            .send_replace(Arc::new(Routes { slots, servers }));
+        self.routes.send_replace(Arc::new(Routes {
+            slots,
+            servers,
+            pubsub_mode,
+        }));
         for (channel, server) in channels.iter_mut() {
             let owner = self.master_for_channel(channel);
             if server.as_ref().map(Arc::as_ptr) != owner.as_ref().map(Arc::as_ptr) {
@@ -351,16 +312,35 @@ impl ClusterState {
         Ok(())
     }
 
-    fn start_master(&self, address: &Address) -> Result<Master> {
-        let endpoint = self.template.at(address)?;
-        let _runtime = self.runtimes.client.enter();
-        let endpoint = Arc::new(endpoint);
+    fn pubsub_mode_for(&self, slots: &Slots) -> PubSubMode {
+        match self.sharded_pubsub {
+            Some(true) => PubSubMode::Sharded,
+            Some(false) => PubSubMode::Global,
+            None if self.scheme == Scheme::Server && slots.is_one_shard() => PubSubMode::Global,
+            None => self.supported_pubsub,
+        }
+    }
+
+    fn endpoint_at(&self, address: &Address) -> Result<Endpoint> {
+        let is_listed = |seed: &&Endpoint| seed.address().as_ref() == Some(address);
+        match self.seeds.iter().find(is_listed) {
+            // The address map applies only to announced addresses.
+            Some(seed) if self.scheme == Scheme::Server => Ok(seed.in_cluster(&self.membership)),
+            _ => self.template.at(address),
+        }
+    }
+
+    fn start_node(&self, address: &Address) -> Result<Arc<Node>> {
+        let endpoint = Arc::new(self.endpoint_at(address)?);
         let masters = watch::channel(vec![Arc::clone(&endpoint)]).1;
         let context = SessionContext::new(&self.runtimes, &self.events, Arc::clone(&self.stale));
-        let node = Node::lazy(endpoint, masters, context);
+        Ok(Arc::new(Node::lazy(endpoint, masters, context)))
+    }
+
+    fn start_pubsub(&self, node: Arc<Node>, mode: PubSubMode) -> Arc<Master> {
         let events = Arc::clone(&self.events);
         let stale = Arc::clone(&self.stale);
-        let pubsub = PubSub::start(node.endpoint(), events, (self.kind, stale));
-        Ok(Master { node, pubsub })
+        let pubsub = PubSub::start(node.endpoint(), events, (mode, stale));
+        Arc::new(Master { node, pubsub })
     }
 }

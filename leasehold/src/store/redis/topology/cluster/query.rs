@@ -19,7 +19,7 @@ use crate::store::redis::pubsub_mode::PubSubMode;
 use crate::store::redis::reply::string;
 use crate::store::redis::resp::{Commands, Value};
 use crate::store::redis::session::state::Session;
-use crate::store::redis::slots::{Role, Slots, preferred_endpoints};
+use crate::store::redis::slots::{Myself, Slots, preferred_endpoints};
 
 /// The minimum time to wait for more slot maps after the first one.
 const MERGE_WINDOW: Duration = Duration::from_millis(250);
@@ -97,10 +97,11 @@ fn parse_view(replies: &[Value], address: Address, source: Source) -> Result<Vie
         }
         [nodes, slots, ..] => {
             let nodes = string(nodes);
+            let endpoints = preferred_endpoints(slots);
             Ok(View {
                 source,
-                role: Role::parse(&nodes),
-                slots: Slots::parse(&nodes, &preferred_endpoints(slots), &address),
+                myself: Myself::parse(&nodes, &endpoints, &address),
+                slots: Slots::parse(&nodes, &endpoints, &address),
                 address,
             })
         }
@@ -140,14 +141,8 @@ pub(crate) async fn discover(seeds: Vec<Endpoint>) -> Result<(Slots, PubSubMode)
     Ok((chosen.unwrap_or(first.slots), mode))
 }
 
-/// Returns the role and the slot map of one seed.
-pub(crate) async fn describe(seed: Endpoint) -> Result<(Role, Slots)> {
-    let (view, _) = query_node(seed, Source::Seed).await?;
-    Ok((view.role, view.slots))
-}
-
 /// Connects to one node, and reads its slot map and its kind of pub/sub.
-async fn query_node(server: Endpoint, source: Source) -> Result<(View, PubSubMode)> {
+pub(super) async fn query_node(server: Endpoint, source: Source) -> Result<(View, PubSubMode)> {
     let no_address = || Error::config("a cluster node needs a host and a port");
     let address = server.address().ok_or_else(no_address)?;
     let connection = ProbeConnection::connect(&server, Pushes::Ignored).await?;

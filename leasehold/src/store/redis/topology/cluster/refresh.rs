@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use super::choice::{Contact, Source, View};
 use super::query::Round;
-use super::{ClusterState, MIN_REFRESH_DELAY, Routes};
+use super::{ClusterState, MIN_REFRESH_DELAY, Routes, Scheme};
 use crate::model::Timestamp;
 use crate::store::Clock;
 use crate::store::redis::connect::backoff::idle_delay;
@@ -68,7 +68,12 @@ impl Refresher {
 
     async fn refresh(&mut self) {
         let routes = self.cluster.routes();
-        let views = self.query(&routes).await;
+        let mut views = self.query(&routes).await;
+        if self.cluster.scheme == Scheme::Server {
+            for view in &mut views {
+                view.keep_address(&routes.slots);
+            }
+        }
         if let Some(slots) = self
             .contact
             .choose(&routes.slots, &views, Clock::Boot.now())
@@ -99,9 +104,7 @@ impl Refresher {
 
     /// Asks the connected masters, and if that is not enough, the seeds and every known node.
     async fn query(&self, routes: &Routes) -> Vec<View> {
-        let ClusterState {
-            seeds, template, ..
-        } = &*self.cluster;
+        let seeds = &self.cluster.seeds;
         let mut round = Round::default();
         for (address, master) in &routes.servers {
             if let Some(session) = master.node.try_session() {
@@ -125,7 +128,7 @@ impl Refresher {
             round.dial(seed.clone(), Source::Seed);
         }
         for address in &routes.slots.known {
-            if let Ok(node) = template.at(address)
+            if let Ok(node) = self.cluster.endpoint_at(address)
                 && !seeds.iter().any(|seed| seed.is_at(&node))
             {
                 round.dial(node, Source::Announced);
