@@ -43,6 +43,21 @@ fn a_foreign_server_at_the_address_of_a_dead_master_is_ignored() {
 }
 
 #[test]
+fn one_node_that_reveals_the_cluster_is_enough() {
+    simulate(async {
+        let servers = Deployment::start(Topology::Cluster, "").await;
+        for server in &servers.servers()[1..] {
+            let () = server
+                .query(&["ACL", "SETUSER", "default", "-cluster"])
+                .await;
+        }
+        let guards = connect(&servers.urls()[0]).await.hold(12).await;
+        sleep(secs(40)).await;
+        assert_eq!(count_lost(&guards), 0);
+    });
+}
+
+#[test]
 fn a_rebuilt_cluster_is_followed_once_the_old_one_stays_silent() {
     simulate(async {
         let old = Foreign::ClusterNode.start().await;

@@ -140,7 +140,8 @@ async fn handshake(endpoint: &Endpoint, handle: &Handle) -> Result<(Capabilities
     }
     let (capabilities, server, mut replies) = Capabilities::probe(handle, &pipeline, lost).await?;
     if let Some(cluster) = &endpoint.cluster {
-        cluster.check_reply(endpoint, replies.first().unwrap_or(&Value::Nil))?;
+        let nodes = replies.first().unwrap_or(&Value::Nil);
+        cluster.check_reply(endpoint, capabilities.is_cluster_node, nodes)?;
     }
     // A proxy has no role to report while one of its shards is down.
     if capabilities.identity != Identity::Proxy || server.role != Value::Nil {

@@ -49,14 +49,23 @@ impl Membership {
     }
 
     /// Checks the reply of `server` to `CLUSTER NODES`.
-    pub(super) fn check_reply(&self, server: &impl Display, reply: &Value) -> Result<()> {
-        if let Value::ServerError(rejection) = reply {
+    pub(super) fn check_reply(
+        &self,
+        server: &impl Display,
+        is_cluster_node: bool,
+        reply: &Value,
+    ) -> Result<()> {
+        match reply {
+            // Each node has its own ACL, and the slot map needs the permission on only one.
+            Value::ServerError(rejection) if is_cluster_node && rejection.code() == "NOPERM" => {
+                Ok(())
+            }
             // This is transient, because the cluster may replace the node.
-            return Err(Error::unavailable(format!(
+            Value::ServerError(rejection) => Err(Error::unavailable(format!(
                 "cannot confirm that {server} is part of this client's cluster: {}",
                 error::server_message(rejection)
-            )));
+            ))),
+            nodes => self.check(server, &node_ids(&string(nodes))),
         }
-        self.check(server, &node_ids(&string(reply)))
     }
 }
