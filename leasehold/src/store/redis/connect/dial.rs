@@ -85,11 +85,7 @@ pub(super) enum Stage {
 
 #[derive(Clone)]
 enum Transport {
-    Tcp {
-        host: String,
-        port: u16,
-        tls: Option<Tls>,
-    },
+    Tcp { address: Address, tls: Option<Tls> },
     Unix(PathBuf),
 }
 
@@ -97,8 +93,10 @@ impl Endpoint {
     pub(crate) fn tcp(host: &Host, url: &StoreUrl, settings: &Settings) -> Result<Self> {
         let tls = (url.options.tls == Some(true)).then(|| Tls::new(&host.name, &settings.tls));
         let transport = Transport::Tcp {
-            host: host.name.clone(),
-            port: host.port,
+            address: Address {
+                host: host.name.clone(),
+                port: host.port,
+            },
             tls: tls.transpose()?,
         };
         Self::new(transport, url, settings)
@@ -155,13 +153,13 @@ impl Endpoint {
 
     /// Returns an endpoint with the same settings for an address that a server has announced.
     pub(crate) fn at(&self, address: &Address) -> Result<Self> {
-        let Address { host, port } = self.address_map.resolve(address);
+        let address = self.address_map.resolve(address);
         let tls = match &self.transport {
-            Transport::Tcp { tls: Some(tls), .. } => Some(tls.for_host(&host)?),
+            Transport::Tcp { tls: Some(tls), .. } => Some(tls.for_host(&address.host)?),
             Transport::Tcp { tls: None, .. } | Transport::Unix(_) => None,
         };
         Ok(Self {
-            transport: Transport::Tcp { host, port, tls },
+            transport: Transport::Tcp { address, tls },
             history: Arc::default(),
             ..self.clone()
         })
@@ -171,10 +169,7 @@ impl Endpoint {
     pub(crate) fn address(&self) -> Option<Address> {
         match &self.transport {
             Transport::Unix(_) => None,
-            Transport::Tcp { host, port, .. } => Some(Address {
-                host: host.clone(),
-                port: *port,
-            }),
+            Transport::Tcp { address, .. } => Some(address.clone()),
         }
     }
 
@@ -194,13 +189,7 @@ impl Endpoint {
     ) -> Result<(RawConnection, T)> {
         let attempt = self.attempt(pushes, handshake).await?;
         match &self.transport {
-            Transport::Tcp { host, port, .. } => {
-                let name = Address {
-                    host: host.clone(),
-                    port: *port,
-                };
-                attempt.connect_by_name(&name).await
-            }
+            Transport::Tcp { address, .. } => attempt.connect_by_name(address).await,
             Transport::Unix(path) => {
                 let connected = attempt.connect(Destination::Unix(path), None).await;
                 connected.map_err(|failure| failure.error)
@@ -356,8 +345,7 @@ impl Endpoint {
 impl fmt::Display for Endpoint {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &self.transport {
-            Transport::Tcp { host, port, .. } if host.contains(':') => write!(f, "[{host}]:{port}"),
-            Transport::Tcp { host, port, .. } => write!(f, "{host}:{port}"),
+            Transport::Tcp { address, .. } => address.fmt(f),
             Transport::Unix(path) => write!(f, "{}", path.display()),
         }
     }
