@@ -6,6 +6,7 @@ use std::net::{IpAddr, SocketAddr};
 
 use super::dial::{Destination, Endpoint};
 use super::master::temporary_key;
+use crate::store::redis::error;
 use crate::store::redis::io::dialect::Dialect;
 use crate::store::redis::io::handle::Handle;
 use crate::store::redis::reply::info_fields;
@@ -14,8 +15,15 @@ use crate::store::redis::resp::{Value, cmd};
 #[derive(Clone, Debug)]
 pub(super) struct LastAddress {
     pub(super) address: SocketAddr,
-    /// `None` if the server does not reveal it.
-    run_id: Option<String>,
+    run_id: RunId,
+}
+
+#[derive(Clone, PartialEq, Eq, Debug)]
+enum RunId {
+    Known(String),
+    Unknown,
+    /// The client does not ask again, because each denied `INFO` is an entry in the ACL log.
+    Refused,
 }
 
 impl LastAddress {
@@ -31,15 +39,11 @@ impl LastAddress {
         if endpoint.address()?.host.parse::<IpAddr>().is_ok() {
             return None;
         }
-        // Each denied `INFO` is an entry in the server's ACL log.
-        let was_refused = endpoint
-            .last_address()
-            .is_some_and(|last| last.run_id.is_none());
         let is_useful = endpoint.cluster.is_none() && handle.dialect == Dialect::Resp3;
-        let run_id = if is_useful && !was_refused {
-            read_run_id(handle).await
-        } else {
-            None
+        let run_id = match endpoint.last_address().map(|last| last.run_id) {
+            Some(RunId::Refused) => RunId::Refused,
+            _ if is_useful => read_run_id(handle).await,
+            _ => RunId::Unknown,
         };
         Some(Self { address, run_id })
     }
@@ -74,11 +78,19 @@ impl LastAddress {
     }
 
     async fn is_same_process(&self, handle: &Handle) -> bool {
-        self.run_id.is_some() && read_run_id(handle).await == self.run_id
+        matches!(self.run_id, RunId::Known(_)) && read_run_id(handle).await == self.run_id
     }
 }
 
-async fn read_run_id(handle: &Handle) -> Option<String> {
-    let info = handle.send(&cmd(&["INFO", "server"])).await.ok()?;
-    info_fields(&info).remove("run_id")
+async fn read_run_id(handle: &Handle) -> RunId {
+    match handle
+        .send(&cmd(&["INFO", "server"]))
+        .await
+        .unwrap_or_default()
+    {
+        Value::ServerError(rejection) if error::refuses_command(&rejection) => RunId::Refused,
+        info => info_fields(&info)
+            .remove("run_id")
+            .map_or(RunId::Unknown, RunId::Known),
+    }
 }
