@@ -30,7 +30,7 @@ pub(crate) struct Failure<'a> {
 enum Outage {
     #[default]
     None,
-    /// A probe was refused at this time.
+    /// A probe was refused, or the next one sent, at this time.
     Ongoing(Timestamp),
     /// The first probe after the outage succeeded at this time.
     Ended(Timestamp),
@@ -47,10 +47,11 @@ impl OutageDetector {
         connection: &Connection,
         deadline: Timestamp,
     ) -> bool {
-        if let Outage::Ongoing(seen_at) = *self.0.lock()
-            && Clock::Boot.is_before(seen_at.after(PROBE_INTERVAL))
-        {
-            return true;
+        if let Outage::Ongoing(probed_at) = &mut *self.0.lock() {
+            if Clock::Boot.is_before(probed_at.after(PROBE_INTERVAL)) {
+                return true;
+            }
+            *probed_at = Clock::Boot.now();
         }
         let (_, delete) = temporary_key(Some(hash_tag(failure.key)));
         let Ok(reply) = connection.send(&delete, Priority::High, deadline).await else {
