@@ -24,6 +24,25 @@ fn a_client_leaves_a_demoted_master_that_serves_no_stale_data() {
 }
 
 #[test]
+fn a_client_leaves_a_master_that_refuses_writes_only_once_its_address_has_moved() {
+    simulate(async {
+        let servers = Deployment::start(Topology::MovingAddress, "").await;
+        let app = connect(&servers.urls()[0]).await;
+        let guards = app.hold(1).await;
+        let connection = app.connection(0);
+        servers.shards[0][0]
+            .set_config("min-replicas-to-write", "2")
+            .await;
+        sleep(secs(18)).await;
+        assert_eq!(app.connection(0), connection);
+        servers.promote(servers.shards[0][1]).await;
+        sleep(secs(30)).await;
+        assert_eq!(count_lost(&guards), 0);
+        assert_uses(&app, servers.shards[0][1]).await;
+    });
+}
+
+#[test]
 fn waits_outlast_a_cluster_that_is_down_but_allows_reads() {
     simulate(async {
         let servers =

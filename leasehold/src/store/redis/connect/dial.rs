@@ -228,7 +228,7 @@ impl Endpoint {
     }
 
     /// Returns the same endpoint for a connection from which later ones must learn nothing.
-    pub(super) fn without_history(&self) -> Self {
+    pub(crate) fn without_history(&self) -> Self {
         Self {
             history: Arc::default(),
             ..self.clone()

@@ -1,29 +1,38 @@
-//! Detects that a connection's master has become a replica.
+//! Detects that a connection's master has become a replica, or has been replaced at its address.
 
 use std::time::Duration;
 
-use tokio::sync::Notify;
+use tokio::sync::watch;
 
 use super::connection::Connection;
 use crate::error::{Error, Refusal, Result};
 use crate::model::Timestamp;
 use crate::store::Clock;
-use crate::store::redis::connect::master::check_role;
+use crate::store::redis::connect::dial::Endpoint;
+use crate::store::redis::connect::master::{check_role, temporary_key};
+use crate::store::redis::connect::probe::ProbeConnection;
+use crate::store::redis::io::codec::Pushes;
 use crate::store::redis::io::lanes::Priority;
 use crate::store::redis::resp::{Value, cmd};
 
 /// The minimum time between two checks with `ROLE`.
 const ROLE_POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// The minimum time between two new connections to the address of a master that refuses writes.
+const SUCCESSOR_POLL_INTERVAL: Duration = Duration::from_secs(3);
+
+/// Notifies its receivers of each reply that suggests that the server is no longer the master.
+pub(crate) type Doubts = watch::Sender<()>;
 
 /// Completes once the server reports that it is a replica. A demotion does not always close client
 /// connections.
 ///
 /// Checks after each notification of `doubted`, or else periodically.
-pub(crate) async fn wait_for_demotion(connection: &Connection, doubted: Option<&Notify>) {
+pub(crate) async fn wait_for_demotion(connection: &Connection, doubted: Option<&Doubts>) {
+    let mut doubts = doubted.map(Doubts::subscribe);
     let mut checked_at = connection.opened_at;
     loop {
-        if let Some(doubted) = doubted {
-            doubted.notified().await;
+        if let Some(doubts) = &mut doubts {
+            let _ = doubts.changed().await;
         }
         Clock::Boot
             .sleep_until(checked_at.after(ROLE_POLL_INTERVAL))
@@ -35,6 +44,31 @@ pub(crate) async fn wait_for_demotion(connection: &Connection, doubted: Option<&
             return;
         }
         checked_at = Clock::Boot.now();
+    }
+}
+
+/// Completes once `connection` refuses writes while a new connection to its `endpoint` accepts them.
+/// A master that is cut off from its replicas does not learn that it was replaced.
+pub(crate) async fn wait_for_successor(
+    connection: &Connection,
+    endpoint: &Endpoint,
+    doubted: &Doubts,
+) {
+    let mut doubts = doubted.subscribe();
+    let (_, write) = temporary_key(None);
+    loop {
+        let _ = doubts.changed().await;
+        // In the other order, the end of a refusal would look like another server.
+        if let Ok(new) =
+            ProbeConnection::connect(&endpoint.without_history(), Pushes::Ignored).await
+            && let Ok(Value::Int(_)) = new.send(&write).await
+            && let Ok(Value::ServerError(_)) = connection
+                .send(&write, Priority::Urgent, Timestamp::NEVER)
+                .await
+        {
+            return;
+        }
+        Clock::Boot.sleep(SUCCESSOR_POLL_INTERVAL).await;
     }
 }
 

@@ -6,6 +6,7 @@ use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 use tokio::task::JoinSet;
 
 use super::connection::Connection;
+use super::demotion::Doubts;
 use super::epoch;
 use super::native::DeleteIfEqualProbe;
 use super::outage::OutageDetector;
@@ -34,7 +35,7 @@ pub(crate) struct Session {
     pub(crate) delete_if_equal: DeleteIfEqualProbe,
     pub(crate) tracking: Tracking,
     pub(crate) outages: OutageDetector,
-    role_doubted: Arc<Notify>,
+    role_doubted: Doubts,
     checks: Arc<Semaphore>,
     is_for_renewals: bool,
     /// Notified when a renewal on this connection has waited too long for its reply.
@@ -55,8 +56,7 @@ pub(crate) struct SessionContext {
     pub(crate) events: Arc<dyn EventHandler>,
     /// Notified when the connection is lost or slow.
     pub(crate) on_trouble: Arc<Notify>,
-    /// Notified when a reply suggests that the server is no longer the master.
-    pub(crate) role_doubted: Arc<Notify>,
+    pub(crate) role_doubted: Doubts,
     peers: Arc<Peers>,
     is_for_renewals: bool,
 }
@@ -71,7 +71,7 @@ impl SessionContext {
             runtimes: runtimes.clone(),
             events: Arc::clone(events),
             on_trouble,
-            role_doubted: Arc::default(),
+            role_doubted: Doubts::default(),
             peers: Arc::default(),
             is_for_renewals: false,
         }
@@ -119,7 +119,7 @@ impl Session {
                 &mut tasks,
             ),
             outages: OutageDetector::default(),
-            role_doubted: Arc::clone(&context.role_doubted),
+            role_doubted: context.role_doubted.clone(),
             checks: Arc::new(Semaphore::new(MAX_CHECKED_HOLDS.into())),
             is_for_renewals: context.is_for_renewals,
             became_overdue: Notify::new(),
@@ -161,9 +161,9 @@ impl Session {
         self.became_overdue.notify_one();
     }
 
-    /// Makes the supervisor check the server's role, and dial again if it is a replica.
+    /// Makes the supervisor check the server, and dial again if it is no longer the master.
     pub(crate) fn doubt_role(&self) {
-        self.role_doubted.notify_one();
+        self.role_doubted.send_replace(());
     }
 
     pub(crate) fn is_overdue(&self) -> bool {

@@ -15,7 +15,7 @@ use crate::store::redis::connect::capabilities::Capabilities;
 use crate::store::redis::connect::dial::Endpoint;
 use crate::store::redis::connect::master::{Dialled, dial};
 use crate::store::redis::session::connection::Connection;
-use crate::store::redis::session::demotion::wait_for_demotion;
+use crate::store::redis::session::demotion::{wait_for_demotion, wait_for_successor};
 use crate::store::redis::session::state::{ActiveSession, Session, SessionContext};
 use crate::store::{Clock, Event};
 use crate::telemetry::ConnectionKind;
@@ -330,8 +330,13 @@ impl Supervisor {
     async fn wait_for_loss(&mut self, connection: &Connection) -> &'static str {
         // A host list has no sentinels to announce a failover, so it polls the server's role.
         let is_host_list = self.candidates.borrow().len() > 1;
-        let doubted = (!is_host_list).then(|| Arc::clone(&self.context.role_doubted));
-        let mut demoted = pin!(wait_for_demotion(connection, doubted.as_deref()));
+        let doubted = self.context.role_doubted.clone();
+        let mut demoted = pin!(wait_for_demotion(
+            connection,
+            (!is_host_list).then_some(&doubted)
+        ));
+        let server = Arc::clone(&self.endpoint.borrow());
+        let mut replaced = pin!(wait_for_successor(connection, &server, &doubted));
         let silence = &connection.handle.silence;
         let reason = loop {
             tokio::select! {
@@ -339,6 +344,7 @@ impl Supervisor {
                 // A cluster may replace a silent master before the connection ends.
                 () = silence.noticed.notified() => self.context.on_trouble.notify_one(),
                 () = &mut demoted => break "the server was demoted to a replica",
+                () = &mut replaced => break "its address leads to another master",
                 Ok(()) = self.candidates.changed() => {
                     if !self.is_still_listed() {
                         break "another server became the master";
