@@ -11,7 +11,7 @@ use super::reply::{info_fields, pairs, string};
 use super::resp::{self, Decoder, ServerError, Value, cmd};
 use super::session::epoch;
 use super::slots::{SLOTS, Slots, preferred_endpoints};
-use super::topology::sentinel;
+use super::topology::sentinel::query::{parse_address, parse_epoch};
 use crate::model::Timestamp;
 
 /// The nesting limit of decoded replies. The RESP parser has one too.
@@ -71,7 +71,7 @@ pub(crate) fn cluster(input: &[u8]) {
 pub(crate) fn replies(input: &[u8]) {
     let replies = decode(input);
     for reply in &replies {
-        let _ = (sentinel::parse_address(reply), sentinel::parse_epoch(reply));
+        let _ = (parse_address(reply), parse_epoch(reply));
         let _ = (master::parse_peer(reply), info_fields(reply), pairs(reply));
         if let Value::ServerError(rejection) = reply {
             let class = error::classify(rejection, "key");

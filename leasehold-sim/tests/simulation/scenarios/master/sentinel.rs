@@ -64,6 +64,26 @@ fn a_client_never_returns_to_a_replaced_master() {
 }
 
 #[test]
+fn one_name_for_all_sentinels_does_not_keep_a_client_with_a_stale_one() {
+    simulate(async {
+        let (servers, _, old, new) = start().await;
+        let ports: Vec<_> = servers
+            .sentinels
+            .iter()
+            .map(|sentinel| sentinel.port)
+            .collect();
+        dns::set_name("sentinel.test", &ports);
+        let app = connect("redis-sentinel://sentinel.test/locks").await;
+        let _partition = partition(&servers, &[old, servers.sentinels[0]]);
+        servers.promote(new).await;
+        for _ in 0..4 {
+            sleep(secs(22)).await;
+            assert_uses(&app, new).await;
+        }
+    });
+}
+
+#[test]
 fn a_new_client_waits_for_a_distant_majority() {
     simulate(async {
         let (servers, url, old, new) = start().await;

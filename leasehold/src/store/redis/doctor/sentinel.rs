@@ -13,9 +13,9 @@ use crate::store::redis::error;
 use crate::store::redis::io::codec::Pushes;
 use crate::store::redis::reply::pairs;
 use crate::store::redis::resp::{Value, cmd};
-use crate::store::redis::topology::sentinel;
 use crate::store::redis::topology::sentinel::Group;
 use crate::store::redis::topology::sentinel::choice::{Report, leading};
+use crate::store::redis::topology::sentinel::query::query_master;
 
 /// With fewer sentinels, one host failure may leave no majority.
 const MIN_SENTINELS: u64 = 3;
@@ -94,7 +94,7 @@ async fn query(
     sentinel: String,
     service: &str,
 ) -> Result<SentinelReport> {
-    let (state, master) = sentinel::query(connection, service).await?;
+    let (state, master) = query_master(connection, service).await?;
     let check = cmd(&["SENTINEL", "CKQUORUM", service]);
     let quorum = &connection.send(&check).await?;
     let state = pairs(&state);

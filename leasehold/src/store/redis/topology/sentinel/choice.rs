@@ -45,7 +45,7 @@ enum Sentinel {
         report: Report,
         /// It has made the report without interruption since this time.
         since: Timestamp,
-        /// The master that it named before, at a lower epoch and on the same connection.
+        /// The master that it named before, at a lower epoch and without a failure in between.
         predecessor: Option<Address>,
     },
     /// This was its last report.
@@ -59,6 +59,10 @@ pub(super) struct Tally(Vec<Sentinel>);
 impl Tally {
     pub(super) fn new(listed: usize) -> Self {
         Self(vec![Sentinel::Unknown; listed])
+    }
+
+    pub(super) fn listed(&self) -> usize {
+        self.0.len()
     }
 
     pub(super) fn on_report(&mut self, index: usize, report: Report, now: Timestamp) {
@@ -134,7 +138,7 @@ impl Tally {
     }
 
     fn is_majority(&self, votes: usize) -> bool {
-        votes * 2 > self.0.len()
+        votes * 2 > self.listed()
     }
 }
 

@@ -4,7 +4,9 @@
 //! first. [`choice`] decides which report it follows.
 
 pub(crate) mod choice;
+pub(crate) mod query;
 
+use std::cmp::Ordering;
 use std::collections::BTreeSet;
 use std::convert::Infallible;
 use std::sync::{Arc, Weak};
@@ -15,6 +17,7 @@ use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 
 use self::choice::{Choice, Master, Report, Tally};
+use self::query::SentinelConnection;
 use super::node::{Candidates, Node};
 use crate::error::{Error, Refusal, Result};
 use crate::model::Timestamp;
@@ -22,23 +25,15 @@ use crate::store::Clock;
 use crate::store::redis::address::Address;
 use crate::store::redis::connect::backoff::ReconnectBackoff;
 use crate::store::redis::connect::dial::Endpoint;
-use crate::store::redis::connect::probe::{ProbeConnection, discovery_failed};
-use crate::store::redis::error;
-use crate::store::redis::io::codec::Pushes;
-use crate::store::redis::io::dialect::Dialect;
-use crate::store::redis::reply::{pairs, string};
-use crate::store::redis::resp::{Commands, Value};
+use crate::store::redis::connect::probe::discovery_failed;
 use crate::sync::Mutex;
 use crate::telemetry;
 
-/// How often each sentinel is polled, in case a notification is missed.
-const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// How often the only listed name is dialed again, in case it stands for several sentinels.
+const REDIAL_INTERVAL: Duration = Duration::from_secs(10);
 /// How long startup waits for the other sentinels once a majority agrees. The leader of a failover
 /// knows the new master before they do.
 const STARTUP_GRACE_PERIOD: Duration = Duration::from_millis(100);
-/// The failover channels. Every sentinel publishes `+switch-master`; the failover leader publishes
-/// `+promoted-slave` before that.
-const FAILOVER_CHANNELS: [&str; 2] = ["+switch-master", "+promoted-slave"];
 
 /// The sentinels of a URL and the master that they monitor.
 #[derive(Debug)]
@@ -134,6 +129,16 @@ struct View {
     logged_disagreement: BTreeSet<Address>,
 }
 
+impl View {
+    fn master(&self) -> Master {
+        match self.node.upgrade() {
+            Some(node) if node.try_session().is_some() => Master::Connected,
+            Some(node) if node.is_replica() => Master::Demoted,
+            _ => Master::Disconnected,
+        }
+    }
+}
+
 impl SentinelState {
     /// Monitors one sentinel, reconnecting after every failure.
     async fn monitor(
@@ -161,7 +166,7 @@ impl SentinelState {
         }
     }
 
-    /// Subscribes and polls over one connection until it fails.
+    /// Connects, and polls until a connection fails.
     async fn run_connection(
         &self,
         index: usize,
@@ -169,33 +174,50 @@ impl SentinelState {
         startup: &mut Option<StartupSender>,
         backoff: &mut ReconnectBackoff,
     ) -> Result<Infallible> {
-        let (sender, mut pushes) = mpsc::unbounded_channel();
-        let connection = ProbeConnection::connect(sentinel, Pushes::Resp3(sender)).await?;
+        let mut connection = SentinelConnection::open(sentinel).await?;
         backoff.connected();
-        // A RESP2 subscriber could not poll.
-        let is_subscribed = connection.dialect() == Dialect::Resp3;
-        if is_subscribed {
-            let mut subscribe = Commands::default();
-            for channel in FAILOVER_CHANNELS {
-                subscribe.cmd(&["SUBSCRIBE", channel]);
-            }
-            // Subscriptions only speed up detection, so a rejection is ignored.
-            connection.send_pipeline(&subscribe).await?;
-        }
+        let is_only_name = self.view.lock().tally.listed() == 1;
         loop {
-            let (state, master) = query(&connection, &self.service).await?;
-            let epoch = parse_epoch(&state);
-            self.on_report(index, Report { epoch, master })?;
+            connection = tokio::select! {
+                biased;
+                failed = self.poll(index, connection, startup) => return failed,
+                better = self.find_better(sentinel), if is_only_name => better,
+            };
+        }
+    }
+
+    async fn poll(
+        &self,
+        index: usize,
+        mut connection: SentinelConnection,
+        startup: &mut Option<StartupSender>,
+    ) -> Result<Infallible> {
+        loop {
+            self.on_report(index, connection.report(&self.service).await?)?;
             if let Some(startup) = startup.take() {
                 let _ = startup.send(Ok(()));
             }
-            let next = Clock::Boot.now().after(POLL_INTERVAL);
-            if !is_subscribed {
-                Clock::Boot.sleep_until(next).await;
-            } else if Clock::Boot.timeout_at(next, pushes.recv()).await == Some(None) {
-                return Err(Error::unavailable(format!(
-                    "sentinel {sentinel} closed the connection"
-                )));
+            connection.wait_for_change().await?;
+        }
+    }
+
+    /// Dials `name` until it leads to a sentinel with a higher epoch than the connected one, or with
+    /// the same epoch while the master does not work.
+    async fn find_better(&self, name: &Endpoint) -> SentinelConnection {
+        loop {
+            Clock::Boot.sleep(REDIAL_INTERVAL).await;
+            if let Ok(connection) = SentinelConnection::open(&name.without_history()).await
+                && let Ok(report) = connection.report(&self.service).await
+            {
+                let view = self.view.lock();
+                let is_better = |known: &Report| match report.epoch.cmp(&known.epoch) {
+                    Ordering::Greater => true,
+                    Ordering::Equal => view.master() != Master::Connected,
+                    Ordering::Less => false,
+                };
+                if view.tally.leading().is_some_and(is_better) {
+                    return connection;
+                }
             }
         }
     }
@@ -205,13 +227,9 @@ impl SentinelState {
         let view = &mut *self.view.lock();
         let now = Clock::Boot.now();
         view.tally.on_report(index, report, now);
+        let master = view.master();
         let Some(choice) = &mut view.choice else {
             return Ok(());
-        };
-        let master = match view.node.upgrade() {
-            Some(node) if node.try_session().is_some() => Master::Connected,
-            Some(node) if node.is_replica() => Master::Demoted,
-            _ => Master::Disconnected,
         };
         choice.update(&view.tally, master, now);
         if let Some(named) = choice.disagreement(&view.tally, now)
@@ -240,82 +258,5 @@ impl SentinelState {
             is_new
         });
         Ok(())
-    }
-}
-
-/// Asks a sentinel for the state and the address of the master of `service`.
-pub(crate) async fn query(connection: &ProbeConnection, service: &str) -> Result<(Value, Address)> {
-    // Pipeline both commands so that they see the same state. During a failover, the leader's
-    // `SENTINEL MASTER` pairs the new epoch with the old address, so take the address from
-    // `GET-MASTER-ADDR-BY-NAME`.
-    let mut pipeline = Commands::default();
-    for subcommand in ["MASTER", "GET-MASTER-ADDR-BY-NAME"] {
-        pipeline.cmd(&["SENTINEL", subcommand, service]);
-    }
-    let mut replies = connection.send_pipeline(&pipeline).await?.into_iter();
-    let mut next = || match replies.next().unwrap_or_default() {
-        Value::ServerError(rejection) if rejection.details().contains("No such master") => {
-            Err(Error::config(format!(
-                "sentinel {} monitors no master named {service:?}; check the name in the URL",
-                connection.server
-            )))
-        }
-        Value::ServerError(rejection) => Err(error::classify(&rejection, "").error),
-        reply => Ok(reply),
-    };
-    Ok((next()?, parse_address(&next()?)?))
-}
-
-/// Parses the reply to `SENTINEL GET-MASTER-ADDR-BY-NAME`.
-pub(crate) fn parse_address(reply: &Value) -> Result<Address> {
-    if let Value::Array(items) = reply
-        && let [host, port] = items.as_slice()
-        && let Ok(port) = string(port).parse()
-    {
-        let host = string(host);
-        return Ok(Address { host, port });
-    }
-    Err(Error::protocol(
-        "a sentinel did not return the address of the master",
-    ))
-}
-
-/// Extracts `config-epoch` from the reply to `SENTINEL MASTER`, defaulting to 0.
-pub(crate) fn parse_epoch(reply: &Value) -> u64 {
-    let fields = pairs(reply);
-    let epoch = fields
-        .get("config-epoch")
-        .and_then(|epoch| epoch.parse().ok());
-    epoch.unwrap_or(0)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn bulk_strings(all: &[&str]) -> Vec<Value> {
-        let bulk = |text: &&str| Value::Bytes(text.as_bytes().to_vec());
-        all.iter().map(bulk).collect()
-    }
-
-    #[test]
-    fn parses_the_epoch_from_an_array_or_a_map() {
-        let fields = bulk_strings(&["name", "m", "port", "7000", "config-epoch", "3"]);
-        let pairs = fields
-            .chunks_exact(2)
-            .map(|pair| (pair[0].clone(), pair[1].clone()));
-        assert_eq!(parse_epoch(&Value::Map(pairs.collect())), 3);
-        assert_eq!(parse_epoch(&Value::Array(fields)), 3);
-        assert_eq!(parse_epoch(&Value::Nil), 0);
-    }
-
-    #[test]
-    fn parses_the_master_address() {
-        let Address { host, port } =
-            parse_address(&Value::Array(bulk_strings(&["::1", "7000"]))).unwrap();
-        assert_eq!((host.as_str(), port), ("::1", 7000));
-        for bad in [Value::Nil, Value::Array(bulk_strings(&["::1"]))] {
-            assert!(parse_address(&bad).is_err(), "{bad:?}");
-        }
     }
 }

@@ -1,0 +1,152 @@
+//! Asks one sentinel for the master.
+
+use std::time::Duration;
+
+use tokio::sync::mpsc;
+
+use super::choice::Report;
+use crate::error::{Error, Result};
+use crate::store::Clock;
+use crate::store::redis::address::Address;
+use crate::store::redis::connect::dial::Endpoint;
+use crate::store::redis::connect::probe::ProbeConnection;
+use crate::store::redis::error;
+use crate::store::redis::io::codec::Pushes;
+use crate::store::redis::io::dialect::Dialect;
+use crate::store::redis::reply::{pairs, string};
+use crate::store::redis::resp::{Commands, Value};
+
+/// How often each sentinel is polled, in case a notification is missed.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// The failover channels. Every sentinel publishes `+switch-master`; the failover leader publishes
+/// `+promoted-slave` before that.
+const FAILOVER_CHANNELS: [&str; 2] = ["+switch-master", "+promoted-slave"];
+
+pub(super) struct SentinelConnection {
+    connection: ProbeConnection,
+    /// `None` with RESP2, whose subscribers cannot poll.
+    notifications: Option<mpsc::UnboundedReceiver<Vec<Value>>>,
+}
+
+impl SentinelConnection {
+    /// Connects, and subscribes to failovers.
+    pub(super) async fn open(sentinel: &Endpoint) -> Result<Self> {
+        let (sender, pushes) = mpsc::unbounded_channel();
+        let connection = ProbeConnection::connect(sentinel, Pushes::Resp3(sender)).await?;
+        let notifications = (connection.dialect() == Dialect::Resp3).then_some(pushes);
+        if notifications.is_some() {
+            let mut subscribe = Commands::default();
+            for channel in FAILOVER_CHANNELS {
+                subscribe.cmd(&["SUBSCRIBE", channel]);
+            }
+            // Subscriptions only speed up detection, so a rejection is ignored.
+            connection.send_pipeline(&subscribe).await?;
+        }
+        Ok(Self {
+            connection,
+            notifications,
+        })
+    }
+
+    pub(super) async fn report(&self, service: &str) -> Result<Report> {
+        let (state, master) = query_master(&self.connection, service).await?;
+        let epoch = parse_epoch(&state);
+        Ok(Report { epoch, master })
+    }
+
+    /// Waits for a notification, or until the next poll is due.
+    pub(super) async fn wait_for_change(&mut self) -> Result<()> {
+        let next = Clock::Boot.now().after(POLL_INTERVAL);
+        let Some(notifications) = &mut self.notifications else {
+            Clock::Boot.sleep_until(next).await;
+            return Ok(());
+        };
+        if Clock::Boot.timeout_at(next, notifications.recv()).await == Some(None) {
+            return Err(Error::unavailable(format!(
+                "sentinel {} closed the connection",
+                self.connection.server
+            )));
+        }
+        Ok(())
+    }
+}
+
+/// Asks a sentinel for the state and the address of the master of `service`.
+pub(crate) async fn query_master(
+    connection: &ProbeConnection,
+    service: &str,
+) -> Result<(Value, Address)> {
+    // Pipeline both commands so that they see the same state. During a failover, the leader's
+    // `SENTINEL MASTER` pairs the new epoch with the old address, so take the address from
+    // `GET-MASTER-ADDR-BY-NAME`.
+    let mut pipeline = Commands::default();
+    for subcommand in ["MASTER", "GET-MASTER-ADDR-BY-NAME"] {
+        pipeline.cmd(&["SENTINEL", subcommand, service]);
+    }
+    let mut replies = connection.send_pipeline(&pipeline).await?.into_iter();
+    let mut next = || match replies.next().unwrap_or_default() {
+        Value::ServerError(rejection) if rejection.details().contains("No such master") => {
+            Err(Error::config(format!(
+                "sentinel {} monitors no master named {service:?}; check the name in the URL",
+                connection.server
+            )))
+        }
+        Value::ServerError(rejection) => Err(error::classify(&rejection, "").error),
+        reply => Ok(reply),
+    };
+    Ok((next()?, parse_address(&next()?)?))
+}
+
+/// Parses the reply to `SENTINEL GET-MASTER-ADDR-BY-NAME`.
+pub(crate) fn parse_address(reply: &Value) -> Result<Address> {
+    if let Value::Array(items) = reply
+        && let [host, port] = items.as_slice()
+        && let Ok(port) = string(port).parse()
+    {
+        let host = string(host);
+        return Ok(Address { host, port });
+    }
+    Err(Error::protocol(
+        "a sentinel did not return the address of the master",
+    ))
+}
+
+/// Extracts `config-epoch` from the reply to `SENTINEL MASTER`, defaulting to 0.
+pub(crate) fn parse_epoch(reply: &Value) -> u64 {
+    let fields = pairs(reply);
+    let epoch = fields
+        .get("config-epoch")
+        .and_then(|epoch| epoch.parse().ok());
+    epoch.unwrap_or(0)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn bulk_strings(all: &[&str]) -> Vec<Value> {
+        let bulk = |text: &&str| Value::Bytes(text.as_bytes().to_vec());
+        all.iter().map(bulk).collect()
+    }
+
+    #[test]
+    fn parses_the_epoch_from_an_array_or_a_map() {
+        let fields = bulk_strings(&["name", "m", "port", "7000", "config-epoch", "3"]);
+        let pairs = fields
+            .chunks_exact(2)
+            .map(|pair| (pair[0].clone(), pair[1].clone()));
+        assert_eq!(parse_epoch(&Value::Map(pairs.collect())), 3);
+        assert_eq!(parse_epoch(&Value::Array(fields)), 3);
+        assert_eq!(parse_epoch(&Value::Nil), 0);
+    }
+
+    #[test]
+    fn parses_the_master_address() {
+        let Address { host, port } =
+            parse_address(&Value::Array(bulk_strings(&["::1", "7000"]))).unwrap();
+        assert_eq!((host.as_str(), port), ("::1", 7000));
+        for bad in [Value::Nil, Value::Array(bulk_strings(&["::1"]))] {
+            assert!(parse_address(&bad).is_err(), "{bad:?}");
+        }
+    }
+}
