@@ -205,12 +205,39 @@ fn an_idle_client_rarely_dials_a_cluster_with_a_dead_master() {
         dns::set_name(NAME, &[servers.shards[0][0].port]);
         let app = connect("redis-cluster://locks.test").await;
         servers.shards[2].iter().for_each(|server| server.kill());
-        sleep(secs(30)).await;
-        let before = app.connections_opened();
-        sleep(secs(30)).await;
-        let opened = app.connections_opened() - before;
-        assert!(opened <= 12, "{opened} connections");
+        assert_rarely_dials(&app).await;
     });
+}
+
+#[test]
+fn a_client_rarely_dials_a_dead_sentinel_while_a_majority_replies() {
+    simulate(async {
+        let servers = Deployment::start(Topology::Sentinel, "").await;
+        let app = connect(&servers.urls()[0]).await;
+        servers.sentinels[0].kill();
+        assert_rarely_dials(&app).await;
+    });
+}
+
+#[test]
+fn a_lazy_client_rarely_dials_until_a_request_needs_it() {
+    simulate(async {
+        let server = Server::start("").await;
+        server.kill();
+        let app = App::connect(Client::builder().lazy(), &server.url()).await;
+        assert_rarely_dials(&app).await;
+        server.launch(&[]);
+        sleep(millis(600)).await;
+        app.client.check_health().await.unwrap();
+    });
+}
+
+async fn assert_rarely_dials(app: &App) {
+    sleep(secs(30)).await;
+    let before = app.connections_opened();
+    sleep(secs(30)).await;
+    let opened = app.connections_opened() - before;
+    assert!((1..=12).contains(&opened), "{opened} connections");
 }
 
 #[test]

@@ -1,6 +1,10 @@
 //! The delays between attempts to connect.
 
+use std::sync::Arc;
 use std::time::Duration;
+
+use futures_util::FutureExt;
+use tokio::sync::Notify;
 
 use crate::model::{Backoff, Timestamp};
 use crate::store::Clock;
@@ -18,6 +22,44 @@ const MAX_IDLE_DELAY: Duration = Duration::from_secs(5);
 pub(crate) fn idle_delay(needed_at: Timestamp) -> Duration {
     let idle_for = Clock::Boot.now().since(needed_at.after(IDLE_AFTER));
     (idle_for / 4).min(MAX_IDLE_DELAY)
+}
+
+/// Delays the attempts of a task for as long as no request needs its connection.
+pub(crate) struct IdleBackoff {
+    /// Notified when a request starts to wait.
+    needed: Arc<Notify>,
+    needed_at: Timestamp,
+}
+
+impl IdleBackoff {
+    pub(crate) fn new(needed: &Arc<Notify>) -> Self {
+        Self {
+            needed: Arc::clone(needed),
+            needed_at: Clock::Boot.now(),
+        }
+    }
+
+    /// Sleeps if the client is idle. `discard_result` runs first, so that a request waits for the
+    /// next attempt instead of failing with the result of an old one.
+    pub(crate) async fn sleep(
+        &mut self,
+        has_waiting_requests: bool,
+        discard_result: impl FnOnce(),
+    ) {
+        if self.needed.notified().now_or_never().is_some() || has_waiting_requests {
+            self.needed_at = Clock::Boot.now();
+        }
+        let delay = idle_delay(self.needed_at);
+        if delay.is_zero() {
+            return;
+        }
+        discard_result();
+        tokio::select! {
+            biased;
+            () = self.needed.notified() => self.needed_at = Clock::Boot.now(),
+            () = Clock::Boot.sleep(delay) => {}
+        }
+    }
 }
 
 #[derive(Debug, Default)]

@@ -6,12 +6,12 @@
 use std::collections::HashSet;
 use std::sync::{Arc, OnceLock};
 
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 use tokio::task::JoinSet;
 
 use super::router::Topology;
 use crate::error::{Error, Result};
-use crate::store::redis::connect::backoff::ReconnectBackoff;
+use crate::store::redis::connect::backoff::{IdleBackoff, ReconnectBackoff};
 use crate::store::redis::connect::settings::Settings;
 use crate::store::url::StoreUrl;
 use crate::store::{Clock, Event, EventHandler, RequestOptions};
@@ -21,7 +21,7 @@ use crate::telemetry::ConnectionKind;
 /// Dropping it closes all connections, once their pending responses are dropped too.
 pub(crate) struct Discovery {
     state: Arc<State>,
-    /// The result of the latest attempt. Closed when the task ends.
+    /// The result of the latest attempt, if that is recent. Closed when the task ends.
     attempts: watch::Receiver<Option<Result<()>>>,
     _task: JoinSet<()>,
 }
@@ -31,6 +31,8 @@ struct State {
     topology: OnceLock<Arc<Topology>>,
     /// The channels to subscribe to once the topology is known.
     channels: Mutex<HashSet<String>>,
+    /// Notified when a request waits for the topology.
+    needed: Arc<Notify>,
 }
 
 impl Discovery {
@@ -50,16 +52,22 @@ impl Discovery {
         let (task_state, mut task) = (Arc::clone(&state), JoinSet::new());
         let discover = async move {
             let mut backoff = ReconnectBackoff::default();
+            let mut idle = IdleBackoff::new(&task_state.needed);
+            let mut has_failed = false;
             let topology = loop {
                 match Topology::connect(&url, &settings, Arc::clone(&events)).await {
                     Ok(topology) => break topology,
                     Err(error) => {
-                        if sender.send_replace(Some(Err(error.clone()))).is_none() {
+                        sender.send_replace(Some(Err(error.clone())));
+                        if !std::mem::replace(&mut has_failed, true) {
                             ConnectionKind::Commands.unreachable(&url.target.addresses(), &error);
                         }
                     }
                 }
                 backoff.sleep().await;
+                let has_waiting_requests = sender.receiver_count() > 1;
+                let discard_result = || sender.send_modify(|result| *result = None);
+                idle.sleep(has_waiting_requests, discard_result).await;
             };
             if !settings.lazy {
                 // A lazy node reports its first connection itself.
@@ -93,6 +101,7 @@ impl Discovery {
         let (state, mut attempts) = (Arc::clone(&self.state), self.attempts.clone());
         let (deadline, fail_fast) = (options.deadline, options.fail_fast);
         async move {
+            state.needed.notify_one();
             let is_final = |attempt: &Option<Result<()>>| match attempt {
                 Some(Err(error)) => fail_fast || !error.is_retryable(),
                 other => other.is_some(),

@@ -3,14 +3,13 @@
 use std::pin::pin;
 use std::sync::Arc;
 
-use futures_util::FutureExt;
 use tokio::sync::{Notify, watch};
 use tokio::task::JoinSet;
 
 use super::renewal::RenewalConnection;
 use crate::error::{Error, Refusal, Result};
 use crate::model::Timestamp;
-use crate::store::redis::connect::backoff::{ReconnectBackoff, idle_delay};
+use crate::store::redis::connect::backoff::{IdleBackoff, ReconnectBackoff};
 use crate::store::redis::connect::capabilities::Capabilities;
 use crate::store::redis::connect::dial::Endpoint;
 use crate::store::redis::connect::master::{Dialled, dial};
@@ -44,6 +43,12 @@ enum State {
 }
 
 impl State {
+    fn discard_result(&mut self) {
+        if let Self::Down(error) = self {
+            *self = Self::Lost(error.clone());
+        }
+    }
+
     fn is_replica(&self) -> bool {
         matches!(self, Self::Down(error) | Self::Lost(error) if matches!(error, Error::Refused(Refusal::ReadOnly(_))))
     }
@@ -292,12 +297,15 @@ impl Supervisor {
         is_reconnect: bool,
     ) -> Dialled {
         let (mut has_failed, mut must_wait) = (false, is_reconnect);
-        let mut needed_at = Clock::Boot.now();
+        let mut idle = IdleBackoff::new(&self.needed);
         loop {
             if std::mem::take(&mut must_wait) {
                 let pause = async {
                     backoff.sleep().await;
-                    pause_if_idle(&self.state, &self.needed, &mut needed_at).await;
+                    // The node has one receiver, and each waiting request another.
+                    let has_waiting_requests = self.state.receiver_count() > 1;
+                    let discard_result = || self.state.send_modify(State::discard_result);
+                    idle.sleep(has_waiting_requests, discard_result).await;
                 };
                 tokio::select! {
                     () = pause => {}
@@ -355,28 +363,5 @@ impl Supervisor {
         connection.close();
         self.stop_renewals();
         reason
-    }
-}
-
-/// Delays the next attempt to connect for as long as no request needs it, up to a limit.
-async fn pause_if_idle(state: &watch::Sender<State>, needed: &Notify, needed_at: &mut Timestamp) {
-    // The node has one receiver, and each waiting request another.
-    if needed.notified().now_or_never().is_some() || state.receiver_count() > 1 {
-        *needed_at = Clock::Boot.now();
-    }
-    let delay = idle_delay(*needed_at);
-    if delay.is_zero() {
-        return;
-    }
-    // A request must wait for the next attempt, instead of failing with an old result.
-    state.send_modify(|state| {
-        if let State::Down(error) = state {
-            *state = State::Lost(error.clone());
-        }
-    });
-    tokio::select! {
-        biased;
-        () = needed.notified() => *needed_at = Clock::Boot.now(),
-        () = Clock::Boot.sleep(delay) => {}
     }
 }

@@ -80,10 +80,13 @@ impl Tally {
         };
     }
 
-    pub(super) fn on_failure(&mut self, index: usize) {
-        if let Sentinel::Reachable { report, .. } = &self.0[index] {
-            self.0[index] = Sentinel::Unreachable(report.clone());
-        }
+    /// Returns `true` if the sentinel was reachable until now.
+    pub(super) fn on_failure(&mut self, index: usize) -> bool {
+        let Sentinel::Reachable { report, .. } = &self.0[index] else {
+            return false;
+        };
+        self.0[index] = Sentinel::Unreachable(report.clone());
+        true
     }
 
     pub(super) fn leading(&self) -> Option<&Report> {
@@ -277,7 +280,8 @@ mod tests {
 
     fn record(tally: &mut Tally, index: usize, reply: Reply, now: Timestamp) {
         let Some((epoch, port)) = reply else {
-            return tally.on_failure(index);
+            tally.on_failure(index);
+            return;
         };
         let host = "host".to_owned();
         let master = Address { host, port };

@@ -23,7 +23,7 @@ use crate::error::{Error, Refusal, Result};
 use crate::model::Timestamp;
 use crate::store::Clock;
 use crate::store::redis::address::Address;
-use crate::store::redis::connect::backoff::ReconnectBackoff;
+use crate::store::redis::connect::backoff::{ReconnectBackoff, idle_delay};
 use crate::store::redis::connect::dial::Endpoint;
 use crate::store::redis::connect::probe::discovery_failed;
 use crate::sync::Mutex;
@@ -148,6 +148,7 @@ impl SentinelState {
         startup: StartupSender,
     ) {
         let (mut startup, mut backoff) = (Some(startup), ReconnectBackoff::default());
+        let mut needed_at = Clock::Boot.now();
         while let Some(sentinel) = logins.first().cloned() {
             let Err(error) = self
                 .run_connection(index, &sentinel, &mut startup, &mut backoff)
@@ -161,8 +162,13 @@ impl SentinelState {
             if let Some(startup) = startup.take() {
                 let _ = startup.send(Err(error));
             }
-            self.view.lock().tally.on_failure(index);
+            let was_reachable = self.view.lock().tally.on_failure(index);
             backoff.sleep().await;
+            // A majority includes a participant of any failover.
+            if was_reachable || !self.view.lock().tally.has_majority() {
+                needed_at = Clock::Boot.now();
+            }
+            Clock::Boot.sleep(idle_delay(needed_at)).await;
         }
     }
 
