@@ -142,3 +142,17 @@ async fn a_refused_hold_reports_the_reason_and_does_not_affect_its_batch() {
     proxy.clear_faults();
     eventually("a renewal succeeds", async || error().is_none()).await;
 }
+
+#[tokio::test]
+async fn the_outage_of_one_shard_does_not_stop_renewals_on_another() {
+    let server = Server::start().await;
+    let proxy = Proxy::start(server.port()).await;
+    let client = connect(&proxy.url()).await;
+    let mut guards = vec![];
+    for name in ["down:1", "up", "down:2"] {
+        guards.push(client.mutex(name).ttl(2 * TTL).lock().await.unwrap());
+    }
+    let needs_shard = Trigger::matching(|words| words.iter().any(|word| word.contains("down:")));
+    proxy.reject(needs_shard.repeating(), "ERR the shard is away");
+    assert_renewed(&[guards[1].lease()]).await;
+}

@@ -83,3 +83,40 @@ pub(crate) async fn demote(master: Server, serves_stale_data: bool) {
 pub(crate) async fn take_over(replica: Server) {
     let () = replica.query(&["CLUSTER", "FAILOVER", "TAKEOVER"]).await;
 }
+
+/// A state in which a master refuses writes.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Refusal {
+    NoReplicas,
+    OutOfMemory,
+    FailedSave,
+}
+
+impl Refusal {
+    pub(crate) async fn begin(self, master: Server) {
+        match self {
+            Self::NoReplicas => master.set_config("min-replicas-to-write", "5").await,
+            Self::OutOfMemory => master.set_config("maxmemory", "5").await,
+            Self::FailedSave => {
+                let file = master.directory().join("dump.rdb");
+                let _ = std::fs::remove_file(&file);
+                std::fs::create_dir(file).unwrap();
+                master.set_config("save", "3600 1").await;
+                let () = master.query(&["BGSAVE"]).await;
+                sleep(Duration::from_millis(300)).await;
+            }
+        }
+        master
+            .try_query::<()>(&["SET", "probe", "1"])
+            .await
+            .unwrap_err();
+    }
+
+    pub(crate) async fn end(self, master: Server) {
+        match self {
+            Self::NoReplicas => master.set_config("min-replicas-to-write", "0").await,
+            Self::OutOfMemory => master.set_config("maxmemory", "0").await,
+            Self::FailedSave => master.set_config("save", "").await,
+        }
+    }
+}

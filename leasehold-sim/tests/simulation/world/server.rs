@@ -66,7 +66,7 @@ impl Server {
         self.launch(&["--sentinel"]);
     }
 
-    fn directory(self) -> PathBuf {
+    pub(super) fn directory(self) -> PathBuf {
         self.port.to_string().into()
     }
 

@@ -176,6 +176,25 @@ fn every_address_gets_a_handshake() {
 }
 
 #[test]
+fn the_error_of_a_name_is_that_of_its_most_promising_address() {
+    simulate(async {
+        let (_, replica) = Deployment::start(Topology::HostList, "")
+            .await
+            .roles(0)
+            .await;
+        let locked = Server::start("").await;
+        locked.set_config("requirepass", "secret").await;
+        for (other, expected) in [(DEAD_PORT, "password"), (replica.unwrap().port, "replica")] {
+            for ports in [[other, locked.port], [locked.port, other]] {
+                dns::set_name(NAME, &ports);
+                let error = Client::connect(URL).await.unwrap_err();
+                assert!(error.to_string().contains(expected), "{error}");
+            }
+        }
+    });
+}
+
+#[test]
 fn pub_sub_dials_only_while_a_caller_waits() {
     simulate(async {
         let server = Server::start("").await;

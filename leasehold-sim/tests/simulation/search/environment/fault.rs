@@ -9,7 +9,7 @@ use super::{HELD, NAME};
 use crate::search::draw::{one_in, one_of, some_of, up_to};
 use crate::world::deployment::{Deployment, FLOATING_PORT, Topology};
 use crate::world::environment::{
-    DEAD_PORT, Foreign, demote, partition, recreate_sentinel, reuse_address,
+    DEAD_PORT, Foreign, Refusal, demote, partition, recreate_sentinel, reuse_address, take_over,
 };
 use crate::world::server::Server;
 use crate::world::wire::{self, Impairment};
@@ -25,6 +25,8 @@ pub(crate) enum Fault {
     WrongSentinel,
     /// The master and one sentinel are cut off from the others, and miss a failover.
     StaleSentinel,
+    /// The same, while one name stands for all sentinels.
+    StaleSentinelBehindName,
     /// All sentinels start again at epoch 0 after a failover, possibly with another master.
     RecreatedSentinels,
     /// A cluster node dies, and a foreign server gets its address.
@@ -35,7 +37,9 @@ pub(crate) enum Fault {
     ClusterDown,
     /// A one-shard cluster behind a `redis:` URL has a failover, or gets a second shard.
     OneShardChanges,
-    /// The address moves to the replica, and the old master keeps its connections.
+    /// The master of such a cluster dies, and a foreign server may get the URL's address for a while.
+    OneShardLosesMaster,
+    /// The address moves to the replica. The old master keeps its connections, but refuses writes.
     Demotion,
     /// The master refuses writes for a while.
     Refusal,
@@ -58,14 +62,16 @@ pub(super) struct Aftermath {
 
 impl Fault {
     pub(crate) fn of(seed: u64) -> Self {
-        const ALL: [Fault; 11] = [
+        const ALL: [Fault; 13] = [
             Fault::WrongSentinel,
             Fault::StaleSentinel,
+            Fault::StaleSentinelBehindName,
             Fault::RecreatedSentinels,
             Fault::ReusedAddress,
             Fault::RebuiltCluster,
             Fault::ClusterDown,
             Fault::OneShardChanges,
+            Fault::OneShardLosesMaster,
             Fault::Demotion,
             Fault::Refusal,
             Fault::SeveralAnswers,
@@ -77,18 +83,28 @@ impl Fault {
     /// Starts the servers to which the fault applies, and returns their URL.
     pub(super) async fn deploy(self) -> (Deployment, String) {
         let (topology, shards) = match self {
-            Self::WrongSentinel | Self::StaleSentinel | Self::RecreatedSentinels => {
-                (Topology::Sentinel, 1)
-            }
+            Self::WrongSentinel
+            | Self::StaleSentinel
+            | Self::StaleSentinelBehindName
+            | Self::RecreatedSentinels => (Topology::Sentinel, 1),
             Self::ReusedAddress | Self::RebuiltCluster | Self::ClusterDown => {
                 (Topology::Cluster, 3)
             }
-            Self::OneShardChanges => (Topology::Cluster, 1),
+            Self::OneShardChanges | Self::OneShardLosesMaster => (Topology::Cluster, 1),
             Self::Demotion | Self::Refusal | Self::SeveralAnswers | Self::MovedName => {
                 (Topology::MovingAddress, 1)
             }
         };
         let deployment = Deployment::with_shards(shards, topology, "").await;
+        if self == Self::StaleSentinelBehindName {
+            let ports: Vec<_> = deployment
+                .sentinels
+                .iter()
+                .map(|sentinel| sentinel.port)
+                .collect();
+            dns::set_name(NAME, &ports);
+            return (deployment, format!("redis-sentinel://{NAME}/locks"));
+        }
         if topology == Topology::Sentinel || shards > 1 {
             let url = deployment.urls().remove(0);
             return (deployment, url);
@@ -115,13 +131,12 @@ impl Fault {
                 aftermath.wrong.push(foreign);
             }
             Self::StaleSentinel => {
-                aftermath._partition =
-                    partition(deployment, &[master, one_of(&deployment.sentinels)]);
-                deployment.promote(replica).await;
-                sleep(REPORT_TIME).await;
+                aftermath = cut_off_master(deployment, master, replica).await;
                 aftermath.wrong.push(master);
-                // The replica has missed the latest renewals.
-                aftermath.has_lost_data = true;
+            }
+            // The clients may have heard only the stale sentinel.
+            Self::StaleSentinelBehindName => {
+                return cut_off_master(deployment, master, replica).await;
             }
             Self::RecreatedSentinels => {
                 return recreate_sentinels(deployment, master, replica).await;
@@ -146,15 +161,23 @@ impl Fault {
                 aftermath.has_lost_data = true;
             }
             Self::OneShardChanges => change_only_shard(deployment, master, replica).await,
+            Self::OneShardLosesMaster => return replace_only_master(master, replica).await,
             Self::Demotion => {
                 deployment.promote(replica).await;
-                demote(master, fastrand::bool()).await;
+                match one_of(&[None, Some(Refusal::NoReplicas), Some(Refusal::FailedSave)]) {
+                    Some(refusal) => refusal.begin(master).await,
+                    None => demote(master, fastrand::bool()).await,
+                }
             }
             Self::Refusal => {
-                let setting = one_of(&["min-replicas-to-write", "maxmemory"]);
-                master.set_config(setting, "5").await;
+                let refusal = one_of(&[
+                    Refusal::NoReplicas,
+                    Refusal::OutOfMemory,
+                    Refusal::FailedSave,
+                ]);
+                refusal.begin(master).await;
                 sleep(up_to(MAX_REFUSAL)).await;
-                master.set_config(setting, "0").await;
+                refusal.end(master).await;
             }
             Self::SeveralAnswers => {
                 dns::set_name(NAME, &some_of(&[master.port, replica.port, DEAD_PORT], 3));
@@ -169,6 +192,34 @@ impl Fault {
             }
         }
         aftermath
+    }
+}
+
+async fn cut_off_master(deployment: &Deployment, master: Server, replica: Server) -> Aftermath {
+    let sentinels = some_of(&deployment.sentinels, 3);
+    let partition = partition(deployment, &[master, sentinels[0]]);
+    deployment.promote(replica).await;
+    dns::set_name(NAME, &[sentinels[1].port, sentinels[2].port]);
+    sleep(REPORT_TIME).await;
+    Aftermath {
+        // The replica has missed the latest renewals.
+        has_lost_data: true,
+        _partition: partition,
+        ..Aftermath::default()
+    }
+}
+
+async fn replace_only_master(master: Server, replica: Server) -> Aftermath {
+    let foreign = one_of(&Foreign::ALL).start().await;
+    master.kill();
+    wire::route(FLOATING_PORT, one_of(&[foreign.port, DEAD_PORT]));
+    sleep(up_to(REPORT_TIME)).await;
+    take_over(replica).await;
+    sleep(up_to(MAX_REFUSAL * 4)).await;
+    wire::route(FLOATING_PORT, replica.port);
+    Aftermath {
+        wrong: vec![foreign],
+        ..Aftermath::default()
     }
 }
 
