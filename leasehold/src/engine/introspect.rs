@@ -2,8 +2,9 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use super::base::kind::Kind;
-pub(crate) use super::base::{dispatch, spec::HoldSpec};
+pub(crate) use super::send::dispatch;
+pub(crate) use super::spec::hold::HoldSpec;
+use super::spec::kind::Kind;
 use super::state::Engine;
 use super::wait::slow_poll::Observation;
 use super::wait::subscriptions::Poller;

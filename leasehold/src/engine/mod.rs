@@ -2,24 +2,25 @@
 //!
 //! An acquisition runs in [`acquire`](mod@acquire), which sends each request through an `Attempt`.
 //! A grant becomes a [`Hold`], which the watchdog renews and an [`OwnedHold`] releases.
-//! [`base::dispatch`] maps a lock [`Kind`] to the store's operations.
+//! [`send::dispatch`] maps a lock [`Kind`] to the store's operations.
 //!
 //! Each directory has one concept, with both its algorithms and its state. [`Engine`] owns that
-//! state for one client, and [`base::shared`] has the part that background tasks need.
+//! state for one client, and [`context::shared`] has the part that background tasks need.
 
 mod acquire;
 pub(crate) mod admin;
-mod base;
+mod context;
 pub(crate) mod election;
 mod hold;
 #[cfg(feature = "test-util")]
 pub(crate) mod introspect;
 pub(crate) mod job;
-mod lifecycle;
 pub(crate) mod multi;
 mod recovery;
 pub(crate) mod redlock;
 mod release;
+mod send;
+mod spec;
 mod state;
 pub(crate) mod value;
 mod wait;
@@ -30,9 +31,7 @@ pub(crate) use acquire::mistakes::check_size;
 pub(crate) use acquire::related_names::{warn_of_alias, warn_of_shared_key, warn_of_side_key};
 pub(crate) use acquire::upgrade::try_upgrade;
 pub(crate) use admin::live_check;
-pub(crate) use base::kind::Kind;
-pub(crate) use base::request::{AcquireRequest, MIN_REQUEST_TIME, WaitLimit};
-pub(crate) use base::warnings::report_failure;
+pub(crate) use context::stop::Stop;
 pub(crate) use election::observer::Observer;
 pub(crate) use election::succession;
 pub(crate) use hold::client_record::client_info;
@@ -40,12 +39,14 @@ pub(crate) use hold::lease_set::LeaseSet;
 pub(crate) use hold::scope::Holds;
 pub(crate) use hold::{Hold, Until};
 pub(crate) use job::recorder::Recorder;
+pub(crate) use job::warnings::report_failure;
 #[cfg(feature = "blocking")]
-pub(crate) use lifecycle::close::flush_releases;
-pub(crate) use lifecycle::close::{LiveHolds, close};
-pub(crate) use lifecycle::stop::Stop;
+pub(crate) use release::close::flush_releases;
+pub(crate) use release::close::{LiveHolds, close};
 pub(crate) use release::hand_off::add_permits;
 pub(crate) use release::owned_hold::OwnedHold;
+pub(crate) use spec::kind::Kind;
+pub(crate) use spec::request::{AcquireRequest, MIN_REQUEST_TIME, WaitLimit};
+pub(crate) use spec::value::{Ending, ValueSettings};
 pub(crate) use state::{Engine, EngineConfig};
-pub(crate) use value::state::{Ending, ValueSettings};
 pub(crate) use wait::subscriptions::Subscriptions;

@@ -15,11 +15,11 @@ use tokio::sync::oneshot;
 
 use super::acquire::acquisition::{AcquireError, acquire as acquire_one};
 use super::acquire::existing_hold::extend;
-use super::base::dispatch;
-use super::base::kind::Kind;
-use super::base::request::{AcquireRequest, WaitLimit, WaitTimer};
 use super::hold::lease_set::LeaseSet;
 use super::release::owned_hold::OwnedHold;
+use super::send::dispatch;
+use super::spec::kind::Kind;
+use super::spec::request::{AcquireRequest, WaitLimit, WaitTimer};
 use super::state::Engine;
 use crate::engine::hold::Until;
 use crate::error::{Error, Result};

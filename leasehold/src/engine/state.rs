@@ -7,16 +7,16 @@ use std::time::Duration;
 
 use tokio::sync::oneshot;
 
-use super::base::connection_gauge::report_connection;
-use super::base::kind::Kind;
-use super::base::shared::Shared;
+use super::context::connection_gauge::report_connection;
+use super::context::shared::Shared;
+use super::context::shutdown::ShutdownReason;
 use super::election::succession::EndedTerms;
 use super::hold::client_record::RecordRefresher;
+use super::hold::disconnect::disconnect_after_close;
 use super::hold::reentrancy::OwnerTable;
 use super::hold::watchdog::Watchdog;
-use super::lifecycle::disconnect::disconnect_after_close;
-use super::lifecycle::shutdown::ShutdownReason;
 use super::recovery::Recovery;
+use super::spec::kind::Kind;
 use super::wait::heartbeat::Heartbeats;
 use super::wait::queue::WaitQueues;
 use super::wait::subscriptions::{Poller, Subscription, Subscriptions};

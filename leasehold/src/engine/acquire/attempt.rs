@@ -5,15 +5,15 @@ use std::sync::Arc;
 
 use futures_util::FutureExt;
 
-use crate::engine::base::dispatch::{self, AcquireArgs};
-use crate::engine::base::request::{AcquireRequest, MIN_ROLLBACK_TIME};
-use crate::engine::base::spec::HoldSpec;
+use crate::engine::context::reaper::InFlightGuard;
 use crate::engine::hold::Hold;
-use crate::engine::lifecycle::reaper::InFlightGuard;
 use crate::engine::release::background::roll_back;
 use crate::engine::release::owned_hold::OwnedHold;
+use crate::engine::send::dispatch::{self, AcquireArgs};
+use crate::engine::spec::hold::HoldSpec;
+use crate::engine::spec::request::{AcquireRequest, MIN_ROLLBACK_TIME};
+use crate::engine::spec::value::ValueState;
 use crate::engine::state::Engine;
-use crate::engine::value::state::ValueState;
 use crate::engine::wait::heartbeat::QueueEntry;
 use crate::error::{Error, Refusal, Result};
 use crate::model::lease::Tracker;

@@ -4,10 +4,10 @@ use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
 
-use crate::engine::base::request::{AcquireRequest, MIN_REQUEST_TIME, WaitLimit};
-use crate::engine::base::retry::Retry;
-use crate::engine::base::shared::Shared;
-use crate::engine::release::delayed::ReleaseNumber;
+use crate::engine::context::delayed::ReleaseNumber;
+use crate::engine::context::retry::Retry;
+use crate::engine::context::shared::Shared;
+use crate::engine::spec::request::{AcquireRequest, MIN_REQUEST_TIME, WaitLimit};
 use crate::engine::state::Engine;
 use crate::error::{Error, Result};
 use crate::model::Timestamp;

@@ -3,10 +3,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::engine::base::kind::Kind;
-use crate::engine::base::request::AcquireRequest;
-use crate::engine::base::shared::Shared;
+use crate::engine::context::shared::Shared;
 use crate::engine::hold::scope::{enclosing_holds, enclosing_kinds, is_in_scope};
+use crate::engine::spec::kind::Kind;
+use crate::engine::spec::request::AcquireRequest;
 use crate::engine::state::Engine;
 use crate::model::Name;
 use crate::op::permit::{Inspect, Keys};

@@ -4,12 +4,12 @@ use std::future::pending;
 use std::sync::Arc;
 
 use super::call::Call;
-use crate::engine::base::kind::Kind;
-use crate::engine::base::replaced::is_replaced;
 use crate::engine::hold::reentrancy::OwnerSlot;
 use crate::engine::recovery;
 use crate::engine::release::background::release_in_background;
 use crate::engine::release::owned_hold::OwnedHold;
+use crate::engine::send::replaced::is_replaced;
+use crate::engine::spec::kind::Kind;
 use crate::model::lease::LossReason;
 use crate::model::{HoldId, Timestamp};
 use crate::store::Outcome;

@@ -2,8 +2,8 @@
 //!
 //! A program may have such a name for each entity, so each form is reported once while in use.
 
-use crate::engine::base::kind::Kind;
-use crate::engine::base::request::AcquireRequest;
+use crate::engine::spec::kind::Kind;
+use crate::engine::spec::request::AcquireRequest;
 use crate::engine::state::Engine;
 use crate::model::{Name, SideKey};
 use crate::telemetry::config_warning;

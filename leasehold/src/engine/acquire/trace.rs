@@ -5,7 +5,7 @@ use std::time::Duration;
 use tracing::Span;
 
 use super::attempt::Grant;
-use crate::engine::base::shared::Shared;
+use crate::engine::context::shared::Shared;
 use crate::error::Result;
 use crate::model::{Name, Timestamp};
 use crate::telemetry::AcquireOutcome;

@@ -8,11 +8,11 @@ use std::sync::Arc;
 
 use super::acquisition::acquire;
 use super::existing_hold::request_beside;
-use crate::engine::base::kind::Kind;
-use crate::engine::base::replaced::is_replaced;
-use crate::engine::base::request::WaitLimit;
 use crate::engine::hold::reentrancy::ReentrantHold;
 use crate::engine::release::owned_hold::OwnedHold;
+use crate::engine::send::replaced::is_replaced;
+use crate::engine::spec::kind::Kind;
+use crate::engine::spec::request::WaitLimit;
 use crate::error::{Error, Result};
 use crate::model::lease::LossReason;
 

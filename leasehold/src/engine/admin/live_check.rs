@@ -12,12 +12,12 @@ use futures_util::future::join_all;
 
 use super::advice::Advice;
 use crate::engine::acquire::acquisition::acquire;
-use crate::engine::base::dispatch::{self, AcquireArgs};
-use crate::engine::base::kind::Kind;
-use crate::engine::base::request::{AcquireRequest, WaitLimit};
-use crate::engine::base::spec::HoldSpec;
 use crate::engine::release::owned_hold::OwnedHold;
 use crate::engine::release::send::stop_renewal;
+use crate::engine::send::dispatch::{self, AcquireArgs};
+use crate::engine::spec::hold::HoldSpec;
+use crate::engine::spec::kind::Kind;
+use crate::engine::spec::request::{AcquireRequest, WaitLimit};
 use crate::engine::state::Engine;
 use crate::engine::wait::subscriptions::Poller;
 use crate::error::{Error, Result};

@@ -14,9 +14,9 @@ use std::sync::Arc;
 
 use futures_util::future::try_join;
 
-use crate::engine::base::dispatch;
-use crate::engine::base::kind::Kind;
-use crate::engine::base::spec::HoldSpec;
+use super::send::dispatch;
+use super::spec::hold::HoldSpec;
+use super::spec::kind::Kind;
 use crate::engine::state::Engine;
 use crate::error::{Error, Refusal, Result};
 use crate::model::{Examined, HoldId, LeaseTerm, LockKind, Name, Ttl};

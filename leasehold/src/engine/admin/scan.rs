@@ -6,7 +6,7 @@ use std::sync::Arc;
 use futures_util::future::{try_join, try_join_all};
 
 use super::records::Records;
-use crate::engine::base::retry::retry;
+use crate::engine::context::retry::retry;
 use crate::engine::state::Engine;
 use crate::error::{Error, Result};
 use crate::model::{ClientId, LockKind};

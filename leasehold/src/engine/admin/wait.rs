@@ -3,7 +3,7 @@
 use std::pin::pin;
 use std::time::Duration;
 
-use crate::engine::base::request::MIN_REQUEST_TIME;
+use crate::engine::spec::request::MIN_REQUEST_TIME;
 use crate::engine::state::Engine;
 use crate::engine::wait::slow_poll::Observation;
 use crate::engine::wait::subscriptions::{Poller, Subscription, TTL_RESOLUTION};

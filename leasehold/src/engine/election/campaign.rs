@@ -8,13 +8,13 @@ use tokio::sync::watch;
 
 use super::succession::{EndReason, TermEnd};
 use crate::engine::acquire::acquisition::acquire;
-use crate::engine::base::repeats::warn_once;
-use crate::engine::base::replaced::is_replaced;
-use crate::engine::base::request::{AcquireRequest, WaitLimit, WaitTimer};
-use crate::engine::base::retry::{Retry, retry};
-use crate::engine::base::shared::Shared;
+use crate::engine::context::repeats::warn_once;
+use crate::engine::context::retry::{Retry, retry};
+use crate::engine::context::shared::Shared;
 use crate::engine::hold::{Hold, Until};
 use crate::engine::release::owned_hold::OwnedHold;
+use crate::engine::send::replaced::is_replaced;
+use crate::engine::spec::request::{AcquireRequest, WaitLimit, WaitTimer};
 use crate::engine::state::Engine;
 use crate::error::{Error, Result};
 use crate::model::lease::LossReason;

@@ -6,8 +6,8 @@ use std::sync::Arc;
 
 use tokio::sync::watch;
 
-use crate::engine::base::repeats::warn_once;
-use crate::engine::base::retry::Retry;
+use crate::engine::context::repeats::warn_once;
+use crate::engine::context::retry::Retry;
 use crate::engine::state::Engine;
 use crate::engine::wait::slow_poll::Observation;
 use crate::engine::wait::subscriptions::{Poller, Subscription, TTL_RESOLUTION, Wake};

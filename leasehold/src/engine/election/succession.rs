@@ -7,7 +7,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::engine::base::shared::Shared;
+use crate::engine::context::shared::Shared;
 use crate::engine::hold::Hold;
 use crate::model::{HoldId, Name, Timestamp};
 use crate::op::election::{Keys, Read};

@@ -10,8 +10,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::granted::Hold;
-use crate::engine::base::request::MIN_REQUEST_TIME;
-use crate::engine::base::shared::Shared;
+use crate::engine::context::shared::Shared;
+use crate::engine::spec::request::MIN_REQUEST_TIME;
 use crate::model::{ClientId, HoldId, LeaseTerm, Timestamp, Ttl};
 use crate::op::record::{ClientInfo, DeleteRecord, MAX_AGES, RecordedHold, WriteRecord};
 use crate::store::{RequestOptions, SharedClientInfo};

@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use tokio::sync::Notify;
 
-use crate::engine::base::shared::Shared;
-use crate::engine::base::spec::HoldSpec;
-use crate::engine::lifecycle::stop::Stop;
+use crate::engine::context::shared::Shared;
+use crate::engine::context::stop::Stop;
+use crate::engine::spec::hold::HoldSpec;
 use crate::error::{Error, Result};
 use crate::model::lease::{End, LeaseState, LossReason, Tracker};
 use crate::model::{HoldId, LeaseTerm, Name, Timestamp, Token, Ttl};

@@ -1,10 +1,10 @@
 //! Granted holds: their leases, hold counts and renewal, and what a client does when they end.
 
 pub(super) mod client_record;
+pub(super) mod disconnect;
 mod granted;
-pub(super) mod invalidations;
+pub(super) mod holder_records;
 pub(super) mod lease_set;
-pub(super) mod overdue;
 pub(super) mod reentrancy;
 mod schedule;
 pub(super) mod scope;

@@ -12,12 +12,12 @@ use std::sync::{Arc, Weak};
 use tokio::sync::watch;
 
 use super::granted::Hold;
-use crate::engine::base::dispatch::{self, AcquireArgs};
-use crate::engine::base::kind::Kind;
-use crate::engine::base::replaced::is_replaced;
-use crate::engine::base::retry::retry;
-use crate::engine::base::shared::Shared;
+use crate::engine::context::retry::retry;
+use crate::engine::context::shared::Shared;
 use crate::engine::recovery;
+use crate::engine::send::dispatch::{self, AcquireArgs};
+use crate::engine::send::replaced::is_replaced;
+use crate::engine::spec::kind::Kind;
 use crate::error::{Error, Result};
 use crate::model::lease::LossReason;
 use crate::model::{HoldId, LeaseTerm, Name, Owner, Timestamp};

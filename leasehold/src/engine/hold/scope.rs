@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use super::granted::Hold;
 use super::lease_set::LeaseSet;
-use crate::engine::base::kind::Kind;
-use crate::engine::base::shared::Shared;
+use crate::engine::context::shared::Shared;
+use crate::engine::spec::kind::Kind;
 use crate::model::Name;
 use crate::sync::task_local;
 

@@ -4,7 +4,7 @@
 //! checks the affected holds without waiting for their next renewal.
 //!
 //! It repeats a renewal early in four cases: on another connection if the reply is
-//! [overdue](crate::engine::hold::overdue), for each hold alone if the store rejects a batch, after
+//! [overdue](crate::engine::send::overdue), for each hold alone if the store rejects a batch, after
 //! a short delay if the request fails, and after a reconnect.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -17,14 +17,14 @@ use tokio::sync::watch;
 
 use super::client_record::RecordRefresher;
 use super::granted::Hold;
-use super::invalidations::{CheckRounds, Invalidated};
-use super::overdue::{Failure, LeaseRequest};
+use super::holder_records;
 use super::schedule::{MAX_EARLY_RENEWAL, Schedule};
-use crate::engine::base::dispatch;
-use crate::engine::base::kind::Kind;
-use crate::engine::base::shared::Shared;
-use crate::engine::lifecycle::shutdown::ShutdownReason;
-use crate::engine::value::holder_records;
+use crate::engine::context::shared::Shared;
+use crate::engine::context::shutdown::ShutdownReason;
+use crate::engine::send::dispatch;
+use crate::engine::send::overdue::{Failure, LeaseRequest};
+use crate::engine::spec::kind::Kind;
+use crate::engine::wait::invalidations::{CheckRounds, Invalidated};
 use crate::engine::wait::subscriptions::Subscriptions;
 use crate::error::Error;
 use crate::model::lease::LossReason;

@@ -10,6 +10,7 @@
 
 pub(super) mod recorder;
 mod report;
+pub(super) mod warnings;
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -19,11 +20,11 @@ use self::recorder::Recorder;
 pub(crate) use self::report::Reported;
 use self::report::{CancelWarning, Reporter};
 use super::acquire::acquisition::acquire;
-use super::base::repeats::warn_once;
-use super::base::request::{AcquireRequest, WaitLimit};
+use super::context::repeats::warn_once;
+use super::context::stop::Stop;
 use super::hold::client_record::host_name;
-use super::lifecycle::stop::Stop;
 use super::release::owned_hold::OwnedHold;
+use super::spec::request::{AcquireRequest, WaitLimit};
 use super::state::Engine;
 use crate::error::{Error, Refusal, Result};
 use crate::model::Timestamp;

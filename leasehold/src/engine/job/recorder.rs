@@ -7,12 +7,12 @@ use std::sync::Arc;
 use futures_util::future::BoxFuture;
 use tokio::sync::{oneshot, watch};
 
-use crate::engine::base::retry::Retry;
-use crate::engine::base::shared::Shared;
+use crate::engine::context::reaper::{Cleanup, Work};
+use crate::engine::context::retry::Retry;
+use crate::engine::context::shared::Shared;
 use crate::engine::hold::Hold;
-use crate::engine::hold::overdue::{Failure, LeaseRequest};
-use crate::engine::lifecycle::reaper::{Cleanup, Work};
 use crate::engine::release::send::stop_renewal;
+use crate::engine::send::overdue::{Failure, LeaseRequest};
 use crate::engine::state::Engine;
 use crate::error::{Error, Result};
 use crate::model::job_status::{JobRun, RunOutcome};

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use crate::engine::base::kind::Kind;
-use crate::engine::base::spec::HoldSpec;
+use crate::engine::spec::hold::HoldSpec;
+use crate::engine::spec::kind::Kind;
 use crate::model::{HoldId, LeaseTerm, ListedHold, Name, Ttl};
 
 /// Returns `None` for a hold that is meant to outlast its process.

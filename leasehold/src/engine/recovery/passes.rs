@@ -13,8 +13,8 @@ use tokio::sync::watch;
 
 use super::listing;
 use super::release::release;
-use crate::engine::base::shared::Shared;
-use crate::engine::base::spec::HoldSpec;
+use crate::engine::context::shared::Shared;
+use crate::engine::spec::hold::HoldSpec;
 use crate::error::{Error, Result};
 use crate::model::{AbandonedFile, Backoff};
 use crate::store::recovery::{Entry, RecoveryDir, RecoveryFile};

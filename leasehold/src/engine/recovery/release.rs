@@ -1,9 +1,9 @@
 //! Releases one hold of a dead process.
 
-use crate::engine::base::dispatch;
-use crate::engine::base::replaced::is_replaced;
-use crate::engine::base::shared::Shared;
-use crate::engine::base::spec::HoldSpec;
+use crate::engine::context::shared::Shared;
+use crate::engine::send::dispatch;
+use crate::engine::send::replaced::is_replaced;
+use crate::engine::spec::hold::HoldSpec;
 use crate::error::Result;
 use crate::op::reply::Released;
 use crate::op::rw::intent::Withdraw;

@@ -23,8 +23,8 @@ use super::round::{Round, is_reachable};
 use super::tie::{self, SPLIT_VOTE_BACKOFF};
 use super::vote::{RoundSlot, Vote};
 use crate::engine::acquire::mistakes::watch_nested_wait;
-use crate::engine::base::request::{MIN_REQUEST_TIME, WaitLimit, WaitTimer};
 use crate::engine::release::owned_hold::OwnedHold;
+use crate::engine::spec::request::{MIN_REQUEST_TIME, WaitLimit, WaitTimer};
 use crate::error::{Answer, Error, Result};
 use crate::model::{Backoff, Timestamp, Token};
 

@@ -1,8 +1,8 @@
 //! Tells a client's own waiters about its release, and learns from the reply who else is waiting.
 
-use crate::engine::base::kind::Kind;
-use crate::engine::base::shared::Shared;
-use crate::engine::base::spec::HoldSpec;
+use crate::engine::context::shared::Shared;
+use crate::engine::spec::hold::HoldSpec;
+use crate::engine::spec::kind::Kind;
 use crate::engine::state::Engine;
 use crate::engine::wait::subscriptions::OwnRelease;
 use crate::error::Result;

@@ -4,12 +4,12 @@ use std::pin::pin;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use super::hand_off::HandOff;
-use crate::engine::base::dispatch;
-use crate::engine::base::replaced::is_replaced;
-use crate::engine::base::retry::retry;
-use crate::engine::base::shared::Shared;
-use crate::engine::base::spec::HoldSpec;
+use crate::engine::context::retry::retry;
+use crate::engine::context::shared::Shared;
 use crate::engine::hold::Hold;
+use crate::engine::send::dispatch;
+use crate::engine::send::replaced::is_replaced;
+use crate::engine::spec::hold::HoldSpec;
 use crate::engine::state::Engine;
 use crate::error::{Error, Result};
 use crate::model::lease::LossReason;

@@ -8,14 +8,14 @@ use tokio::sync::oneshot;
 use tracing::Instrument;
 
 use super::read::GRACE;
-use super::state::Ending;
 use super::write;
 use crate::engine::acquire::acquisition::acquire;
-use crate::engine::base::request::{AcquireRequest, WaitLimit, WaitTimer};
-use crate::engine::lifecycle::reaper::InFlightGuard;
+use crate::engine::context::reaper::InFlightGuard;
 use crate::engine::release::hand_off::HandOff;
 use crate::engine::release::owned_hold::OwnedHold;
 use crate::engine::release::send::{on_release_reply, report_release, stop_renewal};
+use crate::engine::spec::request::{AcquireRequest, WaitLimit, WaitTimer};
+use crate::engine::spec::value::Ending;
 use crate::engine::state::Engine;
 use crate::error::{Error, Result};
 use crate::model::Timestamp;

@@ -2,11 +2,9 @@
 
 pub(super) mod group;
 mod hold;
-pub(super) mod holder_records;
 mod read;
 pub(super) mod shared_reads;
 mod single_flight;
-pub(super) mod state;
 mod waiter;
 mod write;
 

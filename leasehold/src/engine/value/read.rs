@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use tokio::sync::oneshot;
 
-use crate::engine::base::retry::retry;
-use crate::engine::base::shared::Shared;
+use crate::engine::context::retry::retry;
+use crate::engine::context::shared::Shared;
 use crate::engine::state::Engine;
 use crate::error::{Error, Result};
 use crate::model::{Name, Timestamp};

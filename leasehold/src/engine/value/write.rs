@@ -3,9 +3,9 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use crate::engine::base::replaced::is_replaced;
-use crate::engine::base::retry::retry;
-use crate::engine::base::spec::HoldSpec;
+use crate::engine::context::retry::retry;
+use crate::engine::send::replaced::is_replaced;
+use crate::engine::spec::hold::HoldSpec;
 use crate::engine::state::Engine;
 use crate::error::{Error, Result};
 use crate::model::{HoldId, Name};

@@ -13,11 +13,11 @@ use tokio::sync::Notify;
 
 use super::slow_poll::{self, Observation};
 use super::subscriptions::Subscriptions;
-use crate::engine::base::repeats::warn_once;
-use crate::engine::base::shared::Shared;
-use crate::engine::base::spec::HoldSpec;
-use crate::engine::hold::overdue::{Failure, LeaseRequest};
-use crate::engine::lifecycle::reaper::InFlightGuard;
+use crate::engine::context::reaper::InFlightGuard;
+use crate::engine::context::repeats::warn_once;
+use crate::engine::context::shared::Shared;
+use crate::engine::send::overdue::{Failure, LeaseRequest};
+use crate::engine::spec::hold::HoldSpec;
 use crate::error::Error;
 use crate::model::{Backoff, HoldId, Name, Timestamp, WaiterTtl};
 use crate::op::fair::{self, WaiterState};

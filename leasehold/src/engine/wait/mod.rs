@@ -1,6 +1,7 @@
 //! Waiting for a lock to change: the local queues, notifications, polls and heartbeats.
 
 pub(super) mod heartbeat;
+pub(super) mod invalidations;
 pub(super) mod queue;
 pub(super) mod slow_poll;
 pub(super) mod subscriptions;

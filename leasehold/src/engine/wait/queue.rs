@@ -15,7 +15,7 @@ use std::time::Duration;
 use tokio::sync::Notify;
 
 use super::subscriptions::Subscription;
-use crate::engine::base::kind::Kind;
+use crate::engine::spec::kind::Kind;
 use crate::error::{Error, Result};
 use crate::model::{Backoff, Name, Timestamp};
 use crate::store::Clock;

@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use crate::engine::base::shared::Shared;
+use crate::engine::context::shared::Shared;
 use crate::model::Timestamp;
 use crate::sync::Mutex;
 

@@ -18,10 +18,10 @@ use std::time::Duration;
 
 use tokio::sync::watch;
 
+use super::invalidations::Invalidations;
 use super::slow_poll::{Observation, PollTimer};
 use super::turns::MAX_SILENCE;
-use crate::engine::base::shared::Shared;
-use crate::engine::hold::invalidations::Invalidations;
+use crate::engine::context::shared::Shared;
 use crate::model::{Name, Timestamp};
 use crate::store::{Event, EventHandler};
 use crate::sync::Mutex;

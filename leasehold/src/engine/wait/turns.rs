@@ -11,7 +11,7 @@
 use std::collections::HashMap;
 use std::time::Duration;
 
-use crate::engine::base::kind::Kind;
+use crate::engine::spec::kind::Kind;
 use crate::model::{Name, Timestamp};
 use crate::sync::Mutex;
 

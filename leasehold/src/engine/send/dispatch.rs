@@ -5,10 +5,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::kind::Kind;
-use super::request::AcquireRequest;
-use super::spec::HoldSpec;
-use crate::engine::value::state::Ending;
+use crate::engine::spec::hold::HoldSpec;
+use crate::engine::spec::kind::Kind;
+use crate::engine::spec::request::AcquireRequest;
+use crate::engine::spec::value::Ending;
 use crate::model::{HoldId, Name, Ttl, WaiterTtl};
 use crate::op::count::{self, RequestKeys};
 use crate::op::fence::TokenKey;

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use futures_util::future::select;
 
-use crate::engine::base::shared::Shared;
+use crate::engine::context::shared::Shared;
 use crate::error::Error;
 use crate::model::{Name, Timestamp};
 use crate::store::InFlight;

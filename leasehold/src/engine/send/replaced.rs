@@ -1,8 +1,8 @@
 //! Recognizes a lost hold whose name another kind of lock has taken.
 
 use super::dispatch;
-use super::shared::Shared;
-use super::spec::HoldSpec;
+use crate::engine::context::shared::Shared;
+use crate::engine::spec::hold::HoldSpec;
 use crate::error::Error;
 use crate::store::{Purpose, Store};
 

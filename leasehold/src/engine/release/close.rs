@@ -1,9 +1,9 @@
 //! Closing a client: flush its releases, then disconnect.
 
-use super::disconnect::disconnect_after_close;
-use super::reaper::ReleaseStats;
-use super::shutdown::ShutdownReason;
-use crate::engine::release::background::release_in_background;
+use super::background::release_in_background;
+use crate::engine::context::reaper::ReleaseStats;
+use crate::engine::context::shutdown::ShutdownReason;
+use crate::engine::hold::disconnect::disconnect_after_close;
 use crate::engine::state::Engine;
 use crate::model::lease::LossReason;
 
@@ -62,7 +62,7 @@ pub(crate) fn flush_releases(engine: &Engine, may_log: bool) {
     if stats.pending + stats.other_writes == 0 {
         return;
     }
-    let all = crate::engine::lifecycle::exit::Awaited::All { may_log };
+    let all = crate::engine::context::exit::Awaited::All { may_log };
     reaper.exit.wait_for(all, |exit| {
         let pending = std::sync::Arc::clone(reaper);
         reaper.spawn(async move {

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
+use super::hold::HoldSettings;
 use super::kind::Kind;
-use super::spec::HoldSettings;
-use crate::engine::value::state::ValueSettings;
+use super::value::ValueSettings;
 use crate::model::{Backoff, HoldId, LeaseTerm, Name, Owner, Timestamp, WaiterTtl};
 use crate::store::Clock;
 

@@ -4,7 +4,7 @@ use std::num::NonZeroU64;
 use std::sync::{Arc, OnceLock};
 
 use super::kind::Kind;
-use crate::engine::value::state::ValueState;
+use super::value::ValueState;
 use crate::model::{HoldId, LeaseTerm, Name, Timestamp, Ttl};
 use crate::store::recovery::Entry;
 use crate::store::{HoldFile, InFlight, RequestOptions};

@@ -6,8 +6,8 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use tokio::sync::Notify;
 
+use super::delayed::{DelayedReleases, ListedRelease};
 use super::exit::ExitFlush;
-use crate::engine::release::delayed::{DelayedReleases, ListedRelease};
 use crate::model::{Name, Timestamp};
 use crate::sync::{Mutex, Runtime};
 

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use tokio::sync::watch;
 
-use crate::engine::base::shared::Shared;
+use super::shared::Shared;
 use crate::error::{Error, Result};
 use crate::sync::task;
 

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use crate::engine::base::shared::Shared;
-use crate::engine::hold::Hold;
+use super::Hold;
+use crate::engine::context::shared::Shared;
 use crate::model::Ttl;
 use crate::op::{renew, value};
 use crate::store::{Purpose, Store};

@@ -9,11 +9,11 @@ use futures_util::future::BoxFuture;
 use tokio::runtime::Handle;
 use tokio::sync::{oneshot, watch};
 
+use super::exit::{Awaited, EXIT_TIMEOUT};
+use super::reaper::{Cleanup, Reaper};
 use super::repeats::Repeats;
 use super::retry::retry;
-use crate::engine::lifecycle::exit::{Awaited, EXIT_TIMEOUT};
-use crate::engine::lifecycle::reaper::{Cleanup, Reaper};
-use crate::engine::lifecycle::shutdown::Shutdown;
+use super::shutdown::Shutdown;
 use crate::engine::value::group::ValueWaiters;
 use crate::engine::value::shared_reads::ValueReads;
 use crate::engine::wait::turns::Turns;

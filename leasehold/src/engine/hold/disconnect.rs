@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use tokio::sync::oneshot;
 
-use crate::engine::base::shared::Shared;
+use crate::engine::context::shared::Shared;
 use crate::engine::hold::{Hold, Until};
 
 /// Disconnects once the returned sender is dropped, `holds` have ended or been forgotten, and no

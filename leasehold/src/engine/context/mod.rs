@@ -1,0 +1,11 @@
+//! What a call or a task needs from its client: the store, retries, background work and shutdown.
+
+pub(super) mod connection_gauge;
+pub(super) mod delayed;
+pub(super) mod exit;
+pub(super) mod reaper;
+pub(super) mod repeats;
+pub(super) mod retry;
+pub(super) mod shared;
+pub(super) mod shutdown;
+pub(super) mod stop;

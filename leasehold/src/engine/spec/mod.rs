@@ -1,0 +1,6 @@
+//! What a hold is: its kind, the request for it, and its identity.
+
+pub(super) mod hold;
+pub(super) mod kind;
+pub(super) mod request;
+pub(super) mod value;
