@@ -344,7 +344,7 @@ impl Job<'_> {
             is_recorded,
         );
         let recorder = Arc::new(recorder);
-        owned.run = Some(Arc::clone(&recorder));
+        owned.before_release = Some(Arc::<Recorder>::clone(&recorder));
         hold.check_not_lost()?;
         Ok(Started {
             run,

@@ -11,6 +11,7 @@ use crate::engine::context::reaper::{Cleanup, Work};
 use crate::engine::context::retry::Retry;
 use crate::engine::context::shared::Shared;
 use crate::engine::hold::Hold;
+use crate::engine::release::before_release::{BeforeRelease, OutcomeWrite};
 use crate::engine::release::send::stop_renewal;
 use crate::engine::send::overdue::{Failure, LeaseRequest};
 use crate::engine::state::Engine;
@@ -115,22 +116,6 @@ impl Recorder {
         self.write(shared, options).await
     }
 
-    /// Records the outcome, and then awaits the `release` of the mutex.
-    pub(in crate::engine) async fn record_then(
-        self: &Arc<Self>,
-        engine: &Engine,
-        release: impl Future<Output = Result<()>>,
-    ) -> Result<()> {
-        let requests = async {
-            self.wait_until_releasable(engine).await?;
-            release.await
-        };
-        if self.may_repeat_success() {
-            return requests.await;
-        }
-        self.hold.stop().limit(&engine.shared, requests).await
-    }
-
     /// Waits for the outcome. After an error, only the guard's drop may release the mutex.
     async fn wait_until_releasable(self: &Arc<Self>, engine: &Engine) -> Result<()> {
         if self.has_ended() {
@@ -149,20 +134,6 @@ impl Recorder {
             Ok(()) | Err(_) => {}
         }
         Ok(())
-    }
-
-    /// Records the outcome in the background. Returns the write if the release must wait for it.
-    pub(in crate::engine) fn record_on_drop(
-        self: &Arc<Self>,
-        engine: &Engine,
-    ) -> Option<OutcomeWrite> {
-        if self.is_settled() {
-            return None;
-        }
-        // Another client may repeat the run if it finds the mutex free and no outcome stored.
-        let must_wait = self.may_be_repeated();
-        let write = self.record_in_background(engine);
-        must_wait.then_some(write)
     }
 
     /// Ends the run, and writes its outcome in the background for up to one TTL.
@@ -291,6 +262,35 @@ impl Recorder {
     }
 }
 
+impl BeforeRelease for Recorder {
+    fn write_then<'a>(
+        self: Arc<Self>,
+        engine: &'a Engine,
+        release: BoxFuture<'a, Result<()>>,
+    ) -> BoxFuture<'a, Result<()>> {
+        Box::pin(async move {
+            let requests = async {
+                self.wait_until_releasable(engine).await?;
+                release.await
+            };
+            if self.may_repeat_success() {
+                return requests.await;
+            }
+            self.hold.stop().limit(&engine.shared, requests).await
+        })
+    }
+
+    fn write_on_drop(self: Arc<Self>, engine: &Engine) -> Option<OutcomeWrite> {
+        if self.is_settled() {
+            return None;
+        }
+        // Another client may repeat the run if it finds the mutex free and no outcome stored.
+        let must_wait = self.may_be_repeated();
+        let write = self.record_in_background(engine);
+        must_wait.then_some(write)
+    }
+}
+
 async fn result_of(response: Response<()>) -> Result<(), Failure> {
     let outcome = response.await;
     let rejected = outcome.is_rejection();
@@ -343,16 +343,6 @@ fn on_renewal_thread(shared: &Shared, write: Write) -> Write {
     });
     let closed = Error::Closed("the runtime that created it has shut down");
     Box::pin(async move { result.await.unwrap_or(Err(closed)) })
-}
-
-/// Observes the background write of an outcome.
-pub(in crate::engine) struct OutcomeWrite(watch::Receiver<()>);
-
-impl OutcomeWrite {
-    /// Waits until the write has succeeded or has been given up.
-    pub(in crate::engine) async fn ended(&self) {
-        let _ = self.0.clone().changed().await;
-    }
 }
 
 struct BackgroundWrite {

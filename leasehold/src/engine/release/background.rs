@@ -6,6 +6,7 @@ use std::time::Duration;
 use futures_util::future::FutureExt;
 use tracing::{Instrument, Span};
 
+use super::before_release::OutcomeWrite;
 use super::hand_off::HandOff;
 use super::send::{stop_renewal, submit_granted};
 use crate::engine::context::exit::warn_unreleased_lock;
@@ -16,7 +17,6 @@ use crate::engine::context::shutdown::ShutdownReason;
 use crate::engine::hold::Hold;
 use crate::engine::hold::reentrancy::ReentrantHold;
 use crate::engine::hold::watchdog::Watchdog;
-use crate::engine::job::recorder::OutcomeWrite;
 use crate::engine::send::dispatch;
 use crate::engine::send::replaced::is_replaced;
 use crate::engine::spec::hold::HoldSpec;

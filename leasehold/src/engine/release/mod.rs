@@ -1,6 +1,7 @@
 //! Releasing holds: for a caller, in the background, and when a client closes.
 
 pub(super) mod background;
+pub(super) mod before_release;
 pub(super) mod close;
 pub(super) mod hand_off;
 pub(super) mod owned_hold;

@@ -4,10 +4,10 @@ use std::fs::File;
 use std::sync::Arc;
 
 use super::background::{reconcile_in_background, release_after};
+use super::before_release::BeforeRelease;
 use super::send::{release, stop_renewal};
 use crate::engine::hold::Hold;
 use crate::engine::hold::reentrancy::ReentrantHold;
-use crate::engine::job::recorder::Recorder;
 use crate::engine::state::Engine;
 use crate::error::Result;
 use crate::model::Owner;
@@ -17,9 +17,7 @@ pub(crate) struct OwnedHold {
     pub(in crate::engine) engine: Arc<Engine>,
     hold: Arc<Hold>,
     on_drop: OnDrop,
-    /// The run of a job, whose outcome must precede the release. It is here because a job returns
-    /// an ordinary `Guard`.
-    pub(in crate::engine) run: Option<Arc<Recorder>>,
+    pub(in crate::engine) before_release: Option<Arc<dyn BeforeRelease>>,
 }
 
 enum OnDrop {
@@ -37,7 +35,7 @@ impl OwnedHold {
             engine: Arc::clone(engine),
             hold,
             on_drop: OnDrop::Release,
-            run: None,
+            before_release: None,
         }
     }
 
@@ -47,7 +45,7 @@ impl OwnedHold {
             engine: Arc::clone(engine),
             hold: Arc::clone(&reentrant.hold),
             on_drop: OnDrop::Leave(reentrant),
-            run: None,
+            before_release: None,
         }
     }
 
@@ -77,7 +75,7 @@ impl OwnedHold {
             engine: Arc::clone(&self.engine),
             hold: Arc::clone(&self.hold),
             on_drop: std::mem::replace(&mut self.on_drop, OnDrop::Nothing),
-            run: self.run.take(),
+            before_release: self.before_release.take(),
         }
     }
 
@@ -108,12 +106,13 @@ impl OwnedHold {
         // Declared second, so that it is dropped first: `close` must not find the client idle
         // before a background release has started.
         let mut this = self;
-        let Some(run) = this.run.clone() else {
+        let Some(write) = this.before_release.clone() else {
             return this.release_and_disarm().await;
         };
         let engine = Arc::clone(&this.engine);
-        // Boxed, so that other releases allocate less.
-        Box::pin(run.record_then(&engine, this.release_and_disarm())).await
+        write
+            .write_then(&engine, Box::pin(this.release_and_disarm()))
+            .await
     }
 
     /// Like [`release`](Self::release), within the time that a shutdown of the hold's loop allows.
@@ -177,8 +176,8 @@ impl OwnedHold {
 
 impl Drop for OwnedHold {
     fn drop(&mut self) {
-        let run = self.run.take();
-        let outcome = run.and_then(|run| run.record_on_drop(&self.engine));
+        let write = self.before_release.take();
+        let outcome = write.and_then(|write| write.write_on_drop(&self.engine));
         self.leave();
         match std::mem::replace(&mut self.on_drop, OnDrop::Nothing) {
             OnDrop::Release => release_after(&self.engine, &self.hold, outcome),
