@@ -600,7 +600,7 @@ impl ClientBuilder {
         {
             recovery.pass_within(self.connect_timeout).await;
         }
-        Ok(Client { engine })
+        Ok(Client::with_engine(engine))
     }
 
     pub(super) fn open_recovery_dir(
@@ -663,7 +663,7 @@ impl ClientBuilder {
         let store = MemoryStore::new(memory, Arc::clone(&subscriptions) as Arc<dyn EventHandler>);
         store.write_client_record(&config.client_info);
         let engine = Engine::start(Store::Memory(store), subscriptions, config);
-        Client { engine }
+        Client::with_engine(engine)
     }
 
     pub(super) fn engine_config(&self) -> EngineConfig {

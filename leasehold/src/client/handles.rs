@@ -51,7 +51,11 @@ impl Client {
     /// This sends no request. The name is a Redis key; see [`mutex`](Self::mutex).
     #[must_use]
     pub fn value_mutex(&self, name: &str) -> ValueMutex {
-        ValueMutex::new(Arc::clone(&self.engine), name)
+        ValueMutex::new(
+            Arc::clone(&self.engine),
+            Arc::clone(&self.value_tables),
+            name,
+        )
     }
 
     /// Returns a handle to the [`RwLock`] named `name`, which allows many readers or one writer.
@@ -79,7 +83,11 @@ impl Client {
     #[doc(alias = "leader_election")]
     #[must_use]
     pub fn election(&self, name: &str) -> Election {
-        Election::new(Arc::clone(&self.engine), name)
+        Election::new(
+            Arc::clone(&self.engine),
+            Arc::clone(&self.ended_terms),
+            name,
+        )
     }
 
     /// Returns a handle to the [`PermitSemaphore`] named `name`, whose permits have leases.

@@ -19,6 +19,8 @@ use std::path::Path;
 use std::sync::Arc;
 
 use crate::engine::Engine;
+use crate::engine::succession::EndedTerms;
+use crate::engine::value::ValueTables;
 #[cfg(doc)]
 use crate::error::Error;
 use crate::lock::RedLock;
@@ -95,9 +97,19 @@ pub use builder::ClientBuilder;
 #[derive(Clone)]
 pub struct Client {
     engine: Arc<Engine>,
+    value_tables: Arc<ValueTables>,
+    ended_terms: Arc<EndedTerms>,
 }
 
 impl Client {
+    fn with_engine(engine: Arc<Engine>) -> Self {
+        Self {
+            engine,
+            value_tables: Arc::default(),
+            ended_terms: Arc::default(),
+        }
+    }
+
     #[cfg(feature = "blocking")]
     pub(crate) fn id(&self) -> crate::model::ClientId {
         self.engine.id()

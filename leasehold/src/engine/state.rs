@@ -10,7 +10,6 @@ use tokio::sync::oneshot;
 use super::context::connection_gauge::report_connection;
 use super::context::shared::Shared;
 use super::context::shutdown::ShutdownReason;
-use super::election::succession::EndedTerms;
 use super::hold::client_record::RecordRefresher;
 use super::hold::disconnect::disconnect_after_close;
 use super::hold::reentrancy::OwnerTable;
@@ -54,7 +53,6 @@ pub(crate) struct Engine {
     pub(super) subscriptions: Arc<Subscriptions>,
     pub(super) heartbeats: Arc<Heartbeats>,
     pub(super) owners: OwnerTable,
-    pub(super) ended_terms: Arc<EndedTerms>,
     pub(super) record: Arc<RecordRefresher>,
     pub(super) store_identity: StoreIdentity,
     pub(crate) recovery: Option<Recovery>,
@@ -118,7 +116,6 @@ impl Engine {
             wait_queues: WaitQueues::default(),
             subscriptions,
             owners: OwnerTable::default(),
-            ended_terms: Arc::default(),
             record,
             store_identity: StoreIdentity {
                 url: config.url,

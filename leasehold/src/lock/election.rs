@@ -11,6 +11,7 @@ use super::options::{LockOptions, WAIT_ENDED};
 use super::repeated_work::{WorkResult, catch, outcome_of};
 use super::setters::setters;
 use super::status::Status;
+use crate::engine::succession::EndedTerms;
 use crate::engine::{
     AcquireRequest, Engine, Kind, Stop, WaitLimit, admin, election, report_failure,
 };
@@ -63,14 +64,18 @@ use crate::op::election::{Keys, Read};
 #[derive(Clone)]
 pub struct Election {
     options: LockOptions,
+    ended_terms: Arc<EndedTerms>,
 }
 
 impl Election {
-    pub(crate) fn new(engine: Arc<Engine>, name: &str) -> Self {
+    pub(crate) fn new(engine: Arc<Engine>, ended_terms: Arc<EndedTerms>, name: &str) -> Self {
         let mut options = LockOptions::new(engine, name);
         options.fenced = true;
         options.warn_of_alias("leader record");
-        Self { options }
+        Self {
+            options,
+            ended_terms,
+        }
     }
 
     /// Runs `work` in every term that this candidate wins, until `shutdown` completes.
@@ -339,7 +344,9 @@ impl Election {
     pub(crate) async fn campaign_through_outages(&self, value: &str) -> Result<LeaderGuard> {
         let (engine, limit) = (&self.options.engine, self.options.unbounded_wait());
         let request = self.request(value)?;
-        let won = election::campaign_through_outages(engine, &request, value, limit).await?;
+        let won =
+            election::campaign_through_outages(engine, &self.ended_terms, &request, value, limit)
+                .await?;
         won.map(LeaderGuard::new).ok_or(WAIT_ENDED)
     }
 
@@ -360,7 +367,14 @@ impl Election {
 
     async fn campaign_within(&self, value: &str, limit: WaitLimit) -> Result<Option<LeaderGuard>> {
         let request = self.request(value)?;
-        let won = election::campaign(&self.options.engine, &request, value, limit).await?;
+        let won = election::campaign(
+            &self.options.engine,
+            &self.ended_terms,
+            &request,
+            value,
+            limit,
+        )
+        .await?;
         Ok(won.map(LeaderGuard::new))
     }
 

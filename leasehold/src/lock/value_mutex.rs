@@ -10,7 +10,7 @@ use super::setters::setters;
 use super::value_codec::Codec;
 use super::value_computation::{Awaited, Computation, OldValue, any_value, fresh_value};
 use super::value_guard::ValueGuard;
-use crate::engine::value::{self, Caller, Flight, ValueHold, Written};
+use crate::engine::value::{self, Caller, Flight, ValueHold, ValueTables, Written};
 use crate::engine::{AcquireRequest, Engine, Kind, ValueSettings, WaitLimit};
 #[cfg(doc)]
 use crate::error::Error;
@@ -51,14 +51,16 @@ use crate::model::HoldId;
 #[doc(alias = "singleflight", alias = "OnceCell")]
 pub struct ValueMutex<T = Vec<u8>> {
     options: LockOptions,
+    tables: Arc<ValueTables>,
     codec: Codec<T>,
     shares_failures: bool,
 }
 
 impl ValueMutex {
-    pub(crate) fn new(engine: Arc<Engine>, name: &str) -> Self {
+    pub(crate) fn new(engine: Arc<Engine>, tables: Arc<ValueTables>, name: &str) -> Self {
         Self {
             options: LockOptions::new(engine, name),
+            tables,
             codec: Codec::BYTES,
             shares_failures: false,
         }
@@ -83,6 +85,7 @@ impl ValueMutex {
     pub fn json<T: serde::Serialize + serde::de::DeserializeOwned>(self) -> ValueMutex<T> {
         ValueMutex {
             options: self.options,
+            tables: self.tables,
             codec: Codec::json(self.codec.ttl),
             shares_failures: self.shares_failures,
         }
@@ -190,8 +193,13 @@ impl<T> ValueMutex<T> {
         let name = self.options.key()?;
         // Unlike an acquire, a read has never refused an outage timeout of zero.
         let outage = Some(self.options.outage).filter(|outage| !outage.is_zero());
-        let bytes =
-            value::get(&self.options.engine, &name, outage.unwrap_or(Duration::MAX)).await?;
+        let bytes = value::get(
+            &self.options.engine,
+            &self.tables,
+            &name,
+            outage.unwrap_or(Duration::MAX),
+        )
+        .await?;
         bytes
             .map(|bytes| self.codec.decode(&name, &bytes))
             .transpose()
@@ -301,6 +309,7 @@ impl<T> ValueMutex<T> {
         let name = request.name.clone();
         let caller = Caller {
             engine: &self.options.engine,
+            tables: &self.tables,
             request,
             outage,
             shares_failures,
@@ -372,6 +381,7 @@ impl<T> Clone for ValueMutex<T> {
     fn clone(&self) -> Self {
         Self {
             options: self.options.clone(),
+            tables: Arc::clone(&self.tables),
             codec: self.codec,
             shares_failures: self.shares_failures,
         }

@@ -14,8 +14,6 @@ use super::reaper::{Cleanup, Reaper};
 use super::repeats::Repeats;
 use super::retry::retry;
 use super::shutdown::Shutdown;
-use crate::engine::value::group::ValueWaiters;
-use crate::engine::value::shared_reads::ValueReads;
 use crate::engine::wait::turns::Turns;
 use crate::error::{Error, Result};
 use crate::model::{Name, Timestamp};
@@ -48,8 +46,6 @@ pub(crate) struct Shared {
     pub(crate) telemetry: Arc<Telemetry>,
     pub(crate) repeats: Repeats,
     pub(crate) turns: Turns,
-    pub(crate) value_reads: ValueReads,
-    pub(crate) value_waiters: ValueWaiters,
     pub(crate) counters: Counters,
 }
 
@@ -66,8 +62,6 @@ impl Shared {
         Self {
             key_tracking,
             repeats: Repeats::new(store.clock(), reconnects),
-            value_reads: ValueReads::default(),
-            value_waiters: ValueWaiters::default(),
             slow_poll: AtomicBool::new(slow_poll_default()),
             reaper: Reaper::new(Runtime::current()),
             renewal_runtime: if renewal_thread {

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use tokio::sync::watch;
 
-use super::succession::{EndReason, TermEnd};
+use super::succession::{EndReason, EndedTerms, TermEnd};
 use crate::engine::acquire::acquisition::acquire;
 use crate::engine::context::repeats::warn_once;
 use crate::engine::context::retry::{Retry, retry};
@@ -47,6 +47,7 @@ pub(crate) struct Publisher {
 /// Acquires the lock and publishes `value`. Returns `None` if the lock stays busy.
 pub(crate) async fn campaign(
     engine: &Arc<Engine>,
+    terms: &Arc<EndedTerms>,
     request: &AcquireRequest,
     value: &str,
     mut limit: WaitLimit,
@@ -56,7 +57,6 @@ pub(crate) async fn campaign(
     loop {
         if limit.may_wait() {
             let timer = WaitTimer::start(engine.shared.clock, limit);
-            let terms = &engine.ended_terms;
             let client = &engine.shared;
             (terms.let_others_go_first(client, &request.name, timer.deadline)).await;
             if let WaitLimit::Timeout(_) = limit {
@@ -70,7 +70,7 @@ pub(crate) async fn campaign(
             WaitLimit::Unbounded { outage } => (outage, true),
             WaitLimit::NoWait { .. } | WaitLimit::Timeout(_) => (engine.shared.call_timeout, false),
         };
-        match Elected::start(grant.hold, value, timeout).await {
+        match Elected::start(grant.hold, terms, value, timeout).await {
             Err(Error::Lost(_)) if may_retry => {}
             result => return result.map(Some),
         }
@@ -80,6 +80,7 @@ pub(crate) async fn campaign(
 /// Like [`campaign`], but starts over after every error from which the client may recover.
 pub(crate) async fn campaign_through_outages(
     engine: &Arc<Engine>,
+    terms: &Arc<EndedTerms>,
     request: &AcquireRequest,
     value: &str,
     limit: WaitLimit,
@@ -87,7 +88,7 @@ pub(crate) async fn campaign_through_outages(
     let clock = engine.shared.clock;
     let mut retry = Retry::default();
     loop {
-        match campaign(engine, request, value, limit).await {
+        match campaign(engine, terms, request, value, limit).await {
             Err(error) if engine.may_recover_from(&error) => {
                 let lock = request.name.as_str();
                 warn_once!(
@@ -106,7 +107,12 @@ pub(crate) async fn campaign_through_outages(
 
 impl Elected {
     /// Publishes the first value within `timeout`, and starts the task that refreshes the record.
-    async fn start(owned: OwnedHold, value: &str, timeout: Duration) -> Result<Self> {
+    async fn start(
+        owned: OwnedHold,
+        terms: &Arc<EndedTerms>,
+        value: &str,
+        timeout: Duration,
+    ) -> Result<Self> {
         let engine = &owned.engine;
         let hold = owned.hold();
         let no_token = || Error::protocol("the store granted a fenced lock without a token");
@@ -145,7 +151,7 @@ impl Elected {
         });
         let end = TermEnd {
             shared: Arc::clone(&engine.shared),
-            terms: Arc::clone(&engine.ended_terms),
+            terms: Arc::clone(terms),
             hold: Arc::clone(hold),
             reason: EndReason::Dropped,
         };

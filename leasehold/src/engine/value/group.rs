@@ -19,23 +19,23 @@ use crate::telemetry::WakeCause;
 
 /// The result of one request of a group.
 #[derive(Clone)]
-pub(in crate::engine) struct Reading {
+pub(super) struct Reading {
     /// Counts the group's requests, in the order in which they were sent.
-    pub(in crate::engine) number: u64,
+    pub(super) number: u64,
     /// When the group last stopped waiting for a holder.
-    pub(in crate::engine) held_until: Option<Timestamp>,
-    pub(in crate::engine) cause: Option<WakeCause>,
-    pub(in crate::engine) result: Result<Current>,
+    pub(super) held_until: Option<Timestamp>,
+    pub(super) cause: Option<WakeCause>,
+    pub(super) result: Result<Current>,
 }
 
 #[derive(Default)]
-pub(crate) struct ValueWaiters(Mutex<HashMap<Name, Arc<Group>>>);
+pub(super) struct ValueWaiters(Mutex<HashMap<Name, Arc<Group>>>);
 
 #[derive(Default)]
-pub(in crate::engine) struct Group {
-    pub(in crate::engine) latest: watch::Sender<Option<Reading>>,
+pub(super) struct Group {
+    pub(super) latest: watch::Sender<Option<Reading>>,
     /// Notified when the next read has been brought forward.
-    pub(in crate::engine) rescheduled: Notify,
+    pub(super) rescheduled: Notify,
     state: Mutex<State>,
 }
 
@@ -59,7 +59,7 @@ struct State {
 
 impl ValueWaiters {
     /// Returns the group, and a receiver that keeps its task running.
-    pub(in crate::engine) fn join(
+    pub(super) fn join(
         &self,
         name: &Name,
         outage: Duration,
@@ -70,7 +70,7 @@ impl ValueWaiters {
         (Arc::clone(group), group.latest.subscribe())
     }
 
-    pub(in crate::engine) fn leave(&self, name: &Name, group: &Group, outage: Duration) {
+    pub(super) fn leave(&self, name: &Name, group: &Group, outage: Duration) {
         let mut all = self.0.lock();
         let waiters = &mut group.state.lock().waiters;
         match waiters.get_mut(&outage) {
@@ -84,16 +84,16 @@ impl ValueWaiters {
 }
 
 impl Group {
-    pub(in crate::engine) fn sent(&self) -> u64 {
+    pub(super) fn sent(&self) -> u64 {
         self.state.lock().sent
     }
 
     /// Returns `true` for the one caller that must start the task.
-    pub(in crate::engine) fn claim_task(&self) -> bool {
+    pub(super) fn claim_task(&self) -> bool {
         !std::mem::replace(&mut self.state.lock().has_task, true)
     }
 
-    pub(in crate::engine) fn shortest_outage(&self) -> Duration {
+    pub(super) fn shortest_outage(&self) -> Duration {
         self.state
             .lock()
             .waiters
@@ -103,11 +103,11 @@ impl Group {
             .unwrap_or(Duration::MAX)
     }
 
-    pub(in crate::engine) fn read_at(&self) -> Timestamp {
+    pub(super) fn read_at(&self) -> Timestamp {
         self.state.lock().read_at.unwrap_or(Timestamp::NEVER)
     }
 
-    pub(in crate::engine) fn read_by(&self, time: Timestamp) {
+    pub(super) fn read_by(&self, time: Timestamp) {
         let mut state = self.state.lock();
         // A new task reads once it has subscribed.
         if state.sent > 0 {
@@ -118,7 +118,7 @@ impl Group {
     }
 
     /// Returns the number of the next read.
-    pub(in crate::engine) fn begin_read(&self, now: Timestamp) -> u64 {
+    pub(super) fn begin_read(&self, now: Timestamp) -> u64 {
         let mut state = self.state.lock();
         state.sent += 1;
         state.read_at = None;
@@ -128,16 +128,11 @@ impl Group {
         state.sent
     }
 
-    pub(in crate::engine) fn mark_held(&self) {
+    pub(super) fn mark_held(&self) {
         self.state.lock().is_held = true;
     }
 
-    pub(in crate::engine) fn publish(
-        &self,
-        number: u64,
-        cause: Option<WakeCause>,
-        result: Result<Current>,
-    ) {
+    pub(super) fn publish(&self, number: u64, cause: Option<WakeCause>, result: Result<Current>) {
         let held_until = self.state.lock().held_until;
         self.latest.send_replace(Some(Reading {
             number,
@@ -149,12 +144,7 @@ impl Group {
 
     /// Returns `true` if the caller may acquire the lock, which reading `number` has found free.
     /// The group's first attempt needs no reading, and has the number 0.
-    pub(in crate::engine) fn begin_attempt(
-        &self,
-        number: u64,
-        now: Timestamp,
-        end: Timestamp,
-    ) -> bool {
+    pub(super) fn begin_attempt(&self, number: u64, now: Timestamp, end: Timestamp) -> bool {
         let mut state = self.state.lock();
         let is_free = number >= state.first_for_attempt && state.attempt_ends <= Some(now);
         if is_free {
@@ -163,7 +153,7 @@ impl Group {
         is_free
     }
 
-    pub(in crate::engine) fn end_attempt(&self, end: Timestamp) {
+    pub(super) fn end_attempt(&self, end: Timestamp) {
         let mut state = self.state.lock();
         // Another attempt may have replaced this one.
         state.attempt_ends.take_if(|current| *current == end);

@@ -1,9 +1,9 @@
 //! A mutex with a value that only its holder can write.
 
-pub(super) mod group;
+mod group;
 mod hold;
 mod read;
-pub(super) mod shared_reads;
+mod shared_reads;
 mod single_flight;
 mod waiter;
 mod write;
@@ -12,3 +12,10 @@ pub(crate) use hold::ValueHold;
 pub(crate) use read::get;
 pub(crate) use single_flight::{Caller, Flight, Written};
 pub(crate) use write::store_as;
+
+/// What a client's concurrent callers for one value share.
+#[derive(Default)]
+pub(crate) struct ValueTables {
+    reads: shared_reads::ValueReads,
+    waiters: group::ValueWaiters,
+}

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use tokio::sync::oneshot;
 
+use super::ValueTables;
 use crate::engine::context::retry::retry;
 use crate::engine::context::shared::Shared;
 use crate::engine::state::Engine;
@@ -18,15 +19,21 @@ use crate::store::{Outcome, RequestOptions};
 pub(super) const GRACE: Duration = Duration::from_millis(100);
 
 /// Reads the value, with retries until the call timeout or for `outage`, whichever is shorter.
-pub(crate) async fn get(engine: &Engine, name: &Name, outage: Duration) -> Result<Option<Vec<u8>>> {
+pub(crate) async fn get(
+    engine: &Engine,
+    tables: &Arc<ValueTables>,
+    name: &Name,
+    outage: Duration,
+) -> Result<Option<Vec<u8>>> {
     let shared = &engine.shared;
     let deadline = shared.clock.now().after(outage.min(shared.call_timeout));
-    let current = pin!(read(shared, name, ReadMode::Inspect, deadline));
+    let current = pin!(read(shared, tables, name, ReadMode::Inspect, deadline));
     Ok(shared.call(current).await?.stored.into_value())
 }
 
 pub(super) async fn read(
     shared: &Arc<Shared>,
+    tables: &Arc<ValueTables>,
     name: &Name,
     mode: ReadMode,
     deadline: Timestamp,
@@ -35,8 +42,10 @@ pub(super) async fn read(
     let limit = deadline.since(shared.clock.now());
     let attempt = || {
         let (sender, reply) = oneshot::channel();
-        if shared.value_reads.join(&key, (deadline, sender)) {
-            shared.reaper.spawn(serve(Arc::clone(shared), key.clone()));
+        if tables.reads.join(&key, (deadline, sender)) {
+            shared
+                .reaper
+                .spawn(serve(Arc::clone(shared), Arc::clone(tables), key.clone()));
         }
         async move {
             match shared.clock.timeout_at(deadline.after(GRACE), reply).await {
@@ -48,9 +57,9 @@ pub(super) async fn read(
     retry(shared.clock, deadline, attempt).await
 }
 
-async fn serve(shared: Arc<Shared>, key: (Name, ReadMode)) {
+async fn serve(shared: Arc<Shared>, tables: Arc<ValueTables>, key: (Name, ReadMode)) {
     loop {
-        let readers = shared.value_reads.take(&key);
+        let readers = tables.reads.take(&key);
         let Some(deadline) = readers.iter().map(|(deadline, _)| *deadline).min() else {
             return;
         };

@@ -13,15 +13,15 @@ use crate::op::value::{Current, ReadMode};
 use crate::sync::Mutex;
 
 /// A caller's deadline, and where it expects the reply.
-pub(in crate::engine) type Reader = (Timestamp, oneshot::Sender<Result<Current>>);
+pub(super) type Reader = (Timestamp, oneshot::Sender<Result<Current>>);
 
 /// The callers that wait for the next request. An entry exists while its task runs.
 #[derive(Default)]
-pub(crate) struct ValueReads(Mutex<HashMap<(Name, ReadMode), Vec<Reader>>>);
+pub(super) struct ValueReads(Mutex<HashMap<(Name, ReadMode), Vec<Reader>>>);
 
 impl ValueReads {
     /// Returns `true` if the caller must start the task.
-    pub(in crate::engine) fn join(&self, key: &(Name, ReadMode), reader: Reader) -> bool {
+    pub(super) fn join(&self, key: &(Name, ReadMode), reader: Reader) -> bool {
         let mut all = self.0.lock();
         let is_first = !all.contains_key(key);
         all.entry(key.clone()).or_default().push(reader);
@@ -29,7 +29,7 @@ impl ValueReads {
     }
 
     /// Takes the waiting callers. If there are none, the task must end.
-    pub(in crate::engine) fn take(&self, key: &(Name, ReadMode)) -> Vec<Reader> {
+    pub(super) fn take(&self, key: &(Name, ReadMode)) -> Vec<Reader> {
         let mut all = self.0.lock();
         let mut readers = all.get_mut(key).map(std::mem::take).unwrap_or_default();
         readers.retain(|(_, reply)| !reply.is_closed());

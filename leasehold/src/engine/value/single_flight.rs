@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use tokio::sync::watch;
 
+use super::ValueTables;
 use super::hold::ValueHold;
 use super::read::read;
 use super::waiter::ValueWaiter;
@@ -36,6 +37,7 @@ pub(crate) enum Written {
 /// The settings of one call.
 pub(crate) struct Caller<'a, F> {
     pub(crate) engine: &'a Arc<Engine>,
+    pub(crate) tables: &'a Arc<ValueTables>,
     pub(crate) request: AcquireRequest,
     /// The call fails if the store is unavailable for this long.
     pub(crate) outage: Duration,
@@ -106,13 +108,20 @@ impl<T, F: Fn(&[u8], Written) -> Result<Option<T>>> Caller<'_, F> {
         if call.reconnects.borrow_and_update().has_changed() {
             call.first = None;
         }
-        let known = read(shared, &self.request.name, ReadMode::Value, deadline)
-            .await?
-            .stored;
+        let known = read(
+            shared,
+            self.tables,
+            &self.request.name,
+            ReadMode::Value,
+            deadline,
+        )
+        .await?
+        .stored;
         if let Some(value) = self.result_of(call, &known)? {
             return Ok(Some(Flight::Accepted(value)));
         }
-        let mut waiter = ValueWaiter::join(self.engine, &self.request, self.outage, known);
+        let mut waiter =
+            ValueWaiter::join(self.engine, self.tables, &self.request, self.outage, known);
         let mut free_in = Some(0);
         loop {
             if let Some(number) = free_in

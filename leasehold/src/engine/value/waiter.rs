@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use tokio::sync::watch;
 
+use super::ValueTables;
 use super::group::{Group, Reading};
 use super::hold::ValueHold;
 use super::read::read;
@@ -26,6 +27,7 @@ const POLL_OVERDUE: Duration = Duration::from_secs(3);
 
 pub(super) struct ValueWaiter<'a> {
     engine: &'a Arc<Engine>,
+    tables: &'a Arc<ValueTables>,
     request: &'a AcquireRequest,
     outage: Duration,
     group: Arc<Group>,
@@ -39,15 +41,17 @@ pub(super) struct ValueWaiter<'a> {
 impl<'a> ValueWaiter<'a> {
     pub(super) fn join(
         engine: &'a Arc<Engine>,
+        tables: &'a Arc<ValueTables>,
         request: &'a AcquireRequest,
         outage: Duration,
         known: Stored,
     ) -> Self {
-        let (group, mut readings) = engine.shared.value_waiters.join(&request.name, outage);
+        let (group, mut readings) = tables.waiters.join(&request.name, outage);
         readings.mark_changed();
         let joined_after = group.sent();
         Self {
             engine,
+            tables,
             request,
             outage,
             group,
@@ -98,10 +102,11 @@ impl<'a> ValueWaiter<'a> {
                 .engine
                 .subscribe(name, name.mutex_channel(), Poller::Itself);
             let client = Arc::clone(shared);
+            let tables = Arc::clone(self.tables);
             let group = Arc::clone(&self.group);
             shared
                 .reaper
-                .spawn(serve(client, name.clone(), group, subscription));
+                .spawn(serve(client, tables, name.clone(), group, subscription));
         }
         let timeout = self
             .outage
@@ -148,9 +153,8 @@ impl<'a> ValueWaiter<'a> {
 
 impl Drop for ValueWaiter<'_> {
     fn drop(&mut self) {
-        self.engine
-            .shared
-            .value_waiters
+        self.tables
+            .waiters
             .leave(&self.request.name, &self.group, self.outage);
     }
 }
@@ -171,7 +175,13 @@ impl Drop for GroupAttempt<'_> {
 }
 
 /// Reads the value and its lock whenever they may have changed, until the last waiter has left.
-async fn serve(shared: Arc<Shared>, name: Name, group: Arc<Group>, mut subscription: Subscription) {
+async fn serve(
+    shared: Arc<Shared>,
+    tables: Arc<ValueTables>,
+    name: Name,
+    group: Arc<Group>,
+    mut subscription: Subscription,
+) {
     let reads = async {
         let mut expiry = Timestamp::NEVER;
         loop {
@@ -189,7 +199,7 @@ async fn serve(shared: Arc<Shared>, name: Name, group: Arc<Group>, mut subscript
             let sent_at = shared.clock.now();
             let number = group.begin_read(sent_at);
             let deadline = sent_at.after(group.shortest_outage().min(shared.call_timeout));
-            let result = read(&shared, &name, ReadMode::ValueAndLock, deadline).await;
+            let result = read(&shared, &tables, &name, ReadMode::ValueAndLock, deadline).await;
             expiry = Timestamp::NEVER;
             if let Ok(Current {
                 busy_for: Some(ttl),
