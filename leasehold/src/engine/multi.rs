@@ -54,7 +54,7 @@ impl Member<'_> {
     }
 
     fn must_yield(&self) -> bool {
-        let turns = &self.engine.shared.turns;
+        let turns = &self.engine.turns;
         self.request.names().any(|name| turns.is_yielding(name))
     }
 

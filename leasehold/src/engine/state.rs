@@ -19,6 +19,7 @@ use super::spec::kind::Kind;
 use super::wait::heartbeat::Heartbeats;
 use super::wait::queue::WaitQueues;
 use super::wait::subscriptions::{Poller, Subscription, Subscriptions};
+use super::wait::turns::Turns;
 use crate::error::{Error, Result};
 use crate::model::{ClientId, HoldId, Name, Owner};
 use crate::op::Operation;
@@ -50,6 +51,7 @@ pub(crate) struct Engine {
     pub(super) shared: Arc<Shared>,
     pub(super) watchdog: Arc<Watchdog>,
     pub(super) wait_queues: WaitQueues,
+    pub(super) turns: Arc<Turns>,
     pub(super) subscriptions: Arc<Subscriptions>,
     pub(super) heartbeats: Arc<Heartbeats>,
     pub(super) owners: OwnerTable,
@@ -114,6 +116,7 @@ impl Engine {
             recovery: config.recovery.map(|files| Recovery::start(&shared, files)),
             shared,
             wait_queues: WaitQueues::default(),
+            turns: Arc::default(),
             subscriptions,
             owners: OwnerTable::default(),
             record,

@@ -62,7 +62,7 @@ pub(super) struct Wait<'a> {
 impl<'a> Wait<'a> {
     pub(super) fn new(call: &'a Call<'a>) -> Self {
         let mut extra_locks = call.request.extra_locks.iter();
-        let yielded = extra_locks.find(|name| call.shared().turns.is_yielding(name));
+        let yielded = extra_locks.find(|name| call.engine.turns.is_yielding(name));
         Self {
             call,
             waiter: None,
@@ -166,7 +166,7 @@ impl<'a> Wait<'a> {
         self.waiter.is_some()
             && self.may_wait
             && self.call.request.kind.queues_locally()
-            && self.call.shared().turns.is_yielding(self.blocked_on)
+            && self.call.engine.turns.is_yielding(self.blocked_on)
             && self.failing_since().is_none()
     }
 
@@ -186,20 +186,18 @@ impl<'a> Wait<'a> {
 
     async fn pause_after_each_release(&mut self) -> Yielded {
         let shared = self.call.shared();
+        let turns = &self.call.engine.turns;
         let name = self.blocked_on;
         let subscription = self.subscribe(None);
         let is_notified = subscription
             .as_deref()
             .is_some_and(Subscription::has_message_from_other_client);
         if is_notified {
-            shared.turns.on_other_release(name, shared.clock.now());
+            turns.on_other_release(name, shared.clock.now());
         }
         // A call that polls must assume a release.
         let mut follows_release = is_notified || subscription.is_none();
-        while let Some(pause) = shared
-            .turns
-            .next_pause(name, shared.clock.now(), follows_release)
-        {
+        while let Some(pause) = turns.next_pause(name, shared.clock.now(), follows_release) {
             let subscription = self.waiter.as_mut().and_then(Waiter::current_subscription);
             let released = subscription
                 .as_deref()
@@ -209,7 +207,7 @@ impl<'a> Wait<'a> {
                 Some(()) = OptionFuture::from(released) => follows_release = true,
                 yielded = self.peek_after(pause) => return yielded,
             }
-            shared.turns.on_other_release(name, shared.clock.now());
+            turns.on_other_release(name, shared.clock.now());
         }
         Yielded::MayAcquire
     }
@@ -379,7 +377,7 @@ impl<'a> Wait<'a> {
     }
 
     pub(super) fn on_grant(&mut self, sent_at: Timestamp) {
-        let turns = &self.call.shared().turns;
+        let turns = &self.call.engine.turns;
         let request = self.call.request;
         if request.kind.queues_locally() {
             for name in request.names() {

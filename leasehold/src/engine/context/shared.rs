@@ -14,7 +14,6 @@ use super::reaper::{Cleanup, Reaper};
 use super::repeats::Repeats;
 use super::retry::retry;
 use super::shutdown::Shutdown;
-use crate::engine::wait::turns::Turns;
 use crate::error::{Error, Result};
 use crate::model::{Name, Timestamp};
 use crate::store::{Clock, Outcome, Purpose, RequestOptions, Response, Store};
@@ -45,7 +44,6 @@ pub(crate) struct Shared {
     pub(crate) alive: watch::Sender<()>,
     pub(crate) telemetry: Arc<Telemetry>,
     pub(crate) repeats: Repeats,
-    pub(crate) turns: Turns,
     pub(crate) counters: Counters,
 }
 
@@ -76,7 +74,6 @@ impl Shared {
             shutdown: Shutdown::default(),
             call_timeout,
             min_request_time,
-            turns: Turns::default(),
             counters: Counters::default(),
         }
     }

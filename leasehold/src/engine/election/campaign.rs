@@ -57,8 +57,9 @@ pub(crate) async fn campaign(
     loop {
         if limit.may_wait() {
             let timer = WaitTimer::start(engine.shared.clock, limit);
-            let client = &engine.shared;
-            (terms.let_others_go_first(client, &request.name, timer.deadline)).await;
+            terms
+                .let_others_go_first(engine, &request.name, timer.deadline)
+                .await;
             if let WaitLimit::Timeout(_) = limit {
                 limit = WaitLimit::Timeout(timer.remaining());
             }

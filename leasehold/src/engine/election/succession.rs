@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use crate::engine::context::shared::Shared;
 use crate::engine::hold::Hold;
+use crate::engine::state::Engine;
 use crate::model::{HoldId, Name, Timestamp};
 use crate::op::election::{Keys, Read};
 use crate::store::Store;
@@ -75,20 +76,21 @@ impl EndedTerms {
     /// Sleeps while another candidate for `name` may be on its way, but not beyond `deadline`.
     pub(crate) async fn let_others_go_first(
         &self,
-        shared: &Shared,
+        engine: &Engine,
         name: &Name,
         deadline: Timestamp,
     ) {
         let Some(term) = self.0.lock().get(name).cloned() else {
             return;
         };
+        let shared = &engine.shared;
         let clock = shared.clock;
         let until = term.paused_until.min(deadline);
         let pause = async {
             if term.reason == EndReason::Dropped {
                 shared.reaper.drained().await;
             }
-            if term.reason != EndReason::Yielded && !shared.turns.is_contended(name, || clock.now())
+            if term.reason != EndReason::Yielded && !engine.turns.is_contended(name, || clock.now())
             {
                 return;
             }

@@ -94,7 +94,9 @@ impl Node {
     /// Returns `true` if other clients were recently waiting for the lock on this server.
     pub(super) fn is_contended(&self) -> bool {
         let shared = &self.engine.shared;
-        (shared.turns).is_contended(&self.request.name, || shared.clock.now())
+        self.engine
+            .turns
+            .is_contended(&self.request.name, || shared.clock.now())
     }
 
     pub(super) fn is_connected(&self) -> bool {

@@ -22,6 +22,7 @@ use crate::engine::send::replaced::is_replaced;
 use crate::engine::spec::hold::HoldSpec;
 use crate::engine::spec::kind::Kind;
 use crate::engine::state::Engine;
+use crate::engine::wait::turns::Turns;
 use crate::error::{Error, Result};
 use crate::model::{Backoff, Timestamp, Ttl};
 use crate::op::reply::Released;
@@ -61,6 +62,7 @@ struct BackgroundRelease {
     /// How long the store keeps the hold, unless another hold extends its key.
     ttl: Duration,
     watchdog: Arc<Watchdog>,
+    turns: Arc<Turns>,
     /// `false` for a rollback or a lost hold, which must not publish unless it frees the lock.
     is_held: bool,
     hand_off: Option<HandOff>,
@@ -80,6 +82,7 @@ impl BackgroundRelease {
             spec,
             ttl: ttl.as_duration(),
             watchdog: Arc::clone(&engine.watchdog),
+            turns: Arc::clone(&engine.turns),
             is_held: false,
             hand_off: None,
             after: None,
@@ -143,7 +146,7 @@ impl BackgroundRelease {
         };
         self.set_delayed(false);
         if let Some((hand_off, reply)) = hand_off.zip(reply) {
-            hand_off.on_reply(&self.shared, &self.spec.name, reply);
+            hand_off.on_reply(&self.turns, self.shared.clock, &self.spec.name, reply);
         }
         let repeated = self.spec.in_flight.is_pending() && self.repeat_for_delayed_acquire().await;
         reply.is_some() || repeated

@@ -1,14 +1,15 @@
 //! Tells a client's own waiters about its release, and learns from the reply who else is waiting.
 
-use crate::engine::context::shared::Shared;
 use crate::engine::spec::hold::HoldSpec;
 use crate::engine::spec::kind::Kind;
 use crate::engine::state::Engine;
 use crate::engine::wait::subscriptions::OwnRelease;
+use crate::engine::wait::turns::Turns;
 use crate::error::Result;
 use crate::model::{HoldId, Name, Timestamp};
 use crate::op::reply::Released;
 use crate::op::semaphore;
+use crate::store::Clock;
 
 /// Accompanies the release of a granted lock, from before its first request until the reply.
 #[derive(Debug)]
@@ -50,7 +51,7 @@ impl HandOff {
         sent_at: Timestamp,
     ) -> Self {
         let shared = &engine.shared;
-        let is_next = !kind.queues_locally() || shared.turns.on_release(name, sent_at);
+        let is_next = !kind.queues_locally() || engine.turns.on_release(name, sent_at);
         let channel = || kind.channel(name, successor);
         Self {
             sent_at,
@@ -74,7 +75,13 @@ impl HandOff {
         }
     }
 
-    pub(in crate::engine) fn on_reply(self, shared: &Shared, name: &Name, reply: Released) {
+    pub(in crate::engine) fn on_reply(
+        self,
+        turns: &Turns,
+        clock: Clock,
+        name: &Name,
+        reply: Released,
+    ) {
         if reply == Released::HandedOff {
             if let Some(release) = self.own_release {
                 release.confirm_silent();
@@ -84,9 +91,7 @@ impl HandOff {
         let subscribers = reply.subscribers();
         let other_clients = subscribers.saturating_sub(self.own_release.is_some().into());
         if self.kind.queues_locally() {
-            (shared.turns).on_notified(name, self.kind, other_clients, self.sent_at, || {
-                shared.clock.now()
-            });
+            turns.on_notified(name, self.kind, other_clients, self.sent_at, || clock.now());
         }
         if let Some(release) = self.own_release
             && subscribers > 0
@@ -102,6 +107,6 @@ pub(crate) async fn add_permits(engine: &Engine, op: semaphore::Add) -> Result<b
     let now = engine.shared.clock.now();
     let hand_off = HandOff::to(engine, Kind::Semaphore(1), &name, None, now);
     let reply = engine.execute_detached(op).await?;
-    hand_off.on_reply(&engine.shared, &name, reply);
+    hand_off.on_reply(&engine.turns, engine.shared.clock, &name, reply);
     Ok(reply != Released::Gone)
 }

@@ -107,7 +107,7 @@ async fn send_release(engine: &Engine, hold: &Hold) -> Result<()> {
         Err(error) if is_replaced(shared, spec, &error).await => Released::Gone,
         reply => reply?,
     };
-    on_release_reply(shared, spec, hand_off, reply);
+    on_release_reply(engine, spec, hand_off, reply);
     match reply {
         Released::Freed { .. } | Released::HandedOff => Ok(()),
         Released::Gone if may_have_freed.load(Ordering::Relaxed) => Ok(()),
@@ -121,13 +121,14 @@ async fn send_release(engine: &Engine, hold: &Hold) -> Result<()> {
 
 /// Tells the hand-off who was notified, and warns if nobody could be.
 pub(in crate::engine) fn on_release_reply(
-    shared: &Shared,
+    engine: &Engine,
     spec: &HoldSpec,
     hand_off: Option<HandOff>,
     reply: Released,
 ) {
+    let shared = &engine.shared;
     if let Some(hand_off) = hand_off {
-        hand_off.on_reply(shared, &spec.name, reply);
+        hand_off.on_reply(&engine.turns, shared.clock, &spec.name, reply);
     }
     if matches!(reply, Released::Freed { subscribers: None })
         && shared.repeats.is_first("publish_denied")

@@ -206,7 +206,7 @@ impl Commit {
                 .lost(&spec.name, &spec.id, LossReason::NotInStore);
         }
         report_release(shared, &span, spec, result.as_ref().err());
-        on_release_reply(shared, spec, hand_off, result?);
+        on_release_reply(engine, spec, hand_off, result?);
         spec.unregister();
         self.hold.owned.disarm();
         Ok(())
