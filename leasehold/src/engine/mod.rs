@@ -4,8 +4,18 @@
 //! A grant becomes a [`Hold`], which the watchdog renews and an [`OwnedHold`] releases.
 //! [`send::dispatch`] maps a lock [`Kind`] to the store's operations.
 //!
-//! Each directory has one concept, with both its algorithms and its state. [`Engine`] owns that
-//! state for one client, and [`context::shared`] has the part that background tasks need.
+//! A module uses only those of lower levels:
+//!
+//! | Level | Modules |
+//! |---|---|
+//! | 8 | [`admin`], [`election`], [`job`], [`multi`], [`redlock`], [`value`] |
+//! | 7 | [`acquire`](mod@acquire) |
+//! | 6 | [`release`] |
+//! | 5 | [`state`], whose [`Engine`] owns the state of the levels below |
+//! | 4 | [`hold`] |
+//! | 3 | [`wait`], [`recovery`] |
+//! | 2 | [`send`] |
+//! | 1 | [`spec`], [`context`] |
 
 mod acquire;
 pub(crate) mod admin;

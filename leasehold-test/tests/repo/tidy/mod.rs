@@ -15,7 +15,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use rules::{
     ASYNC_ONLY, LAYERS, UNLAYERED, UPWARD_DEPENDENCIES, dependencies, forbidden_words,
     foreign_types, found, guards, may_use, module_path, named_tests, other_locks, public_methods,
-    script_header, used_modules,
+    script_header, upward_engine_uses, used_modules,
 };
 use source::{blank, clean, each, files, read};
 
@@ -37,6 +37,14 @@ fn layers_depend_only_on_lower_layers() {
         let used = used_modules(&clean(text), &module);
         let wrong = used.iter().filter(|to| !may_use(from, to));
         wrong.map(|to| format!("{from} uses {to}")).collect()
+    });
+}
+
+#[test]
+fn engine_modules_depend_only_on_lower_levels() {
+    each("leasehold/src/engine", "rs", |path, text| match path {
+        "mod.rs" => vec![],
+        _ => upward_engine_uses(path, &clean(text)),
     });
 }
 

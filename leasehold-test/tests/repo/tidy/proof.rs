@@ -2,7 +2,7 @@
 
 use super::rules::{
     LAYERS, UNLAYERED, dependencies, forbidden_words, foreign_types, guards, may_use, named_tests,
-    other_locks, public_methods, roots, script_header, used_modules,
+    other_locks, public_methods, roots, script_header, upward_engine_uses, used_modules,
 };
 use super::source::clean;
 
@@ -43,6 +43,15 @@ fn detects_an_upward_dependency() {
     assert!(may_use("model", "error") && !may_use("error", "model"));
     assert!(may_use("client", "lock") && !may_use("engine", "client"));
     assert!(may_use("testing", "client") && !may_use("client", "testing"));
+}
+
+#[test]
+fn detects_an_upward_dependency_in_the_engine() {
+    let code = "use crate::engine::{Hold, recovery::X, send::Y};\nuse super::super::job::Z;\nuse crate::op::value;";
+    assert_eq!(
+        upward_engine_uses("wait/queue.rs", code),
+        ["wait uses Hold", "wait uses job", "wait uses recovery"]
+    );
 }
 
 #[test]

@@ -53,6 +53,45 @@ pub(crate) fn may_use(from: &str, to: &str) -> bool {
     }
 }
 
+/// The levels of the engine, from the top. A module may use those of any level below its own.
+const ENGINE_LEVELS: [&[&str]; 8] = [
+    &[
+        "admin",
+        "election",
+        "introspect",
+        "job",
+        "multi",
+        "redlock",
+        "value",
+    ],
+    &["acquire"],
+    &["release"],
+    &["state"],
+    &["hold"],
+    &["recovery", "wait"],
+    &["send"],
+    &["context", "spec"],
+];
+
+/// Finds the uses of the same or a higher level in the file at `path` below `engine/`.
+pub(crate) fn upward_engine_uses(path: &str, code: &str) -> Vec<String> {
+    let level = |name: &str| ENGINE_LEVELS.iter().position(|level| level.contains(&name));
+    let module = module_path(path);
+    let from = &module[0];
+    let Some(own_level) = level(from) else {
+        return vec![format!("{from} has no level")];
+    };
+    let as_own_crate = code
+        .replace("crate::", "outer::")
+        .replace("outer::engine::", "crate::");
+    let used = used_names(&as_own_crate, &module);
+    // A re-export has no level, and could hide any module.
+    let wrong = used
+        .iter()
+        .filter(|to| *to != from && level(to) <= Some(own_level));
+    wrong.map(|to| format!("{from} uses {to}")).collect()
+}
+
 /// Returns a file's module path: `store/redis/scan.rs` becomes `store`, `redis`, `scan`.
 pub(crate) fn module_path(path: &str) -> Vec<String> {
     let path = path.trim_end_matches(".rs").trim_end_matches("/mod");
@@ -64,6 +103,13 @@ pub(crate) fn module_path(path: &str) -> Vec<String> {
 
 /// Returns the top-level modules that `code` refers to through `crate::` or `super::`.
 pub(crate) fn used_modules(code: &str, module: &[String]) -> BTreeSet<String> {
+    let mut used = used_names(code, module);
+    used.retain(|name| name.chars().next().is_some_and(char::is_lowercase));
+    used
+}
+
+/// Also returns the types that the crate's root re-exports.
+fn used_names(code: &str, module: &[String]) -> BTreeSet<String> {
     let mut used = BTreeSet::new();
     for (at, _) in code.match_indices("crate::") {
         if is_start_of_word(code, at) {
@@ -82,7 +128,6 @@ pub(crate) fn used_modules(code: &str, module: &[String]) -> BTreeSet<String> {
             Some(_) => used.extend(module.first().cloned()),
         }
     }
-    used.retain(|name| name.chars().next().is_some_and(char::is_lowercase));
     used
 }
 
