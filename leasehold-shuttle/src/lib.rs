@@ -34,7 +34,7 @@ pub use shuttle;
 
 pub use client::Client;
 pub use error::{Error, Result};
-pub use lock::{Lease, Mutex, MutexGuard, RedLock};
+pub use lock::{Lease, Member, MultiLock, Mutex, MutexGuard, RedLock};
 pub use model::lease::LeaseState;
 pub use store::memory::Memory;
 pub use sync::interleave;

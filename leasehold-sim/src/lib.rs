@@ -42,12 +42,14 @@ mod threads;
 pub use client::{Client, ClientBuilder};
 pub use error::{Answer, Error, Result};
 pub use lock::{
-    FairMutex, JobOutcome, Leadership, Lease, Mutex, MutexGuard, OldValue, RedLock, guard,
+    FairMutex, JobOutcome, Leadership, Lease, Member, MultiLock, Mutex, MutexGuard, OldValue,
+    RedLock, guard,
 };
 pub use model::hold::HoldId;
 pub use model::job_status::RunOutcome;
 pub use model::lease::LeaseState;
 pub use model::loss::Loss;
+pub use model::owner::Owner;
 pub use model::period::Period;
 pub use model::token::Token;
 pub use model::wait::{Backoff, Wait};

@@ -6,6 +6,7 @@
     reason = "test helpers fail by panicking"
 )]
 
+mod owners;
 mod release;
 mod subscriptions;
 

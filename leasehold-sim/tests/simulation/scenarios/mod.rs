@@ -9,6 +9,7 @@ mod master;
 mod memory;
 mod one_connection;
 mod overload;
+mod owners;
 mod red_lock;
 mod single_flight;
 mod slow_links;

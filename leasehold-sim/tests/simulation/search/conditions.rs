@@ -131,8 +131,12 @@ impl Conditions {
             {
                 true
             }
-            // A failover can undo a release, and an acquire can arrive late on an old connection.
-            AnomalyKind::FalseBusy | AnomalyKind::Reconnected { .. } => {
+            // A failover can undo a confirmed release.
+            AnomalyKind::FalseBusy { is_one_owner: true } => {
+                plan.topology.has_replicas() && self.has_any(&Fault::LOSING_WRITES)
+            }
+            // The acquire of another call can also arrive late on an old connection.
+            AnomalyKind::FalseBusy { .. } | AnomalyKind::Reconnected { .. } => {
                 is_disrupted || !self.is_usable(plan)
             }
             // A waiter that had its place before the fault keeps it.

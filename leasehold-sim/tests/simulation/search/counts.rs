@@ -9,6 +9,7 @@ use leasehold_test::history::EventKind;
 use super::draw::any_scale;
 use super::journal::{AnomalyKind, Call, report};
 use super::locks::{self, PERMITS, watch_lease};
+use super::owners;
 use super::plan::{Lock, Work};
 use super::worker::{Worker, attempt_for};
 
@@ -23,6 +24,7 @@ pub(super) fn name(work: Work) -> String {
         Work::Lock(lock) => locks::name(lock),
         Work::Job | Work::Queries => format!("lock:{work:?}"),
         Work::Semaphore | Work::Latch | Work::Counter => format!("count:{work:?}"),
+        Work::SharedOwner => owners::PREFIX.to_owned(),
     }
 }
 

@@ -95,8 +95,8 @@ pub(super) enum AnomalyKind {
     Failed,
     /// A new client could not connect.
     Unreachable,
-    /// A lock that has no other user was reported as busy.
-    FalseBusy,
+    /// A lock that has no other user was reported as busy. `is_one_owner` if all its calls share one.
+    FalseBusy { is_one_owner: bool },
     /// A waiter for a fair lock was passed by one that came this much later.
     Overtaken(Duration),
     /// A client keeps a connection that has stopped replying.

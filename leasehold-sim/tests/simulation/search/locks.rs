@@ -22,10 +22,21 @@ use crate::world::server::Server;
 pub(super) const PERMITS: u64 = 2;
 
 #[derive(Clone, Copy, Debug)]
-enum Method {
+pub(super) enum Method {
     Wait,
     Try,
     TryFor(Duration),
+}
+
+impl Method {
+    pub(super) fn any() -> Self {
+        match fastrand::u32(..8) {
+            0 => Self::Try,
+            1 => Self::TryFor(Duration::ZERO),
+            2 => Self::TryFor(any_scale(Duration::from_secs(8), 8)),
+            _ => Self::Wait,
+        }
+    }
 }
 
 /// A guard of any kind.
@@ -72,6 +83,7 @@ macro_rules! acquire {
         guard
     }};
 }
+pub(super) use acquire;
 
 /// Returns the name of a lock, or the prefix of the names if there are several.
 pub(super) fn name(lock: Lock) -> String {
@@ -99,17 +111,12 @@ pub(super) async fn cycle(worker: &Worker, lock: Lock) {
         _ => vec![String::new()],
     };
     let call = Call::start(suffixes.iter().map(|suffix| name(lock) + suffix).collect());
-    let method = match fastrand::u32(..8) {
-        0 => Method::Try,
-        1 => Method::TryFor(Duration::ZERO),
-        2 => Method::TryFor(any_scale(Duration::from_secs(8), 8)),
-        _ => Method::Wait,
-    };
+    let method = Method::any();
     call.record(&EventKind::Acquiring {
         method: format!("{method:?}"),
     });
     match worker
-        .attempt(&call, acquire(worker, lock, &call, method))
+        .attempt(&call, acquire_any(worker, lock, &call, method))
         .await
     {
         Some(Some(held)) => hold(worker, lock, &call, held).await,
@@ -117,14 +124,25 @@ pub(super) async fn cycle(worker: &Worker, lock: Lock) {
             call.record(&EventKind::Busy);
             if lock == Lock::Private {
                 let since = call.started.saturating_sub(worker.plan().longest_ttl());
-                report(AnomalyKind::FalseBusy, since, call.locks[0].clone());
+                report(
+                    AnomalyKind::FalseBusy {
+                        is_one_owner: false,
+                    },
+                    since,
+                    call.locks[0].clone(),
+                );
             }
         }
         None => {}
     }
 }
 
-async fn acquire(worker: &Worker, lock: Lock, call: &Call, method: Method) -> Result<Option<Held>> {
+async fn acquire_any(
+    worker: &Worker,
+    lock: Lock,
+    call: &Call,
+    method: Method,
+) -> Result<Option<Held>> {
     let client = worker.client();
     let name = &call.locks[0];
     let held = match lock {
@@ -219,7 +237,9 @@ async fn lock_mutex(
             Err(error) => return Err(error),
             Ok(adopted) => {
                 report(
-                    AnomalyKind::FalseBusy,
+                    AnomalyKind::FalseBusy {
+                        is_one_owner: false,
+                    },
                     started,
                     format!("{name} was adopted after its release"),
                 );

@@ -10,6 +10,7 @@ mod locks;
 mod monitor;
 mod nemesis;
 mod oracles;
+mod owners;
 mod plan;
 mod run;
 mod worker;
@@ -30,6 +31,14 @@ const REPEAT_EVERY: u64 = 7;
 fn no_seed_violates_a_guarantee() {
     let simulation = Simulation::new(|seed| run::run(Plan::new(seed)));
     run_seeds(&simulation, |seed| format!("{:?}", Plan::topology(seed)));
+}
+
+#[test]
+fn no_owner_finds_its_own_lock_busy() {
+    let simulation = Simulation::new(|seed| run::run(Plan::with_shared_owners(seed)));
+    run_seeds(&simulation, |seed| {
+        format!("{:?}", Plan::topology_with_owners(seed))
+    });
 }
 
 #[test]

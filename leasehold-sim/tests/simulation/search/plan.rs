@@ -63,6 +63,8 @@ pub(super) enum Rhythm {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Work {
     Lock(Lock),
+    /// Concurrent calls of one owner.
+    SharedOwner,
     Job,
     Semaphore,
     Latch,
@@ -182,7 +184,7 @@ impl Plan {
     }
 
     pub(super) fn new(seed: u64) -> Self {
-        let mut plan = Self::any(seed);
+        let mut plan = Self::any(seed, Self::topology(seed));
         match fastrand::u32(..9) {
             0..4 if plan.topology == Topology::RedLock => plan.split_votes(),
             _ if plan.topology == Topology::RedLock => {}
@@ -196,6 +198,25 @@ impl Plan {
             _ => {}
         }
         plan
+    }
+
+    /// Returns a plan of the search for faults of reentrancy.
+    pub(super) fn with_shared_owners(seed: u64) -> Self {
+        let topology = Self::topology_with_owners(seed);
+        Self {
+            work: vec![Work::SharedOwner],
+            hosts: 1,
+            tasks: 2,
+            crowd: 0,
+            ..Self::any(seed, topology)
+        }
+    }
+
+    pub(super) fn topology_with_owners(seed: u64) -> Topology {
+        match Self::topology(seed) {
+            Topology::RedLock => Topology::Standalone,
+            other => other,
+        }
     }
 
     /// Combines many holds with little bandwidth, which independent choices would rarely do.
@@ -324,8 +345,7 @@ impl Plan {
             || !matches!(self.client_faults[..], [] | [ClientFault::DelayHost])
     }
 
-    fn any(seed: u64) -> Self {
-        let topology = Self::topology(seed);
+    fn any(seed: u64, topology: Topology) -> Self {
         let ttl = Duration::from_secs(one_of(&[1, 3, 6, 12, 30]));
         let (work, crowd) = match topology {
             Topology::RedLock => (vec![Work::Lock(Lock::Quorum)], 0),

@@ -127,7 +127,7 @@ pub(super) async fn next_round() {
     sleep((Duration::from_secs(start) + ROUND + jitter).saturating_sub(now())).await;
 }
 
-async fn yield_a_few_times() {
+pub(super) async fn yield_a_few_times() {
     for _ in 0..fastrand::u32(..4) {
         tokio::task::yield_now().await;
     }
