@@ -208,26 +208,6 @@ impl Slots {
         self.newest_owner = (&self.newest_owner).max(&other.newest_owner).clone();
     }
 
-    /// Merges only the claims of `owner`.
-    pub(crate) fn merge_claims_of(&mut self, owner: &Address, other: &Self) {
-        for (&last, (first, address, epoch)) in &other.ranges {
-            if address == owner {
-                self.claim((*first, last), address, *epoch);
-            }
-        }
-    }
-
-    /// Gives the node at `old` the address `new`.
-    pub(crate) fn rename(&mut self, old: &Address, new: &Address) {
-        for (_, address, _) in self.ranges.values_mut() {
-            if address == old {
-                address.clone_from(new);
-            }
-        }
-        self.known.remove(old);
-        self.known.insert(new.clone());
-    }
-
     /// Assigns a range to `address`, except for slots already claimed with an equal or higher
     /// epoch.
     fn claim(&mut self, (first, last): (u16, u16), address: &Address, epoch: u64) {

@@ -5,7 +5,7 @@ use leasehold_sim::sim::time::{sleep, timeout};
 use super::{assert_uses, connect};
 use crate::scenarios::support::{count_lost, millis, secs};
 use crate::world::deployment::{Deployment, FLOATING_PORT, Topology};
-use crate::world::environment::{Foreign, partition, reuse_address, take_over};
+use crate::world::environment::{DEAD_PORT, Foreign, partition, reuse_address, take_over};
 use crate::world::link::Scope;
 use crate::world::runner::simulate;
 use crate::world::server::Server;
@@ -145,7 +145,7 @@ fn a_one_shard_cluster_is_followed_through_a_failover() {
 #[test]
 fn a_one_shard_cluster_is_followed_whatever_becomes_of_its_old_master() {
     simulate(async {
-        let foreign = Foreign::ClusterNode.start().await;
+        let foreign = Foreign::EmptyNode.start().await;
         let fates: [&(dyn Fn(Server) + Sync); 3] = [&|_| {}, &|old| old.launch(&[]), &|_| {
             wire::route(FLOATING_PORT, foreign.port);
         }];
@@ -186,13 +186,35 @@ fn a_one_shard_cluster_needs_none_of_its_announced_addresses() {
 }
 
 #[test]
+fn the_url_of_a_one_shard_cluster_is_followed_to_another_deployment() {
+    simulate(async {
+        for kind in [Foreign::ClusterNode, Foreign::Standalone] {
+            let servers = Deployment::with_shards(1, Topology::Cluster, "").await;
+            let next = kind.start().await;
+            wire::route(FLOATING_PORT, servers.shards[0][0].port);
+            let app = connect(&format!("redis://127.0.0.1:{FLOATING_PORT}")).await;
+            wire::route(FLOATING_PORT, DEAD_PORT);
+            wire::cut(Scope::Host(app.host));
+            // The client must not bypass the URL for the same master.
+            app.client.mutex("x").try_lock().await.unwrap_err();
+            wire::route(FLOATING_PORT, next.port);
+            assert_uses(&app, next).await;
+            fail_over(servers).await;
+            sleep(secs(20)).await;
+            assert_uses(&app, next).await;
+        }
+    });
+}
+
+#[test]
 fn a_node_that_has_missed_a_failover_does_not_undo_it() {
     simulate(async {
         let servers = Deployment::with_shards(1, Topology::Cluster, "").await;
         let [old, new] = servers.shards[0][..].try_into().unwrap();
         let _partition = partition(&servers, &[old]);
-        take_over(new).await;
         let app = connect(&url_of(&[old, new])).await;
+        take_over(new).await;
+        sleep(secs(6)).await;
         assert_uses(&app, new).await;
         new.kill();
         app.client.mutex("x").lock().await.unwrap_err();

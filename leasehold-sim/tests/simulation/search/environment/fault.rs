@@ -212,9 +212,11 @@ async fn cut_off_master(deployment: &Deployment, master: Server, replica: Server
 async fn replace_only_master(master: Server, replica: Server) -> Aftermath {
     let foreign = one_of(&Foreign::ALL).start().await;
     master.kill();
-    wire::route(FLOATING_PORT, one_of(&[foreign.port, DEAD_PORT]));
     sleep(up_to(REPORT_TIME)).await;
     take_over(replica).await;
+    // Until the clients know of the failover, they follow the URL.
+    sleep(MAX_REFUSAL).await;
+    wire::route(FLOATING_PORT, one_of(&[foreign.port, DEAD_PORT]));
     sleep(up_to(MAX_REFUSAL * 4)).await;
     wire::route(FLOATING_PORT, replica.port);
     Aftermath {

@@ -54,7 +54,7 @@ pub(crate) struct Session {
 pub(crate) struct SessionContext {
     pub(crate) runtimes: Runtimes,
     pub(crate) events: Arc<dyn EventHandler>,
-    /// Notified when the connection is lost or slow.
+    /// Notified when the connection is slow, lost or replaced.
     pub(crate) on_trouble: Arc<Notify>,
     pub(crate) role_doubted: Doubts,
     peers: Arc<Peers>,

@@ -141,12 +141,16 @@ impl Node {
         self.state.borrow().is_replica()
     }
 
+    pub(crate) fn end_idle_backoff(&self) {
+        self.needed.notify_one();
+    }
+
     /// Waits for an open session until `deadline`, unless connecting has failed permanently.
     pub(crate) async fn session(&self, deadline: Timestamp) -> Result<Arc<Session>> {
         if let Some(session) = self.try_session() {
             return Ok(session);
         }
-        self.needed.notify_one();
+        self.end_idle_backoff();
         let mut state = self.state.clone();
         let decided = state.wait_for(|state| match state {
             State::Up(session) => session.connection.is_open(),
@@ -258,6 +262,7 @@ impl Supervisor {
                 ConnectionKind::Commands.reconnected(&server);
                 self.state.send_replace(up);
                 self.context.events.on_event(Event::Reconnected);
+                self.context.on_trouble.notify_one();
             } else {
                 ConnectionKind::Commands.connected(&server);
                 // A new cluster node may have replaced a master that failed. Report that first, so
@@ -348,17 +353,18 @@ impl Supervisor {
         let silence = &connection.handle.silence;
         let reason = loop {
             tokio::select! {
-                () = connection.closed() => return "the socket was closed",
-                // A cluster may replace a silent master before the connection ends.
-                () = silence.noticed.notified() => self.context.on_trouble.notify_one(),
-                () = &mut demoted => break "the server was demoted to a replica",
-                () = &mut replaced => break "its address leads to another master",
-                Ok(()) = self.candidates.changed() => {
-                    if !self.is_still_listed() {
-                        break "another server became the master";
-                    }
-                }
-            }
+                            () = connection.closed() => return "the socket was closed",
+                            // A cluster may replace a silent master before the connection ends.
+                            () = silence.noticed.notified() => self.context.on_trouble.notify_one(),
+                            () = &mut demoted => break "the server was demoted to a replica",
+                            // A cluster announces its new master.
+            () = &mut replaced, if server.cluster.is_none() => break "its address leads to another master",
+                            Ok(()) = self.candidates.changed() => {
+                                if !self.is_still_listed() {
+                                    break "another server became the master";
+                                }
+                            }
+                        }
         };
         connection.close();
         self.stop_renewals();

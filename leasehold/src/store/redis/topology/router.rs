@@ -43,6 +43,7 @@ impl Topology {
         events: Arc<dyn EventHandler>,
     ) -> Result<Self> {
         let runtimes = Runtimes::new(settings);
+        let context = SessionContext::new(&runtimes, &events, Arc::default());
         let (masters, sentinels) = match Servers::new(url, settings)? {
             Servers::Listed(servers) => {
                 let servers = servers.into_iter().map(Arc::new).collect();
@@ -54,28 +55,24 @@ impl Topology {
             }
             Servers::Cluster(seeds) => {
                 return Ok(Self::Cluster(
-                    Cluster::connect(seeds, settings, runtimes, events).await?,
+                    Cluster::connect(seeds, settings, context).await?,
                 ));
             }
         };
         let hosts = masters.borrow().clone();
         let first = hosts.first().cloned();
-        let context = SessionContext::new(&runtimes, &events, Arc::default());
         let (node, is_sharded) = if let Some(first) = first.filter(|_| settings.lazy) {
-            (Node::lazy(first, masters, context), false)
+            (Arc::new(Node::lazy(first, masters, context)), false)
         } else {
-            let (node, server) = Node::connect(masters, context).await?;
-            if server.is_cluster_node {
-                let first = Arc::clone(&node.endpoint().borrow());
-                let events = Arc::clone(&events);
-                let cluster = Cluster::of_node(&first, &hosts, settings, runtimes, events);
-                if let Some(cluster) = cluster.await? {
-                    return Ok(Self::Cluster(cluster));
-                }
+            let (node, server) = Node::connect(masters, context.clone()).await?;
+            let node = Arc::new(node);
+            if server.is_cluster_node
+                && let Some(cluster) = Cluster::of_node(&node, &hosts, settings, context).await?
+            {
+                return Ok(Self::Cluster(cluster));
             }
             (node, server.is_cluster_node || server.may_misroute_keys())
         };
-        let node = Arc::new(node);
         if let Some(sentinels) = &sentinels {
             sentinels.observe(&node);
         }

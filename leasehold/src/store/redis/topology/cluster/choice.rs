@@ -5,7 +5,7 @@
 //! Invariants:
 //!
 //! - Two maps are merged only if node IDs link them.
-//! - A node that has missed a failover cannot undo it.
+//! - The view of a node that has missed a failover does not bring back the old master.
 //! - The client moves to another cluster only through a seed, and only after its own has been
 //!   silent for [`REBUILD_DELAY`].
 
@@ -23,6 +23,8 @@ const REBUILD_DELAY: Duration = Duration::from_secs(10);
 /// know the same master by another name, and switching would drop a healthy connection.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(super) enum Source {
+    /// The open connection to a `redis:` URL.
+    Url,
     Connected,
     Announced,
     Seed,
@@ -46,20 +48,8 @@ impl View {
         self.describes(known) && role != Some(Role::Unused)
     }
 
-    /// Replaces a master's announced address with the one that has reached it, if it is the only
-    /// master or the client already uses that address.
-    pub(super) fn keep_address(&mut self, known: &Slots) {
-        if let Some(myself) = &self.myself
-            && myself.role == Role::Owner
-            && self.source != Source::Announced
-            && (self.slots.is_one_shard() || known.servers().contains(&self.address))
-        {
-            self.slots.rename(&myself.announced, &self.address);
-        }
-    }
-
     /// A node that was reset can keep its ID, but knows no slots.
-    fn describes(&self, cluster: &Slots) -> bool {
+    pub(super) fn describes(&self, cluster: &Slots) -> bool {
         !self.slots.is_empty() && self.slots.is_same_cluster(cluster)
     }
 }
@@ -77,20 +67,17 @@ pub(super) fn most_shared<'a>(
 
 fn merge<'a>(views: impl Iterator<Item = &'a View>) -> Option<Slots> {
     let mut views: Vec<_> = views.collect();
-    views.sort_by_key(|view| (view.source, &view.address));
-    let mut merged = Slots::default();
-    // An address at which a master has replied wins over the one that other nodes know.
-    for view in &views {
-        merged.merge_claims_of(&view.address, &view.slots);
-    }
-    for view in &views {
+    views.sort_by_key(|view| view.source);
+    let (first, others) = views.split_first()?;
+    let mut merged = first.slots.clone();
+    for view in others {
         merged.merge(&view.slots);
     }
-    (!views.is_empty()).then_some(merged)
+    Some(merged)
 }
 
-/// Returns `true` if `merged` comes from `views` that have missed the latest `known` change. An
-/// epoch can really fall only if its node is forgotten, or reports that itself.
+/// Returns `true` if `merged` comes from `views` that have missed the latest `known` change. The
+/// highest epoch falls only if the cluster forgets its owner, or if that node reports a lower one.
 fn is_outdated(merged: &Slots, known: &Slots, views: &[View]) -> bool {
     let (epoch, id) = &known.newest_owner;
     let mut repliers = views.iter().filter_map(|view| view.myself.as_ref());

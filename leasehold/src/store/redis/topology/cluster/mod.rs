@@ -44,13 +44,16 @@ pub(crate) struct Cluster {
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Scheme {
     Cluster,
-    /// A `redis:` URL. It may be the only way to a cluster with one shard, and other clients may use
-    /// that as a single server, without sharded pub/sub.
+    /// A `redis:` URL. Other clients may use a cluster with one shard as a single server, without
+    /// sharded pub/sub.
     Server,
 }
 
 struct ClusterState {
     scheme: Scheme,
+    /// The connection to a `redis:` URL that has led to the only master. The client prefers it for
+    /// the node that it reaches, because announced addresses may be unreachable.
+    url_node: Option<Arc<Node>>,
     /// The credentials and TLS settings for every node.
     template: Endpoint,
     /// The hosts of the URL, which may outlast every address that the cluster has announced.
@@ -68,17 +71,31 @@ struct ClusterState {
     stale: Arc<Notify>,
 }
 
-/// The slot map and the connections to its masters.
-#[derive(Default)]
-struct Routes {
+/// What decides which connections the client needs.
+#[derive(Clone, PartialEq, Default)]
+struct Layout {
     slots: Slots,
-    servers: BTreeMap<Address, Arc<Master>>,
+    /// The announced address of the node that the `url_node` has last reached.
+    node_at_url: Option<Address>,
     pubsub_mode: PubSubMode,
 }
 
+/// A layout and the connections to its masters.
+#[derive(Default)]
+struct Routes {
+    layout: Layout,
+    servers: BTreeMap<Address, Arc<Master>>,
+}
+
 impl Routes {
+    fn uses(&self, node: &Arc<Node>) -> bool {
+        self.servers
+            .values()
+            .any(|server| Arc::ptr_eq(&server.node, node))
+    }
+
     fn server(&self, slot: u16) -> Option<&Arc<Master>> {
-        self.servers.get(self.slots.server(slot)?)
+        self.servers.get(self.layout.slots.server(slot)?)
     }
 
     fn is_fully_connected(&self) -> bool {
@@ -100,7 +117,7 @@ struct Master {
 
 impl Cluster {
     pub(crate) fn pubsub_mode(&self) -> PubSubMode {
-        self.shared.routes.borrow().pubsub_mode
+        self.shared.routes.borrow().layout.pubsub_mode
     }
 
     /// Calls `read` with the master of `slot`, if it has one.
@@ -126,17 +143,20 @@ impl Cluster {
                 return Err(error);
             }
             self.shared.stale.notify_one();
+            if let Some(node) = &self.shared.url_node {
+                node.end_idle_backoff();
+            }
             let _ = Clock::Boot.timeout_at(retry_at, routes.changed()).await;
         }
     }
 
     /// Returns one slot of each master.
     pub(crate) fn one_slot_per_master(&self) -> Vec<u16> {
-        self.shared.routes.borrow().slots.one_per_master()
+        self.shared.routes.borrow().layout.slots.one_per_master()
     }
 
     pub(crate) fn has_all_slots(&self) -> bool {
-        self.shared.routes.borrow().slots.is_complete()
+        self.shared.routes.borrow().layout.slots.is_complete()
     }
 
     /// Returns the connections to the masters that are currently connected.
@@ -161,8 +181,8 @@ impl Cluster {
         let address = self.shared.resolve_host(address, source);
         match redirect {
             Redirect::Moved(..) => {
-                let apply = |slots: &mut Slots| slots.apply_moved(*slot, &address);
-                self.shared.update_slots(apply, Some(&address))?;
+                let apply = |layout: &mut Layout| layout.slots.apply_moved(*slot, &address);
+                self.shared.update_layout(apply, Some(&address))?;
                 self.session(*slot, deadline).await
             }
             Redirect::Ask(..) => self.follow_ask(*slot, &address, deadline).await,
@@ -177,12 +197,13 @@ impl Cluster {
         deadline: Timestamp,
     ) -> Result<Arc<Session>> {
         let mut is_new = false;
-        let mark_migrating = |slots: &mut Slots| is_new = slots.migrating.insert(slot);
-        self.shared.update_slots(mark_migrating, Some(at))?;
+        let mark_migrating = |layout: &mut Layout| is_new = layout.slots.migrating.insert(slot);
+        self.shared.update_layout(mark_migrating, Some(at))?;
         if is_new {
             // The refresh task repeats this until the migration ends.
             let routes = self.shared.routes();
-            self.shared.wake_waiters_on_migrating_slots(&routes.slots);
+            self.shared
+                .wake_waiters_on_migrating_slots(&routes.layout.slots);
         }
         let routes = self.shared.routes();
         match routes.servers.get(at) {
@@ -255,47 +276,40 @@ impl ClusterState {
         address
     }
 
-    /// Applies `change` to the slot map: connects to new masters, drops those without slots, and
+    /// Applies `change` to the layout: connects to new masters, drops those without slots, and
     /// moves subscriptions.
     ///
     /// Also connects to `target`, which may be importing its first slot.
-    fn update_slots(
+    fn update_layout(
         &self,
-        change: impl FnOnce(&mut Slots),
+        change: impl FnOnce(&mut Layout),
         target: Option<&Address>,
     ) -> Result<()> {
         // Holding this lock throughout serializes updates, so that none is lost.
         let mut channels = self.channels.lock();
         let old = self.routes();
-        let mut slots = old.slots.clone();
-        change(&mut slots);
-        let pubsub_mode = match target {
-            // One redirect does not tell a second shard from a failover.
-            Some(_) => old.pubsub_mode,
-            None => self.pubsub_mode_for(&slots),
-        };
-        if old.slots == slots
-            && old.pubsub_mode == pubsub_mode
-            && target.is_none_or(|target| old.servers.contains_key(target))
-        {
+        let mut layout = old.layout.clone();
+        change(&mut layout);
+        if old.layout == layout && target.is_none_or(|target| old.servers.contains_key(target)) {
             return Ok(());
         }
-        self.membership.update(&slots.node_ids);
-        let _runtime = self.runtimes.client.enter();
+        self.membership.update(&layout.slots.node_ids);
         let mut servers = BTreeMap::new();
-        for address in slots.servers().into_iter().chain(target) {
-            let server = match old.servers.get(address) {
-                Some(server) if old.pubsub_mode == pubsub_mode => Arc::clone(server),
-                Some(server) => self.start_pubsub(Arc::clone(&server.node), pubsub_mode),
-                None => self.start_pubsub(self.start_node(address)?, pubsub_mode),
-            };
-            servers.insert(address.clone(), server);
+        for address in layout.slots.servers().into_iter().chain(target) {
+            servers.insert(address.clone(), self.master_at(address, &layout, &old)?);
         }
-        self.routes.send_replace(Arc::new(Routes {
-            slots,
-            servers,
-            pubsub_mode,
-        }));
+        self.routes
+            .send_replace(Arc::new(Routes { layout, servers }));
+        if let Some(node) = &self.url_node {
+            // Do what dropping or starting a node does.
+            match (old.uses(node), self.routes().uses(node)) {
+                (true, false) => node.reconnect(),
+                (false, true) if !old.servers.is_empty() => {
+                    self.events.on_event(Event::Reconnected);
+                }
+                _ => {}
+            }
+        }
         for (channel, server) in channels.iter_mut() {
             let owner = self.master_for_channel(channel);
             if server.as_ref().map(Arc::as_ptr) != owner.as_ref().map(Arc::as_ptr) {
@@ -314,33 +328,39 @@ impl ClusterState {
 
     fn pubsub_mode_for(&self, slots: &Slots) -> PubSubMode {
         match self.sharded_pubsub {
+            _ if self.scheme == Scheme::Server && slots.is_one_shard() => PubSubMode::Global,
             Some(true) => PubSubMode::Sharded,
             Some(false) => PubSubMode::Global,
-            None if self.scheme == Scheme::Server && slots.is_one_shard() => PubSubMode::Global,
             None => self.supported_pubsub,
         }
     }
 
-    fn endpoint_at(&self, address: &Address) -> Result<Endpoint> {
-        let is_listed = |seed: &&Endpoint| seed.address().as_ref() == Some(address);
-        match self.seeds.iter().find(is_listed) {
-            // The address map applies only to announced addresses.
-            Some(seed) if self.scheme == Scheme::Server => Ok(seed.in_cluster(&self.membership)),
-            _ => self.template.at(address),
-        }
+    /// Returns the connections to `address`, and reuses as much of the `old` ones as still applies.
+    fn master_at(&self, address: &Address, layout: &Layout, old: &Routes) -> Result<Arc<Master>> {
+        let _runtime = self.runtimes.client.enter();
+        let is_at_url = |layout: &Layout| layout.node_at_url.as_ref() == Some(address);
+        let existing = old
+            .servers
+            .get(address)
+            .filter(|_| is_at_url(layout) == is_at_url(&old.layout));
+        let node = match (existing, &self.url_node) {
+            (Some(master), _) if layout.pubsub_mode == old.layout.pubsub_mode => {
+                return Ok(Arc::clone(master));
+            }
+            (Some(master), _) => Arc::clone(&master.node),
+            (None, Some(node)) if is_at_url(layout) => Arc::clone(node),
+            (None, _) => self.start_node(address)?,
+        };
+        let events = Arc::clone(&self.events);
+        let stale = Arc::clone(&self.stale);
+        let pubsub = PubSub::start(node.endpoint(), events, (layout.pubsub_mode, stale));
+        Ok(Arc::new(Master { node, pubsub }))
     }
 
     fn start_node(&self, address: &Address) -> Result<Arc<Node>> {
-        let endpoint = Arc::new(self.endpoint_at(address)?);
+        let endpoint = Arc::new(self.template.at(address)?);
         let masters = watch::channel(vec![Arc::clone(&endpoint)]).1;
         let context = SessionContext::new(&self.runtimes, &self.events, Arc::clone(&self.stale));
         Ok(Arc::new(Node::lazy(endpoint, masters, context)))
-    }
-
-    fn start_pubsub(&self, node: Arc<Node>, mode: PubSubMode) -> Arc<Master> {
-        let events = Arc::clone(&self.events);
-        let stale = Arc::clone(&self.stale);
-        let pubsub = PubSub::start(node.endpoint(), events, (mode, stale));
-        Arc::new(Master { node, pubsub })
     }
 }

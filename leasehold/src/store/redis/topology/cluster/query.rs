@@ -37,14 +37,14 @@ pub(super) struct Round(JoinSet<Result<View>>);
 
 impl Round {
     /// Asks the master at `address` over its open connection.
-    pub(super) fn ask(&mut self, address: Address, session: Arc<Session>) {
+    pub(super) fn ask(&mut self, address: Address, session: Arc<Session>, source: Source) {
         self.0.spawn(async move {
             let connection = &session.connection;
             let deadline = Clock::Boot.now().after(connection.response_timeout());
             let replies = connection
                 .send_pipeline(&slot_map_request(), Priority::Urgent, deadline)
                 .await?;
-            parse_view(&replies, address, Source::Connected)
+            parse_view(&replies, address, source)
         });
     }
 

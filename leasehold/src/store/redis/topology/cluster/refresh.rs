@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use super::choice::{Contact, Source, View};
 use super::query::Round;
-use super::{ClusterState, MIN_REFRESH_DELAY, Routes, Scheme};
+use super::{ClusterState, Layout, MIN_REFRESH_DELAY, Routes};
 use crate::model::Timestamp;
 use crate::store::Clock;
 use crate::store::redis::connect::backoff::idle_delay;
@@ -36,7 +36,8 @@ impl Refresher {
         let mut delay = MIN_REFRESH_DELAY;
         loop {
             let routes = self.cluster.routes();
-            self.cluster.wake_waiters_on_migrating_slots(&routes.slots);
+            self.cluster
+                .wake_waiters_on_migrating_slots(&routes.layout.slots);
             self.wait_until_due(&routes).await;
             self.refresh().await;
             let has_changed = !Arc::ptr_eq(&routes, &self.cluster.routes());
@@ -52,7 +53,7 @@ impl Refresher {
     /// The cluster does not notify clients of a failover or migration, so this waits less while one
     /// may be in progress.
     async fn wait_until_due(&mut self, routes: &Routes) {
-        let interval = if !routes.slots.migrating.is_empty() {
+        let interval = if !routes.layout.slots.migrating.is_empty() {
             MAX_REFRESH_DELAY
         } else if routes.is_fully_connected() {
             REFRESH_INTERVAL
@@ -68,17 +69,34 @@ impl Refresher {
 
     async fn refresh(&mut self) {
         let routes = self.cluster.routes();
-        let mut views = self.query(&routes).await;
-        if self.cluster.scheme == Scheme::Server {
-            for view in &mut views {
-                view.keep_address(&routes.slots);
-            }
-        }
-        if let Some(slots) = self
-            .contact
-            .choose(&routes.slots, &views, Clock::Boot.now())
-            && let Err(error) = self.cluster.update_slots(|known| *known = slots, None)
+        let url = self.cluster.url_node.as_ref();
+        let url_in_use = url.filter(|node| routes.uses(node));
+        if let Some(session) = url_in_use.and_then(|node| node.try_session())
+            && !session.connection.capabilities.is_cluster_node
         {
+            return;
+        }
+        let views = self.query(&routes).await;
+        let at_url = views.iter().find(|view| view.source == Source::Url);
+        let chosen = match at_url.filter(|view| !view.slots.is_empty()) {
+            // The URL's other clients have moved with it, as those of a single server do.
+            Some(view) if url_in_use.is_some() && !view.describes(&routes.layout.slots) => {
+                Some(view.slots.clone())
+            }
+            _ => self
+                .contact
+                .choose(&routes.layout.slots, &views, Clock::Boot.now()),
+        };
+        let apply = |layout: &mut Layout| {
+            if let Some(slots) = chosen {
+                layout.slots = slots;
+            }
+            if let Some(view) = at_url.filter(|view| view.describes(&layout.slots)) {
+                layout.node_at_url = view.myself.as_ref().map(|myself| myself.announced.clone());
+            }
+            layout.pubsub_mode = self.cluster.pubsub_mode_for(&layout.slots);
+        };
+        if let Err(error) = self.cluster.update_layout(apply, None) {
             log!(warn, node_unusable, "cannot use a cluster node", error);
         }
         for View {
@@ -107,34 +125,45 @@ impl Refresher {
         let seeds = &self.cluster.seeds;
         let mut round = Round::default();
         for (address, master) in &routes.servers {
-            if let Some(session) = master.node.try_session() {
-                round.ask(address.clone(), session);
+            if routes.layout.node_at_url.as_ref() != Some(address)
+                && let Some(session) = master.node.try_session()
+            {
+                round.ask(address.clone(), session, Source::Connected);
             }
         }
-        let is_healthy = routes.is_fully_connected() && routes.slots.is_complete();
-        if !is_healthy && round.is_pending() {
+        if let Some(node) = &self.cluster.url_node
+            && let Some(session) = node.try_session()
+            && let Some(address) = node.endpoint().borrow().address()
+        {
+            round.ask(address, session, Source::Url);
+        }
+        let is_healthy = routes.is_fully_connected() && routes.layout.slots.is_complete();
+        // The only master of a cluster keeps working after it has been cut off and replaced.
+        let needs_second_opinion = routes.layout.slots.is_one_shard() && seeds.len() > 1;
+        if (!is_healthy || needs_second_opinion) && round.is_pending() {
             // The connected nodes may no longer be part of the cluster.
             for seed in seeds.iter().filter(|seed| !routes.is_connected_to(seed)) {
                 round.dial(seed.clone(), Source::Seed);
             }
         }
-        let mut views = round.finish(&routes.slots).await;
-        if views.iter().any(|view| view.confirms(&routes.slots)) {
+        let mut views = round.finish(&routes.layout.slots).await;
+        if views.iter().any(|view| view.confirms(&routes.layout.slots)) {
             return views;
         }
-        views.retain(|view| view.source == Source::Connected);
+        views.retain(|view| matches!(view.source, Source::Url | Source::Connected));
         let mut round = Round::default();
         for seed in seeds {
             round.dial(seed.clone(), Source::Seed);
         }
-        for address in &routes.slots.known {
-            if let Ok(node) = self.cluster.endpoint_at(address)
+        for address in &routes.layout.slots.known {
+            if let Ok(node) = self.cluster.template.at(address)
+                && routes.layout.node_at_url.as_ref() != Some(address)
                 && !seeds.iter().any(|seed| seed.is_at(&node))
             {
                 round.dial(node, Source::Announced);
             }
         }
-        views.extend(round.finish(&routes.slots).await);
+        views.extend(round.finish(&routes.layout.slots).await);
         views
     }
 }

@@ -8,13 +8,16 @@ use tokio::task::JoinSet;
 use super::choice::Source;
 use super::query::{discover, query_node};
 use super::refresh::Refresher;
-use super::{Cluster, ClusterState, Scheme};
+use super::{Cluster, ClusterState, Layout, Scheme};
 use crate::error::{Error, Result};
+use crate::store::Clock;
+use crate::store::redis::address::Address;
 use crate::store::redis::connect::dial::Endpoint;
-use crate::store::redis::connect::settings::{Runtimes, Settings};
+use crate::store::redis::connect::settings::Settings;
 use crate::store::redis::pubsub_mode::PubSubMode;
+use crate::store::redis::session::state::SessionContext;
 use crate::store::redis::slots::Slots;
-use crate::store::{Clock, EventHandler};
+use crate::store::redis::topology::node::Node;
 use crate::sync::Mutex;
 use crate::telemetry;
 
@@ -23,6 +26,8 @@ struct Discovered {
     scheme: Scheme,
     seeds: Vec<Endpoint>,
     slots: Slots,
+    /// The connection to the only master, and the address that it announces.
+    at_url: Option<(Arc<Node>, Address)>,
     supported_pubsub: PubSubMode,
 }
 
@@ -31,17 +36,17 @@ impl Cluster {
     pub(crate) async fn connect(
         seeds: Vec<Endpoint>,
         settings: &Settings,
-        runtimes: Runtimes,
-        events: Arc<dyn EventHandler>,
+        context: SessionContext,
     ) -> Result<Self> {
         let (slots, supported_pubsub) = discover(seeds.clone()).await?;
         let discovered = Discovered {
             scheme: Scheme::Cluster,
             seeds,
             slots,
+            at_url: None,
             supported_pubsub,
         };
-        Self::start(discovered, settings, runtimes, events).await
+        Self::start(discovered, settings, context).await
     }
 
     /// Connects to the cluster of `node`, which is one of the `hosts` of a `redis:` URL.
@@ -49,26 +54,28 @@ impl Cluster {
     /// Returns `None` if the node must be used as a single server: it does not reveal the masters,
     /// is a proxy for the only one, or announces only unreachable addresses.
     pub(crate) async fn of_node(
-        node: &Endpoint,
+        node: &Arc<Node>,
         hosts: &[Arc<Endpoint>],
         settings: &Settings,
-        runtimes: Runtimes,
-        events: Arc<dyn EventHandler>,
+        context: SessionContext,
     ) -> Result<Option<Self>> {
-        let (mut view, supported_pubsub) = match query_node(node.clone(), Source::Seed).await {
+        let endpoint = Endpoint::clone(&node.endpoint().borrow());
+        let (view, supported_pubsub) = match query_node(endpoint, Source::Seed).await {
             Ok((view, _)) if view.myself.is_none() && view.slots.is_one_shard() => return Ok(None),
             Ok(reply) => reply,
             Err(error) if error.is_retryable() => return Err(error),
             Err(_) => return Ok(None),
         };
-        view.keep_address(&Slots::default());
+        let only_master = view.slots.server(0).filter(|_| view.slots.is_one_shard());
+        let at_url = only_master.map(|address| (Arc::clone(node), address.clone()));
         let discovered = Discovered {
             scheme: Scheme::Server,
             seeds: hosts.iter().map(|host| Endpoint::clone(host)).collect(),
             slots: view.slots,
+            at_url,
             supported_pubsub,
         };
-        let cluster = Self::start(discovered, settings, runtimes, events).await?;
+        let cluster = Self::start(discovered, settings, context).await?;
         if cluster.is_unreachable().await {
             telemetry::config_warning(
                 "the server is a cluster node, but no address that it announces is reachable, so \
@@ -82,27 +89,33 @@ impl Cluster {
     async fn start(
         discovered: Discovered,
         settings: &Settings,
-        runtimes: Runtimes,
-        events: Arc<dyn EventHandler>,
+        context: SessionContext,
     ) -> Result<Self> {
         let Some(first) = discovered.seeds.first() else {
             return Err(Error::config("the URL does not specify a server"));
         };
         let membership = Arc::default();
+        let (url_node, node_at_url) = discovered.at_url.unzip();
         let shared = Arc::new(ClusterState {
             scheme: discovered.scheme,
             template: first.in_cluster(&membership),
             seeds: discovered.seeds,
             membership,
-            runtimes,
+            url_node,
+            runtimes: context.runtimes,
             sharded_pubsub: settings.sharded_pubsub,
             supported_pubsub: discovered.supported_pubsub,
-            events,
+            events: context.events,
             routes: watch::Sender::default(),
             channels: Mutex::default(),
-            stale: Arc::default(),
+            stale: context.on_trouble,
         });
-        shared.update_slots(|known| *known = discovered.slots, None)?;
+        let first = Layout {
+            pubsub_mode: shared.pubsub_mode_for(&discovered.slots),
+            slots: discovered.slots,
+            node_at_url,
+        };
+        shared.update_layout(|layout| *layout = first, None)?;
         let routes = shared.routes();
         let all = async {
             for server in routes.servers.values() {
