@@ -77,7 +77,11 @@ fn one_name_for_all_sentinels_does_not_keep_a_client_with_a_stale_one() {
         let _partition = partition(&servers, &[old, servers.sentinels[0]]);
         servers.promote(new).await;
         for _ in 0..4 {
-            sleep(secs(22)).await;
+            for _ in 0..22 {
+                // The stale sentinel stays first in every answer.
+                dns::set_name("sentinel.test", &ports);
+                sleep(secs(1)).await;
+            }
             assert_uses(&app, new).await;
         }
     });

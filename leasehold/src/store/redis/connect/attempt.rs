@@ -66,7 +66,13 @@ impl<T> Attempt<'_, T> {
             Some(connected) = while_overdue => return Ok(connected),
         };
         match answer {
-            Ok(addresses) => {
+            Ok(mut addresses) => {
+                if let Some(turn) = self.endpoint.first_address
+                    && let Some(first) = turn.checked_rem(addresses.len())
+                {
+                    addresses.sort();
+                    addresses.rotate_left(first);
+                }
                 self.endpoint.forget_address_unless_in(&addresses);
                 self.try_each(&addresses).await
             }

@@ -50,6 +50,8 @@ pub(crate) struct Endpoint {
     /// The key of the client record, even if this endpoint does not write it.
     pub(super) record_key: Option<String>,
     pub(super) resolver: Arc<Resolver>,
+    /// Which of the sorted addresses of the name to try first, instead of the resolver's choice.
+    pub(super) first_address: Option<usize>,
     /// Set once the client has selected it as the only master of its host list.
     pub(crate) was_selected: Arc<AtomicBool>,
     /// The cluster to which the server must belong.
@@ -120,6 +122,7 @@ impl Endpoint {
             resolver: Arc::clone(&settings.resolver),
             was_selected: Arc::default(),
             cluster: None,
+            first_address: None,
             history: Arc::default(),
             renewal_runtime: settings.renewal_runtime.clone(),
         })
@@ -232,6 +235,14 @@ impl Endpoint {
         Self {
             history: Arc::default(),
             ..self.clone()
+        }
+    }
+
+    /// Like [`Self::without_history`], but consecutive values of `turn` prefer different addresses.
+    pub(crate) fn starting_at(&self, turn: usize) -> Self {
+        Self {
+            first_address: Some(turn),
+            ..self.without_history()
         }
     }
 

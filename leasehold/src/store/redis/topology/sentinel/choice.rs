@@ -107,11 +107,10 @@ impl Tally {
         })
     }
 
-    fn settled_reports(&self, now: Timestamp) -> impl Iterator<Item = &Report> {
+    /// Returns the reports that have lasted for `time`.
+    fn lasting_reports(&self, time: Duration, now: Timestamp) -> impl Iterator<Item = &Report> {
         self.0.iter().filter_map(move |sentinel| match sentinel {
-            Sentinel::Reachable { report, since, .. } if now.since(*since) >= SETTLE_TIME => {
-                Some(report)
-            }
+            Sentinel::Reachable { report, since, .. } if now.since(*since) >= time => Some(report),
             _ => None,
         })
     }
@@ -185,7 +184,7 @@ impl Choice {
     /// Returns the masters of a disagreement that no failover explains, if there is one.
     pub(super) fn disagreement(&self, tally: &Tally, now: Timestamp) -> Option<BTreeSet<Address>> {
         let unconfirmed = (tally.votes(&self.current) == 0).then_some(&self.current);
-        let reports = tally.settled_reports(now).chain(unconfirmed);
+        let reports = tally.lasting_reports(SETTLE_TIME, now).chain(unconfirmed);
         let masters: BTreeSet<_> = reports.map(|report| report.master.clone()).collect();
         (masters.len() > 1).then_some(masters)
     }
@@ -224,16 +223,21 @@ impl Choice {
         master: Master,
         now: Timestamp,
     ) -> bool {
-        let settled = tally.settled_reports(now);
+        let settled = tally.lasting_reports(SETTLE_TIME, now);
         let votes = settled.filter(|other| *other == report).count();
         if votes == 0 || tally.votes(&self.current) > 0 {
             return false;
         }
         let is_master_gone = now.since(self.worked_at) >= SETTLE_TIME;
+        // While no sentinel was reachable either, the fault may have been the client's own.
+        let is_abandoned = now.since(self.worked_at) >= ABANDON_TIME
+            && tally
+                .lasting_reports(ABANDON_TIME, now)
+                .any(|other| other == report);
         // A single name may stand for several sentinels, so it needs further evidence.
         let is_confirmed = votes > 1
             || master == Master::Demoted
-            || now.since(self.worked_at) >= ABANDON_TIME
+            || is_abandoned
             || report.master == self.current.master;
         (tally.is_majority(votes) && is_confirmed)
             || (is_master_gone && !self.replaced.contains(&report.master))
@@ -431,9 +435,10 @@ mod tests {
     #[test]
     fn a_single_name_brings_back_a_replaced_master_only_if_its_successor_is_demoted_or_long_gone() {
         let old = [Some((0, 1))];
-        for (seconds, master) in [(1, Master::Demoted), (10, Master::Disconnected)] {
+        for (seconds, master) in [(1, Master::Demoted), (11, Master::Disconnected)] {
             let mut client = Client::start(&old);
             client.poll(1, &[Some((1, 2))], Master::Connected);
+            client.poll(60, &[None], Master::Disconnected);
             assert_eq!(client.poll(50, &old, Master::Disconnected), 2);
             assert_eq!(client.poll(seconds, &old, master), 1);
         }

@@ -6,7 +6,6 @@
 pub(crate) mod choice;
 pub(crate) mod query;
 
-use std::cmp::Ordering;
 use std::collections::BTreeSet;
 use std::convert::Infallible;
 use std::sync::{Arc, Weak};
@@ -207,23 +206,18 @@ impl SentinelState {
         }
     }
 
-    /// Dials `name` until it leads to a sentinel with a higher epoch than the connected one, or with
-    /// the same epoch while the master does not work.
+    /// Dials each address of `name` in turn, until one has a higher epoch than the connected sentinel.
     async fn find_better(&self, name: &Endpoint) -> SentinelConnection {
+        let mut turn = 0_usize;
         loop {
             Clock::Boot.sleep(REDIAL_INTERVAL).await;
-            if let Ok(connection) = SentinelConnection::open(&name.without_history()).await
+            turn = turn.wrapping_add(1);
+            if let Ok(connection) = SentinelConnection::open(&name.starting_at(turn)).await
                 && let Ok(report) = connection.report(&self.service).await
+                && let Some(known) = self.view.lock().tally.leading()
+                && report.epoch > known.epoch
             {
-                let view = self.view.lock();
-                let is_better = |known: &Report| match report.epoch.cmp(&known.epoch) {
-                    Ordering::Greater => true,
-                    Ordering::Equal => view.master() != Master::Connected,
-                    Ordering::Less => false,
-                };
-                if view.tally.leading().is_some_and(is_better) {
-                    return connection;
-                }
+                return connection;
             }
         }
     }
