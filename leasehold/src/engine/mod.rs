@@ -38,6 +38,7 @@ mod wait;
 pub(crate) use acquire::acquisition::acquire;
 pub(crate) use acquire::existing_hold::{adopt, downgrade, extend};
 pub(crate) use acquire::mistakes::check_size;
+pub(crate) use acquire::owner_call::check_upgrade;
 pub(crate) use acquire::related_names::{warn_of_alias, warn_of_shared_key, warn_of_side_key};
 pub(crate) use acquire::upgrade::try_upgrade;
 pub(crate) use admin::live_check;

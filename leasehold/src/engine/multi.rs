@@ -17,14 +17,15 @@ use super::acquire::acquisition::{AcquireError, acquire as acquire_one};
 use super::acquire::existing_hold::extend;
 use super::hold::lease_set::LeaseSet;
 use super::release::owned_hold::OwnedHold;
+use super::send::budget::Budget;
 use super::send::dispatch;
 use super::spec::kind::Kind;
-use super::spec::request::{AcquireRequest, WaitLimit, WaitTimer};
+use super::spec::request::{AcquireRequest, WaitLimit};
 use super::state::Engine;
 use crate::engine::hold::Until;
 use crate::error::{Error, Result};
 use crate::model::{Backoff, LeaseTerm};
-use crate::store::{Outcome, RequestOptions};
+use crate::store::{Clock, Outcome, RequestOptions};
 use crate::sync::{Mutex, task};
 
 /// How long a round waits for one lock while it holds others. Callers that acquire the locks in
@@ -120,7 +121,9 @@ struct MultiAcquisition<'a> {
     steps: Vec<Member<'a>>,
     /// The index of the step that the next round waits for first.
     blocked_on: usize,
-    timer: WaitTimer,
+    clock: Clock,
+    /// A series of rounds in which a lease expires counts as an outage.
+    budget: Budget,
     failed_rounds: u32,
     /// Whether a lock has been busy during this call.
     was_busy: bool,
@@ -156,8 +159,10 @@ impl<'a> MultiAcquisition<'a> {
         let Some(first) = steps.first() else {
             return Err(Error::config("a MultiLock requires at least one lock"));
         };
+        let clock = first.engine.shared.clock;
         Ok(Self {
-            timer: WaitTimer::start(first.engine.shared.clock, first.limit),
+            clock,
+            budget: Budget::new(first.limit, clock.now()),
             // Only the first step waits, so only it can let other clients go first.
             blocked_on: steps.iter().position(Member::must_yield).unwrap_or(0),
             members,
@@ -174,16 +179,18 @@ impl<'a> MultiAcquisition<'a> {
         self.blocked_on = blocked_on;
     }
 
+    fn may_wait(&self) -> bool {
+        self.budget.may_wait(self.clock.now())
+    }
+
     /// Returns the limit for a wait of up to `wait` that ends by the caller's deadline.
     fn wait_limit(&self, wait: Duration) -> WaitLimit {
-        WaitLimit::Timeout(wait.min(self.timer.remaining()))
+        WaitLimit::Timeout(wait.min(self.budget.remaining(self.clock.now())))
     }
 
     /// Runs rounds until all locks are held. When the caller's time is up, returns `false` if the
     /// last round found a lock busy, and otherwise that round's error.
     async fn run(&mut self) -> Result<bool, AcquireError> {
-        // When the current series of rounds with an expired lease began.
-        let mut expiring_since = None;
         loop {
             let first = &self.steps[self.blocked_on];
             let limit = match first.limit {
@@ -192,7 +199,7 @@ impl<'a> MultiAcquisition<'a> {
             };
             match first.acquire(limit).await? {
                 Some(holds) => self.held.extend(holds),
-                None if self.timer.is_expired() || first.request.extra_locks.is_empty() => {
+                None if !self.may_wait() || first.request.extra_locks.is_empty() => {
                     return Ok(false);
                 }
                 // The grouped locks are never all free at once.
@@ -209,7 +216,7 @@ impl<'a> MultiAcquisition<'a> {
             self.release_all().await;
             let (blocked_on, result) = match failure? {
                 RoundFailure::Busy(index) => {
-                    expiring_since = None;
+                    self.budget.end_outage();
                     self.was_busy = true;
                     (index, Ok(false))
                 }
@@ -220,18 +227,19 @@ impl<'a> MultiAcquisition<'a> {
                     let error = Error::unavailable(
                         "a lease expired before all locks were acquired; use a longer lease",
                     );
-                    let now = self.timer.clock.now();
-                    if now.since(*expiring_since.get_or_insert(now)) >= self.timer.limit.outage() {
+                    let now = self.clock.now();
+                    if now >= self.budget.begin_outage(now) {
                         return Err(error.into());
                     }
                     (self.blocked_on, Err(error))
                 }
             };
-            if !self.timer.is_expired() {
+            if self.may_wait() {
                 let delay = ROUND_BACKOFF.delay(self.failed_rounds);
-                self.timer.sleep(delay).await;
+                let next_round = self.budget.within_wait(self.clock.now(), delay);
+                self.clock.sleep_until(next_round).await;
             }
-            if self.timer.is_expired() {
+            if !self.may_wait() {
                 return Ok(result?);
             }
             let step = &self.steps[blocked_on];
@@ -245,7 +253,7 @@ impl<'a> MultiAcquisition<'a> {
     async fn acquire_others(&mut self) -> Result<Option<RoundFailure>, AcquireError> {
         for index in (0..self.steps.len()).filter(|&index| index != self.blocked_on) {
             // Until a lock has been busy, the round continues past the deadline.
-            if self.was_busy && self.timer.is_expired() {
+            if self.was_busy && !self.may_wait() {
                 return Ok(Some(RoundFailure::Busy(self.blocked_on)));
             }
             let limit = match self.failed_rounds.checked_sub(1) {
@@ -253,7 +261,7 @@ impl<'a> MultiAcquisition<'a> {
                     self.wait_limit(HOLD_AND_WAIT.delay(round))
                 }
                 Some(_) | None => WaitLimit::NoWait {
-                    retry: self.timer.remaining(),
+                    retry: self.budget.remaining(self.clock.now()),
                 },
             };
             let step = &self.steps[index];
@@ -311,11 +319,8 @@ impl<'a> MultiAcquisition<'a> {
     /// deadline, the releases continue in the background.
     async fn release_all(&mut self) {
         let releases = join_all(self.held.drain(..).rev().map(OwnedHold::release));
-        let timer = &self.timer;
-        timer
-            .clock
-            .timeout_at(timer.rollback_deadline(), releases)
-            .await;
+        let deadline = self.budget.rollback_deadline(self.clock.now());
+        self.clock.timeout_at(deadline, releases).await;
     }
 }
 

@@ -12,7 +12,7 @@ use super::context::shared::Shared;
 use super::context::shutdown::ShutdownReason;
 use super::hold::client_record::RecordRefresher;
 use super::hold::disconnect::disconnect_after_close;
-use super::hold::reentrancy::OwnerTable;
+use super::hold::slot::OwnerTable;
 use super::hold::watchdog::Watchdog;
 use super::recovery::Recovery;
 use super::spec::kind::Kind;
@@ -208,12 +208,7 @@ impl Engine {
 
     /// Returns the ID of the hold that `owner` has on a lock.
     pub(crate) fn owner_hold_id(&self, owner: &Owner, kind: Kind, name: &Name) -> Option<HoldId> {
-        self.owners.slot(owner, kind, name).hold_id()
-    }
-
-    /// Returns `true` if `owner` holds a lock, as far as this client knows.
-    pub(crate) fn owner_holds(&self, owner: &Owner, kind: Kind, name: &Name) -> bool {
-        self.owners.slot(owner, kind, name).is_held()
+        self.owners.slot(owner, name).ids.lock().hold_id(kind)
     }
 
     /// Executes an operation that belongs to no hold, with retries until the call timeout.

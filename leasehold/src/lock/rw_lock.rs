@@ -11,7 +11,9 @@ use super::setters::setters;
 use super::status::{Holder, Status};
 use super::try_with::try_with;
 use crate::engine::{self, Engine, Kind, OwnedHold, WaitLimit, admin};
-use crate::error::{Error, Result};
+#[cfg(doc)]
+use crate::error::Error;
+use crate::error::Result;
 #[cfg(doc)]
 use crate::model::Owner;
 use crate::model::{HoldId, Identity};
@@ -522,15 +524,7 @@ impl RwLock {
         let Some(owner) = &self.options.owner else {
             return Ok(());
         };
-        let holds = |kind| self.options.engine.owner_holds(owner, kind, &name);
-        if holds(Kind::Read) && !holds(Kind::Write) {
-            return Err(Error::config(format!(
-                "the owner holds a read lock on {:?}, so waiting for the write lock would \
-                 deadlock; release the read lock first, or use `try_upgrade`",
-                self.options.name
-            )));
-        }
-        Ok(())
+        engine::check_upgrade(&self.options.engine, owner, &name)
     }
 }
 

@@ -81,9 +81,10 @@ fn a_call_succeeds_after_another_has_lost_its_grant() {
             let mut first = pin!(mutex.lock());
             let connection = stall(&app, Point::AfterExecution, &mut first).await;
             wire::cut(Scope::Connection(connection));
-            let (first, second) = tokio::join!(first, sibling.try_lock());
-            let second = second.unwrap().unwrap();
-            assert_eq!(first.unwrap().hold_id(), second.hold_id());
+            // The first call backs off.
+            assert!(timeout(millis(1), &mut first).await.is_none());
+            let second = sibling.try_lock().await.unwrap().unwrap();
+            assert_eq!(first.await.unwrap().hold_id(), second.hold_id());
             assert_ne!(second.token(), earlier);
         }
     });

@@ -1,14 +1,19 @@
 //! Acquiring a lock, and adopting, extending, upgrading or downgrading an existing hold.
 //!
-//! [`acquisition`] has the acquire loop, which sends each request through an [`attempt`].
+//! [`acquisition`] has the phases of a call. It sends each request through an [`attempt`], or through
+//! an [`owner_call`] if it is reentrant.
 
 pub(super) mod acquisition;
 pub(super) mod attempt;
-mod call;
+mod exchange;
 pub(super) mod existing_hold;
 pub(super) mod mistakes;
-mod reentry;
+pub(super) mod owner_call;
+mod position;
 pub(super) mod related_names;
+mod sender;
+mod sending;
 pub(super) mod trace;
 pub(super) mod upgrade;
-mod wait;
+mod waiting;
+mod yielding;

@@ -8,7 +8,6 @@ use std::sync::Arc;
 
 use super::acquisition::acquire;
 use super::existing_hold::request_beside;
-use crate::engine::hold::reentrancy::ReentrantHold;
 use crate::engine::release::owned_hold::OwnedHold;
 use crate::engine::send::replaced::is_replaced;
 use crate::engine::spec::kind::Kind;
@@ -27,8 +26,7 @@ pub(crate) async fn try_upgrade(
     engine.shared.shutdown.check()?;
     hold.check_not_lost()?;
     // The store cannot see these guards, and their users rely on there being no writer.
-    let entries = reader.reentrant().map_or(1, ReentrantHold::entries);
-    if Arc::strong_count(reader) > 1 || entries > 1 {
+    if Arc::strong_count(reader) > 1 || reader.entries() > 1 {
         return Ok(None);
     }
     let mut request = request_beside(reader, Kind::Write);

@@ -13,8 +13,9 @@ use crate::engine::context::retry::{Retry, retry};
 use crate::engine::context::shared::Shared;
 use crate::engine::hold::{Hold, Until};
 use crate::engine::release::owned_hold::OwnedHold;
+use crate::engine::send::budget::Budget;
 use crate::engine::send::replaced::is_replaced;
-use crate::engine::spec::request::{AcquireRequest, WaitLimit, WaitTimer};
+use crate::engine::spec::request::{AcquireRequest, WaitLimit};
 use crate::engine::state::Engine;
 use crate::error::{Error, Result};
 use crate::model::lease::LossReason;
@@ -50,20 +51,19 @@ pub(crate) async fn campaign(
     terms: &Arc<EndedTerms>,
     request: &AcquireRequest,
     value: &str,
-    mut limit: WaitLimit,
+    limit: WaitLimit,
 ) -> Result<Option<Elected>> {
     // A follower reports zero, so that an alert can detect an election without a leader.
     engine.shared.telemetry.leader_gauge(&request.name);
+    let clock = engine.shared.clock;
+    let budget = Budget::new(limit, clock.now());
     loop {
         if limit.may_wait() {
-            let timer = WaitTimer::start(engine.shared.clock, limit);
             terms
-                .let_others_go_first(engine, &request.name, timer.deadline)
+                .let_others_go_first(engine, &request.name, budget.wait_end())
                 .await;
-            if let WaitLimit::Timeout(_) = limit {
-                limit = WaitLimit::Timeout(timer.remaining());
-            }
         }
+        let limit = budget.remaining_limit(clock.now());
         let Some(grant) = acquire(engine, request, limit).await? else {
             return Ok(None);
         };

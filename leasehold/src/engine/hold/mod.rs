@@ -5,9 +5,12 @@ pub(super) mod disconnect;
 mod granted;
 pub(super) mod holder_records;
 pub(super) mod lease_set;
+pub(super) mod pending;
 pub(super) mod reentrancy;
 mod schedule;
 pub(super) mod scope;
+pub(super) mod send_queue;
+pub(super) mod slot;
 pub(super) mod watchdog;
 
 pub(crate) use granted::{Hold, Until};

@@ -24,7 +24,8 @@ use super::tie::{self, SPLIT_VOTE_BACKOFF};
 use super::vote::{RoundSlot, Vote};
 use crate::engine::acquire::mistakes::watch_nested_wait;
 use crate::engine::release::owned_hold::OwnedHold;
-use crate::engine::spec::request::{MIN_REQUEST_TIME, WaitLimit, WaitTimer};
+use crate::engine::send::budget::Budget;
+use crate::engine::spec::request::{MIN_REQUEST_TIME, WaitLimit};
 use crate::error::{Answer, Error, Result};
 use crate::model::{Backoff, Timestamp, Token};
 
@@ -55,8 +56,7 @@ pub(crate) async fn acquire(
     let acquisition = QuorumAcquisition {
         nodes,
         node_timeout,
-        timer: WaitTimer::start(nodes.clock, limit),
-        failing_since: None,
+        budget: Budget::new(limit, nodes.clock.now()),
         failed_rounds: 0,
         expired_waits: 0,
         returns_to_first: 0,
@@ -80,9 +80,8 @@ pub(crate) async fn acquire(
 struct QuorumAcquisition<'a> {
     nodes: &'a Arc<Nodes>,
     node_timeout: Duration,
-    timer: WaitTimer,
-    /// Since when too few servers have been reachable.
-    failing_since: Option<Timestamp>,
+    /// An outage is a time in which too few servers are reachable.
+    budget: Budget,
     failed_rounds: u32,
     expired_waits: u32,
     /// What is left of [`RETURNS_TO_FIRST`].
@@ -97,7 +96,7 @@ impl QuorumAcquisition<'_> {
     async fn run(mut self) -> Result<Option<Arc<QuorumHold>>> {
         let mut first_grant = None;
         // A round would overtake the waiting clients, who need a notification and then a round.
-        if self.timer.limit.may_wait()
+        if self.budget.limit.may_wait()
             && let Some(contended) = self.nodes.all.iter().position(|node| node.is_contended())
         {
             first_grant = Box::pin(self.wait_at_one_node(&[contended])).await;
@@ -129,12 +128,12 @@ impl QuorumAcquisition<'_> {
                     .map(|()| self.choose_nodes_to_wait_at(&round))
             };
             self.roll_back(round).await;
-            if self.timer.is_expired() {
+            if !self.may_wait() {
                 return wait_at.map(|_| None);
             }
             match wait_at {
                 Ok(candidates) => {
-                    self.failing_since = None;
+                    self.budget.end_outage();
                     if has_waited {
                         self.sleep(&SPLIT_VOTE_BACKOFF).await;
                     }
@@ -143,7 +142,7 @@ impl QuorumAcquisition<'_> {
                 Err(error) => {
                     self.check_outage(&error)?;
                     self.sleep(&NO_QUORUM_BACKOFF).await;
-                    if self.timer.is_expired() {
+                    if !self.may_wait() {
                         return Err(error);
                     }
                 }
@@ -155,8 +154,8 @@ impl QuorumAcquisition<'_> {
     /// Returns when a round that starts now times out. It outlasts a wait that is about to end,
     /// unless too few servers were reachable in the last one.
     fn round_deadline(&self) -> Timestamp {
-        let deadline = self.timer.after(self.node_timeout);
-        if self.failing_since.is_some() {
+        let deadline = self.within_wait(self.node_timeout);
+        if self.budget.failing_since().is_some() {
             return deadline;
         }
         let minimum = self.node_timeout.min(MIN_REQUEST_TIME);
@@ -184,10 +183,10 @@ impl QuorumAcquisition<'_> {
         let decided = tie::decide(self.nodes, &mut round, deadline);
         let timed_out = clock.timeout_at(deadline, decided).await.is_none();
         // Callers take turns only at one server, so the order of the replies must not choose it.
-        if round.grants() < self.nodes.quorum() && !self.timer.is_expired() {
+        if round.grants() < self.nodes.quorum() && self.may_wait() {
             // The retries of a tie count toward the lag.
             let lag = clock.now().since(started.after(round.longest_round_trip()));
-            let deadline = deadline.min(self.timer.after(MAX_REPLY_LAG.saturating_sub(lag)));
+            let deadline = deadline.min(self.within_wait(MAX_REPLY_LAG.saturating_sub(lag)));
             let first_reply = round.until(|round| round.knows_first(self.nodes));
             clock.timeout_at(deadline, first_reply).await;
         }
@@ -291,7 +290,7 @@ impl QuorumAcquisition<'_> {
         let mut releases: FuturesUnordered<_> = holds.map(release_on_node).collect();
         let all = async { while releases.next().await.is_some() {} };
         let timeout = self.nodes.clock.now().after(self.node_timeout);
-        let deadline = timeout.min(self.timer.rollback_deadline());
+        let deadline = timeout.min(self.budget.rollback_deadline(self.nodes.clock.now()));
         self.nodes.clock.timeout_at(deadline, all).await;
         finish_releases(self.nodes, releases);
     }
@@ -320,7 +319,7 @@ impl QuorumAcquisition<'_> {
             .find(|&&index| Some(index) != self.avoided);
         let index = *preferred.or_else(|| candidates.first())?;
         let vote = self.nodes.all[index].wait_for_grant(self.node_timeout);
-        let deadline = self.timer.after(SINGLE_NODE_WAIT.delay(self.expired_waits));
+        let deadline = self.within_wait(SINGLE_NODE_WAIT.delay(self.expired_waits));
         let Some(vote) = self.nodes.clock.timeout_at(deadline, vote).await else {
             self.expired_waits = self.expired_waits.saturating_add(1);
             return None;
@@ -343,17 +342,26 @@ impl QuorumAcquisition<'_> {
         if let Error::NoQuorum(answers) = error
             && answers.iter().filter(|answer| is_reachable(answer)).count() >= self.nodes.quorum()
         {
-            self.failing_since = None;
+            self.budget.end_outage();
             return Ok(());
         }
         let now = self.nodes.clock.now();
-        if now.since(*self.failing_since.get_or_insert(now)) >= self.timer.limit.outage() {
+        if now >= self.budget.begin_outage(now) {
             return Err(error.clone());
         }
         Ok(())
     }
 
     async fn sleep(&self, backoff: &Backoff) {
-        self.timer.sleep(backoff.delay(self.failed_rounds)).await;
+        let end = self.within_wait(backoff.delay(self.failed_rounds));
+        self.nodes.clock.sleep_until(end).await;
+    }
+
+    fn may_wait(&self) -> bool {
+        self.budget.may_wait(self.nodes.clock.now())
+    }
+
+    fn within_wait(&self, delay: Duration) -> Timestamp {
+        self.budget.within_wait(self.nodes.clock.now(), delay)
     }
 }

@@ -11,8 +11,8 @@ use super::vote::{PendingVote, Previous, RoundSlot, Vote};
 use crate::engine::acquire::acquisition::acquire;
 use crate::engine::acquire::attempt::{Attempt, Grant, is_transient};
 use crate::engine::acquire::trace::AcquireTrace;
-use crate::engine::context::delayed::ReleaseNumber;
 use crate::engine::context::retry::Retry;
+use crate::engine::send::own_releases::OwnReleases;
 use crate::engine::spec::request::{AcquireRequest, WaitLimit};
 use crate::engine::state::Engine;
 use crate::error::{Answer, Error, Result};
@@ -120,11 +120,12 @@ impl Node {
     /// Retries a busy reply if the request may have overtaken a release of this client.
     async fn vote_or_retry(self: Arc<Self>) -> RoundSlot {
         let shared = &self.engine.shared;
-        let own_release = shared.reaper.delayed.last_if_any(self.request.names());
+        let mut own_releases = OwnReleases::Unchecked;
+        own_releases.before_request(shared, &self.request);
         let vote = self.request_vote().await;
-        let (Some(last), Answer::Busy) = (own_release, &vote.answer) else {
+        if !matches!(vote.answer, Answer::Busy) || !own_releases.may_explain(Acquired::Busy(None)) {
             return RoundSlot::Voted(vote);
-        };
+        }
         // Most rounds roll back a canceled vote, so always retrying would slow `try_lock` in a loop.
         let since = shared
             .clock
@@ -134,15 +135,14 @@ impl Node {
             return RoundSlot::Voted(vote);
         }
         RoundSlot::Pending(PendingVote {
-            request: Box::pin(self.vote_after_release(last)),
+            request: Box::pin(self.vote_after_release(own_releases)),
             previous: Previous::BusyDuringRelease,
             round_trip: vote.round_trip,
         })
     }
 
-    async fn vote_after_release(self: Arc<Self>, last: ReleaseNumber) -> RoundSlot {
-        let delayed = &self.engine.shared.reaper.delayed;
-        delayed.finished(self.request.names(), last).await;
+    async fn vote_after_release(self: Arc<Self>, mut own_releases: OwnReleases) -> RoundSlot {
+        own_releases.wait(&self.engine.shared, &self.request).await;
         RoundSlot::Voted(self.request_vote().await)
     }
 

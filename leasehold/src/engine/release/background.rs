@@ -15,7 +15,8 @@ use crate::engine::context::retry::retry;
 use crate::engine::context::shared::Shared;
 use crate::engine::context::shutdown::ShutdownReason;
 use crate::engine::hold::Hold;
-use crate::engine::hold::reentrancy::ReentrantHold;
+use crate::engine::hold::reentrancy::{Count, ReentrantHold};
+use crate::engine::hold::slot::Releasing;
 use crate::engine::hold::watchdog::Watchdog;
 use crate::engine::send::dispatch;
 use crate::engine::send::replaced::is_replaced;
@@ -34,14 +35,19 @@ const MAX_SECOND_REPEAT_DELAY: Duration = Duration::from_secs(1);
 
 /// Submits the release of `hold`, and leaves the reply and any retries to the reaper.
 pub(crate) fn release_in_background(engine: &Engine, hold: &Hold) {
-    release_after(engine, hold, None);
+    release_after(engine, hold, None, None);
 }
 
 /// Like [`release_in_background`], but first waits for the write of a job's `outcome`.
-pub(super) fn release_after(engine: &Engine, hold: &Hold, outcome: Option<OutcomeWrite>) {
+pub(in crate::engine) fn release_after(
+    engine: &Engine,
+    hold: &Hold,
+    outcome: Option<OutcomeWrite>,
+    in_slot: Option<Arc<Releasing>>,
+) {
     // Count the release before the hold ends: a closed client disconnects when its last hold has
     // ended and no release is pending.
-    let mut release = BackgroundRelease::new(engine, hold.spec.clone(), hold.max_ttl());
+    let mut release = BackgroundRelease::new(engine, hold.spec.clone(), hold.max_ttl(), in_slot);
     release.is_held = stop_renewal(engine, hold).is_none();
     release.hand_off = HandOff::begin(engine, &hold.spec, engine.shared.clock.now());
     release.after = outcome;
@@ -51,9 +57,13 @@ pub(super) fn release_after(engine: &Engine, hold: &Hold, outcome: Option<Outcom
 /// Undoes an acquire request whose reply the caller will not use.
 ///
 /// The request's response must have been dropped, so that it sends nothing after this release.
-pub(crate) fn roll_back(engine: &Engine, spec: HoldSpec) {
+pub(in crate::engine) fn roll_back(
+    engine: &Engine,
+    spec: HoldSpec,
+    in_slot: Option<Arc<Releasing>>,
+) {
     let ttl = spec.initial_ttl();
-    BackgroundRelease::new(engine, spec, ttl).start(engine);
+    BackgroundRelease::new(engine, spec, ttl, in_slot).start(engine);
 }
 
 struct BackgroundRelease {
@@ -67,12 +77,14 @@ struct BackgroundRelease {
     is_held: bool,
     hand_off: Option<HandOff>,
     after: Option<OutcomeWrite>,
+    /// Exists if the hold has an owner.
+    in_slot: Option<Arc<Releasing>>,
     /// `None` once the release has finished.
     cleanup: Option<Cleanup>,
 }
 
 impl BackgroundRelease {
-    fn new(engine: &Engine, spec: HoldSpec, ttl: Ttl) -> Self {
+    fn new(engine: &Engine, spec: HoldSpec, ttl: Ttl, in_slot: Option<Arc<Releasing>>) -> Self {
         let shared = Arc::clone(&engine.shared);
         let cleanup = shared
             .reaper
@@ -86,6 +98,7 @@ impl BackgroundRelease {
             is_held: false,
             hand_off: None,
             after: None,
+            in_slot,
             cleanup: Some(cleanup),
         }
     }
@@ -193,7 +206,7 @@ impl BackgroundRelease {
                     error
                 );
             }
-            if !self.is_kept_alive() || is_replaced(&self.shared, &self.spec, error).await {
+            if !self.may_outlast_ttl(error) || is_replaced(&self.shared, &self.spec, error).await {
                 break result;
             }
             let next_attempt = clock.now().after(Backoff::RETRY.delay(u32::MAX));
@@ -208,10 +221,14 @@ impl BackgroundRelease {
         result.ok()
     }
 
-    /// Returns `true` if the hold would outlast its TTL. A write hold has no expiry of its own, so
-    /// it lasts for as long as this client renews a read hold in the same key.
-    fn is_kept_alive(&self) -> bool {
-        self.spec.kind == Kind::Write && self.watchdog.has_hold_of(&self.spec.name)
+    /// Returns `true` if the hold may exist although its TTL has passed.
+    fn may_outlast_ttl(&self, error: &Error) -> bool {
+        // A write hold has no expiry of its own, and a read hold renews the same key.
+        let is_renewed =
+            self.spec.kind == Kind::Write && self.watchdog.has_hold_of(&self.spec.name);
+        // An acquire may arrive only when the outage ends, and would exclude its own owner.
+        let may_arrive = self.in_slot.is_some() && self.spec.in_flight.is_pending();
+        is_renewed || (may_arrive && error.is_retryable() && self.shared.shutdown.check().is_ok())
     }
 
     /// Repeats the release a few times, and returns `true` if the last one got a reply.
@@ -279,7 +296,7 @@ async fn release_at_exit(
 }
 
 /// Lowers the stored count of a hold that still has other entries.
-pub(super) fn reconcile_in_background(engine: &Engine, reentrant: Arc<ReentrantHold>) {
+pub(super) fn reconcile_in_background(engine: &Engine, reentrant: ReentrantHold) {
     let shared = Arc::clone(&engine.shared);
     let name = reentrant.hold.name();
     // A failure keeps no lock held, because the final release ignores the count.
@@ -289,10 +306,15 @@ pub(super) fn reconcile_in_background(engine: &Engine, reentrant: Arc<ReentrantH
     engine.shared.reaper.spawn(async move {
         let _cleanup = cleanup;
         let hold = &reentrant.hold;
-        let deadline = shared.clock.now().after(hold.max_ttl().as_duration());
+        let timeout = hold.max_ttl().as_duration();
         let requests = async {
-            reentrant.reconcile(&shared, deadline).await?;
-            reentrant.recheck_stale_requests(&shared, deadline).await
+            reentrant
+                .reconcile(&shared, timeout, Count::Trusted)
+                .await?;
+            if !hold.spec.in_flight.is_pending() {
+                return Ok(());
+            }
+            reentrant.reconcile(&shared, timeout, Count::Doubted).await
         };
         let result = tokio::select! {
             biased;

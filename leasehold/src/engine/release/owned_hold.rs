@@ -7,10 +7,13 @@ use super::background::{reconcile_in_background, release_after};
 use super::before_release::BeforeRelease;
 use super::send::{release, stop_renewal};
 use crate::engine::hold::Hold;
-use crate::engine::hold::reentrancy::ReentrantHold;
+use crate::engine::hold::reentrancy::{Count, ReentrantHold};
+use crate::engine::hold::slot::{Ids, Releasing, Slot};
+use crate::engine::send::dispatch;
 use crate::engine::state::Engine;
 use crate::error::Result;
 use crate::model::Owner;
+use crate::store::Store;
 
 /// A hold, or one entry of a reentrant hold, that is released when this is dropped.
 pub(crate) struct OwnedHold {
@@ -22,11 +25,12 @@ pub(crate) struct OwnedHold {
 
 enum OnDrop {
     Nothing,
-    Release,
+    /// The ID of an owner stays in its slot meanwhile.
+    Release(Option<Arc<Releasing>>),
     /// Remove one entry, and then release or reconcile.
-    Leave(Arc<ReentrantHold>),
+    Leave(Arc<Slot>),
     /// The entry is removed, but the count in the store may still include it.
-    Reconcile(Arc<ReentrantHold>),
+    Reconcile(Arc<Slot>),
 }
 
 impl OwnedHold {
@@ -34,19 +38,15 @@ impl OwnedHold {
         Self {
             engine: Arc::clone(engine),
             hold,
-            on_drop: OnDrop::Release,
+            on_drop: OnDrop::Release(None),
             before_release: None,
         }
     }
 
-    /// Takes responsibility for an entry that `reentrant` has already counted.
-    pub(in crate::engine) fn entry(engine: &Arc<Engine>, reentrant: Arc<ReentrantHold>) -> Self {
-        Self {
-            engine: Arc::clone(engine),
-            hold: Arc::clone(&reentrant.hold),
-            on_drop: OnDrop::Leave(reentrant),
-            before_release: None,
-        }
+    /// Makes this responsible for only one entry, which `slot` has already counted.
+    pub(in crate::engine) fn into_entry(mut self, slot: &Arc<Slot>) -> Self {
+        self.on_drop = OnDrop::Leave(Arc::clone(slot));
+        self
     }
 
     pub(crate) fn hold(&self) -> &Arc<Hold> {
@@ -58,15 +58,27 @@ impl OwnedHold {
         self.engine.strip_prefix(self.hold.name())
     }
 
-    pub(in crate::engine) fn reentrant(&self) -> Option<&ReentrantHold> {
+    fn slot(&self) -> Option<&Arc<Slot>> {
         match &self.on_drop {
-            OnDrop::Leave(reentrant) => Some(reentrant),
-            OnDrop::Nothing | OnDrop::Release | OnDrop::Reconcile(_) => None,
+            OnDrop::Leave(slot) => Some(slot),
+            OnDrop::Nothing | OnDrop::Release(_) | OnDrop::Reconcile(_) => None,
         }
     }
 
+    pub(in crate::engine) fn reentrant(&self, slot: &Arc<Slot>) -> ReentrantHold {
+        ReentrantHold {
+            hold: Arc::clone(&self.hold),
+            slot: Arc::clone(slot),
+        }
+    }
+
+    /// Returns how many entries share the hold.
+    pub(in crate::engine) fn entries(&self) -> u64 {
+        self.slot().map_or(1, |slot| self.reentrant(slot).entries())
+    }
+
     pub(in crate::engine) fn owner(&self) -> Option<&Owner> {
-        self.reentrant().map(ReentrantHold::owner)
+        Some(self.slot()?.owner())
     }
 
     /// Moves the responsibility to the result.
@@ -84,18 +96,26 @@ impl OwnedHold {
         self.on_drop = OnDrop::Nothing;
     }
 
-    /// Removes the entry of a reentrant hold, and works out what the store must be told.
-    fn leave(&mut self) {
-        if let OnDrop::Leave(reentrant) = &self.on_drop {
-            self.on_drop = if reentrant.leave() {
-                OnDrop::Release
-            } else {
-                OnDrop::Reconcile(Arc::clone(reentrant))
-            };
-        }
-        if self.hold.is_detached() {
-            self.disarm();
-        }
+    /// Removes the entry from the slot's `ids`, and works out what the store must be told.
+    fn leave(
+        &mut self,
+        slot: &Arc<Slot>,
+        ids: &mut Ids,
+        releasing: impl FnOnce(&Hold) -> Arc<Releasing>,
+    ) {
+        self.on_drop = match ids.state_of(&self.hold) {
+            // The hold has ended, and a later call has replaced it.
+            None => OnDrop::Nothing,
+            Some(held) if held.entries > 1 => {
+                held.entries -= 1;
+                OnDrop::Reconcile(Arc::clone(slot))
+            }
+            Some(_) => {
+                let releasing = releasing(&self.hold);
+                ids.release(&releasing);
+                OnDrop::Release(Some(releasing))
+            }
+        };
     }
 
     /// Releases the hold or entry. Fails with `Error::Lost` if the lock was lost before.
@@ -106,6 +126,10 @@ impl OwnedHold {
         // Declared second, so that it is dropped first: `close` must not find the client idle
         // before a background release has started.
         let mut this = self;
+        if let Some(slot) = this.slot().cloned() {
+            // Boxed, so that other releases allocate less.
+            return Box::pin(this.release_entry(slot)).await;
+        }
         let Some(write) = this.before_release.clone() else {
             return this.release_and_disarm().await;
         };
@@ -122,14 +146,33 @@ impl OwnedHold {
         stop.limit(&shared, self.release()).await
     }
 
+    async fn release_entry(mut self, slot: Arc<Slot>) -> Result<()> {
+        let releasing = Releasing::new(&slot, &self.hold.spec);
+        let mut permit = releasing
+            .caller
+            .try_permit()
+            .expect("no other call knows this queue");
+        self.leave(&slot, &mut slot.ids.lock(), |_| Arc::clone(&releasing));
+        let mut entry = self.take();
+        let requests = Box::pin(async move { entry.release_and_disarm().await });
+        if let Ok(result) = permit.run(requests).await {
+            return result;
+        }
+        // Another call has moved the release to the background, as if its reply were lost.
+        let confirm = |store: &Store, options| dispatch::release(store, &self.hold.spec, options);
+        self.engine.shared.execute(confirm).await.map(drop)
+    }
+
     async fn release_and_disarm(&mut self) -> Result<()> {
-        self.leave();
         let shared = &self.engine.shared;
         let (result, is_complete) = match &self.on_drop {
-            OnDrop::Release => release(&self.engine, &self.hold).await,
-            OnDrop::Reconcile(reentrant) => {
+            _ if self.hold.is_detached() => (self.hold.check_not_lost(), true),
+            OnDrop::Release(_) => release(&self.engine, &self.hold).await,
+            OnDrop::Reconcile(slot) => {
+                let reentrant = self.reentrant(slot);
                 // Boxed, so that other releases allocate less.
-                let mut requests = Box::pin(reentrant.reconcile(shared, shared.call_deadline()));
+                let mut requests =
+                    Box::pin(reentrant.reconcile(shared, shared.call_timeout, Count::Trusted));
                 shared.call(requests.as_mut()).await?;
                 let is_complete = !self.hold.spec.in_flight.is_pending();
                 (self.hold.check_not_lost(), is_complete)
@@ -178,11 +221,18 @@ impl Drop for OwnedHold {
     fn drop(&mut self) {
         let write = self.before_release.take();
         let outcome = write.and_then(|write| write.write_on_drop(&self.engine));
-        self.leave();
+        // The slot stays locked until the release is listed, so that no acquire overlooks it.
+        let slot = self.slot().cloned();
+        let _ids = slot.as_ref().map(|slot| {
+            let mut ids = slot.ids.lock();
+            self.leave(slot, &mut ids, |hold| Releasing::new(slot, &hold.spec));
+            ids
+        });
         match std::mem::replace(&mut self.on_drop, OnDrop::Nothing) {
-            OnDrop::Release => release_after(&self.engine, &self.hold, outcome),
-            OnDrop::Reconcile(reentrant) => reconcile_in_background(&self.engine, reentrant),
             OnDrop::Nothing | OnDrop::Leave(_) => {}
+            _ if self.hold.is_detached() => {}
+            OnDrop::Release(in_slot) => release_after(&self.engine, &self.hold, outcome, in_slot),
+            OnDrop::Reconcile(slot) => reconcile_in_background(&self.engine, self.reentrant(&slot)),
         }
     }
 }

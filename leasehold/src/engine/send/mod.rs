@@ -1,5 +1,7 @@
 //! Sending one request for a hold.
 
+pub(super) mod budget;
 pub(crate) mod dispatch;
 pub(super) mod overdue;
+pub(super) mod own_releases;
 pub(super) mod replaced;

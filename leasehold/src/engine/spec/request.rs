@@ -5,14 +5,10 @@ use std::time::Duration;
 use super::hold::HoldSettings;
 use super::kind::Kind;
 use super::value::ValueSettings;
-use crate::model::{Backoff, HoldId, LeaseTerm, Name, Owner, Timestamp, WaiterTtl};
-use crate::store::Clock;
+use crate::model::{Backoff, HoldId, LeaseTerm, Name, Owner, WaiterTtl};
 
 /// The default time that a request gets for its reply, even if the caller's wait ends earlier.
 pub(crate) const MIN_REQUEST_TIME: Duration = Duration::from_secs(1);
-
-/// How long a call whose wait is over still waits for the store to undo its requests.
-pub(crate) const MIN_ROLLBACK_TIME: Duration = Duration::from_millis(250);
 
 /// The validated settings of one acquisition.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -101,50 +97,5 @@ impl WaitLimit {
             Self::Unbounded { outage } => outage,
             Self::NoWait { .. } | Self::Timeout(_) => Duration::MAX,
         }
-    }
-}
-
-/// Applies a [`WaitLimit`] to an algorithm that makes several acquisitions in rounds.
-#[derive(Debug)]
-pub(crate) struct WaitTimer {
-    pub(crate) clock: Clock,
-    pub(crate) limit: WaitLimit,
-    pub(crate) deadline: Timestamp,
-}
-
-impl WaitTimer {
-    pub(crate) fn start(clock: Clock, limit: WaitLimit) -> Self {
-        let deadline = match limit {
-            WaitLimit::Timeout(wait) => clock.now().after(wait),
-            WaitLimit::NoWait { .. } | WaitLimit::Unbounded { .. } => Timestamp::NEVER,
-        };
-        Self {
-            clock,
-            limit,
-            deadline,
-        }
-    }
-
-    /// Returns `true` if the caller does not want another round.
-    pub(crate) fn is_expired(&self) -> bool {
-        !self.limit.may_wait() || !self.clock.is_before(self.deadline)
-    }
-
-    pub(crate) fn remaining(&self) -> Duration {
-        self.deadline.since(self.clock.now())
-    }
-
-    /// Returns the time after `timeout`, or the caller's deadline if that is earlier.
-    pub(crate) fn after(&self, timeout: Duration) -> Timestamp {
-        self.clock.now().after(timeout).min(self.deadline)
-    }
-
-    /// Returns until when a failed round waits for its releases.
-    pub(crate) fn rollback_deadline(&self) -> Timestamp {
-        self.clock.now().after(MIN_ROLLBACK_TIME).max(self.deadline)
-    }
-
-    pub(crate) async fn sleep(&self, delay: Duration) {
-        self.clock.sleep_until(self.after(delay)).await;
     }
 }

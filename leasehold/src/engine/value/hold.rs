@@ -14,7 +14,8 @@ use crate::engine::context::reaper::InFlightGuard;
 use crate::engine::release::hand_off::HandOff;
 use crate::engine::release::owned_hold::OwnedHold;
 use crate::engine::release::send::{on_release_reply, report_release, stop_renewal};
-use crate::engine::spec::request::{AcquireRequest, WaitLimit, WaitTimer};
+use crate::engine::send::budget::Budget;
+use crate::engine::spec::request::{AcquireRequest, WaitLimit};
 use crate::engine::spec::value::Ending;
 use crate::engine::state::Engine;
 use crate::error::{Error, Result};
@@ -39,7 +40,7 @@ impl ValueHold {
         request: &AcquireRequest,
         mut limit: WaitLimit,
     ) -> Result<Option<(Self, Found)>> {
-        let timer = WaitTimer::start(engine.shared.clock, limit);
+        let budget = Budget::new(limit, engine.shared.clock.now());
         let grant = loop {
             let Some(grant) = acquire(engine, request, limit).await? else {
                 return Ok(None);
@@ -48,9 +49,7 @@ impl ValueHold {
                 break grant;
             }
             // A late copy of the request could revive this hold ID, and so admit a late write.
-            if let WaitLimit::Timeout(wait) = &mut limit {
-                *wait = timer.remaining();
-            }
+            limit = budget.remaining_limit(engine.shared.clock.now());
         };
         let hold = Self {
             owned: grant.hold,

@@ -12,11 +12,10 @@ use super::read::read;
 use super::waiter::ValueWaiter;
 use crate::engine::acquire::attempt::is_transient;
 use crate::engine::acquire::mistakes::watch_nested_wait;
-use crate::engine::context::retry::Retry;
-use crate::engine::spec::request::AcquireRequest;
+use crate::engine::send::budget::Budget;
+use crate::engine::spec::request::{AcquireRequest, WaitLimit};
 use crate::engine::state::Engine;
 use crate::error::{Error, Result};
-use crate::model::Timestamp;
 use crate::op::value::{ReadMode, Stored};
 
 /// How the wait for a value ended.
@@ -51,21 +50,13 @@ struct CallState {
     reconnects: watch::Receiver<()>,
     /// Its first reply since the last reconnect.
     first: Option<Stored>,
-    /// When the call started, or last stopped waiting for a holder.
-    trying_since: Option<Timestamp>,
-    /// The errors since then.
-    retry: Retry,
+    /// Any time in which the call does not wait for a holder counts as an outage.
+    budget: Budget,
 }
 
 impl CallState {
     fn has_reconnected(&self) -> bool {
         self.reconnects.borrow().has_changed()
-    }
-
-    /// Starts the outage timeout and the backoff again, at `time` or with the next request.
-    fn restart_outage(&mut self, time: Option<Timestamp>) {
-        self.trying_since = time;
-        self.retry = Retry::default();
     }
 }
 
@@ -76,8 +67,12 @@ impl<T, F: Fn(&[u8], Written) -> Result<Option<T>>> Caller<'_, F> {
             let mut call = CallState {
                 reconnects: self.engine.subscriptions.reconnects(),
                 first: None,
-                trying_since: None,
-                retry: Retry::default(),
+                budget: Budget::new(
+                    WaitLimit::Unbounded {
+                        outage: self.outage,
+                    },
+                    shared.clock.now(),
+                ),
             };
             loop {
                 let error = match self.wait(&mut call).await {
@@ -86,8 +81,9 @@ impl<T, F: Fn(&[u8], Written) -> Result<Option<T>>> Caller<'_, F> {
                     Ok(Some(flight)) => return Ok(flight),
                     Ok(None) => continue,
                 };
-                let deadline = self.deadline(&mut call);
-                call.retry.back_off(shared.clock, deadline, error)?.await;
+                call.budget
+                    .back_off(shared, shared.clock.now(), error)?
+                    .await;
             }
         });
         shared
@@ -95,15 +91,13 @@ impl<T, F: Fn(&[u8], Written) -> Result<Option<T>>> Caller<'_, F> {
             .await
     }
 
-    fn deadline(&self, call: &mut CallState) -> Timestamp {
-        let now = self.engine.shared.clock.now();
-        call.trying_since.get_or_insert(now).after(self.outage)
-    }
-
     /// Returns `None` if the caller must start again with a read of its own.
     async fn wait(&self, call: &mut CallState) -> Result<Option<Flight<T>>> {
         let shared = &self.engine.shared;
-        let deadline = self.deadline(call).min(shared.call_deadline());
+        let deadline = call
+            .budget
+            .begin_outage(shared.clock.now())
+            .min(shared.call_deadline());
         // A failover or a restart can bring back an older value or failure.
         if call.reconnects.borrow_and_update().has_changed() {
             call.first = None;
@@ -139,12 +133,15 @@ impl<T, F: Fn(&[u8], Written) -> Result<Option<T>>> Caller<'_, F> {
             };
             let Some(reading) = reading else {
                 // The caller's last request has succeeded, so only its next one can show an outage.
-                call.restart_outage(None);
+                call.budget.end_outage();
                 return Ok(None);
             };
             // The time in which the lock had a holder was no outage.
-            if reading.held_until > call.trying_since {
-                call.restart_outage(reading.held_until);
+            if let Some(held_until) = reading.held_until
+                && reading.held_until > call.budget.failing_since()
+            {
+                call.budget.end_outage();
+                call.budget.begin_outage(held_until);
             }
             let current = reading.result?;
             if let Some(value) = self.result_of(call, &current.stored)? {

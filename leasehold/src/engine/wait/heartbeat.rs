@@ -55,15 +55,21 @@ struct Waiters {
 
 /// A waiter's entry in a queue in the store, which gets heartbeats until this is dropped.
 pub(crate) struct QueueEntry {
-    heartbeats: Arc<Heartbeats>,
-    key: Key,
+    pub(crate) queue: QueueHealth,
     id: HoldId,
     predecessor: Option<u64>,
     /// Makes `close` wait until the waiter has left the queue.
     _in_flight: InFlightGuard,
 }
 
-impl QueueEntry {
+/// Tells whether the heartbeats of one queue get replies.
+#[derive(Clone)]
+pub(crate) struct QueueHealth {
+    heartbeats: Arc<Heartbeats>,
+    key: Key,
+}
+
+impl QueueHealth {
     /// Records that the store has answered this waiter's own request.
     pub(crate) fn on_answer(&self) {
         self.heartbeats.on_answer(&self.key);
@@ -94,14 +100,15 @@ impl QueueEntry {
 
 impl Drop for QueueEntry {
     fn drop(&mut self) {
+        let QueueHealth { heartbeats, key } = &self.queue;
         if let Some(predecessor) = self.predecessor {
-            self.heartbeats.successors.lock().remove(&predecessor);
+            heartbeats.successors.lock().remove(&predecessor);
         }
-        let mut queues = self.heartbeats.queues.lock();
-        if let Some(waiters) = queues.get_mut(&self.key) {
+        let mut queues = heartbeats.queues.lock();
+        if let Some(waiters) = queues.get_mut(key) {
             waiters.ids.remove(&self.id);
             if waiters.ids.is_empty() {
-                queues.remove(&self.key);
+                queues.remove(key);
             }
         }
     }
@@ -150,8 +157,10 @@ impl Heartbeats {
         });
         waiters.ids.insert(spec.id.clone());
         QueueEntry {
-            heartbeats: Arc::clone(self),
-            key,
+            queue: QueueHealth {
+                heartbeats: Arc::clone(self),
+                key,
+            },
             id: spec.id.clone(),
             predecessor,
             _in_flight: in_flight,

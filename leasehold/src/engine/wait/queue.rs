@@ -15,6 +15,7 @@ use std::time::Duration;
 use tokio::sync::Notify;
 
 use super::subscriptions::Subscription;
+use crate::engine::send::budget::Budget;
 use crate::engine::spec::kind::Kind;
 use crate::error::{Error, Result};
 use crate::model::{Backoff, Name, Timestamp};
@@ -172,7 +173,7 @@ impl WaitQueues {
     /// Adds a waiter to the queue for `key`. A caller of a semaphore need not wait for the head,
     /// unless the semaphore is exhausted or earlier callers are still queued.
     pub(crate) fn join(&self, key: QueueKey, now: Timestamp) -> Waiter<'_> {
-        let existing = key.kind.queues_locally().then(|| {
+        let existing = {
             let mut queues = self.0.lock();
             let entry = queues.entry(key.clone()).or_insert(Entry {
                 queue: None,
@@ -181,16 +182,10 @@ impl WaitQueues {
             });
             entry.waiters += 1;
             (entry.waiters > 1).then(|| entry.queue())
-        });
-        let mut waiter = Waiter {
-            queue: Membership {
-                table: existing.is_some().then_some(self),
-                key,
-                queue: existing.flatten().map(OnceLock::from).unwrap_or_default(),
-            },
-            ticket: FIRST_TICKET,
-            role: Role::Head(HeadState::default()),
         };
+        let mut waiter = Waiter::alone(key);
+        waiter.queue.table = Some(self);
+        waiter.queue.queue = existing.map(OnceLock::from).unwrap_or_default();
         let Some(queue) = waiter.queue.queue.get() else {
             return waiter;
         };
@@ -280,6 +275,19 @@ enum Role {
 }
 
 impl Waiter<'_> {
+    /// Returns the head of a private queue.
+    pub(crate) fn alone(key: QueueKey) -> Self {
+        Self {
+            queue: Membership {
+                table: None,
+                key,
+                queue: OnceLock::new(),
+            },
+            ticket: FIRST_TICKET,
+            role: Role::Head(HeadState::default()),
+        }
+    }
+
     /// Takes this waiter's position in the queue, or becomes the head if there is none.
     pub(crate) fn enqueue(&mut self) {
         debug_assert!(matches!(self.role, Role::Admitted));
@@ -302,17 +310,12 @@ impl Waiter<'_> {
         matches!(self.role, Role::Head(_))
     }
 
-    /// Waits until this waiter may send requests. Returns `false` at `deadline`.
+    /// Waits until this waiter may send requests. Returns `false` at the end of its wait.
     ///
-    /// Fails instead if the store is not replying to the head at `deadline`, or if the head's
-    /// requests have failed for the duration of `outage`.
-    pub(crate) async fn admitted(
-        &mut self,
-        clock: Clock,
-        deadline: Timestamp,
-        outage: Duration,
-    ) -> Result<bool> {
-        let joined_at = clock.now();
+    /// Fails instead if the store is not replying to the head then, or if the head's requests have
+    /// failed for longer than `budget` allows.
+    pub(crate) async fn admitted(&mut self, clock: Clock, budget: &Budget) -> Result<bool> {
+        let deadline = budget.wait_end();
         while let Role::Queued(signal) = &self.role {
             let wake_at = {
                 let now = clock.now();
@@ -326,8 +329,9 @@ impl Waiter<'_> {
                     self.role = Role::Admitted;
                     break;
                 }
-                let failing_since = queue.failing_since().map(|since| since.max(joined_at));
-                let outage_end = failing_since.map_or(Timestamp::NEVER, |at| at.after(outage));
+                let outage_end = queue
+                    .failing_since()
+                    .map_or(Timestamp::NEVER, |since| budget.outage_end(since));
                 if let Some(error) = queue.store_error(now)
                     && now >= outage_end
                 {

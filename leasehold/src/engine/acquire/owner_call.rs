@@ -1,0 +1,479 @@
+//! Sends the requests of a reentrant call through its owner's [slot](crate::engine::hold::slot).
+//!
+//! Only this file can tell such a call that the lock is busy. It does so after a busy reply to the
+//! slot's ID, for a request that was sent during the call. No other ID of the owner can be the cause:
+//!
+//! | The other ID is | What rules it out |
+//! |---|---|
+//! | `Acquiring`, and the store may have it | It is given up before the request. |
+//! | `Held`, in the same mode | The call re-enters it, or releases it if it is lost. |
+//! | `Held` for writing | A read names it as its parent. |
+//! | `Releasing`, and a caller awaits that | The call waits for that caller first. |
+//! | `Releasing` in the background | [`OwnReleases`] makes the call wait, and ask again. |
+//! | `Releasing`, and a late acquire may have revived it | The call releases it again, and asks again. |
+//!
+//! By design, a forgotten hold and any other held mode, such as a read for a writer, do exclude it.
+
+use std::sync::Arc;
+
+use super::attempt::{accept, prepare, register};
+use super::exchange::{Reply, SendOptions};
+use crate::engine::hold::pending::{PendingHold, Stored};
+use crate::engine::hold::send_queue::{Interrupted, Permit};
+use crate::engine::hold::slot::{Acquiring, Ids, LatestRequest, Releasing, RequestNumber, Slot};
+use crate::engine::recovery;
+use crate::engine::release::background::{release_after, roll_back};
+use crate::engine::release::owned_hold::OwnedHold;
+use crate::engine::send::budget::{MIN_ROLLBACK_TIME, RequestTime};
+use crate::engine::send::dispatch;
+use crate::engine::send::own_releases::OwnReleases;
+use crate::engine::spec::hold::HoldSpec;
+use crate::engine::spec::kind::Kind;
+use crate::engine::spec::request::{AcquireRequest, WaitLimit};
+use crate::engine::state::Engine;
+use crate::error::{Error, Result};
+use crate::model::{HoldId, Name, Owner, Timestamp};
+use crate::op::reply::Acquired;
+use crate::store::{RequestOptions, Response};
+
+const SENDER_KEEPS_ID: &str = "nobody else gives up the ID of the caller that has the permit";
+
+pub(super) struct OwnerCall<'a> {
+    engine: &'a Arc<Engine>,
+    request: &'a AcquireRequest,
+    limit: WaitLimit,
+    slot: Arc<Slot>,
+    role: Role,
+    /// Another call of the owner was pending when this one began.
+    pub(super) has_sibling: bool,
+    /// The write hold that the last read request named.
+    parent: Option<HoldId>,
+    /// The IDs that this call has released again.
+    released_again: Vec<HoldId>,
+}
+
+/// What a call has in its slot.
+enum Role {
+    New,
+    /// It counts as a caller of this ID, for which it has last sent this request, if any.
+    Caller(HoldId, Option<RequestNumber>),
+    /// An entry that the store has not confirmed yet.
+    Entry(OwnedHold),
+    Left,
+}
+
+impl<'a> OwnerCall<'a> {
+    pub(super) fn new(
+        engine: &'a Arc<Engine>,
+        request: &'a AcquireRequest,
+        owner: &Owner,
+        limit: WaitLimit,
+    ) -> Self {
+        let slot = engine.owners.slot(owner, &request.name);
+        let mut ids = slot.ids.lock();
+        ids.calls += 1;
+        let has_sibling = ids.calls > 1;
+        drop(ids);
+        Self {
+            engine,
+            request,
+            limit,
+            slot,
+            role: Role::New,
+            has_sibling,
+            parent: None,
+            released_again: vec![],
+        }
+    }
+
+    pub(super) fn has_entry(&self) -> bool {
+        matches!(self.role, Role::Entry(_))
+    }
+
+    pub(super) fn with_pending<T>(&self, read: impl FnOnce(&PendingHold) -> T) -> Option<T> {
+        Some(read(&self.joined(&mut self.slot.ids.lock())?.pending))
+    }
+
+    /// Returns the ID of which this call is a caller, unless that has left `Acquiring`.
+    fn joined<'i>(&self, ids: &'i mut Ids) -> Option<&'i mut Acquiring> {
+        let Role::Caller(id, _) = &self.role else {
+            return None;
+        };
+        ids.acquiring(self.request.kind)
+            .filter(|acquiring| acquiring.pending.spec.id == *id)
+    }
+
+    /// Returns `true` if the slot has changed so that waiting for a release would be wrong.
+    pub(super) fn is_request_due(&self) -> bool {
+        let ids = &mut *self.slot.ids.lock();
+        let needs_sender = |acquiring: &mut Acquiring| acquiring.latest == LatestRequest::Needed;
+        ids.holds(self.request.kind)
+            || self
+                .parent_in(ids)
+                .is_some_and(|parent| Some(parent) != self.parent)
+            || (matches!(self.role, Role::Caller(..)) && self.joined(ids).is_none_or(needs_sender))
+    }
+
+    pub(super) async fn until_request_is_due(&self) {
+        loop {
+            let changed = self.slot.changed.notified();
+            if self.is_request_due() {
+                return;
+            }
+            changed.await;
+        }
+    }
+
+    fn parent_in(&self, ids: &mut Ids) -> Option<HoldId> {
+        let own_writer = || (self.request.kind == Kind::Read).then(|| ids.hold_id(Kind::Write))?;
+        self.request.downgrades.clone().or_else(own_writer)
+    }
+
+    /// Re-enters the owner's hold, or sends an acquire request for the slot's ID.
+    pub(super) async fn send(
+        &mut self,
+        options: SendOptions,
+        own_releases: &mut OwnReleases,
+    ) -> Result<Reply> {
+        match self.send_in_order(options, own_releases).await {
+            Ok(reply) => Ok(reply),
+            Err(Interrupted::Preempted) => Ok(Reply::Retry),
+            Err(Interrupted::Failed(error)) => Err(error),
+        }
+    }
+
+    async fn send_in_order(
+        &mut self,
+        options: SendOptions,
+        own_releases: &mut OwnReleases,
+    ) -> Result<Reply, Interrupted> {
+        let shared = &self.engine.shared;
+        let name = &self.request.name;
+        let slot = Arc::clone(&self.slot);
+        let last_before_call = slot.ids.lock().last_request;
+        let mut permit = slot.requests.permit(shared, name, options.time).await?;
+        if let Some(entry) = self.enter()? {
+            return self.increment(permit, entry, options.time).await;
+        }
+        if let Some(busy) = self.join_after_busy(last_before_call, options) {
+            return Ok(Reply::Refused(busy));
+        }
+        let releasing = self.become_sender();
+        if let Some(awaited) = releasing.iter().find(|id| id.caller.has_first_sender()) {
+            drop(permit);
+            awaited.caller.permit(shared, name, options.time).await?;
+            return Ok(Reply::Retry);
+        }
+        // An unbounded wait reports nothing, and each of these releases wakes it.
+        let must_rule_out = !releasing.is_empty() && !self.is_unbounded();
+        if must_rule_out {
+            *own_releases = OwnReleases::Unchecked;
+            own_releases.before_request(shared, self.request);
+        }
+        let sent_at = shared.clock.now();
+        let reply = permit.run(self.submit(options)).await?.into_result()?;
+        let reply = self.on_reply(reply, sent_at, releasing.is_empty())?;
+        drop(permit);
+        if let Reply::Refused(busy @ Acquired::Busy(_)) = reply
+            && must_rule_out
+            && !own_releases.may_explain(busy)
+            && self.release_again(&releasing, options.time).await?
+        {
+            return Ok(Reply::Retry);
+        }
+        Ok(reply)
+    }
+
+    fn is_unbounded(&self) -> bool {
+        matches!(self.limit, WaitLimit::Unbounded { .. })
+    }
+
+    /// Returns an entry in the owner's hold, if it has a valid one.
+    fn enter(&mut self) -> Result<Option<OwnedHold>> {
+        let kind = self.request.kind;
+        match std::mem::replace(&mut self.role, Role::Left) {
+            Role::Entry(entry) if entry.hold().is_active() => return Ok(Some(entry)),
+            caller @ Role::Caller(..) => self.role = caller,
+            // A read that was pending when this call began has been granted by now.
+            Role::New if kind == Kind::Write && self.is_unbounded() => {
+                check_upgrade_in(self.engine, &self.slot, &self.request.name)?;
+            }
+            Role::New | Role::Entry(_) | Role::Left => {}
+        }
+        let mut ids = self.slot.ids.lock();
+        let Some(held) = ids.held(kind).filter(|held| held.hold.is_active()) else {
+            return Ok(None);
+        };
+        held.entries += 1;
+        self.role = Role::Left;
+        Ok(Some(
+            OwnedHold::new(self.engine, Arc::clone(&held.hold)).into_entry(&self.slot),
+        ))
+    }
+
+    /// Raises the count in the store for `entry`.
+    async fn increment(
+        &mut self,
+        mut permit: Permit<'_>,
+        entry: OwnedHold,
+        time: RequestTime,
+    ) -> Result<Reply, Interrupted> {
+        let term = self.request.term;
+        let reentrant = entry.reentrant(&self.slot);
+        // The request owns the entry, so that a preempted call does not keep the lock held.
+        let requests = Box::pin(async move {
+            let shared = &entry.engine.shared;
+            let is_held = match reentrant.increment(shared, term, time).await.into_result() {
+                Err(error) => reentrant
+                    .check_replaced(shared, error)
+                    .await
+                    .map(|()| false),
+                is_held => is_held,
+            };
+            (entry, is_held)
+        });
+        match permit.run(requests).await? {
+            (entry, Ok(true)) => {
+                recovery::on_reentry(&entry.hold().spec, term);
+                // A shorter lease leaves the next renewal due, and that may be in flight already.
+                if term.ttl() >= entry.hold().term().ttl() {
+                    self.engine.watchdog.reschedule(entry.hold());
+                }
+                Ok(Reply::Reentered(entry))
+            }
+            (_, Ok(false)) => Ok(Reply::Retry),
+            (entry, Err(error)) => {
+                self.role = Role::Entry(entry);
+                Err(error.into())
+            }
+        }
+    }
+
+    /// Returns the busy reply to a sibling's request after number `known`, if this call would have
+    /// sent the same one. Many waiters then need no more round trips than two.
+    fn join_after_busy(&mut self, known: RequestNumber, options: SendOptions) -> Option<Acquired> {
+        let mut ids = self.slot.ids.lock();
+        let acquiring = ids.acquiring(self.request.kind)?;
+        let LatestRequest::Busy(number, reply) = acquiring.latest else {
+            return None;
+        };
+        let pending = &acquiring.pending;
+        let is_same = pending.upgrades == self.request.upgrades
+            && (options.enqueue.is_none() || pending.is_recorded());
+        (number > known && is_same).then(|| {
+            self.role.join(acquiring, None);
+            reply
+        })
+    }
+
+    /// Gives up the IDs that would make the request fail, and makes this call the sender of the slot's
+    /// ID. Returns the `Releasing` IDs.
+    fn become_sender(&mut self) -> Vec<Arc<Releasing>> {
+        let ids = &mut *self.slot.ids.lock();
+        if let Some(ended) = ids.held(self.request.kind) {
+            debug_assert!(!ended.hold.is_active());
+            let hold = Arc::clone(&ended.hold);
+            let releasing = Releasing::new(&self.slot, &hold.spec);
+            ids.release(&releasing);
+            if !hold.is_detached() {
+                release_after(self.engine, &hold, None, Some(releasing));
+            }
+        }
+        let obstacles = ids.pending().filter(|pending| self.is_obstacle(pending));
+        for mode in Vec::from_iter(obstacles.map(|pending| pending.spec.kind)) {
+            self.give_up(ids, mode);
+        }
+        let request = self.request;
+        if ids.acquiring(request.kind).is_none() {
+            ids.begin(prepare(self.engine, request, &request.name, None));
+        }
+        ids.last_request += 1;
+        let number = ids.last_request;
+        let acquiring = ids.acquiring(request.kind).expect(SENDER_KEEPS_ID);
+        self.role.join(acquiring, Some(number));
+        acquiring.latest = LatestRequest::Sent(number);
+        self.parent = self.parent_in(ids);
+        ids.releasing()
+    }
+
+    fn is_obstacle(&self, pending: &PendingHold) -> bool {
+        if pending.spec.kind == self.request.kind && pending.upgrades == self.request.upgrades {
+            // A fenced retry of an unfenced grant would return the previous holder's token.
+            pending.is_unresolved() && !self.has_settings_of(&pending.spec)
+        } else {
+            pending.is_unresolved() || matches!(pending.stored, Stored::Intent { .. })
+        }
+    }
+
+    fn has_settings_of(&self, spec: &HoldSpec) -> bool {
+        spec.term == self.request.term && spec.settings == self.request.settings
+    }
+
+    /// Ends the `Acquiring` state of `mode`. Its other callers start again with a fresh ID.
+    fn give_up(&self, ids: &mut Ids, mode: Kind) {
+        let Some(Acquiring { pending, .. }) = ids.acquiring(mode) else {
+            return;
+        };
+        if pending.needs_rollback() {
+            let releasing = Releasing::new(&self.slot, &pending.spec);
+            roll_back(
+                self.engine,
+                pending.spec.clone(),
+                Some(Arc::clone(&releasing)),
+            );
+            ids.release(&releasing);
+        } else {
+            pending.spec.unregister();
+            ids.remove(mode);
+        }
+        self.slot.changed.notify_waiters();
+    }
+
+    /// Submits a request for the slot's ID, with this call's settings.
+    fn submit(&self, options: SendOptions) -> Response<Acquired> {
+        let request = self.request;
+        let mut ids = self.slot.ids.lock();
+        let pending = &mut self.joined(&mut ids).expect(SENDER_KEEPS_ID).pending;
+        if !self.has_settings_of(&pending.spec) {
+            debug_assert!(!pending.is_unresolved());
+            pending.spec.unregister();
+            pending.spec = HoldSpec::new(
+                request.kind,
+                &request.name,
+                pending.spec.id.clone(),
+                request.term,
+            );
+            register(self.engine, request, &mut pending.spec);
+        }
+        // The owner stays a waiter, with the same heartbeats, for as long as it has this ID.
+        pending.enqueue = pending.enqueue.or(options.enqueue);
+        pending.upgrades.clone_from(&request.upgrades);
+        pending.submit(
+            &self.engine.shared.store,
+            self.parent.as_ref(),
+            options.for_hold(pending),
+        )
+    }
+
+    fn on_reply(&self, reply: Acquired, sent_at: Timestamp, was_only_id: bool) -> Result<Reply> {
+        let engine = self.engine;
+        let ids = &mut *self.slot.ids.lock();
+        let number = ids.last_request;
+        let acquiring = self.joined(ids).expect(SENDER_KEEPS_ID);
+        let refusal = match acquiring
+            .pending
+            .on_reply(&engine.shared, &engine.heartbeats, reply)
+        {
+            busy @ Acquired::Busy(_) => {
+                if was_only_id {
+                    acquiring.latest = LatestRequest::Busy(number, busy);
+                }
+                return Ok(Reply::Refused(busy));
+            }
+            Acquired::Held(token) => match accept(engine, &mut acquiring.pending, sent_at, token) {
+                Ok(mut grant) => {
+                    ids.grant(grant.hold.hold());
+                    grant.hold = grant.hold.into_entry(&self.slot);
+                    self.slot.changed.notify_waiters();
+                    return Ok(Reply::Granted(grant, sent_at));
+                }
+                Err(error) => Err(error),
+            },
+            other => Ok(Reply::Refused(other)),
+        };
+        self.give_up(ids, self.request.kind);
+        refusal
+    }
+
+    /// Releases each ID, once per call, whose acquire may have executed after its release. Returns
+    /// `false` if there is none.
+    async fn release_again(
+        &mut self,
+        releasing: &[Arc<Releasing>],
+        time: RequestTime,
+    ) -> Result<bool> {
+        let before = self.released_again.len();
+        for Releasing { spec, .. } in releasing.iter().map(Arc::as_ref) {
+            if spec.in_flight.is_pending() && !self.released_again.contains(&spec.id) {
+                let options = RequestOptions {
+                    fail_fast: time.fail_fast,
+                    ..spec.options(time.deadline)
+                };
+                dispatch::release(&self.engine.shared.store, spec, options)
+                    .await
+                    .into_result()?;
+                self.released_again.push(spec.id.clone());
+            }
+        }
+        Ok(self.released_again.len() > before)
+    }
+
+    /// Stops being a caller of the slot's ID.
+    fn leave(&self, ids: &mut Ids) {
+        let Some(acquiring) = self.joined(ids) else {
+            return;
+        };
+        acquiring.callers -= 1;
+        let is_sender = matches!(self.role, Role::Caller(_, Some(number)) if acquiring.latest == LatestRequest::Sent(number));
+        let may_be_granted = is_sender && acquiring.pending.is_unresolved();
+        if acquiring.callers == 0 || (may_be_granted && acquiring.pending.queue().is_none()) {
+            self.give_up(ids, self.request.kind);
+        } else if may_be_granted {
+            // A rollback would cost the other callers their place in the queue.
+            acquiring.latest = LatestRequest::Needed;
+            self.slot.changed.notify_waiters();
+        }
+    }
+
+    /// Leaves, and waits briefly until the store has removed the owner's queue entry or intent.
+    pub(super) async fn dequeue(&mut self) {
+        let was_recorded = self.with_pending(PendingHold::is_recorded) == Some(true);
+        self.leave(&mut self.slot.ids.lock());
+        self.role = Role::Left;
+        if was_recorded {
+            let shared = &self.engine.shared;
+            let mut rollback = OwnReleases::Unchecked;
+            rollback.before_request(shared, self.request);
+            let deadline = shared.clock.now().after(MIN_ROLLBACK_TIME);
+            shared
+                .clock
+                .timeout_at(deadline, rollback.wait(shared, self.request))
+                .await;
+        }
+    }
+}
+
+impl Role {
+    fn join(&mut self, acquiring: &mut Acquiring, request: Option<RequestNumber>) {
+        let id = &acquiring.pending.spec.id;
+        if !matches!(self, Self::Caller(joined, _) if joined == id) {
+            acquiring.callers += 1;
+        }
+        *self = Self::Caller(id.clone(), request);
+    }
+}
+
+impl Drop for OwnerCall<'_> {
+    fn drop(&mut self) {
+        let mut ids = self.slot.ids.lock();
+        ids.calls -= 1;
+        self.leave(&mut ids);
+    }
+}
+
+/// Rejects an unbounded wait for the write lock while `owner` holds only the read lock.
+pub(crate) fn check_upgrade(engine: &Engine, owner: &Owner, name: &Name) -> Result<()> {
+    check_upgrade_in(engine, &engine.owners.slot(owner, name), name)
+}
+
+fn check_upgrade_in(engine: &Engine, slot: &Slot, name: &Name) -> Result<()> {
+    let mut ids = slot.ids.lock();
+    if ids.holds(Kind::Read) && !ids.holds(Kind::Write) {
+        return Err(Error::config(format!(
+            "the owner holds a read lock on {:?}, so waiting for the write lock would deadlock; \
+             release the read lock first, or use `try_upgrade`",
+            engine.strip_prefix(name)
+        )));
+    }
+    Ok(())
+}

@@ -1,0 +1,67 @@
+//! Who owns the hold ID of a call: the call itself, or the slot of its owner.
+
+use std::sync::Arc;
+
+use super::attempt::Attempt;
+use super::owner_call::OwnerCall;
+use crate::engine::hold::pending::PendingHold;
+use crate::engine::spec::request::{AcquireRequest, WaitLimit};
+use crate::engine::state::Engine;
+
+#[expect(clippy::large_enum_variant, reason = "most calls have no owner")]
+pub(super) enum Sender<'a> {
+    /// `None` until the next request needs an ID.
+    Alone(Option<Attempt<'a>>),
+    Owner(Box<OwnerCall<'a>>),
+}
+
+impl<'a> Sender<'a> {
+    pub(super) fn new(
+        engine: &'a Arc<Engine>,
+        request: &'a AcquireRequest,
+        limit: WaitLimit,
+    ) -> Self {
+        match &request.owner {
+            Some(owner) => Self::Owner(Box::new(OwnerCall::new(engine, request, owner, limit))),
+            None => Self::Alone(None),
+        }
+    }
+
+    pub(super) fn owner(&self) -> Option<&OwnerCall<'a>> {
+        match self {
+            Self::Alone(_) => None,
+            Self::Owner(call) => Some(call),
+        }
+    }
+
+    /// Reads the ID of the call's last request, if that is still in use.
+    pub(super) fn with_pending<T>(&self, read: impl FnOnce(&PendingHold) -> T) -> Option<T> {
+        match self {
+            Self::Alone(attempt) => Some(read(&attempt.as_ref()?.pending)),
+            Self::Owner(call) => call.with_pending(read),
+        }
+    }
+
+    /// Returns `true` if the call may already have the lock, so that canceling it needs a rollback.
+    pub(super) fn is_unresolved(&self) -> bool {
+        self.owner().is_some_and(OwnerCall::has_entry)
+            || self.with_pending(PendingHold::is_unresolved) == Some(true)
+    }
+
+    /// Waits until another call of the owner has made a request necessary.
+    pub(super) async fn woken_by_sibling(&self) {
+        match self {
+            Self::Alone(_) => std::future::pending().await,
+            Self::Owner(call) => call.until_request_is_due().await,
+        }
+    }
+
+    /// Removes the call's queue entry or intent from the store.
+    pub(super) async fn dequeue(&mut self) {
+        match self {
+            Self::Alone(None) => {}
+            Self::Alone(Some(attempt)) => attempt.dequeue().await,
+            Self::Owner(call) => Box::pin(call.dequeue()).await,
+        }
+    }
+}

@@ -1,0 +1,171 @@
+//! The phase in which a call sends an acquire request and interprets the reply.
+
+use std::ops::ControlFlow;
+use std::time::Duration;
+
+use super::acquisition::{AcquireError, Acquisition, Phase, Seen};
+use super::attempt::{Attempt, Grant, is_transient};
+use super::exchange::{Reply, SendOptions};
+use super::mistakes::warn_of_missing_semaphore;
+use super::sender::Sender;
+use crate::error::{Error, Result};
+use crate::model::Timestamp;
+use crate::model::lease::LossReason;
+use crate::op::reply::Acquired;
+
+impl Acquisition<'_> {
+    pub(super) async fn send(
+        &mut self,
+        now: Timestamp,
+    ) -> Result<ControlFlow<Grant, Phase>, AcquireError> {
+        let options = self.begin_request(now)?;
+        let next = match self.exchange(now, options).await {
+            Ok(Reply::Granted(grant, sent_at)) => {
+                self.position.on_grant(sent_at);
+                return Ok(ControlFlow::Break(grant));
+            }
+            Ok(Reply::Reentered(hold)) => {
+                self.position.on_idle();
+                return Ok(ControlFlow::Break(Grant {
+                    hold,
+                    extra: vec![],
+                }));
+            }
+            Ok(Reply::Refused(reply)) if self.own_releases.may_explain(reply) => {
+                Phase::BehindOwnRelease(now)
+            }
+            Ok(Reply::Refused(reply)) => self.on_refusal(reply, now)?,
+            Ok(Reply::Retry) => Phase::Ready,
+            Err(AcquireError::Other(error)) if is_transient(&error) => self.on_failure(now, error),
+            Err(error) => return Err(error),
+        };
+        if !self.sender.is_unresolved() {
+            self.may_need_rollback = None;
+        }
+        Ok(ControlFlow::Continue(next))
+    }
+
+    fn begin_request(&mut self, now: Timestamp) -> Result<SendOptions> {
+        let shared = &self.engine.shared;
+        if let Some(since) = self.position.failing_since() {
+            self.budget.begin_outage(since);
+        }
+        self.may_need_rollback = Some(shared.reaper.in_flight());
+        shared.shutdown.check()?;
+        self.own_releases.before_request(shared, self.request);
+        Ok(SendOptions {
+            time: self.budget.for_request(shared, now),
+            enqueue: self
+                .request
+                .waiter_ttl
+                .filter(|_| self.budget.may_wait(now)),
+            is_hand_off: self.position.on_request(now),
+            track: self.position.must_track(),
+        })
+    }
+
+    async fn exchange(
+        &mut self,
+        now: Timestamp,
+        options: SendOptions,
+    ) -> Result<Reply, AcquireError> {
+        let engine = self.engine;
+        let request = self.request;
+        let current = match &mut self.sender {
+            Sender::Owner(call) => {
+                return Ok(Box::pin(call.send(options, &mut self.own_releases)).await?);
+            }
+            Sender::Alone(current) => current,
+        };
+        let first = self.position.blocked_on;
+        let attempt =
+            current.get_or_insert_with(|| Attempt::new(engine, request, first, options.enqueue));
+        let outcome = attempt
+            .send(
+                request.downgrades.as_ref(),
+                options.for_hold(&attempt.pending),
+            )
+            .await;
+        let is_group_rejected = !request.extra_locks.is_empty()
+            && outcome.is_rejection()
+            && engine.shared.clock.is_before(options.time.deadline);
+        let reply = match outcome.into_result() {
+            Err(error) if is_group_rejected => return Err(AcquireError::GroupRejected(error)),
+            reply => reply?,
+        };
+        // Dropping the attempt releases whatever it holds, and a retry uses new IDs.
+        let ended = current.take_if(|_| !matches!(reply, Acquired::Busy(_) | Acquired::Missing));
+        Ok(match (reply, ended) {
+            (Acquired::Held(token), Some(attempt)) => {
+                Reply::Granted(attempt.accept(now, token)?, now)
+            }
+            _ => Reply::Refused(reply),
+        })
+    }
+
+    fn on_refusal(&mut self, reply: Acquired, sent_at: Timestamp) -> Result<Phase> {
+        let request = self.request;
+        self.position.on_idle();
+        match reply {
+            // The store has removed some of the expired readers, and has not seen a live one.
+            Acquired::Busy(Some(Duration::ZERO)) if request.upgrades.is_some() => Ok(Phase::Ready),
+            Acquired::Busy(_) | Acquired::Missing | Acquired::OtherBusy(_) => {
+                Ok(self.on_busy(reply, sent_at))
+            }
+            // An earlier request without a reply acquired all locks, and some were deleted since.
+            _ if !request.extra_locks.is_empty() => Ok(Phase::Ready),
+            _ if request.upgrades.is_some() => Err(LossReason::NotInStore.into()),
+            _ => Err(Error::protocol(
+                "the store reported a new hold as already lost",
+            )),
+        }
+    }
+
+    fn on_busy(&mut self, reply: Acquired, sent_at: Timestamp) -> Phase {
+        self.seen = Seen::Busy;
+        self.budget.end_outage();
+        let may_wait = self.budget.may_wait(self.now());
+        if let Acquired::OtherBusy(index) = reply {
+            let has_moved = may_wait && self.position.move_to(index);
+            return if has_moved {
+                Phase::Ready
+            } else {
+                Phase::Ending
+            };
+        }
+        if reply == Acquired::Missing && self.budget.may_wait(sent_at) {
+            warn_of_missing_semaphore(&self.engine.shared, self.request);
+        }
+        // Only the head has seen the notifications since its request.
+        let was_head = self.position.is_head();
+        let busy_until = self.position.on_busy(reply, sent_at);
+        match (was_head, may_wait) {
+            (true, _) => Phase::Sleeping(busy_until),
+            (false, true) => Phase::Ready,
+            (false, false) => Phase::Ending,
+        }
+    }
+
+    /// Waits for the releases that the request from `sent_at` may have overtaken, within its time.
+    pub(super) async fn await_own_releases(&mut self, sent_at: Timestamp) -> Result<()> {
+        let shared = &self.engine.shared;
+        let deadline = self.budget.for_request(shared, sent_at).deadline;
+        let released = self.own_releases.wait(shared, self.request);
+        let released = shared.clock.timeout_at(deadline, released).await;
+        released.ok_or_else(|| Error::Timeout(deadline.since(sent_at)))
+    }
+
+    /// Handles a transient error, and shares it with the queued waiters.
+    pub(super) fn on_failure(&mut self, sent_at: Timestamp, error: Error) -> Phase {
+        if let Some(waiter) = &self.position.waiter {
+            waiter.on_failure(
+                error.clone(),
+                self.budget.failing_since().unwrap_or(sent_at),
+            );
+        }
+        match self.budget.back_off(&self.engine.shared, sent_at, error) {
+            Ok(sleep) => Phase::BackingOff(sleep),
+            Err(error) => self.on_outage(error),
+        }
+    }
+}

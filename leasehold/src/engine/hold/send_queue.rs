@@ -1,0 +1,252 @@
+//! Lets callers send one at a time, in order, without depending on any of them being polled.
+//!
+//! While the sender waits for its request, the queue owns that future. A caller behind it wakes the
+//! sender, and *preempts* it if that has no effect: it drops the request, as a cancellation would.
+//!
+//! Invariants:
+//!
+//! - At most one [`Permit`] is valid, and its request is dropped before the next one becomes so.
+//! - A sender is never preempted while it is being polled. The code between two awaits can
+//!   therefore rely on its permit, provided that every await is one of [`Permit::run`].
+
+use std::any::Any;
+use std::collections::BTreeMap;
+use std::future::poll_fn;
+use std::task::{Context, Poll, Waker};
+use std::time::Duration;
+
+use futures_util::FutureExt;
+
+use crate::engine::context::shared::Shared;
+use crate::engine::send::budget::RequestTime;
+use crate::error::{Error, Result};
+use crate::model::{Name, Timestamp};
+use crate::store::Clock;
+use crate::sync::Mutex;
+
+/// How long after it was woken a caller counts as no longer polled.
+const STALL_TIME: Duration = Duration::from_millis(100);
+
+type Ticket = u64;
+
+#[derive(Default)]
+pub(in crate::engine) struct SendQueue(Mutex<State>);
+
+#[derive(Default)]
+struct State {
+    last_ticket: Ticket,
+    /// `None` only while nobody is queued.
+    sender: Option<(Ticket, Activity)>,
+    queued: BTreeMap<Ticket, Suspended>,
+}
+
+enum Activity {
+    Running,
+    Suspended(Suspended),
+}
+
+struct Suspended {
+    waker: Waker,
+    /// When a timer or another caller wakes it, or has done so.
+    woken_at: Option<Timestamp>,
+    request: Option<Box<dyn Any + Send>>,
+}
+
+impl State {
+    /// Returns the activity of `ticket` if it is the sender.
+    fn activity(&mut self, ticket: Ticket) -> Option<&mut Activity> {
+        let (sender, activity) = self.sender.as_mut()?;
+        (*sender == ticket).then_some(activity)
+    }
+
+    /// Drops the sender's request, and wakes the next caller.
+    fn advance(&mut self) {
+        self.sender = self.queued.pop_first().map(|(ticket, next)| {
+            next.waker.wake_by_ref();
+            (ticket, Activity::Suspended(next))
+        });
+    }
+
+    /// Preempts the stalled senders before `caller`.
+    fn preempt_stalled(&mut self, caller: Ticket, now: Timestamp) {
+        while let Some((ticket, Activity::Suspended(sender))) = &mut self.sender
+            && *ticket != caller
+        {
+            let woken_at = *sender.woken_at.get_or_insert_with(|| {
+                sender.waker.wake_by_ref();
+                now
+            });
+            if now.since(woken_at) < STALL_TIME {
+                return;
+            }
+            self.advance();
+        }
+    }
+
+    /// Makes `ticket` the running sender if no other caller is ahead of it.
+    fn try_start(&mut self, ticket: Ticket) -> bool {
+        debug_assert!(self.sender.is_some() || self.queued.is_empty());
+        let is_next = self.sender.is_none() || self.activity(ticket).is_some();
+        if is_next {
+            self.sender = Some((ticket, Activity::Running));
+        }
+        is_next
+    }
+}
+
+impl SendQueue {
+    /// Returns the permit if no other caller has it.
+    pub(in crate::engine) fn try_permit(&self) -> Option<Permit<'_>> {
+        self.take_ticket().ok()
+    }
+
+    /// Returns `Err` if the permit is not valid yet.
+    fn take_ticket(&self) -> Result<Permit<'_>, Permit<'_>> {
+        let mut state = self.0.lock();
+        state.last_ticket += 1;
+        let permit = Permit {
+            queue: self,
+            ticket: state.last_ticket,
+        };
+        if state.try_start(permit.ticket) {
+            Ok(permit)
+        } else {
+            Err(permit)
+        }
+    }
+
+    /// Returns `true` while the first permit of this queue is valid.
+    pub(in crate::engine) fn has_first_sender(&self) -> bool {
+        self.0.lock().activity(1).is_some()
+    }
+
+    /// Waits for the earlier requests for the lock `name`, which may be waiting for a connection.
+    pub(in crate::engine) async fn permit(
+        &self,
+        shared: &Shared,
+        name: &Name,
+        time: RequestTime,
+    ) -> Result<Permit<'_>, Interrupted> {
+        let permit = match self.take_ticket() {
+            Ok(permit) => return Ok(permit),
+            Err(permit) => permit,
+        };
+        let wait = async {
+            tokio::select! {
+                biased;
+                result = permit.wait(shared.clock) => result,
+                error = shared.connect_error(name), if time.fail_fast => Err(error.into()),
+                () = shared.clock.sleep_until(time.deadline) => {
+                    let message = "an earlier request by this owner is still waiting for a reply";
+                    Err(Error::unavailable(message).into())
+                }
+            }
+        };
+        Box::pin(wait).await?;
+        Ok(permit)
+    }
+}
+
+/// Why a sender has no reply.
+pub(in crate::engine) enum Interrupted {
+    /// It was not polled, and must start again with a new deadline.
+    Preempted,
+    Failed(Error),
+}
+
+impl From<Error> for Interrupted {
+    fn from(error: Error) -> Self {
+        Self::Failed(error)
+    }
+}
+
+/// The right to send.
+pub(in crate::engine) struct Permit<'a> {
+    queue: &'a SendQueue,
+    ticket: Ticket,
+}
+
+impl Permit<'_> {
+    async fn wait(&self, clock: Clock) -> Result<(), Interrupted> {
+        let mut was_queued = false;
+        loop {
+            // Doing this in every poll would spin if the sender is in the same task.
+            let now = clock.now();
+            self.queue.0.lock().preempt_stalled(self.ticket, now);
+            let next_check = now.after(STALL_TIME);
+            let started = poll_fn(|context| {
+                let mut state = self.queue.0.lock();
+                let has_place = state.queued.contains_key(&self.ticket)
+                    || state.activity(self.ticket).is_some();
+                if std::mem::replace(&mut was_queued, true) && !has_place {
+                    return Poll::Ready(Err(Interrupted::Preempted));
+                }
+                if state.try_start(self.ticket) {
+                    return Poll::Ready(Ok(()));
+                }
+                let caller = Suspended {
+                    waker: context.waker().clone(),
+                    woken_at: Some(next_check),
+                    request: None,
+                };
+                state.queued.insert(self.ticket, caller);
+                Poll::Pending
+            });
+            if let Some(result) = clock.timeout_at(next_check, started).await {
+                return result;
+            }
+        }
+    }
+
+    /// Awaits `request`. After an error, the permit is no longer valid.
+    pub(in crate::engine) async fn run<F>(&mut self, request: F) -> Result<F::Output, Interrupted>
+    where
+        F: Future + Unpin + Send + 'static,
+    {
+        let mut first = Some(Box::new(request));
+        poll_fn(|context| {
+            let Some(mut request) = first.take().or_else(|| self.resume()?.downcast().ok()) else {
+                return Poll::Ready(Err(Interrupted::Preempted));
+            };
+            let output = request.poll_unpin(context);
+            if output.is_pending() {
+                self.suspend(context, request);
+            }
+            output.map(Ok)
+        })
+        .await
+    }
+
+    fn suspend(&self, context: &Context<'_>, request: Box<dyn Any + Send>) {
+        let mut state = self.queue.0.lock();
+        debug_assert!(matches!(
+            state.activity(self.ticket),
+            Some(Activity::Running)
+        ));
+        let sender = Suspended {
+            waker: context.waker().clone(),
+            woken_at: None,
+            request: Some(request),
+        };
+        state.sender = Some((self.ticket, Activity::Suspended(sender)));
+    }
+
+    /// Returns the request, unless the sender was preempted.
+    fn resume(&self) -> Option<Box<dyn Any + Send>> {
+        let mut state = self.queue.0.lock();
+        match std::mem::replace(state.activity(self.ticket)?, Activity::Running) {
+            Activity::Suspended(sender) => sender.request,
+            Activity::Running => unreachable!("a future is polled by one thread at a time"),
+        }
+    }
+}
+
+impl Drop for Permit<'_> {
+    fn drop(&mut self) {
+        let mut state = self.queue.0.lock();
+        state.queued.remove(&self.ticket);
+        if state.activity(self.ticket).is_some() {
+            state.advance();
+        }
+    }
+}

@@ -1,0 +1,165 @@
+//! The time that one call has, for a busy lock and for a failing store.
+//!
+//! Invariants:
+//!
+//! - The end of the wait is fixed when the call starts.
+//! - An outage counts from its first request, but not from before the call, until a reply ends it.
+//! - Outside an outage, a request gets time for its reply even if the wait is over.
+
+use std::time::Duration;
+
+use futures_util::future::BoxFuture;
+
+use crate::engine::context::retry::Retry;
+use crate::engine::context::shared::Shared;
+use crate::engine::spec::request::{MIN_REQUEST_TIME, WaitLimit};
+use crate::error::{Error, Result};
+use crate::model::Timestamp;
+
+/// How long a call whose wait is over still waits for the store to undo its requests.
+pub(crate) const MIN_ROLLBACK_TIME: Duration = Duration::from_millis(250);
+
+#[derive(Debug)]
+pub(crate) struct Budget {
+    pub(crate) limit: WaitLimit,
+    pub(crate) started: Timestamp,
+    outage: Option<Outage>,
+}
+
+/// A series of requests without a reply.
+#[derive(Debug)]
+struct Outage {
+    since: Timestamp,
+    retry: Retry,
+}
+
+impl Budget {
+    pub(crate) fn new(limit: WaitLimit, started: Timestamp) -> Self {
+        Self {
+            limit,
+            started,
+            outage: None,
+        }
+    }
+
+    /// Returns the end of the caller's timeout, if it has set one.
+    pub(crate) fn wait_end(&self) -> Timestamp {
+        match self.limit {
+            WaitLimit::Timeout(wait) => self.started.after(wait),
+            WaitLimit::NoWait { .. } | WaitLimit::Unbounded { .. } => Timestamp::NEVER,
+        }
+    }
+
+    /// Returns `false` if a busy lock ends the call.
+    pub(crate) fn may_wait(&self, now: Timestamp) -> bool {
+        self.limit.may_wait() && now < self.wait_end()
+    }
+
+    pub(crate) fn remaining(&self, now: Timestamp) -> Duration {
+        self.wait_end().since(now)
+    }
+
+    /// Returns the limit of a nested call that starts `now`.
+    pub(crate) fn remaining_limit(&self, now: Timestamp) -> WaitLimit {
+        match self.limit {
+            WaitLimit::Timeout(_) => WaitLimit::Timeout(self.remaining(now)),
+            limit => limit,
+        }
+    }
+
+    /// Returns the end of a `delay` that starts `now`, or that of the wait if it is earlier.
+    pub(crate) fn within_wait(&self, now: Timestamp, delay: Duration) -> Timestamp {
+        now.after(delay).min(self.wait_end())
+    }
+
+    /// Returns until when a failed round waits for its releases.
+    pub(crate) fn rollback_deadline(&self, now: Timestamp) -> Timestamp {
+        now.after(MIN_ROLLBACK_TIME).max(self.wait_end())
+    }
+
+    pub(crate) fn failing_since(&self) -> Option<Timestamp> {
+        Some(self.outage.as_ref()?.since)
+    }
+
+    /// Starts an outage unless there is one, and returns when it ends the call.
+    pub(crate) fn begin_outage(&mut self, since: Timestamp) -> Timestamp {
+        let since = self.outage_from(since).since;
+        self.outage_end(since)
+    }
+
+    fn outage_from(&mut self, since: Timestamp) -> &mut Outage {
+        self.outage.get_or_insert_with(|| Outage {
+            since: since.max(self.started),
+            retry: Retry::default(),
+        })
+    }
+
+    pub(crate) fn end_outage(&mut self) {
+        self.outage = None;
+    }
+
+    /// Returns when an outage that has begun at `since` ends the call.
+    pub(crate) fn outage_end(&self, since: Timestamp) -> Timestamp {
+        since.max(self.started).after(self.limit.outage())
+    }
+
+    /// Returns until when the caller wants failed requests to be retried.
+    fn retry_end(&self, shared: &Shared) -> Timestamp {
+        match self.limit {
+            WaitLimit::NoWait { retry } => self.started.after(retry.min(shared.call_timeout)),
+            WaitLimit::Timeout(_) | WaitLimit::Unbounded { .. } => self.wait_end(),
+        }
+    }
+
+    /// Returns the limits of a request that is sent `now`.
+    pub(crate) fn for_request(&self, shared: &Shared, now: Timestamp) -> RequestTime {
+        let minimum = match self.failing_since() {
+            Some(since) => min_retry_end(shared, since),
+            None => now.after(shared.min_request_time),
+        };
+        let retry_end = self.retry_end(shared);
+        let outage_end = self.outage_end(self.failing_since().unwrap_or(now));
+        // Time out like any other call, so that the queued waiters learn of an unresponsive store.
+        let deadline = retry_end
+            .max(minimum)
+            .min(outage_end)
+            .min(now.after(shared.call_timeout));
+        RequestTime {
+            deadline,
+            // The time beyond the caller's wait is only for a connection attempt and a reply.
+            fail_fast: deadline > retry_end,
+        }
+    }
+
+    /// Returns the sleep after the transient failure of a request from `sent_at`, or `error` if there
+    /// is no time for a retry.
+    pub(crate) fn back_off(
+        &mut self,
+        shared: &Shared,
+        sent_at: Timestamp,
+        error: Error,
+    ) -> Result<BoxFuture<'static, ()>> {
+        let outage_end = self.begin_outage(sent_at);
+        let mut end = self.retry_end(shared);
+        let outage = self.outage_from(sent_at);
+        // A lost reply, as after a connection reset, does not show that the store is down.
+        if error.outcome_is_unknown() {
+            end = end.max(min_retry_end(shared, outage.since));
+        }
+        outage
+            .retry
+            .back_off(shared.clock, end.min(outage_end), error)
+    }
+}
+
+/// The limits of one request, as in [`RequestOptions`](crate::store::RequestOptions).
+#[derive(Clone, Copy)]
+pub(crate) struct RequestTime {
+    pub(crate) deadline: Timestamp,
+    pub(crate) fail_fast: bool,
+}
+
+/// Returns until when a retry may run although the caller's wait is over.
+fn min_retry_end(shared: &Shared, failing_since: Timestamp) -> Timestamp {
+    failing_since.after(shared.min_request_time.min(MIN_REQUEST_TIME))
+}
