@@ -200,6 +200,8 @@ fn the_url_of_a_one_shard_cluster_is_followed_to_another_deployment() {
             wire::route(FLOATING_PORT, next.port);
             assert_uses(&app, next).await;
             fail_over(servers).await;
+            sleep(secs(5)).await;
+            wire::cut(Scope::Host(app.host));
             sleep(secs(20)).await;
             assert_uses(&app, next).await;
         }

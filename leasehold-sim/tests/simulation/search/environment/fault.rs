@@ -37,7 +37,7 @@ pub(crate) enum Fault {
     ClusterDown,
     /// A one-shard cluster behind a `redis:` URL has a failover, or gets a second shard.
     OneShardChanges,
-    /// The master of such a cluster dies, and a foreign server may get the URL's address for a while.
+    /// The master of such a cluster dies, and the URL later moves to its successor or another deployment.
     OneShardLosesMaster,
     /// The address moves to the replica. The old master keeps its connections, but refuses writes.
     Demotion,
@@ -210,17 +210,17 @@ async fn cut_off_master(deployment: &Deployment, master: Server, replica: Server
 }
 
 async fn replace_only_master(master: Server, replica: Server) -> Aftermath {
-    let foreign = one_of(&Foreign::ALL).start().await;
+    let foreign = one_of(&[Foreign::Standalone, Foreign::ClusterNode])
+        .start()
+        .await;
     master.kill();
     sleep(up_to(REPORT_TIME)).await;
     take_over(replica).await;
-    // Until the clients know of the failover, they follow the URL.
-    sleep(MAX_REFUSAL).await;
-    wire::route(FLOATING_PORT, one_of(&[foreign.port, DEAD_PORT]));
     sleep(up_to(MAX_REFUSAL * 4)).await;
-    wire::route(FLOATING_PORT, replica.port);
+    let next = one_of(&[replica, foreign]);
+    wire::route(FLOATING_PORT, next.port);
     Aftermath {
-        wrong: vec![foreign],
+        has_lost_data: next == foreign,
         ..Aftermath::default()
     }
 }

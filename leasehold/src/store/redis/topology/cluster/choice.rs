@@ -7,7 +7,7 @@
 //! - Two maps are merged only if node IDs link them.
 //! - The view of a node that has missed a failover does not bring back the old master.
 //! - The client moves to another cluster only through a seed, and only after its own has been
-//!   silent for [`REBUILD_DELAY`].
+//!   silent for [`REBUILD_DELAY`]. Only the `redis:` URL of a single shard is followed at once.
 
 use std::cmp::Reverse;
 use std::time::Duration;
@@ -104,12 +104,22 @@ impl Contact {
         if known.is_empty() {
             return most_shared(views.iter()).map(|(slots, _)| slots);
         }
+        // All other clients of that URL move with it, as those of a single server do.
+        if let Some(view) = views.iter().find(|view| view.source == Source::Url)
+            && known.is_one_shard()
+            && !view.slots.is_empty()
+            && !view.describes(known)
+        {
+            return Some(view.slots.clone());
+        }
         *self = match *self {
             _ if views.iter().any(|view| view.confirms(known)) => Self::Replying,
             Self::Replying => Self::SilentSince(now),
             silent @ Self::SilentSince(_) => silent,
         };
-        let is_foreign_seed = |view: &&View| view.source == Source::Seed && !view.describes(known);
+        let is_foreign_seed = |view: &&View| {
+            matches!(view.source, Source::Url | Source::Seed) && !view.describes(known)
+        };
         if let Self::SilentSince(since) = *self
             && now.since(since) >= REBUILD_DELAY
             && let Some((rebuilt, _)) = most_shared(views.iter().filter(is_foreign_seed))

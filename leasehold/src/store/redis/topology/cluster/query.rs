@@ -19,7 +19,7 @@ use crate::store::redis::pubsub_mode::PubSubMode;
 use crate::store::redis::reply::string;
 use crate::store::redis::resp::{Commands, Value};
 use crate::store::redis::session::state::Session;
-use crate::store::redis::slots::{Myself, Slots, preferred_endpoints};
+use crate::store::redis::slots::{Myself, SLOTS, Slots, preferred_endpoints};
 
 /// The minimum time to wait for more slot maps after the first one.
 const MERGE_WINDOW: Duration = Duration::from_millis(250);
@@ -40,6 +40,9 @@ impl Round {
     pub(super) fn ask(&mut self, address: Address, session: Arc<Session>, source: Source) {
         self.0.spawn(async move {
             let connection = &session.connection;
+            if source == Source::Url && !connection.capabilities.is_cluster_node {
+                return parse_view(&[standalone_nodes(&address), Value::Nil], address, source);
+            }
             let deadline = Clock::Boot.now().after(connection.response_timeout());
             let replies = connection
                 .send_pipeline(&slot_map_request(), Priority::Urgent, deadline)
@@ -74,6 +77,16 @@ impl Round {
         }
         views
     }
+}
+
+/// Describes a server without cluster support as `CLUSTER NODES` would: the only master of a cluster.
+fn standalone_nodes(address: &Address) -> Value {
+    let line = format!(
+        "standalone :{}@0 myself,master - 0 0 0 connected 0-{}",
+        address.port,
+        SLOTS - 1
+    );
+    Value::Bytes(line.into_bytes())
 }
 
 /// Builds the request for slot ownership with epochs (`NODES`) and preferred endpoints (`SLOTS`).

@@ -69,30 +69,20 @@ impl Refresher {
 
     async fn refresh(&mut self) {
         let routes = self.cluster.routes();
-        let url = self.cluster.url_node.as_ref();
-        let url_in_use = url.filter(|node| routes.uses(node));
-        if let Some(session) = url_in_use.and_then(|node| node.try_session())
-            && !session.connection.capabilities.is_cluster_node
-        {
-            return;
-        }
         let views = self.query(&routes).await;
-        let at_url = views.iter().find(|view| view.source == Source::Url);
-        let chosen = match at_url.filter(|view| !view.slots.is_empty()) {
-            // The URL's other clients have moved with it, as those of a single server do.
-            Some(view) if url_in_use.is_some() && !view.describes(&routes.layout.slots) => {
-                Some(view.slots.clone())
-            }
-            _ => self
-                .contact
-                .choose(&routes.layout.slots, &views, Clock::Boot.now()),
-        };
+        let chosen = self
+            .contact
+            .choose(&routes.layout.slots, &views, Clock::Boot.now());
         let apply = |layout: &mut Layout| {
             if let Some(slots) = chosen {
                 layout.slots = slots;
             }
-            if let Some(view) = at_url.filter(|view| view.describes(&layout.slots)) {
-                layout.node_at_url = view.myself.as_ref().map(|myself| myself.announced.clone());
+            if let Some(view) = views.iter().find(|view| view.source == Source::Url) {
+                let member = view
+                    .myself
+                    .as_ref()
+                    .filter(|_| view.describes(&layout.slots));
+                layout.node_at_url = member.map(|myself| myself.announced.clone());
             }
             layout.pubsub_mode = self.cluster.pubsub_mode_for(&layout.slots);
         };
