@@ -1,10 +1,11 @@
 //! Servers that refuse every write.
 
+use leasehold_sim::sim::dns::{self, Behavior};
 use leasehold_sim::sim::time::sleep;
 
 use super::{assert_uses, connect};
 use crate::scenarios::support::{count_lost, millis, secs};
-use crate::world::deployment::{Deployment, Topology};
+use crate::world::deployment::{Deployment, FLOATING_PORT, Topology};
 use crate::world::environment::demote;
 use crate::world::runner::simulate;
 use crate::world::server::Server;
@@ -27,8 +28,11 @@ fn a_client_leaves_a_demoted_master_that_serves_no_stale_data() {
 fn a_client_leaves_a_master_that_refuses_writes_only_once_its_address_has_moved() {
     simulate(async {
         let servers = Deployment::start(Topology::MovingAddress, "").await;
-        let app = connect(&servers.urls()[0]).await;
+        dns::set_name("locks.test", &[FLOATING_PORT]);
+        let app = connect("redis://locks.test").await;
         let guards = app.hold(1).await;
+        // The address itself moves, so the client needs no lookup.
+        dns::set_behavior(Behavior::NoThread);
         let connection = app.connection(0);
         servers.shards[0][0]
             .set_config("min-replicas-to-write", "2")

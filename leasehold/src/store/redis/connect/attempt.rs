@@ -218,7 +218,7 @@ async fn close_if_moved(endpoint: Endpoint, name: Address, last: LastAddress, ha
             if addresses.contains(&last.address) {
                 return;
             }
-            let probe = endpoint.without_history();
+            let probe = endpoint.with_own_history();
             if let Ok(attempt) = probe.attempt(Pushes::Ignored, NO_HANDSHAKE).await
                 && let Ok((named, ())) = attempt.try_each(&addresses).await
             {

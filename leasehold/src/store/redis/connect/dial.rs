@@ -142,7 +142,7 @@ impl Endpoint {
     pub(crate) fn in_cluster(&self, cluster: &Arc<Membership>) -> Self {
         Self {
             cluster: Some(Arc::clone(cluster)),
-            ..self.without_history()
+            ..self.clone()
         }
     }
 
@@ -231,18 +231,22 @@ impl Endpoint {
     }
 
     /// Returns the same endpoint for a connection from which later ones must learn nothing.
-    pub(crate) fn without_history(&self) -> Self {
+    pub(crate) fn with_own_history(&self) -> Self {
+        let history = History {
+            last_address: self.last_address(),
+            ..History::default()
+        };
         Self {
-            history: Arc::default(),
+            history: Arc::new(Mutex::new(history)),
             ..self.clone()
         }
     }
 
-    /// Like [`Self::without_history`], but consecutive values of `turn` prefer different addresses.
+    /// Like [`Self::with_own_history`], but consecutive values of `turn` prefer different addresses.
     pub(crate) fn starting_at(&self, turn: usize) -> Self {
         Self {
             first_address: Some(turn),
-            ..self.without_history()
+            ..self.with_own_history()
         }
     }
 

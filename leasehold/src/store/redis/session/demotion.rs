@@ -60,7 +60,7 @@ pub(crate) async fn wait_for_successor(
         let _ = doubts.changed().await;
         // In the other order, the end of a refusal would look like another server.
         if let Ok(new) =
-            ProbeConnection::connect(&endpoint.without_history(), Pushes::Ignored).await
+            ProbeConnection::connect(&endpoint.with_own_history(), Pushes::Ignored).await
             && let Ok(Value::Int(_)) = new.send(&write).await
             && let Ok(Value::ServerError(_)) = connection
                 .send(&write, Priority::Urgent, Timestamp::NEVER)
