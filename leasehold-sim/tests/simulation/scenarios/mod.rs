@@ -11,6 +11,7 @@ mod one_connection;
 mod overload;
 mod owners;
 mod red_lock;
+mod semaphores;
 mod single_flight;
 mod slow_links;
 mod support;

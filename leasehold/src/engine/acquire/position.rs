@@ -122,7 +122,8 @@ impl<'a> Position<'a> {
         let mut is_hand_off = false;
         if let Some(waiter) = &mut self.waiter {
             if let Some(subscription) = waiter.current_subscription() {
-                self.history.has_seen_other_client |= subscription.has_message_from_other_client();
+                self.history.has_seen_other_client |=
+                    subscription.messages_from_other_clients() > 0;
                 is_hand_off = subscription.has_hand_off();
             }
             waiter.on_request(now);

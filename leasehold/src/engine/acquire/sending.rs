@@ -22,6 +22,9 @@ impl Acquisition<'_> {
         let next = match self.exchange(now, options).await {
             Ok(Reply::Granted(grant, sent_at)) => {
                 self.position.on_grant(sent_at);
+                if self.position.history.has_paused {
+                    self.update_capacity();
+                }
                 return Ok(ControlFlow::Break(grant));
             }
             Ok(Reply::Reentered(hold)) => {

@@ -1,6 +1,7 @@
 //! The phase in which a call lets other clients have their [turns](crate::engine::wait::turns).
 
 use std::pin::pin;
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::OptionFuture;
@@ -44,16 +45,33 @@ impl Acquisition<'_> {
         shared.telemetry.waiting(name, pauses).await
     }
 
+    /// Reads in the background how many clients a semaphore can serve, for the next yield.
+    pub(super) fn update_capacity(&self) {
+        let shared = &self.engine.shared;
+        let options = RequestOptions::new(shared.call_deadline());
+        let Some(capacity) = dispatch::capacity(&shared.store, self.request, options) else {
+            return;
+        };
+        let turns = Arc::clone(&self.engine.turns);
+        let name = self.request.name.clone();
+        shared.reaper.spawn(async move {
+            if let Ok(capacity) = capacity.await.into_result() {
+                turns.on_capacity(&name, capacity);
+            }
+        });
+    }
+
     async fn pause_after_each_release(&mut self) -> Phase {
         let shared = &self.engine.shared;
         let turns = &self.engine.turns;
         let name = self.position.blocked_on;
         let subscription = self.position.subscribe(None);
-        let is_notified = subscription
+        let releases = subscription
             .as_deref()
-            .is_some_and(Subscription::has_message_from_other_client);
+            .map_or(0, Subscription::messages_from_other_clients);
+        let is_notified = releases > 0;
         if is_notified {
-            turns.on_other_release(name, shared.clock.now());
+            turns.on_other_releases(name, releases, shared.clock.now());
         }
         // A call that polls must assume a release.
         let mut follows_release = is_notified || subscription.is_none();
@@ -66,12 +84,13 @@ impl Acquisition<'_> {
             let released = subscription
                 .as_deref()
                 .map(Subscription::next_from_other_client);
-            tokio::select! {
+            let releases = tokio::select! {
                 biased;
-                Some(()) = OptionFuture::from(released) => follows_release = true,
+                Some(releases) = OptionFuture::from(released) => releases,
                 next = self.peek_after(pause) => return next,
-            }
-            turns.on_other_release(name, shared.clock.now());
+            };
+            follows_release = true;
+            turns.on_other_releases(name, releases, shared.clock.now());
         }
         Phase::Sending
     }

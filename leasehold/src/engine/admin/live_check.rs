@@ -252,11 +252,11 @@ impl LiveCheck<'_> {
         } else if released == (Released::Freed { subscribers: None }) {
             "the server refused to publish the release notification".to_owned()
         } else {
-            if !subscription.has_message_from_other_client() {
+            if subscription.messages_from_other_clients() == 0 {
                 let deadline = clock.now().after(PUBSUB_TIMEOUT);
                 (clock.timeout_at(deadline, subscription.next_from_other_client())).await;
             }
-            if subscription.has_message_from_other_client() {
+            if subscription.messages_from_other_clients() > 0 {
                 return Ok(());
             }
             format!("the release notification did not arrive within {PUBSUB_TIMEOUT:?}")

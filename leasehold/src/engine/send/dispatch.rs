@@ -349,6 +349,52 @@ pub(crate) fn peek(
     }
 }
 
+/// How many holders a lock is known to admit.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Capacity {
+    One,
+    /// `spare` further requests of the same size would have succeeded.
+    Several {
+        spare: u32,
+    },
+}
+
+/// Reads the capacity while `request` is granted. Returns `None` unless that is for a semaphore.
+pub(crate) fn capacity(
+    store: &Store,
+    request: &AcquireRequest,
+    options: RequestOptions,
+) -> Option<Response<Capacity>> {
+    let name = request.name.clone();
+    let capacity = |wanted: i64, available: i64, total: i64| {
+        let spare = u32::try_from(available.max(0) / wanted.max(1)).unwrap_or(u32::MAX);
+        Ok(if total < wanted * 2 {
+            Capacity::One
+        } else {
+            Capacity::Several { spare }
+        })
+    };
+    match request.kind {
+        Kind::Permits(wanted) => {
+            let keys = permit::Keys::new(name);
+            let pool = store.submit(permit::Inspect { keys, hold: None }, options);
+            Some(pool.and_then(move |pool| capacity(wanted.into(), pool.available, pool.all)))
+        }
+        Kind::Semaphore(wanted) => {
+            let count = store.submit(count::Read { name, float: false }, options);
+            Some(count.and_then(move |count| {
+                let available = count.and_then(|count| count.parse().ok()).unwrap_or(0);
+                capacity(
+                    wanted.into(),
+                    available,
+                    available.saturating_add(wanted.into()),
+                )
+            }))
+        }
+        _ => None,
+    }
+}
+
 /// Deletes a lock, regardless of its holders. The reply tells whether it was held.
 pub(crate) fn force_unlock(
     store: &Store,

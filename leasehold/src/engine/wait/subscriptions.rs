@@ -117,6 +117,10 @@ impl ChannelState {
         self.expected_own_messages = 0;
     }
 
+    fn messages_since(&self, known: u64) -> u32 {
+        u32::try_from(self.messages - known).unwrap_or(u32::MAX)
+    }
+
     fn has_release_since(&self, seen: &Self) -> bool {
         self.messages > seen.messages
             || self.own_messages > seen.own_messages
@@ -400,9 +404,9 @@ impl Subscription {
         }
     }
 
-    /// Returns `true` if a notification of another client has arrived since the last mark.
-    pub(in crate::engine) fn has_message_from_other_client(&self) -> bool {
-        self.state.borrow().messages > self.seen.messages
+    /// Returns how many notifications of other clients have arrived since the last mark.
+    pub(in crate::engine) fn messages_from_other_clients(&self) -> u32 {
+        self.state.borrow().messages_since(self.seen.messages)
     }
 
     /// Returns `true` if this client has woken its waiters for a release since the last mark.
@@ -410,12 +414,14 @@ impl Subscription {
         self.state.borrow().hand_offs > self.seen.hand_offs
     }
 
-    /// Waits for the next notification of another client, regardless of the mark.
-    pub(in crate::engine) fn next_from_other_client(&self) -> impl Future<Output = ()> + use<> {
+    /// Waits for the next notification of another client, regardless of the mark. Returns how many
+    /// have arrived.
+    pub(in crate::engine) fn next_from_other_client(&self) -> impl Future<Output = u32> + use<> {
         let mut state = self.state.clone();
         let known = state.borrow().messages;
         async move {
             let _ = state.wait_for(|now| now.messages > known).await;
+            state.borrow().messages_since(known)
         }
     }
 }

@@ -6,11 +6,15 @@
 //! client that yields acquires only if the lock is still free after a pause without notifications.
 //! The pause grows until distant clients get their turn.
 //!
+//! A semaphore serves several clients at once. There, each release counts as a turn, and unused permits
+//! shorten a yield.
+//!
 //! None of this affects mutual exclusion, and the store keeps no state for it.
 
 use std::collections::HashMap;
 use std::time::Duration;
 
+use crate::engine::send::dispatch::Capacity;
 use crate::engine::spec::kind::Kind;
 use crate::model::{Name, Timestamp};
 use crate::sync::Mutex;
@@ -32,6 +36,9 @@ const COMPLETE_YIELDS_PER_CLIENT: u32 = 2;
 /// After an incomplete yield, a client lengthens its turn until the lock has been busy for this many
 /// allowances. That limits the cost of a subscriber that never acquires the lock.
 const ALLOWANCES_PER_TURN: u32 = 4;
+/// How many turns fewer a client yields for each unused permit. A permit is unused for one round trip
+/// after its release, and a client misses the releases of two more while it subscribes again.
+const TURNS_PER_SPARE_PERMIT: u32 = 3;
 /// A lock counts as contended for this long after a release that other clients waited for.
 const CONTENTION_TTL: Duration = Duration::from_secs(1);
 /// An entry that was not used for this long may be evicted.
@@ -64,6 +71,7 @@ struct Turn {
     last_used: Timestamp,
     is_exclusive: bool,
     other_clients: u32,
+    capacity: Capacity,
     round_trip: Duration,
     /// Doubles when a yield ends before every other client has had a turn: one may be far away.
     learned_allowance: Duration,
@@ -127,7 +135,15 @@ impl Turn {
     }
 
     fn is_yielding(&self) -> bool {
-        (self.yielding.as_ref()).is_some_and(|yielding| yielding.turns < self.other_clients)
+        let skipped = match self.capacity {
+            Capacity::One => 0,
+            // The client's own release serves one waiter.
+            Capacity::Several { spare } => spare
+                .saturating_mul(TURNS_PER_SPARE_PERMIT)
+                .saturating_add(1),
+        };
+        let owed = self.other_clients.saturating_sub(skipped).max(1);
+        (self.yielding.as_ref()).is_some_and(|yielding| yielding.turns < owed)
     }
 }
 
@@ -181,6 +197,7 @@ impl Turns {
             last_used: sent_at,
             is_exclusive: kind.is_exclusive(),
             other_clients,
+            capacity: Capacity::One,
             round_trip: Duration::ZERO,
             learned_allowance: Duration::ZERO,
             complete_yields: 0,
@@ -221,14 +238,30 @@ impl Turns {
         }
     }
 
-    /// Records that another client has released the lock.
-    pub(crate) fn on_other_release(&self, name: &Name, now: Timestamp) {
+    /// Records that other clients have released the lock `count` times.
+    pub(crate) fn on_other_releases(&self, name: &Name, count: u32, now: Timestamp) {
         let mut turns = self.0.lock();
         if let Some(turn) = turns.get_mut(name)
             && let Some(yielding) = &mut turn.yielding
         {
             turn.last_used = now;
             yielding.bypassed_at = None;
+            if turn.capacity != Capacity::One {
+                yielding.turns = yielding.turns.saturating_add(count);
+                // `next_pause` must not count the same release by its time.
+                turn.started = now;
+            }
+        }
+    }
+
+    /// Records how many requests like this client's a semaphore can serve.
+    pub(crate) fn on_capacity(&self, name: &Name, capacity: Capacity) {
+        if let Some(turn) = self.0.lock().get_mut(name) {
+            turn.capacity = match (turn.capacity, capacity) {
+                // An exhausted semaphore without leases does not show its other holders.
+                (Capacity::Several { .. }, Capacity::One) => Capacity::Several { spare: 0 },
+                (_, found) => found,
+            };
         }
     }
 
@@ -404,7 +437,7 @@ mod tests {
         release(&turns, &name, 0, 1);
         release(&turns, &name, 50, 1);
         turns.on_grant(&name, at(51), WaitHistory::default());
-        turns.on_other_release(&name, at(100));
+        turns.on_other_releases(&name, 1, at(100));
         assert_eq!(turns.next_pause(&name, at(100), true), None);
     }
 

@@ -1,0 +1,131 @@
+//! Many clients share a semaphore, use its permits, and each get a fair share.
+
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use leasehold_sim::Client;
+use leasehold_sim::sim::Host;
+use leasehold_sim::sim::time::{now, sleep};
+
+use super::support::{millis, secs};
+use crate::world::link::{Effect, Scope};
+use crate::world::runner::simulate;
+use crate::world::server::Server;
+use crate::world::timeline::note;
+use crate::world::wire;
+
+const ROUND_TRIP: Duration = millis(10);
+const RUN: Duration = secs(15);
+
+#[derive(Clone, Copy, Debug)]
+struct Workload {
+    near_clients: usize,
+    /// These have 50 ms more.
+    distant_clients: usize,
+    permits: u32,
+    hold: Duration,
+}
+
+impl Workload {
+    /// Returns the holds of one client with one task.
+    async fn run_client(self, server: Server, has_leases: bool, round_trip: Duration) -> u32 {
+        let host = Host::start();
+        let holds = host.spawn(async move {
+            let client = Client::connect(&server.url()).await.unwrap();
+            let leased = client.permit_semaphore("leased");
+            let counted = client.semaphore("counted");
+            leased.try_set_permits(self.permits.into()).await.unwrap();
+            counted.try_set_permits(self.permits.into()).await.unwrap();
+            let _link = wire::impair(Scope::Host(host), Effect::Delay(round_trip));
+            let end = now() + RUN;
+            let mut holds = 0;
+            while now() < end {
+                let work = async {
+                    holds += u32::from(now() < end);
+                    // Without jitter, all permits would be released together.
+                    sleep(self.hold.mul_f64(0.9 + fastrand::f64() / 5.0)).await;
+                };
+                if has_leases {
+                    let permit = leased.acquire().await.unwrap();
+                    work.await;
+                    permit.release().await.unwrap();
+                } else {
+                    counted.acquire().await.unwrap();
+                    work.await;
+                    counted.release().await.unwrap();
+                }
+            }
+            client.close().await;
+            holds
+        });
+        let holds = holds.await.unwrap();
+        host.halt();
+        holds
+    }
+
+    /// Checks the smallest share, and the holds relative to those of clients that never pause.
+    fn check(self, has_leases: bool, min_use: f64) {
+        simulate(async move {
+            let server = Server::start("").await;
+            let mut round_trips = vec![ROUND_TRIP; self.near_clients];
+            round_trips.extend(vec![ROUND_TRIP + millis(50); self.distant_clients]);
+            let clients = round_trips
+                .iter()
+                .map(|time| self.run_client(server, has_leases, *time));
+            let holds = join_all(clients).await;
+            let total = f64::from(holds.iter().sum::<u32>());
+            let count = u32::try_from(holds.len()).unwrap();
+            let share = f64::from(holds.iter().min().unwrap() * count) / total;
+            // Such a client needs one round trip to acquire, and one to release.
+            let ideal = RUN.div_duration_f64(self.hold + ROUND_TRIP * 2) * f64::from(self.permits);
+            let used = total / ideal;
+            let result = format!("use {used:.2}, smallest share {share:.2}: {holds:?}");
+            note!("{result}");
+            assert!(used >= min_use && share >= 0.6, "{result}");
+        });
+    }
+}
+
+const CROWDED: Workload = Workload {
+    near_clients: 30,
+    distant_clients: 0,
+    permits: 16,
+    hold: millis(100),
+};
+const SHORT_HOLDS: Workload = Workload {
+    near_clients: 20,
+    distant_clients: 1,
+    permits: 4,
+    hold: millis(50),
+};
+const LONG_HOLDS: Workload = Workload {
+    permits: 2,
+    hold: millis(200),
+    ..SHORT_HOLDS
+};
+
+#[test]
+fn thirty_clients_use_sixteen_leased_permits() {
+    CROWDED.check(true, 0.85);
+}
+
+#[test]
+fn thirty_clients_use_sixteen_counted_permits() {
+    CROWDED.check(false, 0.85);
+}
+
+#[test]
+fn a_distant_client_shares_four_leased_permits() {
+    SHORT_HOLDS.check(true, 0.85);
+}
+
+#[test]
+fn a_distant_client_shares_four_counted_permits() {
+    // Each client needs several holds to learn that there is more than one permit.
+    SHORT_HOLDS.check(false, 0.75);
+}
+
+#[test]
+fn a_distant_client_shares_two_leased_permits() {
+    LONG_HOLDS.check(true, 0.85);
+}
