@@ -30,13 +30,14 @@ macro_rules! cycles {
 }
 
 /// Cancels the first task, and checks that the others finish and leave nothing behind.
-async fn finish(client: &Client, [canceled, second, third]: [JoinHandle<()>; 3]) {
+async fn finish(client: Client, [canceled, second, third]: [JoinHandle<()>; 3]) {
     (0..30).for_each(|_| thread::yield_now());
     canceled.abort();
     second.await.unwrap();
     third.await.unwrap();
     let _ = canceled.await;
     assert!(client.list("*").await.unwrap().is_empty());
+    assert_eq!(client.close().await.unreleased, 0);
 }
 
 #[test]
@@ -44,7 +45,7 @@ fn the_tasks_of_an_owner_always_get_its_mutex() {
     explore("the_tasks_of_an_owner", async || {
         let (client, _) = two_clients();
         let mutex = client.mutex("x").owner(&client.owner());
-        finish(&client, [(); 3].map(|()| cycles!(mutex, try_lock))).await;
+        finish(client, [(); 3].map(|()| cycles!(mutex, try_lock))).await;
     });
 }
 
@@ -57,7 +58,7 @@ fn an_owner_always_reads_beside_its_writes() {
             let lock = lock.clone();
             spawn(async move { drop(lock.try_write().await.unwrap()) })
         };
-        finish(&client, [writes(), writes(), cycles!(lock, try_read)]).await;
+        finish(client, [writes(), writes(), cycles!(lock, try_read)]).await;
     });
 }
 
@@ -73,7 +74,7 @@ fn an_owner_gets_a_free_fair_mutex_for_which_it_waits() {
             yield_now().await;
         }
         drop(held);
-        finish(&client, [first, second, cycles!(mutex, try_lock)]).await;
+        finish(client, [first, second, cycles!(mutex, try_lock)]).await;
     });
 }
 
@@ -90,6 +91,6 @@ fn the_multi_locks_of_an_owner_do_not_exclude_each_other() {
             cycles!(both, try_lock),
             cycles!(lock, try_write),
         ];
-        finish(&client, tasks).await;
+        finish(client, tasks).await;
     });
 }

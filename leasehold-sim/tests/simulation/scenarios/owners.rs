@@ -181,3 +181,71 @@ fn waiters_share_their_requests_even_if_the_first_is_no_longer_polled() {
         drop(second.unwrap().unwrap());
     });
 }
+
+#[test]
+fn a_read_beside_a_waiting_writer_with_preference_returns() {
+    simulate(async {
+        let (_, app, owner) = start().await;
+        let _holder = app.client.rw_lock("x").write().await.unwrap();
+        let lock = app.client.rw_lock("x").owner(&owner).prefer_writers();
+        let writer = lock.clone();
+        let _waiting = app.host.spawn(async move { writer.write().await });
+        sleep(millis(10)).await;
+        let result = timeout(millis(10), lock.try_read()).await;
+        assert!(matches!(result, Some(Ok(None))), "{result:?}");
+    });
+}
+
+#[test]
+fn a_preference_ends_with_its_writer() {
+    simulate(async {
+        let (_, app, owner) = start().await;
+        let _reader = app.client.rw_lock("x").read().await.unwrap();
+        let lock = app.client.rw_lock("x").owner(&owner);
+        let preferring = lock.clone().prefer_writers();
+        let _waiting = app.host.spawn(async move { lock.write().await });
+        assert!(preferring.try_write_for(secs(1)).await.unwrap().is_none());
+        assert!(app.client.rw_lock("x").try_read().await.unwrap().is_some());
+    });
+}
+
+#[test]
+fn a_release_that_is_polled_late_reports_only_a_real_loss() {
+    simulate(async {
+        let (server, app, owner) = start().await;
+        let lock = app.client.rw_lock("x").owner(&owner);
+        for is_lost in [true, false] {
+            let () = server.query(&["SCRIPT", "FLUSH"]).await;
+            let mut release = pin!(lock.write().await.unwrap().release());
+            let mut _successor = None;
+            if is_lost {
+                let () = server.query(&["DEL", "x"]).await;
+            }
+            assert!(release.as_mut().now_or_never().is_none());
+            if is_lost {
+                _successor = Some(app.client.rw_lock("x").write().await.unwrap());
+            }
+            assert_eq!(lock.try_write().await.unwrap().is_none(), is_lost);
+            sleep(secs(1)).await;
+            assert_eq!(release.await.is_err(), is_lost);
+        }
+    });
+}
+
+#[test]
+fn a_queued_call_takes_over_the_grant_of_a_sibling_that_is_no_longer_polled() {
+    simulate(async {
+        let (server, app, owner) = start().await;
+        let other = app.client.mutex("x");
+        let _hold = other.lock().await.unwrap().forget();
+        let _head = app.host.spawn(async move { other.lock().await });
+        sleep(millis(10)).await;
+        let mutex = app.client.mutex("x").owner(&owner);
+        let mut queued = pin!(mutex.lock());
+        assert!(timeout(millis(10), &mut queued).await.is_none());
+        let () = server.query(&["DEL", "x"]).await;
+        let mut stalled = pin!(mutex.try_lock());
+        assert!(stalled.as_mut().now_or_never().is_none());
+        drop(timeout(secs(3), queued).await.unwrap().unwrap());
+    });
+}

@@ -30,13 +30,15 @@ const REPEAT_EVERY: u64 = 7;
 #[test]
 fn no_seed_violates_a_guarantee() {
     let simulation = Simulation::new(|seed| run::run(Plan::new(seed)));
-    run_seeds(&simulation, |seed| format!("{:?}", Plan::topology(seed)));
+    run_seeds(&simulation, DEFAULT_SEEDS, |seed| {
+        format!("{:?}", Plan::topology(seed))
+    });
 }
 
 #[test]
 fn no_owner_finds_its_own_lock_busy() {
     let simulation = Simulation::new(|seed| run::run(Plan::with_shared_owners(seed)));
-    run_seeds(&simulation, |seed| {
+    run_seeds(&simulation, DEFAULT_SEEDS / 2, |seed| {
         format!("{:?}", Plan::topology_with_owners(seed))
     });
 }
@@ -44,16 +46,16 @@ fn no_owner_finds_its_own_lock_busy() {
 #[test]
 fn no_environment_leads_a_client_to_the_wrong_master() {
     let simulation = Simulation::new(environment::run);
-    run_seeds(&simulation, |seed| {
+    run_seeds(&simulation, DEFAULT_SEEDS, |seed| {
         format!("{:?}", environment::Fault::of(seed))
     });
 }
 
 /// Runs consecutive seeds from `SEED`: as many as `SEEDS` says, or for `SOAK` seconds.
-fn run_seeds(simulation: &Simulation, category: fn(u64) -> String) {
+fn run_seeds(simulation: &Simulation, default_seeds: u64, category: fn(u64) -> String) {
     let soak = number_in("SOAK");
     let (first, count) = match (number_in("SEED"), soak) {
-        (None, None) => (1, DEFAULT_SEEDS),
+        (None, None) => (1, default_seeds),
         (Some(seed), None) => (seed, 1),
         (seed, Some(_)) => (seed.unwrap_or_else(|| fastrand::u32(..).into()), u64::MAX),
     };

@@ -10,7 +10,7 @@ use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, join_all};
 use leasehold_sim::guard::{Guard, Side};
 use leasehold_sim::sim::Host;
-use leasehold_sim::sim::time::sleep;
+use leasehold_sim::sim::time::{now, sleep};
 use leasehold_sim::{Error, HoldId, Lease, Member, MultiLock, Owner, Result};
 
 use super::draw::{any_scale, one_in, one_of};
@@ -21,6 +21,9 @@ use crate::world::timeline::note;
 
 /// All locks share a slot, so that a migration moves them.
 pub(super) const PREFIX: &str = "lock:{owned}";
+
+/// A call that does not wait must not take half of this time.
+const LONG_HOLD: Duration = Duration::from_secs(2);
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Mode {
@@ -137,6 +140,9 @@ impl Round<'_> {
             let _span = self.rivals.begin();
             let rival = self.worker.client().owner();
             let _entry = self.acquire(&rival, self.modes[0], Method::Try).await;
+            if one_in(4) {
+                sleep(LONG_HOLD).await;
+            }
             pause().await;
         }
     }
@@ -168,7 +174,11 @@ impl Round<'_> {
                 Err(Error::Config(_)) if follows_read() => Ok(None),
                 result => result,
             });
-        match self.worker.attempt(&call, acquired).await {
+        let result = self.worker.attempt(&call, acquired).await;
+        if matches!(method, Method::Try) && now() - call.started > LONG_HOLD / 2 {
+            call.report(AnomalyKind::Failed, "has waited");
+        }
+        match result {
             Some(Some(entry)) => self.hold(mode, &call, entry).await,
             Some(None) if !follows_read() && !has_met_rival() => {
                 let kind = AnomalyKind::FalseBusy {

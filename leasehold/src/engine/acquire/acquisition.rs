@@ -6,12 +6,14 @@
 //! | `Yielding` | `Sending` if the lock looks free, or else as `Sending` is |
 //! | `Sending` | A guard, a permanent error, `Sleeping`, `BehindOwnRelease`, `BackingOff` or `Ready` |
 //! | `Queued`, `Sleeping`, `BehindOwnRelease`, `BackingOff` | `Ready` |
-//! | Any of these, once its [`Budget`] is spent | `Ending` |
+//! | Any that would wait, once the [`Budget`] is spent | `Ending` |
 //! | `Ending` | `None`, an error, or `Sending` for a last request |
 //!
 //! Invariants:
 //!
-//! - Only `Ending` returns `None`, and only if the call has [seen](Seen) the lock busy.
+//! - Only `Ending` returns `None`, and only if the call has [seen](Seen) the lock busy at some
+//!   time. Without an owner, a peek or another waiter's reply can show that. With one, only a reply
+//!   from its [`OwnerCall`] can.
 //! - Only the head of a local queue sleeps, since only it receives the notifications.
 //!
 //! Every call allocates this future, so the phases that an uncontended one skips are boxed.

@@ -8,13 +8,15 @@
 //! | `Acquiring`, and the store may have it | It is given up before the request. |
 //! | `Held`, in the same mode | The call re-enters it, or releases it if it is lost. |
 //! | `Held` for writing | A read names it as its parent. |
-//! | `Releasing`, and a caller awaits that | The call waits for that caller first. |
-//! | `Releasing` in the background | [`OwnReleases`] makes the call wait, and ask again. |
-//! | `Releasing`, and a late acquire may have revived it | The call releases it again, and asks again. |
+//! | `Releasing` | After a busy reply, the call releases it itself and asks again. |
 //!
+//! The call keeps the permit throughout, so no further ID can appear.
 //! By design, a forgotten hold and any other held mode, such as a read for a writer, do exclude it.
 
 use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::try_join_all;
 
 use super::attempt::{accept, prepare, register};
 use super::exchange::{Reply, SendOptions};
@@ -25,7 +27,6 @@ use crate::engine::recovery;
 use crate::engine::release::background::{release_after, roll_back};
 use crate::engine::release::owned_hold::OwnedHold;
 use crate::engine::send::budget::{MIN_ROLLBACK_TIME, RequestTime};
-use crate::engine::send::dispatch;
 use crate::engine::send::own_releases::OwnReleases;
 use crate::engine::spec::hold::HoldSpec;
 use crate::engine::spec::kind::Kind;
@@ -34,8 +35,10 @@ use crate::engine::state::Engine;
 use crate::error::{Error, Result};
 use crate::model::{HoldId, Name, Owner, Timestamp};
 use crate::op::reply::Acquired;
-use crate::store::{RequestOptions, Response};
+use crate::store::Response;
 
+/// How often a waiting call checks for a sibling that is no longer polled.
+const SIBLING_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 const SENDER_KEEPS_ID: &str = "nobody else gives up the ID of the caller that has the permit";
 
 pub(super) struct OwnerCall<'a> {
@@ -48,8 +51,6 @@ pub(super) struct OwnerCall<'a> {
     pub(super) has_sibling: bool,
     /// The write hold that the last read request named.
     parent: Option<HoldId>,
-    /// The IDs that this call has released again.
-    released_again: Vec<HoldId>,
 }
 
 /// What a call has in its slot.
@@ -82,7 +83,6 @@ impl<'a> OwnerCall<'a> {
             role: Role::New,
             has_sibling,
             parent: None,
-            released_again: vec![],
         }
     }
 
@@ -114,13 +114,30 @@ impl<'a> OwnerCall<'a> {
             || (matches!(self.role, Role::Caller(..)) && self.joined(ids).is_none_or(needs_sender))
     }
 
+    pub(super) fn can_reenter(&self) -> bool {
+        self.slot.ids.lock().holds(self.request.kind)
+    }
+
+    /// Also returns if a sibling leaves its reply unread. That may be a grant, which nobody announces.
     pub(super) async fn until_request_is_due(&self) {
+        let clock = self.engine.shared.clock;
+        let unanswered = || match self.slot.ids.lock().acquiring(self.request.kind)?.latest {
+            LatestRequest::Sent(number) => Some(number),
+            LatestRequest::Needed | LatestRequest::Busy(..) => None,
+        };
         loop {
             let changed = self.slot.changed.notified();
             if self.is_request_due() {
                 return;
             }
-            changed.await;
+            let before = unanswered();
+            let next_check = clock.now().after(SIBLING_CHECK_INTERVAL);
+            if clock.timeout_at(next_check, changed).await.is_none()
+                && before.is_some()
+                && before == unanswered()
+            {
+                return;
+            }
         }
     }
 
@@ -130,62 +147,41 @@ impl<'a> OwnerCall<'a> {
     }
 
     /// Re-enters the owner's hold, or sends an acquire request for the slot's ID.
-    pub(super) async fn send(
-        &mut self,
-        options: SendOptions,
-        own_releases: &mut OwnReleases,
-    ) -> Result<Reply> {
-        match self.send_in_order(options, own_releases).await {
+    pub(super) async fn send(&mut self, options: SendOptions) -> Result<Reply> {
+        match self.send_in_order(options).await {
             Ok(reply) => Ok(reply),
             Err(Interrupted::Preempted) => Ok(Reply::Retry),
             Err(Interrupted::Failed(error)) => Err(error),
         }
     }
 
-    async fn send_in_order(
-        &mut self,
-        options: SendOptions,
-        own_releases: &mut OwnReleases,
-    ) -> Result<Reply, Interrupted> {
+    async fn send_in_order(&mut self, options: SendOptions) -> Result<Reply, Interrupted> {
         let shared = &self.engine.shared;
-        let name = &self.request.name;
         let slot = Arc::clone(&self.slot);
-        let last_before_call = slot.ids.lock().last_request;
-        let mut permit = slot.requests.permit(shared, name, options.time).await?;
+        let last_before_permit = slot.ids.lock().last_request;
+        let mut permit = slot
+            .requests
+            .permit(shared, &self.request.name, options.time)
+            .await?;
         if let Some(entry) = self.enter()? {
             return self.increment(permit, entry, options.time).await;
         }
-        if let Some(busy) = self.join_after_busy(last_before_call, options) {
+        if let Some(busy) = self.join_after_busy(last_before_permit, options) {
             return Ok(Reply::Refused(busy));
         }
-        let releasing = self.become_sender();
-        if let Some(awaited) = releasing.iter().find(|id| id.caller.has_first_sender()) {
-            drop(permit);
-            awaited.caller.permit(shared, name, options.time).await?;
-            return Ok(Reply::Retry);
+        let mut releasing = self.become_sender();
+        loop {
+            let sent_at = shared.clock.now();
+            let reply = permit.run(self.submit(options)).await?.into_result()?;
+            match self.on_reply(reply, sent_at, releasing.is_empty())? {
+                Reply::Refused(Acquired::Busy(_)) if !releasing.is_empty() => {}
+                reply => return Ok(reply),
+            }
+            let releases = releasing
+                .drain(..)
+                .map(|id| id.finish(Arc::clone(shared), options.time));
+            permit.run(try_join_all(releases)).await??;
         }
-        // An unbounded wait reports nothing, and each of these releases wakes it.
-        let must_rule_out = !releasing.is_empty() && !self.is_unbounded();
-        if must_rule_out {
-            *own_releases = OwnReleases::Unchecked;
-            own_releases.before_request(shared, self.request);
-        }
-        let sent_at = shared.clock.now();
-        let reply = permit.run(self.submit(options)).await?.into_result()?;
-        let reply = self.on_reply(reply, sent_at, releasing.is_empty())?;
-        drop(permit);
-        if let Reply::Refused(busy @ Acquired::Busy(_)) = reply
-            && must_rule_out
-            && !own_releases.may_explain(busy)
-            && self.release_again(&releasing, options.time).await?
-        {
-            return Ok(Reply::Retry);
-        }
-        Ok(reply)
-    }
-
-    fn is_unbounded(&self) -> bool {
-        matches!(self.limit, WaitLimit::Unbounded { .. })
     }
 
     /// Returns an entry in the owner's hold, if it has a valid one.
@@ -194,8 +190,12 @@ impl<'a> OwnerCall<'a> {
         match std::mem::replace(&mut self.role, Role::Left) {
             Role::Entry(entry) if entry.hold().is_active() => return Ok(Some(entry)),
             caller @ Role::Caller(..) => self.role = caller,
-            // A read that was pending when this call began has been granted by now.
-            Role::New if kind == Kind::Write && self.is_unbounded() => {
+            // A read that was pending when this call began may have been granted by now.
+            Role::New
+                if kind == Kind::Write
+                    && self.has_sibling
+                    && matches!(self.limit, WaitLimit::Unbounded { .. }) =>
+            {
                 check_upgrade_in(self.engine, &self.slot, &self.request.name)?;
             }
             Role::New | Role::Entry(_) | Role::Left => {}
@@ -250,7 +250,7 @@ impl<'a> OwnerCall<'a> {
     }
 
     /// Returns the busy reply to a sibling's request after number `known`, if this call would have
-    /// sent the same one. Many waiters then need no more round trips than two.
+    /// sent the same one. Many waiters then need at most two round trips.
     fn join_after_busy(&mut self, known: RequestNumber, options: SendOptions) -> Option<Acquired> {
         let mut ids = self.slot.ids.lock();
         let acquiring = ids.acquiring(self.request.kind)?;
@@ -323,7 +323,10 @@ impl<'a> OwnerCall<'a> {
             );
             ids.release(&releasing);
         } else {
-            pending.spec.unregister();
+            // A grant that has met a shutdown has its own release.
+            if !matches!(pending.stored, Stored::Accepted) {
+                pending.spec.unregister();
+            }
             ids.remove(mode);
         }
         self.slot.changed.notify_waiters();
@@ -345,7 +348,7 @@ impl<'a> OwnerCall<'a> {
             );
             register(self.engine, request, &mut pending.spec);
         }
-        // The owner stays a waiter, with the same heartbeats, for as long as it has this ID.
+        // A call that does not wait keeps the place of those that do.
         pending.enqueue = pending.enqueue.or(options.enqueue);
         pending.upgrades.clone_from(&request.upgrades);
         pending.submit(
@@ -385,29 +388,6 @@ impl<'a> OwnerCall<'a> {
         refusal
     }
 
-    /// Releases each ID, once per call, whose acquire may have executed after its release. Returns
-    /// `false` if there is none.
-    async fn release_again(
-        &mut self,
-        releasing: &[Arc<Releasing>],
-        time: RequestTime,
-    ) -> Result<bool> {
-        let before = self.released_again.len();
-        for Releasing { spec, .. } in releasing.iter().map(Arc::as_ref) {
-            if spec.in_flight.is_pending() && !self.released_again.contains(&spec.id) {
-                let options = RequestOptions {
-                    fail_fast: time.fail_fast,
-                    ..spec.options(time.deadline)
-                };
-                dispatch::release(&self.engine.shared.store, spec, options)
-                    .await
-                    .into_result()?;
-                self.released_again.push(spec.id.clone());
-            }
-        }
-        Ok(self.released_again.len() > before)
-    }
-
     /// Stops being a caller of the slot's ID.
     fn leave(&self, ids: &mut Ids) {
         let Some(acquiring) = self.joined(ids) else {
@@ -416,10 +396,16 @@ impl<'a> OwnerCall<'a> {
         acquiring.callers -= 1;
         let is_sender = matches!(self.role, Role::Caller(_, Some(number)) if acquiring.latest == LatestRequest::Sent(number));
         let may_be_granted = is_sender && acquiring.pending.is_unresolved();
-        if acquiring.callers == 0 || (may_be_granted && acquiring.pending.queue().is_none()) {
+        // The other callers must not refresh this writer's intent. They record their own, if any.
+        let has_intent = self.request.intent_ttl().is_some() && self.limit.may_wait();
+        acquiring.pending.enqueue.take_if(|_| has_intent);
+        if acquiring.callers == 0
+            || (may_be_granted && acquiring.pending.queue().is_none())
+            || (has_intent && matches!(acquiring.latest, LatestRequest::Busy(..)))
+        {
             self.give_up(ids, self.request.kind);
-        } else if may_be_granted {
-            // A rollback would cost the other callers their place in the queue.
+        } else if is_sender {
+            // In a fair lock, a rollback would cost the other callers their place.
             acquiring.latest = LatestRequest::Needed;
             self.slot.changed.notify_waiters();
         }

@@ -7,6 +7,7 @@ use super::acquisition::{AcquireError, Acquisition, Phase, Seen};
 use super::attempt::{Attempt, Grant, is_transient};
 use super::exchange::{Reply, SendOptions};
 use super::mistakes::warn_of_missing_semaphore;
+use super::owner_call::OwnerCall;
 use super::sender::Sender;
 use crate::error::{Error, Result};
 use crate::model::Timestamp;
@@ -50,6 +51,11 @@ impl Acquisition<'_> {
 
     fn begin_request(&mut self, now: Timestamp) -> Result<SendOptions> {
         let shared = &self.engine.shared;
+        if self.position.waiter.is_some() && self.sender.owner().is_some_and(OwnerCall::can_reenter)
+        {
+            // The queue must not take the wait for other re-entries for a slow store.
+            self.position.waiter = None;
+        }
         if let Some(since) = self.position.failing_since() {
             self.budget.begin_outage(since);
         }
@@ -76,7 +82,7 @@ impl Acquisition<'_> {
         let request = self.request;
         let current = match &mut self.sender {
             Sender::Owner(call) => {
-                return Ok(Box::pin(call.send(options, &mut self.own_releases)).await?);
+                return Ok(Box::pin(call.send(options)).await?);
             }
             Sender::Alone(current) => current,
         };

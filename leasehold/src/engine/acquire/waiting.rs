@@ -13,7 +13,7 @@ use crate::error::Error;
 use crate::model::Timestamp;
 
 impl Acquisition<'_> {
-    /// Waits until the local queue admits this call, or its owner holds the lock.
+    /// Waits until the local queue admits this call, or a sibling makes a request necessary.
     pub(super) async fn pass_queue(&mut self) -> Phase {
         let shared = &self.engine.shared;
         let name = self.position.blocked_on;
@@ -25,7 +25,7 @@ impl Acquisition<'_> {
             let admitted = pin!(waiter.admitted(shared.clock, &self.budget));
             tokio::select! {
                 biased;
-                () = self.sender.woken_by_sibling() => Ok(true),
+                () = self.sender.woken_by_sibling() => return Phase::Sending,
                 is_admitted = shared.telemetry.waiting(name, admitted) => is_admitted,
             }
         };

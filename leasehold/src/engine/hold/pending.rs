@@ -31,7 +31,7 @@ pub(in crate::engine) enum Stored {
     NotAsked,
     Nothing,
     QueueEntry(Box<QueueEntry>),
-    /// A writer's intent, whose removal `close` awaits.
+    /// Possibly a writer's intent, whose removal `close` awaits.
     Intent {
         _in_flight: InFlightGuard,
     },

@@ -34,7 +34,7 @@ pub(in crate::engine) enum Count {
     Doubted,
 }
 
-/// A hold of an owner. The slot has its counts for as long as it is `Held`.
+/// A hold of an owner, with the slot whose `Held` state has the counts.
 #[derive(Clone)]
 pub(in crate::engine) struct ReentrantHold {
     pub(in crate::engine) hold: Arc<Hold>,

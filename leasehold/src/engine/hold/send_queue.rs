@@ -95,11 +95,6 @@ impl State {
 }
 
 impl SendQueue {
-    /// Returns the permit if no other caller has it.
-    pub(in crate::engine) fn try_permit(&self) -> Option<Permit<'_>> {
-        self.take_ticket().ok()
-    }
-
     /// Returns `Err` if the permit is not valid yet.
     fn take_ticket(&self) -> Result<Permit<'_>, Permit<'_>> {
         let mut state = self.0.lock();
@@ -113,11 +108,6 @@ impl SendQueue {
         } else {
             Err(permit)
         }
-    }
-
-    /// Returns `true` while the first permit of this queue is valid.
-    pub(in crate::engine) fn has_first_sender(&self) -> bool {
-        self.0.lock().activity(1).is_some()
     }
 
     /// Waits for the earlier requests for the lock `name`, which may be waiting for a connection.

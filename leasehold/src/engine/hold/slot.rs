@@ -16,11 +16,11 @@
 //!
 //! - A mode has at most one ID that is `Acquiring` or `Held`, and no ID returns to an earlier state.
 //! - An ID that the store may have is listed, unless its guard was forgotten or its release has failed.
-//! - Acquires and changes of a count are sent only with the permit of [`Slot::requests`].
-//! - When the slot is unlocked, the release of each `Releasing` ID is either listed in the client's
-//!   delayed releases, or has a sender in [`Releasing::caller`], or has been executed.
+//! - Acquires, increments and decrements are sent only with the permit of [`Slot::requests`]. Final
+//!   releases and rollbacks need none.
 
 use std::collections::HashMap;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 
 use tokio::sync::Notify;
@@ -28,10 +28,15 @@ use tokio::sync::Notify;
 use super::granted::Hold;
 use super::pending::PendingHold;
 use super::send_queue::SendQueue;
+use crate::engine::context::shared::Shared;
+use crate::engine::send::budget::RequestTime;
+use crate::engine::send::dispatch;
 use crate::engine::spec::hold::HoldSpec;
 use crate::engine::spec::kind::Kind;
+use crate::error::Result;
 use crate::model::{HoldId, Name, Owner};
 use crate::op::reply::Acquired;
+use crate::store::RequestOptions;
 use crate::sync::Mutex;
 
 type Key = (Owner, Name);
@@ -69,7 +74,7 @@ pub(in crate::engine) struct Slot {
     key: Key,
     table: OwnerTable,
     pub(in crate::engine) requests: SendQueue,
-    /// Never use a [`SendQueue`] while this is locked: a preempted request locks it when it is dropped.
+    /// Never use `requests` while this is locked: a preempted request locks it when it is dropped.
     pub(in crate::engine) ids: Mutex<Ids>,
     /// Notified when an ID leaves `Acquiring`, or needs another sender.
     pub(in crate::engine) changed: Notify,
@@ -137,9 +142,9 @@ pub(in crate::engine) struct Held {
 
 /// Keeps an ID in the `Releasing` state. Its release owns this.
 pub(in crate::engine) struct Releasing {
-    pub(in crate::engine) spec: HoldSpec,
-    /// A caller that awaits the release has the first permit.
-    pub(in crate::engine) caller: SendQueue,
+    spec: HoldSpec,
+    /// Another call has found the hold and released it, so it is no loss if its own release does not.
+    pub(in crate::engine) was_freed: AtomicBool,
     _slot: Arc<Slot>,
 }
 
@@ -147,9 +152,38 @@ impl Releasing {
     pub(in crate::engine) fn new(slot: &Arc<Slot>, spec: &HoldSpec) -> Arc<Self> {
         Arc::new(Self {
             spec: spec.clone(),
-            caller: SendQueue::default(),
+            was_freed: AtomicBool::new(false),
             _slot: Arc::clone(slot),
         })
+    }
+
+    /// Ensures that the store no longer has the ID. Its own release may be delayed or no longer
+    /// polled, or a late acquire may have undone it.
+    pub(in crate::engine) async fn finish(
+        self: Arc<Self>,
+        shared: Arc<Shared>,
+        time: RequestTime,
+    ) -> Result<()> {
+        let spec = &self.spec;
+        let has_ended = Arc::strong_count(&self) == 1;
+        if has_ended && !spec.in_flight.is_pending() {
+            return Ok(());
+        }
+        let options = || RequestOptions {
+            fail_fast: time.fail_fast,
+            ..spec.options(time.deadline)
+        };
+        // The reply to the release below could come too late for the caller that awaits its own.
+        if dispatch::renew(&shared.store, spec, None, options())
+            .await
+            .into_result()?
+        {
+            self.was_freed.store(true, Ordering::SeqCst);
+        }
+        dispatch::release(&shared.store, spec, options())
+            .await
+            .into_result()
+            .map(drop)
     }
 }
 

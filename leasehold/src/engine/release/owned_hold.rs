@@ -8,12 +8,10 @@ use super::before_release::BeforeRelease;
 use super::send::{release, stop_renewal};
 use crate::engine::hold::Hold;
 use crate::engine::hold::reentrancy::{Count, ReentrantHold};
-use crate::engine::hold::slot::{Ids, Releasing, Slot};
-use crate::engine::send::dispatch;
+use crate::engine::hold::slot::{Releasing, Slot};
 use crate::engine::state::Engine;
 use crate::error::Result;
 use crate::model::Owner;
-use crate::store::Store;
 
 /// A hold, or one entry of a reentrant hold, that is released when this is dropped.
 pub(crate) struct OwnedHold {
@@ -96,13 +94,12 @@ impl OwnedHold {
         self.on_drop = OnDrop::Nothing;
     }
 
-    /// Removes the entry from the slot's `ids`, and works out what the store must be told.
-    fn leave(
-        &mut self,
-        slot: &Arc<Slot>,
-        ids: &mut Ids,
-        releasing: impl FnOnce(&Hold) -> Arc<Releasing>,
-    ) {
+    /// Removes the entry of a reentrant hold, and works out what the store must be told.
+    fn leave(&mut self) {
+        let Some(slot) = &self.slot().cloned() else {
+            return;
+        };
+        let mut ids = slot.ids.lock();
         self.on_drop = match ids.state_of(&self.hold) {
             // The hold has ended, and a later call has replaced it.
             None => OnDrop::Nothing,
@@ -111,7 +108,7 @@ impl OwnedHold {
                 OnDrop::Reconcile(Arc::clone(slot))
             }
             Some(_) => {
-                let releasing = releasing(&self.hold);
+                let releasing = Releasing::new(slot, &self.hold.spec);
                 ids.release(&releasing);
                 OnDrop::Release(Some(releasing))
             }
@@ -126,10 +123,6 @@ impl OwnedHold {
         // Declared second, so that it is dropped first: `close` must not find the client idle
         // before a background release has started.
         let mut this = self;
-        if let Some(slot) = this.slot().cloned() {
-            // Boxed, so that other releases allocate less.
-            return Box::pin(this.release_entry(slot)).await;
-        }
         let Some(write) = this.before_release.clone() else {
             return this.release_and_disarm().await;
         };
@@ -146,28 +139,12 @@ impl OwnedHold {
         stop.limit(&shared, self.release()).await
     }
 
-    async fn release_entry(mut self, slot: Arc<Slot>) -> Result<()> {
-        let releasing = Releasing::new(&slot, &self.hold.spec);
-        let mut permit = releasing
-            .caller
-            .try_permit()
-            .expect("no other call knows this queue");
-        self.leave(&slot, &mut slot.ids.lock(), |_| Arc::clone(&releasing));
-        let mut entry = self.take();
-        let requests = Box::pin(async move { entry.release_and_disarm().await });
-        if let Ok(result) = permit.run(requests).await {
-            return result;
-        }
-        // Another call has moved the release to the background, as if its reply were lost.
-        let confirm = |store: &Store, options| dispatch::release(store, &self.hold.spec, options);
-        self.engine.shared.execute(confirm).await.map(drop)
-    }
-
     async fn release_and_disarm(&mut self) -> Result<()> {
+        self.leave();
         let shared = &self.engine.shared;
         let (result, is_complete) = match &self.on_drop {
             _ if self.hold.is_detached() => (self.hold.check_not_lost(), true),
-            OnDrop::Release(_) => release(&self.engine, &self.hold).await,
+            OnDrop::Release(in_slot) => release(&self.engine, &self.hold, in_slot.as_deref()).await,
             OnDrop::Reconcile(slot) => {
                 let reentrant = self.reentrant(slot);
                 // Boxed, so that other releases allocate less.
@@ -221,13 +198,7 @@ impl Drop for OwnedHold {
     fn drop(&mut self) {
         let write = self.before_release.take();
         let outcome = write.and_then(|write| write.write_on_drop(&self.engine));
-        // The slot stays locked until the release is listed, so that no acquire overlooks it.
-        let slot = self.slot().cloned();
-        let _ids = slot.as_ref().map(|slot| {
-            let mut ids = slot.ids.lock();
-            self.leave(slot, &mut ids, |hold| Releasing::new(slot, &hold.spec));
-            ids
-        });
+        self.leave();
         match std::mem::replace(&mut self.on_drop, OnDrop::Nothing) {
             OnDrop::Nothing | OnDrop::Leave(_) => {}
             _ if self.hold.is_detached() => {}

@@ -7,6 +7,7 @@ use super::hand_off::HandOff;
 use crate::engine::context::retry::retry;
 use crate::engine::context::shared::Shared;
 use crate::engine::hold::Hold;
+use crate::engine::hold::slot::Releasing;
 use crate::engine::send::dispatch;
 use crate::engine::send::replaced::is_replaced;
 use crate::engine::spec::hold::HoldSpec;
@@ -29,14 +30,18 @@ pub(crate) fn stop_renewal(engine: &Engine, hold: &Hold) -> Option<LossReason> {
 ///
 /// Returns the result, and whether the store certainly has nothing left of the hold. If not, the
 /// caller must release it [in the background](super::background).
-pub(super) async fn release(engine: &Engine, hold: &Hold) -> (Result<()>, bool) {
+pub(super) async fn release(
+    engine: &Engine,
+    hold: &Hold,
+    in_slot: Option<&Releasing>,
+) -> (Result<()>, bool) {
     let shared = &*engine.shared;
     let spec = &hold.spec;
     if let Some(loss) = stop_renewal(engine, hold) {
         return (Err(loss.into()), false);
     }
     let span = shared.telemetry.release_span(&spec.name, &spec.id);
-    let requests = pin!(send_release(engine, hold));
+    let requests = pin!(send_release(engine, hold, in_slot));
     let requests = pin!(in_span(&span, requests));
     let result = shared.call(requests).await;
     let outcome = report_release(shared, &span, spec, result.as_ref().err());
@@ -85,7 +90,7 @@ pub(super) fn submit_granted(
     response
 }
 
-async fn send_release(engine: &Engine, hold: &Hold) -> Result<()> {
+async fn send_release(engine: &Engine, hold: &Hold, in_slot: Option<&Releasing>) -> Result<()> {
     let shared = &*engine.shared;
     let spec = &hold.spec;
     let now = shared.clock.now();
@@ -111,6 +116,7 @@ async fn send_release(engine: &Engine, hold: &Hold) -> Result<()> {
     match reply {
         Released::Freed { .. } | Released::HandedOff => Ok(()),
         Released::Gone if may_have_freed.load(Ordering::Relaxed) => Ok(()),
+        Released::Gone if in_slot.is_some_and(|id| id.was_freed.load(Ordering::SeqCst)) => Ok(()),
         Released::Gone | Released::StillHeld => {
             let reason = LossReason::NotInStore;
             shared.telemetry.lost(&spec.name, &spec.id, reason);

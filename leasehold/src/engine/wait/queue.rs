@@ -1,7 +1,8 @@
 //! The local wait queues. Of a client's waiters for one busy lock, only the head sends requests.
 //!
 //! Callers of a semaphore send their own requests until a reply says that it is exhausted. Readers,
-//! latch waiters and fair waiters always do, so each has a private queue.
+//! latch waiters and fair waiters always do, so each has a private queue. So does a call whose owner
+//! has another call pending.
 //!
 //! Most callers are alone, and their first request is granted. They only leave their key in the
 //! table. The queue is created when a second caller arrives, or when the first one has to wait.
