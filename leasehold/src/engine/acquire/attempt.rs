@@ -118,6 +118,7 @@ pub(super) fn prepare(
     let new_spec = |name| {
         let id = engine.new_hold_id(request.kind, name);
         let mut spec = HoldSpec::new(request.kind, name, id, request.term);
+        spec.records_intent = enqueue.is_some() && request.intent_ttl().is_some();
         register(engine, request, &mut spec);
         spec
     };
@@ -130,8 +131,9 @@ pub(super) fn prepare(
     }
 }
 
-/// Gives a new `spec` the settings of `request`, and ties it to this process.
+/// Gives `spec` the settings of `request`, and ties it to this process.
 pub(super) fn register(engine: &Engine, request: &AcquireRequest, spec: &mut HoldSpec) {
+    spec.term = request.term;
     spec.settings = request.settings;
     spec.value = request.value.map(ValueState::new).map(Arc::new);
     // With a hold file, the local store would free the lock as soon as this process exits.

@@ -169,7 +169,7 @@ impl<'a> OwnerCall<'a> {
         if let Some(busy) = self.join_after_busy(last_before_permit, options) {
             return Ok(Reply::Refused(busy));
         }
-        let mut releasing = self.become_sender();
+        let mut releasing = self.become_sender(options);
         loop {
             let sent_at = shared.clock.now();
             let reply = permit.run(self.submit(options)).await?.into_result()?;
@@ -268,7 +268,7 @@ impl<'a> OwnerCall<'a> {
 
     /// Gives up the IDs that would make the request fail, and makes this call the sender of the slot's
     /// ID. Returns the `Releasing` IDs.
-    fn become_sender(&mut self) -> Vec<Arc<Releasing>> {
+    fn become_sender(&mut self, options: SendOptions) -> Vec<Arc<Releasing>> {
         let ids = &mut *self.slot.ids.lock();
         if let Some(ended) = ids.held(self.request.kind) {
             debug_assert!(!ended.hold.is_active());
@@ -285,7 +285,12 @@ impl<'a> OwnerCall<'a> {
         }
         let request = self.request;
         if ids.acquiring(request.kind).is_none() {
-            ids.begin(prepare(self.engine, request, &request.name, None));
+            ids.begin(prepare(
+                self.engine,
+                request,
+                &request.name,
+                options.enqueue,
+            ));
         }
         ids.last_request += 1;
         let number = ids.last_request;
@@ -337,16 +342,14 @@ impl<'a> OwnerCall<'a> {
         let request = self.request;
         let mut ids = self.slot.ids.lock();
         let pending = &mut self.joined(&mut ids).expect(SENDER_KEEPS_ID).pending;
-        if !self.has_settings_of(&pending.spec) {
-            debug_assert!(!pending.is_unresolved());
-            pending.spec.unregister();
-            pending.spec = HoldSpec::new(
-                request.kind,
-                &request.name,
-                pending.spec.id.clone(),
-                request.term,
-            );
-            register(self.engine, request, &mut pending.spec);
+        let spec = &mut pending.spec;
+        let adds_intent =
+            options.enqueue.is_some() && request.kind == Kind::Write && !spec.records_intent;
+        if adds_intent || !self.has_settings_of(spec) {
+            spec.unregister();
+            spec.file = None;
+            spec.records_intent |= adds_intent;
+            register(self.engine, request, spec);
         }
         // A call that does not wait keeps the place of those that do.
         pending.enqueue = pending.enqueue.or(options.enqueue);

@@ -7,7 +7,6 @@ use crate::engine::context::reaper::InFlightGuard;
 use crate::engine::context::shared::Shared;
 use crate::engine::send::dispatch::{self, AcquireArgs};
 use crate::engine::spec::hold::HoldSpec;
-use crate::engine::spec::kind::Kind;
 use crate::engine::wait::heartbeat::{Heartbeats, QueueEntry, QueueHealth};
 use crate::model::{HoldId, WaiterTtl};
 use crate::op::fair::NOT_FIRST_WAIT;
@@ -88,7 +87,6 @@ impl PendingHold {
             options.optimistic = true;
             self.stored = Stored::Nothing;
         }
-        self.spec.records_intent = self.enqueue.is_some() && self.spec.kind == Kind::Write;
         let ttl = self.spec.initial_ttl();
         if self.extra.is_empty() {
             let args = AcquireArgs {
