@@ -285,11 +285,10 @@ impl<O: Order> Mutex<O> {
         /// handle uses [`max_hold`](Self::max_hold) or [`Wire::Plain`].
         ///
         /// Nested acquisitions share one hold ID, and each outermost acquisition generates a new
-        /// one. After a loss, the owner's next `lock()` acquires the lock anew. Until the store has
-        /// processed the last release, that call waits like any other caller.
+        /// one. After a loss, the owner's next `lock()` acquires the lock anew.
         ///
-        /// While the owner has no guard, `try_lock` can return `None` because of the owner's other
-        /// calls: if one is releasing the last guard, or is retrying an acquire after a lost reply.
+        /// Concurrent calls of one owner never find the lock busy because of each other, even if
+        /// one is canceled or no longer polled.
         ///
         /// The client sends one increment or decrement at a time, in the background for a dropped
         /// guard. After a lost reply, it checks the count before the next update.
