@@ -209,6 +209,24 @@ fn the_url_of_a_one_shard_cluster_is_followed_to_another_deployment() {
 }
 
 #[test]
+fn the_url_of_a_one_shard_cluster_is_followed_to_a_larger_one_and_back() {
+    simulate(async {
+        let first = Foreign::ClusterNode.start().await;
+        let larger = Deployment::start(Topology::Cluster, "").await;
+        let url = format!("redis://127.0.0.1:{FLOATING_PORT}");
+        wire::route(FLOATING_PORT, first.port);
+        let app = connect(&url).await;
+        for server in [larger.shards[0][0], first] {
+            wire::route(FLOATING_PORT, server.port);
+            wire::cut(Scope::Host(app.host));
+            sleep(secs(1)).await;
+            let _guard = connect(&url).await.client.mutex("a").lock().await.unwrap();
+            assert!(app.client.mutex("a").try_lock().await.unwrap().is_none());
+        }
+    });
+}
+
+#[test]
 fn a_node_that_has_missed_a_failover_does_not_undo_it() {
     simulate(async {
         let servers = Deployment::with_shards(1, Topology::Cluster, "").await;

@@ -169,16 +169,7 @@ impl Fault {
                     None => demote(master, fastrand::bool()).await,
                 }
             }
-            Self::Refusal => {
-                let refusal = one_of(&[
-                    Refusal::NoReplicas,
-                    Refusal::OutOfMemory,
-                    Refusal::FailedSave,
-                ]);
-                refusal.begin(master).await;
-                sleep(up_to(MAX_REFUSAL)).await;
-                refusal.end(master).await;
-            }
+            Self::Refusal => refuse_writes(master).await,
             Self::SeveralAnswers => {
                 dns::set_name(NAME, &some_of(&[master.port, replica.port, DEAD_PORT], 3));
             }
@@ -270,4 +261,15 @@ async fn change_only_shard(deployment: &mut Deployment, master: Server, replica:
         deployment.add_shard().await;
         deployment.migrate(HELD, up_to(REPORT_TIME)).await;
     }
+}
+
+async fn refuse_writes(master: Server) {
+    let refusal = one_of(&[
+        Refusal::NoReplicas,
+        Refusal::OutOfMemory,
+        Refusal::FailedSave,
+    ]);
+    refusal.begin(master).await;
+    sleep(up_to(MAX_REFUSAL)).await;
+    refusal.end(master).await;
 }

@@ -7,7 +7,7 @@
 //! - Two maps are merged only if node IDs link them.
 //! - The view of a node that has missed a failover does not bring back the old master.
 //! - The client moves to another cluster only through a seed, and only after its own has been
-//!   silent for [`REBUILD_DELAY`]. Only the `redis:` URL of a single shard is followed at once.
+//!   silent for [`REBUILD_DELAY`]. Only a [`Source::Url`] is followed at once.
 
 use std::cmp::Reverse;
 use std::time::Duration;
@@ -23,7 +23,7 @@ const REBUILD_DELAY: Duration = Duration::from_secs(10);
 /// know the same master by another name, and switching would drop a healthy connection.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(super) enum Source {
-    /// The open connection to a `redis:` URL.
+    /// The open connection to a `redis:` URL that had one shard when the client started.
     Url,
     Connected,
     Announced,
@@ -46,6 +46,12 @@ impl View {
     pub(super) fn confirms(&self, known: &Slots) -> bool {
         let role = self.myself.as_ref().map(|myself| myself.role);
         self.describes(known) && role != Some(Role::Unused)
+    }
+
+    /// Returns `true` if a `redis:` URL leads to another deployment than the `known` one. All other
+    /// clients of that URL move with it, as those of a single server do.
+    pub(super) fn replaces(&self, known: &Slots) -> bool {
+        self.source == Source::Url && !self.slots.is_empty() && !self.describes(known)
     }
 
     /// A node that was reset can keep its ID, but knows no slots.
@@ -104,12 +110,7 @@ impl Contact {
         if known.is_empty() {
             return most_shared(views.iter()).map(|(slots, _)| slots);
         }
-        // All other clients of that URL move with it, as those of a single server do.
-        if let Some(view) = views.iter().find(|view| view.source == Source::Url)
-            && known.is_one_shard()
-            && !view.slots.is_empty()
-            && !view.describes(known)
-        {
+        if let Some(view) = views.iter().find(|view| view.replaces(known)) {
             return Some(view.slots.clone());
         }
         *self = match *self {
@@ -117,9 +118,7 @@ impl Contact {
             Self::Replying => Self::SilentSince(now),
             silent @ Self::SilentSince(_) => silent,
         };
-        let is_foreign_seed = |view: &&View| {
-            matches!(view.source, Source::Url | Source::Seed) && !view.describes(known)
-        };
+        let is_foreign_seed = |view: &&View| view.source == Source::Seed && !view.describes(known);
         if let Self::SilentSince(since) = *self
             && now.since(since) >= REBUILD_DELAY
             && let Some((rebuilt, _)) = most_shared(views.iter().filter(is_foreign_seed))

@@ -61,7 +61,7 @@ impl Round {
         !self.0.is_empty()
     }
 
-    /// Returns the views that arrive until soon after the first that confirms the `known` cluster.
+    /// Returns the views that arrive until soon after the first that confirms or replaces `known`.
     pub(super) async fn finish(mut self, known: &Slots) -> Vec<View> {
         let mut views = vec![];
         let started = Clock::Boot.now();
@@ -70,7 +70,7 @@ impl Round {
             let Ok(Ok(view)) = reply else {
                 continue;
             };
-            if view.confirms(known) {
+            if view.confirms(known) || view.replaces(known) {
                 deadline = deadline.min(end_of_window(started));
             }
             views.push(view);

@@ -137,7 +137,11 @@ impl Refresher {
             }
         }
         let mut views = round.finish(&routes.layout.slots).await;
-        if views.iter().any(|view| view.confirms(&routes.layout.slots)) {
+        let known = &routes.layout.slots;
+        if views
+            .iter()
+            .any(|view| view.confirms(known) || view.replaces(known))
+        {
             return views;
         }
         views.retain(|view| matches!(view.source, Source::Url | Source::Connected));
