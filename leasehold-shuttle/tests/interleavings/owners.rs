@@ -3,9 +3,9 @@
 use leasehold_shuttle::shuttle::future::{JoinHandle, spawn, yield_now};
 use leasehold_shuttle::shuttle::thread;
 use leasehold_shuttle::testing::stats;
-use leasehold_shuttle::{Client, Member, MultiLock};
+use leasehold_shuttle::{Client, Member, MultiLock, advance};
 
-use super::{explore, two_clients};
+use super::{SECOND, explore, two_clients};
 
 /// Spawns a task that acquires twice with `$try`, and releases once explicitly and once by drop.
 macro_rules! cycles {
@@ -37,7 +37,11 @@ async fn finish(client: Client, [canceled, second, third]: [JoinHandle<()>; 3]) 
     third.await.unwrap();
     let _ = canceled.await;
     assert!(client.list("*").await.unwrap().is_empty());
-    assert_eq!(client.close().await.unreleased, 0);
+    // A release that has crossed a decrement is repeated after a delay.
+    while stats(&client).left() > 0 {
+        advance(SECOND / 10);
+        yield_now().await;
+    }
 }
 
 #[test]

@@ -35,7 +35,7 @@ impl Workload {
             let leased = client.permit_semaphore("leased");
             let counted = client.semaphore("counted");
             leased.try_set_permits(self.permits.into()).await.unwrap();
-            counted.try_set_permits(self.permits.into()).await.unwrap();
+            counted.try_set_permits(self.permits).await.unwrap();
             let _link = wire::impair(Scope::Host(host), Effect::Delay(round_trip));
             let end = now() + RUN;
             let mut holds = 0;

@@ -5,7 +5,7 @@
 //!
 //! | The other ID is | What rules it out |
 //! |---|---|
-//! | `Acquiring`, and the store may have it | It is given up before the request. |
+//! | `Acquiring` in another mode, and the store may have it | It is given up before the request. |
 //! | `Held`, in the same mode | The call re-enters it, or releases it if it is lost. |
 //! | `Held` for writing | A read names it as its parent. |
 //! | `Releasing` | After a busy reply, the call releases it itself and asks again. |
@@ -273,9 +273,11 @@ impl<'a> OwnerCall<'a> {
         if let Some(ended) = ids.held(self.request.kind) {
             debug_assert!(!ended.hold.is_active());
             let hold = Arc::clone(&ended.hold);
-            let releasing = Releasing::new(&self.slot, &hold.spec);
-            ids.release(&releasing);
-            if !hold.is_detached() {
+            if hold.is_detached() {
+                ids.remove(hold.spec.kind);
+            } else {
+                let releasing = Releasing::new(&self.slot, &hold.spec);
+                ids.release(&releasing);
                 release_after(self.engine, &hold, None, Some(releasing));
             }
         }

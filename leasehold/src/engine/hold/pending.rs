@@ -117,16 +117,16 @@ impl PendingHold {
         };
         match (reply, self.enqueue) {
             (Acquired::Held(_) | Acquired::Gone, _) => self.stored = Stored::Hold,
-            (Acquired::Busy(_), Some(ttl)) if !self.is_recorded() => {
-                let in_flight = shared.reaper.in_flight();
-                self.stored = if self.spec.records_intent {
-                    Stored::Intent {
-                        _in_flight: in_flight,
-                    }
-                } else {
-                    let entry = heartbeats.register(&self.spec, ttl, predecessor, in_flight);
-                    Stored::QueueEntry(Box::new(entry))
+            _ if self.is_recorded() => {}
+            (Acquired::Busy(_), _) if self.spec.records_intent => {
+                self.stored = Stored::Intent {
+                    _in_flight: shared.reaper.in_flight(),
                 };
+            }
+            (Acquired::Busy(_), Some(ttl)) => {
+                let entry =
+                    heartbeats.register(&self.spec, ttl, predecessor, shared.reaper.in_flight());
+                self.stored = Stored::QueueEntry(Box::new(entry));
             }
             _ => {}
         }

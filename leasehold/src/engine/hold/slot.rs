@@ -106,7 +106,7 @@ pub(in crate::engine) struct Ids {
     pub(in crate::engine) last_request: RequestNumber,
 }
 
-/// Rises with each acquire request of a slot.
+/// Rises whenever a call becomes the sender of an `Acquiring` ID.
 pub(in crate::engine) type RequestNumber = u64;
 
 enum State {
@@ -143,8 +143,8 @@ pub(in crate::engine) struct Held {
 /// Keeps an ID in the `Releasing` state. Its release owns this.
 pub(in crate::engine) struct Releasing {
     spec: HoldSpec,
-    /// Another call has found the hold and released it, so it is no loss if its own release does not.
-    pub(in crate::engine) was_freed: AtomicBool,
+    /// Another call has found the hold in order to release it, so it was not lost before.
+    pub(in crate::engine) was_found: AtomicBool,
     _slot: Arc<Slot>,
 }
 
@@ -152,7 +152,7 @@ impl Releasing {
     pub(in crate::engine) fn new(slot: &Arc<Slot>, spec: &HoldSpec) -> Arc<Self> {
         Arc::new(Self {
             spec: spec.clone(),
-            was_freed: AtomicBool::new(false),
+            was_found: AtomicBool::new(false),
             _slot: Arc::clone(slot),
         })
     }
@@ -169,16 +169,17 @@ impl Releasing {
         if has_ended && !spec.in_flight.is_pending() {
             return Ok(());
         }
+        // The ID's own release would take tracked requests for a delayed acquire.
         let options = || RequestOptions {
             fail_fast: time.fail_fast,
-            ..spec.options(time.deadline)
+            ..RequestOptions::new(time.deadline)
         };
         // The reply to the release below could come too late for the caller that awaits its own.
         if dispatch::renew(&shared.store, spec, None, options())
             .await
             .into_result()?
         {
-            self.was_freed.store(true, Ordering::SeqCst);
+            self.was_found.store(true, Ordering::SeqCst);
         }
         dispatch::release(&shared.store, spec, options())
             .await

@@ -107,6 +107,10 @@ impl OwnedHold {
                 held.entries -= 1;
                 OnDrop::Reconcile(Arc::clone(slot))
             }
+            Some(_) if self.hold.is_detached() => {
+                ids.remove(self.hold.spec.kind);
+                OnDrop::Nothing
+            }
             Some(_) => {
                 let releasing = Releasing::new(slot, &self.hold.spec);
                 ids.release(&releasing);

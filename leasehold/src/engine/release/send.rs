@@ -116,7 +116,7 @@ async fn send_release(engine: &Engine, hold: &Hold, in_slot: Option<&Releasing>)
     match reply {
         Released::Freed { .. } | Released::HandedOff => Ok(()),
         Released::Gone if may_have_freed.load(Ordering::Relaxed) => Ok(()),
-        Released::Gone if in_slot.is_some_and(|id| id.was_freed.load(Ordering::SeqCst)) => Ok(()),
+        Released::Gone if in_slot.is_some_and(|id| id.was_found.load(Ordering::SeqCst)) => Ok(()),
         Released::Gone | Released::StillHeld => {
             let reason = LossReason::NotInStore;
             shared.telemetry.lost(&spec.name, &spec.id, reason);
