@@ -288,7 +288,8 @@ impl<O: Order> Mutex<O> {
         /// one. After a loss, the owner's next `lock()` acquires the lock anew.
         ///
         /// Concurrent calls of one owner never find the lock busy because of each other, even if
-        /// one is canceled or no longer polled.
+        /// one is canceled or no longer polled. They take one round trip each, in order, even if
+        /// that exceeds their timeouts.
         ///
         /// The client sends one increment or decrement at a time, in the background for a dropped
         /// guard. After a lost reply, it checks the count before the next update.

@@ -249,3 +249,33 @@ fn a_queued_call_takes_over_the_grant_of_a_sibling_that_is_no_longer_polled() {
         drop(timeout(secs(3), queued).await.unwrap().unwrap());
     });
 }
+
+#[test]
+fn calls_that_are_polled_rarely_all_succeed() {
+    simulate(async {
+        let (_, app, owner) = start().await;
+        let mutex = &app.client.mutex("x").owner(&owner);
+        let calls = (0..8).map(|index| async move {
+            sleep(millis(37 * index)).await;
+            let mut call = pin!(mutex.try_lock());
+            loop {
+                if let Some(result) = call.as_mut().now_or_never() {
+                    return result.unwrap().unwrap();
+                }
+                sleep(millis(300)).await;
+            }
+        });
+        drop(timeout(secs(9), join_all(calls)).await.unwrap());
+    });
+}
+
+#[test]
+fn a_long_queue_of_reentries_is_no_outage() {
+    simulate(async {
+        let (_, app, owner) = start().await;
+        let mutex = app.client.mutex("x").owner(&owner);
+        let _distance = app.impair(Effect::Delay(millis(20)));
+        let results = join_all((0..200).map(|_| mutex.try_lock_for(millis(500)))).await;
+        assert!(results.iter().all(|result| matches!(result, Ok(Some(_)))));
+    });
+}

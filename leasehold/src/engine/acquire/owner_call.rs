@@ -21,7 +21,7 @@ use futures_util::future::try_join_all;
 use super::attempt::{accept, prepare, register};
 use super::exchange::{Reply, SendOptions};
 use crate::engine::hold::pending::{PendingHold, Stored};
-use crate::engine::hold::send_queue::{Interrupted, Permit};
+use crate::engine::hold::send_queue::{Grace, Interrupted, Permit};
 use crate::engine::hold::slot::{Acquiring, Ids, LatestRequest, Releasing, RequestNumber, Slot};
 use crate::engine::recovery;
 use crate::engine::release::background::{release_after, roll_back};
@@ -47,6 +47,7 @@ pub(super) struct OwnerCall<'a> {
     limit: WaitLimit,
     slot: Arc<Slot>,
     role: Role,
+    grace: Grace,
     /// Another call of the owner was pending when this one began.
     pub(super) has_sibling: bool,
     /// The write hold that the last read request named.
@@ -81,6 +82,7 @@ impl<'a> OwnerCall<'a> {
             limit,
             slot,
             role: Role::New,
+            grace: Grace::INITIAL,
             has_sibling,
             parent: None,
         }
@@ -150,18 +152,21 @@ impl<'a> OwnerCall<'a> {
     pub(super) async fn send(&mut self, options: SendOptions) -> Result<Reply> {
         match self.send_in_order(options).await {
             Ok(reply) => Ok(reply),
-            Err(Interrupted::Preempted) => Ok(Reply::Retry),
+            Err(Interrupted::Preempted) => {
+                self.grace.double();
+                Ok(Reply::Retry)
+            }
             Err(Interrupted::Failed(error)) => Err(error),
         }
     }
 
-    async fn send_in_order(&mut self, options: SendOptions) -> Result<Reply, Interrupted> {
+    async fn send_in_order(&mut self, mut options: SendOptions) -> Result<Reply, Interrupted> {
         let shared = &self.engine.shared;
         let slot = Arc::clone(&self.slot);
         let last_before_permit = slot.ids.lock().last_request;
         let mut permit = slot
             .requests
-            .permit(shared, &self.request.name, options.time)
+            .permit(shared, &self.request.name, &mut options.time, self.grace)
             .await?;
         if let Some(entry) = self.enter()? {
             return self.increment(permit, entry, options.time).await;
@@ -175,7 +180,10 @@ impl<'a> OwnerCall<'a> {
             let reply = permit.run(self.submit(options)).await?.into_result()?;
             match self.on_reply(reply, sent_at, releasing.is_empty())? {
                 Reply::Refused(Acquired::Busy(_)) if !releasing.is_empty() => {}
-                reply => return Ok(reply),
+                reply => {
+                    permit.finish();
+                    return Ok(reply);
+                }
             }
             let releases = releasing
                 .drain(..)
@@ -234,6 +242,7 @@ impl<'a> OwnerCall<'a> {
         });
         match permit.run(requests).await? {
             (entry, Ok(true)) => {
+                permit.finish();
                 recovery::on_reentry(&entry.hold().spec, term);
                 // A shorter lease leaves the next renewal due, and that may be in flight already.
                 if term.ttl() >= entry.hold().term().ttl() {

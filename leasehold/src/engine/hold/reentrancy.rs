@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::granted::Hold;
-use super::send_queue::Interrupted;
+use super::send_queue::{Grace, Interrupted};
 use super::slot::Slot;
 use crate::engine::context::retry::Retry;
 use crate::engine::context::shared::Shared;
@@ -147,10 +147,17 @@ impl ReentrantHold {
     ) -> Result<()> {
         let mut deadline = shared.clock.now().after(timeout);
         let mut retry = Retry::default();
+        let mut grace = Grace::INITIAL;
         loop {
-            match self.decrement_in_order(shared, deadline, count).await {
+            match self
+                .decrement_in_order(shared, deadline, grace, count)
+                .await
+            {
                 Ok(()) => return Ok(()),
-                Err(Interrupted::Preempted) => deadline = shared.clock.now().after(timeout),
+                Err(Interrupted::Preempted) => {
+                    grace.double();
+                    deadline = shared.clock.now().after(timeout);
+                }
                 Err(Interrupted::Failed(error)) if error.is_retryable() => {
                     retry.back_off(shared.clock, deadline, error)?.await;
                 }
@@ -176,27 +183,30 @@ impl ReentrantHold {
         &self,
         shared: &Arc<Shared>,
         deadline: Timestamp,
+        grace: Grace,
         count: Count,
     ) -> Result<(), Interrupted> {
         if !self.is_held() {
             return Ok(());
         }
-        let time = RequestTime {
+        let mut time = RequestTime {
             deadline,
             fail_fast: false,
         };
         let mut permit = self
             .slot
             .requests
-            .permit(shared, self.hold.name(), time)
+            .permit(shared, self.hold.name(), &mut time, grace)
             .await?;
         if count == Count::Doubted {
             self.replace_count(None);
         }
         let this = self.clone();
         let shared = Arc::clone(shared);
-        let requests = Box::pin(async move { this.decrement(&shared, deadline).await });
-        Ok(permit.run(requests).await?.into_result()?)
+        let requests = Box::pin(async move { this.decrement(&shared, time.deadline).await });
+        permit.run(requests).await?.into_result()?;
+        permit.finish();
+        Ok(())
     }
 
     /// Decrements the stored count until it matches the entries, but never to 0.

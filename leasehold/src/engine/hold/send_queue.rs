@@ -21,11 +21,25 @@ use crate::engine::context::shared::Shared;
 use crate::engine::send::budget::RequestTime;
 use crate::error::{Error, Result};
 use crate::model::{Name, Timestamp};
-use crate::store::Clock;
 use crate::sync::Mutex;
 
-/// How long after it was woken a caller counts as no longer polled.
+/// How long after it was woken a caller counts as no longer polled, the first time.
 const STALL_TIME: Duration = Duration::from_millis(100);
+/// With more queued callers than this, each checks the sender less often.
+const FREQUENT_CHECKERS: usize = 64;
+
+/// How long a caller may go without being polled. It doubles with each preemption, so that callers
+/// that are merely slow stop preempting each other.
+#[derive(Clone, Copy)]
+pub(in crate::engine) struct Grace(Duration);
+
+impl Grace {
+    pub(in crate::engine) const INITIAL: Self = Self(STALL_TIME);
+
+    pub(in crate::engine) fn double(&mut self) {
+        self.0 = self.0.saturating_mul(2);
+    }
+}
 
 type Ticket = u64;
 
@@ -35,6 +49,8 @@ pub(in crate::engine) struct SendQueue(Mutex<State>);
 #[derive(Default)]
 struct State {
     last_ticket: Ticket,
+    /// How many senders have had a reply.
+    replies: u64,
     /// `None` only while nobody is queued.
     sender: Option<(Ticket, Activity)>,
     queued: BTreeMap<Ticket, Suspended>,
@@ -47,6 +63,7 @@ enum Activity {
 
 struct Suspended {
     waker: Waker,
+    grace: Grace,
     /// When a timer or another caller wakes it, or has done so.
     woken_at: Option<Timestamp>,
     request: Option<Box<dyn Any + Send>>,
@@ -72,11 +89,14 @@ impl State {
         while let Some((ticket, Activity::Suspended(sender))) = &mut self.sender
             && *ticket != caller
         {
-            let woken_at = *sender.woken_at.get_or_insert_with(|| {
+            if sender.woken_at.is_none_or(|woken_at| woken_at > now) {
                 sender.waker.wake_by_ref();
-                now
-            });
-            if now.since(woken_at) < STALL_TIME {
+                sender.woken_at = Some(now);
+            }
+            if sender
+                .woken_at
+                .is_some_and(|woken_at| now.since(woken_at) < sender.grace.0)
+            {
                 return;
             }
             self.advance();
@@ -96,11 +116,13 @@ impl State {
 
 impl SendQueue {
     /// Returns `Err` if the permit is not valid yet.
-    fn take_ticket(&self) -> Result<Permit<'_>, Permit<'_>> {
+    fn take_ticket(&self, grace: Grace) -> Result<Permit<'_>, Permit<'_>> {
         let mut state = self.0.lock();
         state.last_ticket += 1;
         let permit = Permit {
             queue: self,
+            grace,
+            has_reply: false,
             ticket: state.last_ticket,
         };
         if state.try_start(permit.ticket) {
@@ -111,25 +133,24 @@ impl SendQueue {
     }
 
     /// Waits for the earlier requests for the lock `name`, which may be waiting for a connection.
+    ///
+    /// Their replies extend `time`, because a queue that moves is no outage.
     pub(in crate::engine) async fn permit(
         &self,
         shared: &Shared,
         name: &Name,
-        time: RequestTime,
+        time: &mut RequestTime,
+        grace: Grace,
     ) -> Result<Permit<'_>, Interrupted> {
-        let permit = match self.take_ticket() {
+        let permit = match self.take_ticket(grace) {
             Ok(permit) => return Ok(permit),
             Err(permit) => permit,
         };
         let wait = async {
             tokio::select! {
                 biased;
-                result = permit.wait(shared.clock) => result,
+                result = permit.wait(shared, &mut time.deadline) => result,
                 error = shared.connect_error(name), if time.fail_fast => Err(error.into()),
-                () = shared.clock.sleep_until(time.deadline) => {
-                    let message = "an earlier request by this owner is still waiting for a reply";
-                    Err(Error::unavailable(message).into())
-                }
             }
         };
         Box::pin(wait).await?;
@@ -153,17 +174,28 @@ impl From<Error> for Interrupted {
 /// The right to send.
 pub(in crate::engine) struct Permit<'a> {
     queue: &'a SendQueue,
+    has_reply: bool,
+    grace: Grace,
     ticket: Ticket,
 }
 
 impl Permit<'_> {
-    async fn wait(&self, clock: Clock) -> Result<(), Interrupted> {
+    async fn wait(&self, shared: &Shared, deadline: &mut Timestamp) -> Result<(), Interrupted> {
+        let clock = shared.clock;
         let mut was_queued = false;
         loop {
             // Doing this in every poll would spin if the sender is in the same task.
-            let now = clock.now();
-            self.queue.0.lock().preempt_stalled(self.ticket, now);
-            let next_check = now.after(STALL_TIME);
+            let (next_check, replies) = {
+                let now = clock.now();
+                let mut state = self.queue.0.lock();
+                state.preempt_stalled(self.ticket, now);
+                let intervals =
+                    u32::try_from(state.queued.len() / FREQUENT_CHECKERS + 1).unwrap_or(u32::MAX);
+                (
+                    now.after(STALL_TIME * intervals).min(*deadline),
+                    state.replies,
+                )
+            };
             let started = poll_fn(|context| {
                 let mut state = self.queue.0.lock();
                 let has_place = state.queued.contains_key(&self.ticket)
@@ -176,16 +208,31 @@ impl Permit<'_> {
                 }
                 let caller = Suspended {
                     waker: context.waker().clone(),
+                    grace: self.grace,
                     woken_at: Some(next_check),
                     request: None,
                 };
                 state.queued.insert(self.ticket, caller);
                 Poll::Pending
             });
-            if let Some(result) = clock.timeout_at(next_check, started).await {
-                return result;
+            let result = clock.timeout_at(next_check, started).await;
+            if self.queue.0.lock().replies > replies {
+                *deadline = clock.now().after(shared.min_request_time).max(*deadline);
+            }
+            match result {
+                Some(result) => return result,
+                None if clock.is_before(*deadline) => {}
+                None => {
+                    let message = "an earlier request by this owner is still waiting for a reply";
+                    return Err(Error::unavailable(message).into());
+                }
             }
         }
+    }
+
+    /// Gives up the permit after a reply of the store.
+    pub(in crate::engine) fn finish(mut self) {
+        self.has_reply = true;
     }
 
     /// Awaits `request`. After an error, the permit is no longer valid.
@@ -215,6 +262,7 @@ impl Permit<'_> {
         ));
         let sender = Suspended {
             waker: context.waker().clone(),
+            grace: self.grace,
             woken_at: None,
             request: Some(request),
         };
@@ -235,6 +283,7 @@ impl Drop for Permit<'_> {
     fn drop(&mut self) {
         let mut state = self.queue.0.lock();
         state.queued.remove(&self.ticket);
+        state.replies += u64::from(self.has_reply);
         if state.activity(self.ticket).is_some() {
             state.advance();
         }
