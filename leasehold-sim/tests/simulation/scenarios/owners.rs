@@ -279,3 +279,14 @@ fn a_long_queue_of_reentries_is_no_outage() {
         assert!(results.iter().all(|result| matches!(result, Ok(Some(_)))));
     });
 }
+
+#[test]
+fn a_long_queue_that_is_no_longer_polled_is_no_outage() {
+    simulate(async {
+        let (_, app, owner) = start().await;
+        let mutex = app.client.mutex("x").owner(&owner);
+        let mut calls: Vec<_> = (0..700).map(|_| Box::pin(mutex.lock())).collect();
+        assert!(calls.iter_mut().all(|call| call.now_or_never().is_none()));
+        assert!(mutex.try_lock_for(millis(500)).await.unwrap().is_some());
+    });
+}

@@ -49,8 +49,8 @@ pub(in crate::engine) struct SendQueue(Mutex<State>);
 #[derive(Default)]
 struct State {
     last_ticket: Ticket,
-    /// How many senders have had a reply.
-    replies: u64,
+    /// How many senders have finished without an error.
+    successes: u64,
     /// `None` only while nobody is queued.
     sender: Option<(Ticket, Activity)>,
     queued: BTreeMap<Ticket, Suspended>,
@@ -103,6 +103,16 @@ impl State {
         }
     }
 
+    /// Returns `true` if the queue waits for its sender to be polled, not for the store.
+    fn is_sender_late(&self, now: Timestamp) -> bool {
+        let Some((_, Activity::Suspended(sender))) = &self.sender else {
+            return false;
+        };
+        sender
+            .woken_at
+            .is_some_and(|woken_at| now.since(woken_at) >= STALL_TIME)
+    }
+
     /// Makes `ticket` the running sender if no other caller is ahead of it.
     fn try_start(&mut self, ticket: Ticket) -> bool {
         debug_assert!(self.sender.is_some() || self.queued.is_empty());
@@ -122,7 +132,7 @@ impl SendQueue {
         let permit = Permit {
             queue: self,
             grace,
-            has_reply: false,
+            has_succeeded: false,
             ticket: state.last_ticket,
         };
         if state.try_start(permit.ticket) {
@@ -134,7 +144,7 @@ impl SendQueue {
 
     /// Waits for the earlier requests for the lock `name`, which may be waiting for a connection.
     ///
-    /// Their replies extend `time`, because a queue that moves is no outage.
+    /// Extends `time` while they succeed or are not polled, because neither is an outage.
     pub(in crate::engine) async fn permit(
         &self,
         shared: &Shared,
@@ -174,7 +184,7 @@ impl From<Error> for Interrupted {
 /// The right to send.
 pub(in crate::engine) struct Permit<'a> {
     queue: &'a SendQueue,
-    has_reply: bool,
+    has_succeeded: bool,
     grace: Grace,
     ticket: Ticket,
 }
@@ -185,7 +195,7 @@ impl Permit<'_> {
         let mut was_queued = false;
         loop {
             // Doing this in every poll would spin if the sender is in the same task.
-            let (next_check, replies) = {
+            let (next_check, successes) = {
                 let now = clock.now();
                 let mut state = self.queue.0.lock();
                 state.preempt_stalled(self.ticket, now);
@@ -193,7 +203,7 @@ impl Permit<'_> {
                     u32::try_from(state.queued.len() / FREQUENT_CHECKERS + 1).unwrap_or(u32::MAX);
                 (
                     now.after(STALL_TIME * intervals).min(*deadline),
-                    state.replies,
+                    state.successes,
                 )
             };
             let started = poll_fn(|context| {
@@ -216,12 +226,15 @@ impl Permit<'_> {
                 Poll::Pending
             });
             let result = clock.timeout_at(next_check, started).await;
-            if self.queue.0.lock().replies > replies {
-                *deadline = clock.now().after(shared.min_request_time).max(*deadline);
+            let now = clock.now();
+            let state = self.queue.0.lock();
+            if state.successes > successes || state.is_sender_late(now) {
+                let request_time = shared.min_request_time.min(shared.call_timeout);
+                *deadline = now.after(request_time).max(*deadline);
             }
             match result {
                 Some(result) => return result,
-                None if clock.is_before(*deadline) => {}
+                None if now < *deadline => {}
                 None => {
                     let message = "an earlier request by this owner is still waiting for a reply";
                     return Err(Error::unavailable(message).into());
@@ -230,9 +243,9 @@ impl Permit<'_> {
         }
     }
 
-    /// Gives up the permit after a reply of the store.
+    /// Gives up the permit after the work has succeeded.
     pub(in crate::engine) fn finish(mut self) {
-        self.has_reply = true;
+        self.has_succeeded = true;
     }
 
     /// Awaits `request`. After an error, the permit is no longer valid.
@@ -283,7 +296,7 @@ impl Drop for Permit<'_> {
     fn drop(&mut self) {
         let mut state = self.queue.0.lock();
         state.queued.remove(&self.ticket);
-        state.replies += u64::from(self.has_reply);
+        state.successes += u64::from(self.has_succeeded);
         if state.activity(self.ticket).is_some() {
             state.advance();
         }
