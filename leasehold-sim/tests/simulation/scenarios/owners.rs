@@ -290,3 +290,15 @@ fn a_long_queue_that_is_no_longer_polled_is_no_outage() {
         assert!(mutex.try_lock_for(millis(500)).await.unwrap().is_some());
     });
 }
+
+#[test]
+fn a_sibling_that_stalls_again_and_again_delays_a_call_for_a_bounded_time() {
+    simulate(async {
+        let (_, app, owner) = start().await;
+        let mutex = app.client.mutex("x").owner(&owner);
+        let mut stalling = pin!(mutex.lock());
+        while stalling.as_mut().now_or_never().is_none() {
+            assert!(timeout(secs(7), mutex.try_lock()).await.is_some());
+        }
+    });
+}

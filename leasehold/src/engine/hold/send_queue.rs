@@ -193,6 +193,8 @@ impl Permit<'_> {
     async fn wait(&self, shared: &Shared, deadline: &mut Timestamp) -> Result<(), Interrupted> {
         let clock = shared.clock;
         let mut was_queued = false;
+        // The grace of another caller has no limit.
+        let last_extension = shared.call_deadline();
         loop {
             // Doing this in every poll would spin if the sender is in the same task.
             let (next_check, successes) = {
@@ -228,7 +230,7 @@ impl Permit<'_> {
             let result = clock.timeout_at(next_check, started).await;
             let now = clock.now();
             let state = self.queue.0.lock();
-            if state.successes > successes || state.is_sender_late(now) {
+            if state.successes > successes || (state.is_sender_late(now) && now < last_extension) {
                 let request_time = shared.min_request_time.min(shared.call_timeout);
                 *deadline = now.after(request_time).max(*deadline);
             }
