@@ -353,18 +353,20 @@ impl Supervisor {
         let silence = &connection.handle.silence;
         let reason = loop {
             tokio::select! {
-                            () = connection.closed() => return "the socket was closed",
-                            // A cluster may replace a silent master before the connection ends.
-                            () = silence.noticed.notified() => self.context.on_trouble.notify_one(),
-                            () = &mut demoted => break "the server was demoted to a replica",
-                            // A cluster announces its new master.
-            () = &mut replaced, if server.cluster.is_none() => break "its address leads to another master",
-                            Ok(()) = self.candidates.changed() => {
-                                if !self.is_still_listed() {
-                                    break "another server became the master";
-                                }
-                            }
-                        }
+                () = connection.closed() => return "the socket was closed",
+                // A cluster may replace a silent master before the connection ends.
+                () = silence.noticed.notified() => self.context.on_trouble.notify_one(),
+                () = &mut demoted => break "the server was demoted to a replica",
+                // A cluster announces its new master.
+                () = &mut replaced, if server.cluster.is_none() => {
+                    break "its address leads to another master";
+                }
+                Ok(()) = self.candidates.changed() => {
+                    if !self.is_still_listed() {
+                        break "another server became the master";
+                    }
+                }
+            }
         };
         connection.close();
         self.stop_renewals();
