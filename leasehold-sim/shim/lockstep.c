@@ -77,6 +77,15 @@ int poll(struct pollfd *fds, nfds_t count, int timeout_ms) {
     }
 }
 
+// With `key-load-delay`, a server sleeps after each key that it loads.
+int usleep(useconds_t microseconds) {
+    uint64_t deadline = now() + microseconds * MICROSECOND;
+    while (now() < deadline) {
+        yield_until(deadline);
+    }
+    return 0;
+}
+
 // A replica reads its master's snapshot from a blocking socket.
 ssize_t read(int fd, void *buffer, size_t length) {
     for (;;) {

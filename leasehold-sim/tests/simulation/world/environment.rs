@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use leasehold_sim::sim::time::sleep;
+use leasehold_sim::sim::time::{sleep, timeout};
 
 use super::deployment::{CLUSTER_SETTINGS, Deployment, assign_slots, sentinel_settings};
 use super::link::{Effect, Scope};
@@ -118,5 +118,63 @@ impl Refusal {
             Self::OutOfMemory => master.set_config("maxmemory", "0").await,
             Self::FailedSave => master.set_config("save", "").await,
         }
+    }
+}
+
+/// How often a loading or busy server replies to its clients.
+const BLOCKED_STEP: Duration = Duration::from_millis(20);
+
+/// Restarts `master` with all of its data. It replies `LOADING` for about `time`.
+pub(crate) async fn load_slowly(master: Server, time: Duration) {
+    let fill = "for i = 0, ARGV[1] do redis.call('SETRANGE', 'filler:' .. i, 1024, 'x') end";
+    let () = master.query(&["EVAL", fill, "0", &steps_in(time)]).await;
+    master.set_config("rdbcompression", "no").await;
+    let () = master.query(&["SAVE"]).await;
+    master.kill();
+    let delay = BLOCKED_STEP.as_micros().to_string();
+    master.launch(&[
+        "--key-load-delay",
+        &delay,
+        "--loading-process-events-interval-bytes",
+        "1024",
+    ]);
+    wait_while_refusing(master, "loading the dataset").await;
+}
+
+/// Runs a script on `master`, which replies `BUSY` for about `time`.
+pub(crate) async fn run_slow_script(master: Server, time: Duration) {
+    // Time passes only while `MIGRATE` waits, and the server replies only after many instructions.
+    let script = "
+        redis.call('SET', 'filler', '')
+        for _ = 0, ARGV[1] do
+            redis.pcall('MIGRATE', '127.0.0.1', ARGV[2], 'filler', 0, ARGV[3])
+            for _ = 1, 100000 do end
+        end";
+    let _target = wire::impair(Scope::Between(master.port, DEAD_PORT), Effect::Silence);
+    master.set_config("lua-time-limit", "1").await;
+    let step = BLOCKED_STEP.as_millis().to_string();
+    let command = [
+        "EVAL",
+        script,
+        "0",
+        &steps_in(time),
+        &DEAD_PORT.to_string(),
+        &step,
+    ];
+    timeout(BLOCKED_STEP, master.query::<()>(&command)).await;
+    wait_while_refusing(master, "BUSY").await;
+}
+
+/// Adds the steps that a new connection needs to see the refusal.
+fn steps_in(time: Duration) -> String {
+    (time.as_millis() / BLOCKED_STEP.as_millis() + 5).to_string()
+}
+
+async fn wait_while_refusing(master: Server, reason: &str) {
+    let write = || master.try_query::<()>(&["DEL", "probe"]);
+    let error = write().await.unwrap_err();
+    assert!(error.contains(reason), "{error}");
+    while write().await.is_err() {
+        sleep(BLOCKED_STEP).await;
     }
 }

@@ -186,10 +186,7 @@ impl RedisStore {
     pub(super) fn cached_epoch(&self) -> Option<ServerEpoch> {
         match &**self.discovery.get()? {
             Topology::Single { node, .. } => node.try_session()?.cached_epoch(),
-            Topology::Cluster(cluster) => match cluster.one_slot_per_master()[..] {
-                [slot] => cluster.with_node(slot, Node::try_session)??.cached_epoch(),
-                _ => None,
-            },
+            Topology::Cluster(cluster) => cluster.only_session()?.cached_epoch(),
         }
     }
 

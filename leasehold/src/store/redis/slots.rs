@@ -57,6 +57,7 @@ struct NodeLine<'a> {
     id: &'a str,
     address: &'a str,
     flags: &'a str,
+    has_unanswered_ping: bool,
     epoch: u64,
     claims: Vec<&'a str>,
 }
@@ -64,13 +65,25 @@ struct NodeLine<'a> {
 impl<'a> NodeLine<'a> {
     fn parse(line: &'a str) -> Option<Self> {
         let fields: Vec<_> = line.split_whitespace().collect();
-        let [id, address, flags, _, _, _, epoch, _, ref claims @ ..] = fields[..] else {
+        let [
+            id,
+            address,
+            flags,
+            _,
+            ping_sent,
+            _,
+            epoch,
+            _,
+            ref claims @ ..,
+        ] = fields[..]
+        else {
             return None;
         };
         Some(Self {
             id,
             address,
             flags,
+            has_unanswered_ping: ping_sent != "0",
             // Leave room for the increments of `apply_moved`.
             epoch: epoch.parse::<u64>().unwrap_or(0).min(u64::MAX / 2),
             claims: claims.to_vec(),
@@ -101,7 +114,7 @@ impl<'a> NodeLine<'a> {
 }
 
 /// Returns the IDs in a reply to `CLUSTER NODES`, without the temporary ones of handshakes.
-pub(crate) fn node_ids(text: &str) -> NodeIds {
+fn node_ids(text: &str) -> NodeIds {
     let nodes = text.lines().filter_map(NodeLine::parse);
     let members = nodes.filter(|node| !node.has_flag("handshake"));
     members.map(|node| node.id.to_owned()).collect()
@@ -111,7 +124,7 @@ pub(crate) fn node_ids(text: &str) -> NodeIds {
 ///
 /// A node keeps its ID if it joins another cluster after a soft reset, so one common ID suffices
 /// only if a set has no more than a master and its replica.
-pub(crate) fn is_same_cluster(one: &NodeIds, other: &NodeIds) -> bool {
+fn is_same_cluster(one: &NodeIds, other: &NodeIds) -> bool {
     let required = if one.len().min(other.len()) > 2 { 2 } else { 1 };
     one.intersection(other).count() >= required
 }
@@ -159,6 +172,8 @@ pub(crate) struct Slots {
     /// All nodes of the cluster, including replicas.
     pub(crate) known: BTreeSet<Address>,
     pub(crate) node_ids: NodeIds,
+    /// The nodes that have not answered the latest ping of a reporting node.
+    pub(crate) silent: BTreeMap<Address, Role>,
     /// The highest config epoch of a slot owner, and that node's ID.
     pub(crate) newest_owner: (u64, String),
     /// Slots that are being migrated to another master.
@@ -176,6 +191,9 @@ impl Slots {
         for node in text.lines().filter_map(NodeLine::parse) {
             let address = node.address(endpoints, source);
             slots.known.insert(address.clone());
+            if node.has_unanswered_ping {
+                slots.silent.insert(address.clone(), node.role());
+            }
             if node.role() != Role::Owner {
                 continue;
             }
@@ -204,6 +222,7 @@ impl Slots {
         }
         self.known.extend(other.known.iter().cloned());
         self.node_ids.extend(other.node_ids.iter().cloned());
+        self.silent.extend(other.silent.clone());
         self.migrating.extend(&other.migrating);
         self.newest_owner = (&self.newest_owner).max(&other.newest_owner).clone();
     }
@@ -282,6 +301,25 @@ impl Slots {
     /// Returns `true` if one master has every slot.
     pub(crate) fn is_one_shard(&self) -> bool {
         self.servers().len() == 1 && self.is_complete()
+    }
+
+    /// Returns `true` if a replica may have taken over without the master's knowledge. Only the
+    /// master of a single shard still accepts writes then.
+    pub(crate) fn may_hide_takeover(&self) -> bool {
+        self.is_one_shard() && self.silent.values().any(|role| *role == Role::Replica)
+    }
+
+    /// Returns `true` if this map comes from `reporters` that have missed the latest `known` change.
+    /// The highest epoch falls only if the cluster forgets its owner, or if that node reports a lower one.
+    pub(crate) fn is_outdated<'a>(
+        &self,
+        known: &Self,
+        reporters: impl IntoIterator<Item = &'a Myself>,
+    ) -> bool {
+        let (epoch, id) = &known.newest_owner;
+        self.newest_owner.0 < *epoch
+            && self.node_ids.contains(id)
+            && !reporters.into_iter().any(|node| node.id == *id)
     }
 
     /// Returns one slot for each master that owns any.

@@ -232,7 +232,7 @@ fn a_node_that_has_missed_a_failover_does_not_undo_it() {
         let servers = Deployment::with_shards(1, Topology::Cluster, "").await;
         let [old, new] = servers.shards[0][..].try_into().unwrap();
         let _partition = partition(&servers, &[old]);
-        let app = connect(&url_of(&[old, new])).await;
+        let app = connect(&url_of(&[old])).await;
         take_over(new).await;
         sleep(secs(6)).await;
         assert_uses(&app, new).await;
@@ -251,4 +251,49 @@ fn a_one_shard_cluster_is_followed_to_a_second_shard() {
         servers.add_shard().await;
         servers.migrate("x", millis(100)).await;
     }));
+}
+
+#[test]
+fn a_url_that_leads_to_a_replaced_master_gets_no_lock_from_it() {
+    simulate(async {
+        let servers = Deployment::with_shards(1, Topology::Cluster, "").await;
+        let [old, new] = servers.shards[0][..].try_into().unwrap();
+        let url = format!("redis://127.0.0.1:{FLOATING_PORT}");
+        let _partition = partition(&servers, &[old]);
+        take_over(new).await;
+        sleep(secs(3)).await;
+        wire::route(FLOATING_PORT, new.port);
+        let app = connect(&url).await;
+        let guards = app.hold(1).await;
+        wire::route(FLOATING_PORT, old.port);
+        wire::cut(Scope::Host(app.host));
+        assert_uses(&app, new).await;
+        assert_uses(&connect(&url).await, new).await;
+        sleep(secs(40)).await;
+        assert_eq!(count_lost(&guards), 0);
+    });
+}
+
+#[test]
+fn a_rejected_login_ends_a_wait_only_if_the_cluster_reaches_that_master() {
+    simulate(async {
+        let servers = Deployment::start(Topology::Cluster, "").await;
+        let foreign = Server::start("").await;
+        foreign.set_config("requirepass", "other").await;
+        let app = connect(&url_of(&servers.servers())).await;
+        // The names `b` and `a` belong to the first and the last shard.
+        let mutex = app.client.mutex("b");
+        servers.shards[0][0].kill();
+        let waiting = app.host.spawn(async move { mutex.lock().await });
+        sleep(secs(1)).await;
+        wire::route(servers.shards[0][0].port, foreign.port);
+        drop(waiting.await.unwrap().unwrap());
+
+        servers.shards[2][0]
+            .set_config("requirepass", "other")
+            .await;
+        wire::cut(Scope::Host(app.host));
+        let error = app.client.mutex("a").lock().await.unwrap_err();
+        assert!(!error.is_retryable(), "{error}");
+    });
 }

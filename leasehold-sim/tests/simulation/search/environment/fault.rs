@@ -9,7 +9,8 @@ use super::{HELD, NAME};
 use crate::search::draw::{one_in, one_of, some_of, up_to};
 use crate::world::deployment::{Deployment, FLOATING_PORT, Topology};
 use crate::world::environment::{
-    DEAD_PORT, Foreign, Refusal, demote, partition, recreate_sentinel, reuse_address, take_over,
+    DEAD_PORT, Foreign, Refusal, demote, load_slowly, partition, recreate_sentinel, reuse_address,
+    run_slow_script, take_over,
 };
 use crate::world::server::Server;
 use crate::world::wire::{self, Impairment};
@@ -39,10 +40,15 @@ pub(crate) enum Fault {
     OneShardChanges,
     /// The master of such a cluster dies, and the URL later moves to its successor or another deployment.
     OneShardLosesMaster,
+    /// That master is cut off and replaced, and the URL alternates between the two.
+    OneShardTakeover,
     /// The address moves to the replica. The old master keeps its connections, but refuses writes.
     Demotion,
     /// The master refuses writes for a while.
     Refusal,
+    /// The master restarts, and loads its data slowly.
+    Loading,
+    SlowScript,
     /// The name also resolves to the replica and to a dead address.
     SeveralAnswers,
     /// The name moves to the replica, and a foreign server gets the old address.
@@ -62,7 +68,7 @@ pub(super) struct Aftermath {
 
 impl Fault {
     pub(crate) fn of(seed: u64) -> Self {
-        const ALL: [Fault; 13] = [
+        const ALL: [Fault; 16] = [
             Fault::WrongSentinel,
             Fault::StaleSentinel,
             Fault::StaleSentinelBehindName,
@@ -76,6 +82,9 @@ impl Fault {
             Fault::Refusal,
             Fault::SeveralAnswers,
             Fault::MovedName,
+            Fault::OneShardTakeover,
+            Fault::Loading,
+            Fault::SlowScript,
         ];
         ALL[usize::try_from(seed).unwrap() % ALL.len()]
     }
@@ -90,10 +99,15 @@ impl Fault {
             Self::ReusedAddress | Self::RebuiltCluster | Self::ClusterDown => {
                 (Topology::Cluster, 3)
             }
-            Self::OneShardChanges | Self::OneShardLosesMaster => (Topology::Cluster, 1),
-            Self::Demotion | Self::Refusal | Self::SeveralAnswers | Self::MovedName => {
-                (Topology::MovingAddress, 1)
+            Self::OneShardChanges | Self::OneShardLosesMaster | Self::OneShardTakeover => {
+                (Topology::Cluster, 1)
             }
+            Self::Demotion
+            | Self::Refusal
+            | Self::Loading
+            | Self::SlowScript
+            | Self::SeveralAnswers
+            | Self::MovedName => (Topology::MovingAddress, 1),
         };
         let deployment = Deployment::with_shards(shards, topology, "").await;
         if self == Self::StaleSentinelBehindName {
@@ -162,14 +176,13 @@ impl Fault {
             }
             Self::OneShardChanges => change_only_shard(deployment, master, replica).await,
             Self::OneShardLosesMaster => return replace_only_master(master, replica).await,
-            Self::Demotion => {
-                deployment.promote(replica).await;
-                match one_of(&[None, Some(Refusal::NoReplicas), Some(Refusal::FailedSave)]) {
-                    Some(refusal) => refusal.begin(master).await,
-                    None => demote(master, fastrand::bool()).await,
-                }
+            Self::OneShardTakeover => {
+                return cut_off_only_master(deployment, master, replica).await;
             }
+            Self::Demotion => move_address(deployment, master, replica).await,
             Self::Refusal => refuse_writes(master).await,
+            Self::Loading => load_slowly(master, up_to(MAX_REFUSAL)).await,
+            Self::SlowScript => run_slow_script(master, up_to(MAX_REFUSAL)).await,
             Self::SeveralAnswers => {
                 dns::set_name(NAME, &some_of(&[master.port, replica.port, DEAD_PORT], 3));
             }
@@ -194,6 +207,33 @@ async fn cut_off_master(deployment: &Deployment, master: Server, replica: Server
     sleep(REPORT_TIME).await;
     Aftermath {
         // The replica has missed the latest renewals.
+        has_lost_data: true,
+        _partition: partition,
+        ..Aftermath::default()
+    }
+}
+
+async fn move_address(deployment: &Deployment, master: Server, replica: Server) {
+    deployment.promote(replica).await;
+    match one_of(&[None, Some(Refusal::NoReplicas), Some(Refusal::FailedSave)]) {
+        Some(refusal) => refusal.begin(master).await,
+        None => demote(master, fastrand::bool()).await,
+    }
+}
+
+async fn cut_off_only_master(
+    deployment: &Deployment,
+    master: Server,
+    replica: Server,
+) -> Aftermath {
+    let partition = partition(deployment, &[master]);
+    take_over(replica).await;
+    for next in some_of(&[master, replica], 2) {
+        wire::route(FLOATING_PORT, next.port);
+        sleep(REPORT_TIME * 3).await;
+    }
+    Aftermath {
+        wrong: vec![master],
         has_lost_data: true,
         _partition: partition,
         ..Aftermath::default()

@@ -12,7 +12,7 @@ use tokio::runtime;
 use super::address_map::AddressMap;
 use super::attempt::{Attempt, Handshake};
 use super::last_address::LastAddress;
-use super::membership::Membership;
+use super::membership::Expected;
 use super::negotiation::{Failure, Negotiation, RawConnection};
 use super::reauth::Reauthentication;
 use super::resolver::Resolver;
@@ -54,8 +54,7 @@ pub(crate) struct Endpoint {
     pub(super) first_address: Option<usize>,
     /// Set once the client has selected it as the only master of its host list.
     pub(crate) was_selected: Arc<AtomicBool>,
-    /// The cluster to which the server must belong.
-    pub(crate) cluster: Option<Arc<Membership>>,
+    pub(crate) expected: Expected,
     history: Arc<Mutex<History>>,
     renewal_runtime: Option<runtime::Handle>,
 }
@@ -121,7 +120,7 @@ impl Endpoint {
             record_key: settings.client_info.key(),
             resolver: Arc::clone(&settings.resolver),
             was_selected: Arc::default(),
-            cluster: None,
+            expected: Expected::AnyMaster,
             first_address: None,
             history: Arc::default(),
             renewal_runtime: settings.renewal_runtime.clone(),
@@ -138,10 +137,10 @@ impl Endpoint {
         }
     }
 
-    /// Returns the same address for connections that must reach a node of `cluster`.
-    pub(crate) fn in_cluster(&self, cluster: &Arc<Membership>) -> Self {
+    /// Returns the same address for connections that must reach the `expected` server.
+    pub(crate) fn expecting(&self, expected: Expected) -> Self {
         Self {
-            cluster: Some(Arc::clone(cluster)),
+            expected,
             ..self.clone()
         }
     }

@@ -39,7 +39,7 @@ impl LastAddress {
         if endpoint.address()?.host.parse::<IpAddr>().is_ok() {
             return None;
         }
-        let is_useful = endpoint.cluster.is_none() && handle.dialect == Dialect::Resp3;
+        let is_useful = !endpoint.expected.is_node() && handle.dialect == Dialect::Resp3;
         let run_id = match endpoint.last_address().map(|last| last.run_id) {
             Some(RunId::Refused) => RunId::Refused,
             _ if is_useful => read_run_id(handle).await,
@@ -52,7 +52,7 @@ impl LastAddress {
     /// process as before. The record exists for as long as the client has any hold.
     pub(super) async fn has_same_store(&self, endpoint: &Endpoint, handle: &Handle) -> bool {
         // Every use of an announced node checks its node IDs.
-        if endpoint.cluster.is_some() {
+        if endpoint.expected.is_node() {
             return true;
         }
         if self.is_same_process(handle).await {

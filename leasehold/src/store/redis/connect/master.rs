@@ -12,6 +12,7 @@ use super::attempt::Handshake;
 use super::capabilities::Capabilities;
 use super::dial::Endpoint;
 use super::identity::Identity;
+use super::membership::Expected;
 use super::negotiation::RawConnection;
 use crate::error::{Error, Refusal, Result};
 use crate::model::{ClientId, Timestamp};
@@ -129,7 +130,7 @@ async fn handshake(endpoint: &Endpoint, handle: &Handle) -> Result<(Capabilities
         ))
     };
     let mut pipeline = Commands::default();
-    if endpoint.cluster.is_some() {
+    if !matches!(endpoint.expected, Expected::AnyMaster) {
         pipeline.cmd(&["CLUSTER", "NODES"]);
     }
     pipeline.cmd(&["CLIENT", "SETNAME", &endpoint.name]);
@@ -139,9 +140,10 @@ async fn handshake(endpoint: &Endpoint, handle: &Handle) -> Result<(Capabilities
         script::call(record, ScriptMode::Hash, PubSubMode::Global, &mut pipeline);
     }
     let (capabilities, server, mut replies) = Capabilities::probe(handle, &pipeline, lost).await?;
-    if let Some(cluster) = &endpoint.cluster {
-        let nodes = replies.first().unwrap_or(&Value::Nil);
-        cluster.check_reply(endpoint, capabilities.is_cluster_node, nodes)?;
+    if let (Some(address), Some(nodes)) = (endpoint.address(), replies.first()) {
+        endpoint
+            .expected
+            .check(&address, capabilities.is_cluster_node, nodes)?;
     }
     // A proxy has no role to report while one of its shards is down.
     if capabilities.identity != Identity::Proxy || server.role != Value::Nil {

@@ -101,6 +101,9 @@ impl Discovery {
         let (state, mut attempts) = (Arc::clone(&self.state), self.attempts.clone());
         let (deadline, fail_fast) = (options.deadline, options.fail_fast);
         async move {
+            if let Some(topology) = state.topology.get() {
+                return Ok(Arc::clone(topology));
+            }
             state.needed.notify_one();
             let is_final = |attempt: &Option<Result<()>>| match attempt {
                 Some(Err(error)) => fail_fast || !error.is_retryable(),

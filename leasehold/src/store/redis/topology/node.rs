@@ -358,7 +358,7 @@ impl Supervisor {
                 () = silence.noticed.notified() => self.context.on_trouble.notify_one(),
                 () = &mut demoted => break "the server was demoted to a replica",
                 // A cluster announces its new master.
-                () = &mut replaced, if server.cluster.is_none() => {
+                () = &mut replaced, if !server.expected.is_node() => {
                     break "its address leads to another master";
                 }
                 Ok(()) = self.candidates.changed() => {

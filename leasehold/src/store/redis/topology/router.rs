@@ -44,13 +44,15 @@ impl Topology {
     ) -> Result<Self> {
         let runtimes = Runtimes::new(settings);
         let context = SessionContext::new(&runtimes, &events, Arc::default());
+        let hosts = watch::Sender::default();
         let (masters, sentinels) = match Servers::new(url, settings)? {
             Servers::Listed(servers) => {
-                let servers = servers.into_iter().map(Arc::new).collect();
-                (watch::channel(servers).1, None)
+                hosts.send_replace(servers.into_iter().map(Arc::new).collect());
+                (hosts.subscribe(), None)
             }
             Servers::Sentinel(group) => {
                 let monitor = SentinelMonitor::start(*group, &runtimes.supervisor).await?;
+                hosts.send_replace(monitor.masters().borrow().clone());
                 (monitor.masters(), Some(monitor))
             }
             Servers::Cluster(seeds) => {
@@ -59,8 +61,7 @@ impl Topology {
                 ));
             }
         };
-        let hosts = masters.borrow().clone();
-        let first = hosts.first().cloned();
+        let first = masters.borrow().first().cloned();
         let (node, is_sharded) = if let Some(first) = first.filter(|_| settings.lazy) {
             (Arc::new(Node::lazy(first, masters, context)), false)
         } else {

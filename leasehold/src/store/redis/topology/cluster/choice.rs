@@ -82,16 +82,6 @@ fn merge<'a>(views: impl Iterator<Item = &'a View>) -> Option<Slots> {
     Some(merged)
 }
 
-/// Returns `true` if `merged` comes from `views` that have missed the latest `known` change. The
-/// highest epoch falls only if the cluster forgets its owner, or if that node reports a lower one.
-fn is_outdated(merged: &Slots, known: &Slots, views: &[View]) -> bool {
-    let (epoch, id) = &known.newest_owner;
-    let mut repliers = views.iter().filter_map(|view| view.myself.as_ref());
-    merged.newest_owner.0 < *epoch
-        && merged.node_ids.contains(id)
-        && !repliers.any(|myself| myself.id == *id)
-}
-
 /// Whether the slot owners or replicas of the known cluster reply.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Contact {
@@ -126,8 +116,9 @@ impl Contact {
             *self = Self::Replying;
             return Some(rebuilt);
         }
+        let reporters = views.iter().flat_map(|view| &view.myself);
         merge(views.iter().filter(|view| view.describes(known)))
-            .filter(|merged| !is_outdated(merged, known, views))
+            .filter(|merged| !merged.is_outdated(known, reporters))
     }
 }
 

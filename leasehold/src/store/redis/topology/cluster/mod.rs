@@ -98,6 +98,13 @@ impl Routes {
         self.servers.get(self.layout.slots.server(slot)?)
     }
 
+    fn is_silent(&self, slot: u16) -> bool {
+        let slots = &self.layout.slots;
+        slots
+            .server(slot)
+            .is_some_and(|master| slots.silent.contains_key(master))
+    }
+
     fn is_fully_connected(&self) -> bool {
         self.servers
             .values()
@@ -135,6 +142,12 @@ impl Cluster {
             let error = match server {
                 Some(server) => match server.node.session(retry_at).await {
                     Ok(connection) => return Ok(connection),
+                    // The refusal may come from another server that has taken over the address.
+                    Err(error) if !error.is_retryable() && routes.borrow().is_silent(slot) => {
+                        Error::unavailable(format!(
+                            "the cluster has lost contact with the master of slot {slot}: {error}"
+                        ))
+                    }
                     Err(error) => error,
                 },
                 None => Error::unavailable(format!("no cluster node serves slot {slot}")),
@@ -153,6 +166,13 @@ impl Cluster {
     /// Returns one slot of each master.
     pub(crate) fn one_slot_per_master(&self) -> Vec<u16> {
         self.shared.routes.borrow().layout.slots.one_per_master()
+    }
+
+    /// Returns the open connection to the master, if there is only one.
+    pub(crate) fn only_session(&self) -> Option<Arc<Session>> {
+        let servers = &self.shared.routes.borrow().servers;
+        let master = servers.values().next().filter(|_| servers.len() == 1)?;
+        master.node.try_session()
     }
 
     pub(crate) fn has_all_slots(&self) -> bool {
@@ -293,7 +313,7 @@ impl ClusterState {
         if old.layout == layout && target.is_none_or(|target| old.servers.contains_key(target)) {
             return Ok(());
         }
-        self.membership.update(&layout.slots.node_ids);
+        self.membership.update(&layout.slots);
         let mut servers = BTreeMap::new();
         for address in layout.slots.servers().into_iter().chain(target) {
             servers.insert(address.clone(), self.master_at(address, &layout, &old)?);

@@ -67,7 +67,7 @@ impl Refresher {
         }
     }
 
-    async fn refresh(&mut self) {
+    pub(super) async fn refresh(&mut self) {
         let routes = self.cluster.routes();
         let views = self.query(&routes).await;
         let chosen = self
@@ -83,6 +83,10 @@ impl Refresher {
                     .as_ref()
                     .filter(|_| view.describes(&layout.slots));
                 layout.node_at_url = member.map(|myself| myself.announced.clone());
+            } else if views.iter().any(|view| {
+                view.source == Source::Seed && view.slots.is_outdated(&layout.slots, &view.myself)
+            }) {
+                layout.node_at_url = None;
             }
             layout.pubsub_mode = self.cluster.pubsub_mode_for(&layout.slots);
         };
@@ -97,11 +101,7 @@ impl Refresher {
         } in &views
         {
             // A node can be reset and join another cluster without closing its connections.
-            if self
-                .cluster
-                .membership
-                .check(address, &slots.node_ids)
-                .is_err()
+            if self.cluster.membership.check(address, slots).is_err()
                 && *source == Source::Connected
                 && let Some(master) = routes.servers.get(address)
             {
@@ -128,9 +128,7 @@ impl Refresher {
             round.ask(address, session, Source::Url);
         }
         let is_healthy = routes.is_fully_connected() && routes.layout.slots.is_complete();
-        // The only master of a cluster keeps working after it has been cut off and replaced.
-        let needs_second_opinion = routes.layout.slots.is_one_shard() && seeds.len() > 1;
-        if (!is_healthy || needs_second_opinion) && round.is_pending() {
+        if !is_healthy && round.is_pending() {
             // The connected nodes may no longer be part of the cluster.
             for seed in seeds.iter().filter(|seed| !routes.is_connected_to(seed)) {
                 round.dial(seed.clone(), Source::Seed);
@@ -138,10 +136,9 @@ impl Refresher {
         }
         let mut views = round.finish(&routes.layout.slots).await;
         let known = &routes.layout.slots;
-        if views
-            .iter()
-            .any(|view| view.confirms(known) || view.replaces(known))
-        {
+        if views.iter().any(|view| {
+            (view.confirms(known) && !view.slots.may_hide_takeover()) || view.replaces(known)
+        }) {
             return views;
         }
         views.retain(|view| matches!(view.source, Source::Url | Source::Connected));

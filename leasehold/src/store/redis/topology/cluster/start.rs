@@ -13,6 +13,7 @@ use crate::error::{Error, Result};
 use crate::store::Clock;
 use crate::store::redis::address::Address;
 use crate::store::redis::connect::dial::Endpoint;
+use crate::store::redis::connect::membership::Expected;
 use crate::store::redis::connect::settings::Settings;
 use crate::store::redis::pubsub_mode::PubSubMode;
 use crate::store::redis::session::state::SessionContext;
@@ -55,7 +56,7 @@ impl Cluster {
     /// is a proxy for the only one, or announces only unreachable addresses.
     pub(crate) async fn of_node(
         node: &Arc<Node>,
-        hosts: &[Arc<Endpoint>],
+        hosts: &watch::Sender<Vec<Arc<Endpoint>>>,
         settings: &Settings,
         context: SessionContext,
     ) -> Result<Option<Self>> {
@@ -70,7 +71,11 @@ impl Cluster {
         let at_url = only_master.map(|address| (Arc::clone(node), address.clone()));
         let discovered = Discovered {
             scheme: Scheme::Server,
-            seeds: hosts.iter().map(|host| Endpoint::clone(host)).collect(),
+            seeds: hosts
+                .borrow()
+                .iter()
+                .map(|host| Endpoint::clone(host))
+                .collect(),
             slots: view.slots,
             at_url,
             supported_pubsub,
@@ -83,6 +88,9 @@ impl Cluster {
             );
             return Ok(None);
         }
+        let expected = Expected::NoReplacedMasterOf(Arc::clone(&cluster.shared.membership));
+        let checked = |host: &Endpoint| Arc::new(host.expecting(expected.clone()));
+        hosts.send_replace(cluster.shared.seeds.iter().map(checked).collect());
         Ok(Some(cluster))
     }
 
@@ -98,7 +106,7 @@ impl Cluster {
         let (url_node, node_at_url) = discovered.at_url.unzip();
         let shared = Arc::new(ClusterState {
             scheme: discovered.scheme,
-            template: first.in_cluster(&membership),
+            template: first.expecting(Expected::NodeOf(Arc::clone(&membership))),
             seeds: discovered.seeds,
             membership,
             url_node,
@@ -116,6 +124,10 @@ impl Cluster {
             node_at_url,
         };
         shared.update_layout(|layout| *layout = first, None)?;
+        let mut refresher = Refresher::new(Arc::clone(&shared));
+        if shared.routes().layout.slots.may_hide_takeover() {
+            refresher.refresh().await;
+        }
         let routes = shared.routes();
         let all = async {
             for server in routes.servers.values() {
@@ -128,7 +140,6 @@ impl Cluster {
             Clock::Boot.timeout_at(deadline, all).await;
         }
         let mut tasks = JoinSet::new();
-        let refresher = Refresher::new(Arc::clone(&shared));
         tasks.spawn_on(refresher.run(), &shared.runtimes.supervisor);
         Ok(Self {
             shared,
