@@ -297,8 +297,11 @@ fn a_sibling_that_stalls_again_and_again_delays_a_call_for_a_bounded_time() {
         let (_, app, owner) = start().await;
         let mutex = app.client.mutex("x").owner(&owner);
         let mut stalling = pin!(mutex.lock());
-        while stalling.as_mut().now_or_never().is_none() {
-            assert!(timeout(secs(7), mutex.try_lock()).await.is_some());
+        for _ in 0..12 {
+            assert!(stalling.as_mut().now_or_never().is_none());
+            let result = timeout(secs(7), mutex.try_lock()).await;
+            assert!(matches!(result, Some(Ok(Some(_)))), "{result:?}");
         }
+        drop(stalling.await.unwrap());
     });
 }

@@ -49,8 +49,8 @@ pub(in crate::engine) struct SendQueue(Mutex<State>);
 #[derive(Default)]
 struct State {
     last_ticket: Ticket,
-    /// How many senders have finished without an error.
-    successes: u64,
+    /// How many senders have succeeded or were preempted.
+    progress: u64,
     /// `None` only while nobody is queued.
     sender: Option<(Ticket, Activity)>,
     queued: BTreeMap<Ticket, Suspended>,
@@ -84,33 +84,27 @@ impl State {
         });
     }
 
-    /// Preempts the stalled senders before `caller`.
-    fn preempt_stalled(&mut self, caller: Ticket, now: Timestamp) {
+    /// Preempts the stalled senders before `caller`. At its `deadline`, they get no extended grace.
+    fn preempt_stalled(&mut self, caller: Ticket, deadline: Timestamp, now: Timestamp) {
         while let Some((ticket, Activity::Suspended(sender))) = &mut self.sender
             && *ticket != caller
         {
-            if sender.woken_at.is_none_or(|woken_at| woken_at > now) {
+            let Some(woken_at) = sender.woken_at.filter(|woken_at| *woken_at <= now) else {
                 sender.waker.wake_by_ref();
                 sender.woken_at = Some(now);
-            }
-            if sender
-                .woken_at
-                .is_some_and(|woken_at| now.since(woken_at) < sender.grace.0)
-            {
+                return;
+            };
+            let grace = if now < deadline {
+                sender.grace
+            } else {
+                Grace::INITIAL
+            };
+            if now.since(woken_at) < grace.0 {
                 return;
             }
+            self.progress += 1;
             self.advance();
         }
-    }
-
-    /// Returns `true` if the queue waits for its sender to be polled, not for the store.
-    fn is_sender_late(&self, now: Timestamp) -> bool {
-        let Some((_, Activity::Suspended(sender))) = &self.sender else {
-            return false;
-        };
-        sender
-            .woken_at
-            .is_some_and(|woken_at| now.since(woken_at) >= STALL_TIME)
     }
 
     /// Makes `ticket` the running sender if no other caller is ahead of it.
@@ -144,7 +138,7 @@ impl SendQueue {
 
     /// Waits for the earlier requests for the lock `name`, which may be waiting for a connection.
     ///
-    /// Extends `time` while they succeed or are not polled, because neither is an outage.
+    /// Extends `time` whenever one succeeds or is preempted, because neither is an outage.
     pub(in crate::engine) async fn permit(
         &self,
         shared: &Shared,
@@ -193,20 +187,31 @@ impl Permit<'_> {
     async fn wait(&self, shared: &Shared, deadline: &mut Timestamp) -> Result<(), Interrupted> {
         let clock = shared.clock;
         let mut was_queued = false;
-        // The grace of another caller has no limit.
-        let last_extension = shared.call_deadline();
+        let mut progress = self.queue.0.lock().progress;
+        let mut result = None;
         loop {
-            // Doing this in every poll would spin if the sender is in the same task.
-            let (next_check, successes) = {
+            let next_check = {
                 let now = clock.now();
                 let mut state = self.queue.0.lock();
-                state.preempt_stalled(self.ticket, now);
+                // Doing this in every poll would spin if the sender is in the same task.
+                if result.is_none() {
+                    state.preempt_stalled(self.ticket, *deadline, now);
+                }
+                if state.progress > progress {
+                    progress = state.progress;
+                    let request_time = shared.min_request_time.min(shared.call_timeout);
+                    *deadline = now.after(request_time).max(*deadline);
+                }
+                if let Some(result) = result {
+                    return result;
+                }
+                if now >= *deadline {
+                    let message = "an earlier request by this owner is still waiting for a reply";
+                    return Err(Error::unavailable(message).into());
+                }
                 let intervals =
                     u32::try_from(state.queued.len() / FREQUENT_CHECKERS + 1).unwrap_or(u32::MAX);
-                (
-                    now.after(STALL_TIME * intervals).min(*deadline),
-                    state.successes,
-                )
+                now.after(STALL_TIME * intervals).min(*deadline)
             };
             let started = poll_fn(|context| {
                 let mut state = self.queue.0.lock();
@@ -227,21 +232,7 @@ impl Permit<'_> {
                 state.queued.insert(self.ticket, caller);
                 Poll::Pending
             });
-            let result = clock.timeout_at(next_check, started).await;
-            let now = clock.now();
-            let state = self.queue.0.lock();
-            if state.successes > successes || (state.is_sender_late(now) && now < last_extension) {
-                let request_time = shared.min_request_time.min(shared.call_timeout);
-                *deadline = now.after(request_time).max(*deadline);
-            }
-            match result {
-                Some(result) => return result,
-                None if now < *deadline => {}
-                None => {
-                    let message = "an earlier request by this owner is still waiting for a reply";
-                    return Err(Error::unavailable(message).into());
-                }
-            }
+            result = clock.timeout_at(next_check, started).await;
         }
     }
 
@@ -298,7 +289,7 @@ impl Drop for Permit<'_> {
     fn drop(&mut self) {
         let mut state = self.queue.0.lock();
         state.queued.remove(&self.ticket);
-        state.successes += u64::from(self.has_succeeded);
+        state.progress += u64::from(self.has_succeeded);
         if state.activity(self.ticket).is_some() {
             state.advance();
         }
