@@ -15,7 +15,6 @@ use crate::world::timeline::note;
 use crate::world::wire;
 
 const ROUND_TRIP: Duration = millis(10);
-const RUN: Duration = secs(15);
 
 #[derive(Clone, Copy, Debug)]
 struct Workload {
@@ -24,6 +23,7 @@ struct Workload {
     distant_clients: usize,
     permits: u32,
     hold: Duration,
+    run: Duration,
 }
 
 impl Workload {
@@ -37,7 +37,7 @@ impl Workload {
             leased.try_set_permits(self.permits.into()).await.unwrap();
             counted.try_set_permits(self.permits).await.unwrap();
             let _link = wire::impair(Scope::Host(host), Effect::Delay(round_trip));
-            let end = now() + RUN;
+            let end = now() + self.run;
             let mut holds = 0;
             while now() < end {
                 let work = async {
@@ -64,7 +64,7 @@ impl Workload {
     }
 
     /// Checks the smallest share, and the holds relative to those of clients that never pause.
-    fn check(self, has_leases: bool, min_use: f64) {
+    fn check(self, has_leases: bool) {
         simulate(async move {
             let server = Server::start("").await;
             let mut round_trips = vec![ROUND_TRIP; self.near_clients];
@@ -77,11 +77,12 @@ impl Workload {
             let count = u32::try_from(holds.len()).unwrap();
             let share = f64::from(holds.iter().min().unwrap() * count) / total;
             // Such a client needs one round trip to acquire, and one to release.
-            let ideal = RUN.div_duration_f64(self.hold + ROUND_TRIP * 2) * f64::from(self.permits);
+            let ideal =
+                self.run.div_duration_f64(self.hold + ROUND_TRIP * 2) * f64::from(self.permits);
             let used = total / ideal;
             let result = format!("use {used:.2}, smallest share {share:.2}: {holds:?}");
             note!("{result}");
-            assert!(used >= min_use && share >= 0.6, "{result}");
+            assert!(used >= 0.85 && share >= 0.6, "{result}");
         });
     }
 }
@@ -91,12 +92,14 @@ const CROWDED: Workload = Workload {
     distant_clients: 0,
     permits: 16,
     hold: millis(100),
+    run: secs(15),
 };
 const SHORT_HOLDS: Workload = Workload {
     near_clients: 20,
     distant_clients: 1,
     permits: 4,
     hold: millis(50),
+    run: secs(15),
 };
 const LONG_HOLDS: Workload = Workload {
     permits: 2,
@@ -106,26 +109,35 @@ const LONG_HOLDS: Workload = Workload {
 
 #[test]
 fn thirty_clients_use_sixteen_leased_permits() {
-    CROWDED.check(true, 0.85);
+    CROWDED.check(true);
 }
 
 #[test]
 fn thirty_clients_use_sixteen_counted_permits() {
-    CROWDED.check(false, 0.85);
+    CROWDED.check(false);
 }
 
 #[test]
 fn a_distant_client_shares_four_leased_permits() {
-    SHORT_HOLDS.check(true, 0.85);
+    SHORT_HOLDS.check(true);
 }
 
 #[test]
 fn a_distant_client_shares_four_counted_permits() {
     // Each client needs several holds to learn that there is more than one permit.
-    SHORT_HOLDS.check(false, 0.75);
+    Workload {
+        run: secs(45),
+        ..SHORT_HOLDS
+    }
+    .check(false);
 }
 
 #[test]
 fn a_distant_client_shares_two_leased_permits() {
-    LONG_HOLDS.check(true, 0.85);
+    LONG_HOLDS.check(true);
+}
+
+#[test]
+fn a_distant_client_shares_two_counted_permits() {
+    LONG_HOLDS.check(false);
 }

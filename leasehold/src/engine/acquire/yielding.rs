@@ -47,16 +47,18 @@ impl Acquisition<'_> {
 
     /// Reads in the background how many clients a semaphore can serve, for the next yield.
     pub(super) fn update_capacity(&self) {
-        let shared = &self.engine.shared;
-        let options = RequestOptions::new(shared.call_deadline());
-        let Some(capacity) = dispatch::capacity(&shared.store, self.request, options) else {
+        let kind = self.request.kind;
+        let Some(held) = kind.permits() else {
             return;
         };
-        let turns = Arc::clone(&self.engine.turns);
+        let shared = &self.engine.shared;
         let name = self.request.name.clone();
+        let options = RequestOptions::new(shared.call_deadline());
+        let permits = dispatch::read_permits(&shared.store, kind, name.clone(), options);
+        let turns = Arc::clone(&self.engine.turns);
         shared.reaper.spawn(async move {
-            if let Ok(capacity) = capacity.await.into_result() {
-                turns.on_capacity(&name, capacity);
+            if let Ok(Some(permits)) = permits.await.into_result() {
+                turns.on_permits(&name, held, &permits);
             }
         });
     }

@@ -328,71 +328,52 @@ pub(crate) fn peek(
                 Ok(busy.map(|lock| Acquired::Busy(lock.remaining)))
             })
         }
-        Kind::Permits(wanted) => {
-            let keys = permit::Keys::new(name);
-            let pool = store.submit(permit::Inspect { keys, hold: None }, options);
-            pool.and_then(move |pool| {
-                // A missing semaphore has a total of 0, and an acquire may create it.
-                let is_exhausted = pool.all > 0 && pool.available < wanted.into();
-                Ok(is_exhausted.then_some(Acquired::Busy(pool.next_expiry)))
-            })
-        }
-        Kind::Semaphore(wanted) => {
-            let count = store.submit(count::Read { name, float: false }, options);
-            count.and_then(move |count| {
-                let available = count.and_then(|count| count.parse::<i64>().ok());
-                let is_exhausted = available.is_some_and(|available| available < wanted.into());
-                Ok(is_exhausted.then_some(Acquired::Busy(None)))
+        Kind::Permits(_) | Kind::Semaphore(_) => {
+            let wanted = request.kind.permits();
+            read_permits(store, request.kind, name, options).and_then(move |permits| {
+                let exhausted = permits.filter(|permits| Some(permits.available) < wanted);
+                Ok(exhausted.map(|permits| Acquired::Busy(permits.next_expiry)))
             })
         }
         Kind::Fair | Kind::Read | Kind::Latch => Response::ready(None),
     }
 }
 
-/// How many holders a lock is known to admit.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Capacity {
-    One,
-    /// `spare` further requests of the same size would have succeeded.
-    Several {
-        spare: u32,
-    },
+/// The state of a semaphore of either kind.
+pub(crate) struct Permits {
+    pub(crate) available: i64,
+    /// Only a semaphore with leases stores it.
+    pub(crate) total: Option<i64>,
+    next_expiry: Option<Duration>,
 }
 
-/// Reads the capacity while `request` is granted. Returns `None` unless that is for a semaphore.
-pub(crate) fn capacity(
+/// Reads a semaphore. Returns `None` if it does not exist.
+pub(crate) fn read_permits(
     store: &Store,
-    request: &AcquireRequest,
+    kind: Kind,
+    name: Name,
     options: RequestOptions,
-) -> Option<Response<Capacity>> {
-    let name = request.name.clone();
-    let capacity = |wanted: i64, available: i64, total: i64| {
-        let spare = u32::try_from(available.max(0) / wanted.max(1)).unwrap_or(u32::MAX);
-        Ok(if total < wanted * 2 {
-            Capacity::One
-        } else {
-            Capacity::Several { spare }
-        })
-    };
-    match request.kind {
-        Kind::Permits(wanted) => {
-            let keys = permit::Keys::new(name);
-            let pool = store.submit(permit::Inspect { keys, hold: None }, options);
-            Some(pool.and_then(move |pool| capacity(wanted.into(), pool.available, pool.all)))
-        }
-        Kind::Semaphore(wanted) => {
-            let count = store.submit(count::Read { name, float: false }, options);
-            Some(count.and_then(move |count| {
-                let available = count.and_then(|count| count.parse().ok()).unwrap_or(0);
-                capacity(
-                    wanted.into(),
-                    available,
-                    available.saturating_add(wanted.into()),
-                )
+) -> Response<Option<Permits>> {
+    if kind.has_lease() {
+        let keys = permit::Keys::new(name);
+        let pool = store.submit(permit::Inspect { keys, hold: None }, options);
+        return pool.and_then(|pool| {
+            Ok((pool.all > 0).then_some(Permits {
+                available: pool.available,
+                total: Some(pool.all),
+                next_expiry: pool.next_expiry,
             }))
-        }
-        _ => None,
+        });
     }
+    let count = store.submit(count::Read { name, float: false }, options);
+    count.and_then(|count| {
+        let available = count.and_then(|count| count.parse().ok());
+        Ok(available.map(|available| Permits {
+            available,
+            total: None,
+            next_expiry: None,
+        }))
+    })
 }
 
 /// Deletes a lock, regardless of its holders. The reply tells whether it was held.

@@ -27,6 +27,15 @@ pub(crate) enum Kind {
 }
 
 impl Kind {
+    /// Returns how many permits a request for a semaphore takes.
+    pub(crate) fn permits(self) -> Option<i64> {
+        match self {
+            Self::Permits(count) => Some(count.into()),
+            Self::Semaphore(count) => Some(count.into()),
+            _ => None,
+        }
+    }
+
     pub(crate) fn of_mutex(wire: Wire) -> Self {
         match wire {
             Wire::Redisson => Self::Mutex,

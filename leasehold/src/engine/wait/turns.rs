@@ -14,7 +14,7 @@
 use std::collections::HashMap;
 use std::time::Duration;
 
-use crate::engine::send::dispatch::Capacity;
+use crate::engine::send::dispatch::Permits;
 use crate::engine::spec::kind::Kind;
 use crate::model::{Name, Timestamp};
 use crate::sync::Mutex;
@@ -78,6 +78,16 @@ struct Turn {
     /// The consecutive yields in which every other client had a turn.
     complete_yields: u32,
     yielding: Option<Yield>,
+}
+
+/// How many holders a lock is known to admit.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Capacity {
+    One,
+    /// `spare` further requests of the same size would have succeeded.
+    Several {
+        spare: u32,
+    },
 }
 
 #[derive(Debug, Default)]
@@ -254,13 +264,19 @@ impl Turns {
         }
     }
 
-    /// Records how many requests like this client's a semaphore can serve.
-    pub(crate) fn on_capacity(&self, name: &Name, capacity: Capacity) {
+    /// Records the state of a semaphore that has just granted `held` permits to this client.
+    pub(crate) fn on_permits(&self, name: &Name, held: i64, permits: &Permits) {
         if let Some(turn) = self.0.lock().get_mut(name) {
-            turn.capacity = match (turn.capacity, capacity) {
+            let spare = u32::try_from(permits.available.max(0) / held.max(1)).unwrap_or(u32::MAX);
+            let admits_several = match permits.total {
+                Some(total) => total >= held * 2,
                 // An exhausted semaphore without leases does not show its other holders.
-                (Capacity::Several { .. }, Capacity::One) => Capacity::Several { spare: 0 },
-                (_, found) => found,
+                None => spare > 0 || turn.capacity != Capacity::One,
+            };
+            turn.capacity = if admits_several {
+                Capacity::Several { spare }
+            } else {
+                Capacity::One
             };
         }
     }
