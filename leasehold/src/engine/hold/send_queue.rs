@@ -25,6 +25,8 @@ use crate::sync::Mutex;
 
 /// How long after it was woken a caller counts as no longer polled, the first time.
 const STALL_TIME: Duration = Duration::from_millis(100);
+/// Bounds how long a caller that stalls repeatedly delays the others.
+const MAX_GRACE: Duration = Duration::from_secs(5);
 /// With more queued callers than this, each checks the sender less often.
 const FREQUENT_CHECKERS: usize = 64;
 
@@ -37,7 +39,7 @@ impl Grace {
     pub(in crate::engine) const INITIAL: Self = Self(STALL_TIME);
 
     pub(in crate::engine) fn double(&mut self) {
-        self.0 = self.0.saturating_mul(2);
+        self.0 = (self.0 * 2).min(MAX_GRACE);
     }
 }
 
@@ -49,8 +51,8 @@ pub(in crate::engine) struct SendQueue(Mutex<State>);
 #[derive(Default)]
 struct State {
     last_ticket: Ticket,
-    /// How many senders have succeeded or were preempted.
-    progress: u64,
+    /// How many senders have finished without an error.
+    successes: u64,
     /// `None` only while nobody is queued.
     sender: Option<(Ticket, Activity)>,
     queued: BTreeMap<Ticket, Suspended>,
@@ -84,27 +86,33 @@ impl State {
         });
     }
 
-    /// Preempts the stalled senders before `caller`. At its `deadline`, they get no extended grace.
-    fn preempt_stalled(&mut self, caller: Ticket, deadline: Timestamp, now: Timestamp) {
+    /// Preempts the stalled senders before `caller`.
+    fn preempt_stalled(&mut self, caller: Ticket, now: Timestamp) {
         while let Some((ticket, Activity::Suspended(sender))) = &mut self.sender
             && *ticket != caller
         {
-            let Some(woken_at) = sender.woken_at.filter(|woken_at| *woken_at <= now) else {
+            if sender.woken_at.is_none_or(|woken_at| woken_at > now) {
                 sender.waker.wake_by_ref();
                 sender.woken_at = Some(now);
-                return;
-            };
-            let grace = if now < deadline {
-                sender.grace
-            } else {
-                Grace::INITIAL
-            };
-            if now.since(woken_at) < grace.0 {
+            }
+            if sender
+                .woken_at
+                .is_some_and(|woken_at| now.since(woken_at) < sender.grace.0)
+            {
                 return;
             }
-            self.progress += 1;
             self.advance();
         }
+    }
+
+    /// Returns `true` if the queue waits for its sender to be polled, not for the store.
+    fn is_sender_late(&self, now: Timestamp) -> bool {
+        let Some((_, Activity::Suspended(sender))) = &self.sender else {
+            return false;
+        };
+        sender
+            .woken_at
+            .is_some_and(|woken_at| now.since(woken_at) >= STALL_TIME)
     }
 
     /// Makes `ticket` the running sender if no other caller is ahead of it.
@@ -138,7 +146,7 @@ impl SendQueue {
 
     /// Waits for the earlier requests for the lock `name`, which may be waiting for a connection.
     ///
-    /// Extends `time` whenever one succeeds or is preempted, because neither is an outage.
+    /// Extends `time` while they succeed or are not polled, because neither is an outage.
     pub(in crate::engine) async fn permit(
         &self,
         shared: &Shared,
@@ -187,31 +195,18 @@ impl Permit<'_> {
     async fn wait(&self, shared: &Shared, deadline: &mut Timestamp) -> Result<(), Interrupted> {
         let clock = shared.clock;
         let mut was_queued = false;
-        let mut progress = self.queue.0.lock().progress;
-        let mut result = None;
         loop {
-            let next_check = {
+            // Doing this in every poll would spin if the sender is in the same task.
+            let (next_check, successes) = {
                 let now = clock.now();
                 let mut state = self.queue.0.lock();
-                // Doing this in every poll would spin if the sender is in the same task.
-                if result.is_none() {
-                    state.preempt_stalled(self.ticket, *deadline, now);
-                }
-                if state.progress > progress {
-                    progress = state.progress;
-                    let request_time = shared.min_request_time.min(shared.call_timeout);
-                    *deadline = now.after(request_time).max(*deadline);
-                }
-                if let Some(result) = result {
-                    return result;
-                }
-                if now >= *deadline {
-                    let message = "an earlier request by this owner is still waiting for a reply";
-                    return Err(Error::unavailable(message).into());
-                }
+                state.preempt_stalled(self.ticket, now);
                 let intervals =
                     u32::try_from(state.queued.len() / FREQUENT_CHECKERS + 1).unwrap_or(u32::MAX);
-                now.after(STALL_TIME * intervals).min(*deadline)
+                (
+                    now.after(STALL_TIME * intervals).min(*deadline),
+                    state.successes,
+                )
             };
             let started = poll_fn(|context| {
                 let mut state = self.queue.0.lock();
@@ -232,7 +227,21 @@ impl Permit<'_> {
                 state.queued.insert(self.ticket, caller);
                 Poll::Pending
             });
-            result = clock.timeout_at(next_check, started).await;
+            let result = clock.timeout_at(next_check, started).await;
+            let now = clock.now();
+            let state = self.queue.0.lock();
+            if state.successes > successes || state.is_sender_late(now) {
+                let request_time = shared.min_request_time.min(shared.call_timeout);
+                *deadline = now.after(request_time).max(*deadline);
+            }
+            match result {
+                Some(result) => return result,
+                None if now < *deadline => {}
+                None => {
+                    let message = "an earlier request by this owner is still waiting for a reply";
+                    return Err(Error::unavailable(message).into());
+                }
+            }
         }
     }
 
@@ -289,7 +298,7 @@ impl Drop for Permit<'_> {
     fn drop(&mut self) {
         let mut state = self.queue.0.lock();
         state.queued.remove(&self.ticket);
-        state.progress += u64::from(self.has_succeeded);
+        state.successes += u64::from(self.has_succeeded);
         if state.activity(self.ticket).is_some() {
             state.advance();
         }
