@@ -6,7 +6,7 @@ use super::{assert_uses, connect};
 use crate::scenarios::support::{count_lost, millis, secs};
 use crate::world::deployment::{Deployment, FLOATING_PORT, Topology};
 use crate::world::environment::{DEAD_PORT, Foreign, partition, reuse_address, take_over};
-use crate::world::link::Scope;
+use crate::world::link::{Effect, Scope};
 use crate::world::runner::simulate;
 use crate::world::server::Server;
 use crate::world::timeline::count_warnings;
@@ -233,6 +233,7 @@ fn a_node_that_has_missed_a_failover_does_not_undo_it() {
         let [old, new] = servers.shards[0][..].try_into().unwrap();
         let _partition = partition(&servers, &[old]);
         let app = connect(&url_of(&[old])).await;
+        let _distance = wire::impair(Scope::Link(app.host, new.port), Effect::Delay(millis(200)));
         take_over(new).await;
         sleep(secs(6)).await;
         assert_uses(&app, new).await;

@@ -142,6 +142,7 @@ impl Cluster {
             let error = match server {
                 Some(server) => match server.node.session(retry_at).await {
                     Ok(connection) => return Ok(connection),
+                    Err(error @ Error::Closed(_)) => error,
                     // The refusal may come from another server that has taken over the address.
                     Err(error) if !error.is_retryable() && routes.borrow().is_silent(slot) => {
                         Error::unavailable(format!(

@@ -24,11 +24,19 @@ use crate::store::redis::slots::{Myself, SLOTS, Slots, preferred_endpoints};
 /// The minimum time to wait for more slot maps after the first one.
 const MERGE_WINDOW: Duration = Duration::from_millis(250);
 
+/// The same after a map that may hide a takeover. The successor may be in another region.
+const TAKEOVER_WINDOW: Duration = Duration::from_secs(1);
+
 /// Returns until when to wait for other nodes, after a useful reply to a query from `started`. An
 /// unresponsive node must not delay the discovery of a new master.
-fn end_of_window(started: Timestamp) -> Timestamp {
+fn end_of_window(started: Timestamp, reply: &Slots) -> Timestamp {
     let now = Clock::Boot.now();
-    now.after(MERGE_WINDOW + now.since(started) * 4)
+    let window = if reply.may_hide_takeover() {
+        TAKEOVER_WINDOW
+    } else {
+        MERGE_WINDOW
+    };
+    now.after(window + now.since(started) * 4)
 }
 
 /// Concurrent queries to several nodes.
@@ -71,7 +79,7 @@ impl Round {
                 continue;
             };
             if view.confirms(known) || view.replaces(known) {
-                deadline = deadline.min(end_of_window(started));
+                deadline = deadline.min(end_of_window(started, &view.slots));
             }
             views.push(view);
         }
@@ -140,11 +148,11 @@ pub(crate) async fn discover(seeds: Vec<Endpoint>) -> Result<(Slots, PubSubMode)
             Err(join_error) => last_error = Error::unavailable(join_error.to_string()),
         }
         if let Some((slots, votes)) = most_shared(replies.iter().map(|(view, _)| view)) {
+            deadline = deadline.min(end_of_window(started, &slots));
             chosen = Some(slots);
             if votes * 2 > listed {
                 break;
             }
-            deadline = deadline.min(end_of_window(started));
         }
     }
     if let Some(slots) = &chosen {

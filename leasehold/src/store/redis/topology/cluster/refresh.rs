@@ -74,8 +74,9 @@ impl Refresher {
             .contact
             .choose(&routes.layout.slots, &views, Clock::Boot.now());
         let apply = |layout: &mut Layout| {
-            if let Some(slots) = chosen {
-                layout.slots = slots;
+            match chosen {
+                Some(slots) => layout.slots = slots,
+                None => layout.slots.silent.clear(),
             }
             if let Some(view) = views.iter().find(|view| view.source == Source::Url) {
                 let member = view

@@ -81,7 +81,7 @@ impl Cluster {
             supported_pubsub,
         };
         let cluster = Self::start(discovered, settings, context).await?;
-        if cluster.is_unreachable().await {
+        if cluster.shared.url_node.is_none() && cluster.is_unreachable().await {
             telemetry::config_warning(
                 "the server is a cluster node, but no address that it announces is reachable, so \
                  only the names in its own slots work; map the addresses with `map_addresses`",
