@@ -1,6 +1,7 @@
 //! Concurrent calls of one owner.
 
 use std::pin::pin;
+use std::time::Duration;
 
 use futures_util::FutureExt;
 use futures_util::future::join_all;
@@ -250,9 +251,8 @@ fn a_queued_call_takes_over_the_grant_of_a_sibling_that_is_no_longer_polled() {
     });
 }
 
-#[test]
-fn calls_that_are_polled_rarely_all_succeed() {
-    simulate(async {
+fn assert_all_succeed_if_polled_every(interval: Duration) {
+    simulate(async move {
         let (_, app, owner) = start().await;
         let mutex = &app.client.mutex("x").owner(&owner);
         let calls = (0..8).map(|index| async move {
@@ -262,11 +262,21 @@ fn calls_that_are_polled_rarely_all_succeed() {
                 if let Some(result) = call.as_mut().now_or_never() {
                     return result.unwrap().unwrap();
                 }
-                sleep(millis(300)).await;
+                sleep(interval).await;
             }
         });
-        drop(timeout(secs(9), join_all(calls)).await.unwrap());
+        drop(timeout(interval * 30, join_all(calls)).await.unwrap());
     });
+}
+
+#[test]
+fn calls_that_are_polled_rarely_all_succeed() {
+    assert_all_succeed_if_polled_every(millis(300));
+}
+
+#[test]
+fn calls_that_are_polled_after_their_deadline_all_succeed() {
+    assert_all_succeed_if_polled_every(secs(2));
 }
 
 #[test]

@@ -146,7 +146,7 @@ impl SendQueue {
 
     /// Waits for the earlier requests for the lock `name`, which may be waiting for a connection.
     ///
-    /// Extends `time` while they succeed or are not polled, because neither is an outage.
+    /// Extends `time` while they succeed or a caller is polled late, because neither is an outage.
     pub(in crate::engine) async fn permit(
         &self,
         shared: &Shared,
@@ -230,7 +230,8 @@ impl Permit<'_> {
             let result = clock.timeout_at(next_check, started).await;
             let now = clock.now();
             let state = self.queue.0.lock();
-            if state.successes > successes || state.is_sender_late(now) {
+            let is_late = now.since(next_check) >= STALL_TIME;
+            if state.successes > successes || is_late || state.is_sender_late(now) {
                 let request_time = shared.min_request_time.min(shared.call_timeout);
                 *deadline = now.after(request_time).max(*deadline);
             }
