@@ -233,9 +233,9 @@ fn a_node_that_has_missed_a_failover_does_not_undo_it() {
         let [old, new] = servers.shards[0][..].try_into().unwrap();
         let _partition = partition(&servers, &[old]);
         let app = connect(&url_of(&[old])).await;
-        let _distance = wire::impair(Scope::Link(app.host, new.port), Effect::Delay(millis(200)));
+        let _distance = wire::impair(Scope::Link(app.host, new.port), Effect::Delay(millis(500)));
         take_over(new).await;
-        sleep(secs(6)).await;
+        sleep(secs(8)).await;
         assert_uses(&app, new).await;
         new.kill();
         app.client.mutex("x").lock().await.unwrap_err();

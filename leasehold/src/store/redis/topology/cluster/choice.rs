@@ -43,15 +43,23 @@ pub(super) struct View {
 
 impl View {
     /// Returns `true` if this shows that the `known` cluster still exists.
-    pub(super) fn confirms(&self, known: &Slots) -> bool {
+    fn confirms(&self, known: &Slots) -> bool {
         let role = self.myself.as_ref().map(|myself| myself.role);
         self.describes(known) && role != Some(Role::Unused)
     }
 
     /// Returns `true` if a `redis:` URL leads to another deployment than the `known` one. All other
     /// clients of that URL move with it, as those of a single server do.
-    pub(super) fn replaces(&self, known: &Slots) -> bool {
+    fn replaces(&self, known: &Slots) -> bool {
         self.source == Source::Url && !self.slots.is_empty() && !self.describes(known)
+    }
+
+    /// Returns `true` if the client need not wait for other nodes. The `known` master itself may not
+    /// have noticed that it was replaced.
+    pub(super) fn is_conclusive(&self, known: &Slots) -> bool {
+        let is_in_doubt =
+            self.slots.may_hide_takeover() && self.slots.newest_owner <= known.newest_owner;
+        (self.confirms(known) && !is_in_doubt) || self.replaces(known)
     }
 
     /// A node that was reset can keep its ID, but knows no slots.

@@ -24,19 +24,11 @@ use crate::store::redis::slots::{Myself, SLOTS, Slots, preferred_endpoints};
 /// The minimum time to wait for more slot maps after the first one.
 const MERGE_WINDOW: Duration = Duration::from_millis(250);
 
-/// The same after a map that may hide a takeover. The successor may be in another region.
-const TAKEOVER_WINDOW: Duration = Duration::from_secs(1);
-
 /// Returns until when to wait for other nodes, after a useful reply to a query from `started`. An
 /// unresponsive node must not delay the discovery of a new master.
-fn end_of_window(started: Timestamp, reply: &Slots) -> Timestamp {
+fn end_of_window(started: Timestamp) -> Timestamp {
     let now = Clock::Boot.now();
-    let window = if reply.may_hide_takeover() {
-        TAKEOVER_WINDOW
-    } else {
-        MERGE_WINDOW
-    };
-    now.after(window + now.since(started) * 4)
+    now.after(MERGE_WINDOW + now.since(started) * 4)
 }
 
 /// Concurrent queries to several nodes.
@@ -69,7 +61,7 @@ impl Round {
         !self.0.is_empty()
     }
 
-    /// Returns the views that arrive until soon after the first that confirms or replaces `known`.
+    /// Returns the views that arrive until soon after the first conclusive one.
     pub(super) async fn finish(mut self, known: &Slots) -> Vec<View> {
         let mut views = vec![];
         let started = Clock::Boot.now();
@@ -78,8 +70,8 @@ impl Round {
             let Ok(Ok(view)) = reply else {
                 continue;
             };
-            if view.confirms(known) || view.replaces(known) {
-                deadline = deadline.min(end_of_window(started, &view.slots));
+            if view.is_conclusive(known) {
+                deadline = deadline.min(end_of_window(started));
             }
             views.push(view);
         }
@@ -148,11 +140,11 @@ pub(crate) async fn discover(seeds: Vec<Endpoint>) -> Result<(Slots, PubSubMode)
             Err(join_error) => last_error = Error::unavailable(join_error.to_string()),
         }
         if let Some((slots, votes)) = most_shared(replies.iter().map(|(view, _)| view)) {
-            deadline = deadline.min(end_of_window(started, &slots));
             chosen = Some(slots);
             if votes * 2 > listed {
                 break;
             }
+            deadline = deadline.min(end_of_window(started));
         }
     }
     if let Some(slots) = &chosen {

@@ -129,17 +129,19 @@ impl Refresher {
             round.ask(address, session, Source::Url);
         }
         let is_healthy = routes.is_fully_connected() && routes.layout.slots.is_complete();
-        if !is_healthy && round.is_pending() {
+        // A replaced master that has forgotten its successor reports nothing unusual.
+        let needs_second_opinion = routes.layout.slots.is_one_shard() && seeds.len() > 1;
+        if (!is_healthy || needs_second_opinion) && round.is_pending() {
             // The connected nodes may no longer be part of the cluster.
             for seed in seeds.iter().filter(|seed| !routes.is_connected_to(seed)) {
                 round.dial(seed.clone(), Source::Seed);
             }
         }
         let mut views = round.finish(&routes.layout.slots).await;
-        let known = &routes.layout.slots;
-        if views.iter().any(|view| {
-            (view.confirms(known) && !view.slots.may_hide_takeover()) || view.replaces(known)
-        }) {
+        if views
+            .iter()
+            .any(|view| view.is_conclusive(&routes.layout.slots))
+        {
             return views;
         }
         views.retain(|view| matches!(view.source, Source::Url | Source::Connected));
