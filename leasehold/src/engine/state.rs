@@ -18,6 +18,7 @@ use super::recovery::Recovery;
 use super::spec::kind::Kind;
 use super::wait::heartbeat::Heartbeats;
 use super::wait::queue::WaitQueues;
+use super::wait::quorum_lock::QuorumLocks;
 use super::wait::subscriptions::{Poller, Subscription, Subscriptions};
 use super::wait::turns::Turns;
 use crate::error::{Error, Result};
@@ -51,6 +52,7 @@ pub(crate) struct Engine {
     pub(super) shared: Arc<Shared>,
     pub(super) watchdog: Arc<Watchdog>,
     pub(super) wait_queues: WaitQueues,
+    pub(super) quorum_locks: QuorumLocks,
     pub(super) turns: Arc<Turns>,
     pub(super) subscriptions: Arc<Subscriptions>,
     pub(super) heartbeats: Arc<Heartbeats>,
@@ -116,6 +118,7 @@ impl Engine {
             recovery: config.recovery.map(|files| Recovery::start(&shared, files)),
             shared,
             wait_queues: WaitQueues::default(),
+            quorum_locks: QuorumLocks::default(),
             turns: Arc::default(),
             subscriptions,
             owners: OwnerTable::default(),

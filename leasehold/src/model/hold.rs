@@ -19,7 +19,7 @@ const ZERO_BITS: u32 = 40;
 const SERIAL_BITS: u32 = 38;
 
 /// The random ID of one client.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub(crate) struct ClientId(uuid::Uuid);
 
 impl ClientId {

@@ -29,6 +29,15 @@ pub(crate) fn tally(size: usize, votes: usize, against: usize) -> Tally {
     }
 }
 
+/// Returns `true` if a grant counts toward the quorum of a hold with this `token`. Its server has
+/// `issued` a token with the grant, and has `stored` one since.
+///
+/// The next holder's majority includes such a server, which then issues a higher token. That holder's
+/// token is in turn at least as high as all that its majority has issued.
+pub(crate) fn supports_token<T: Ord>(issued: T, stored: T, token: &T) -> bool {
+    (issued..=stored).contains(token)
+}
+
 /// Returns the largest value that `quorum` of the values reach, or `None` if there are too few.
 pub(crate) fn nth_largest<T: Ord>(quorum: usize, values: impl Iterator<Item = T>) -> Option<T> {
     let mut values: Vec<_> = values.collect();

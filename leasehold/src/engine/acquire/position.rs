@@ -6,16 +6,13 @@ use crate::engine::spec::kind::Kind;
 use crate::engine::spec::request::AcquireRequest;
 use crate::engine::state::Engine;
 use crate::engine::wait::queue::{QueueKey, Waiter};
-use crate::engine::wait::slow_poll::Observation;
+use crate::engine::wait::slow_poll::{Observation, UNPUBLISHED_RELEASE_POLL};
 use crate::engine::wait::subscriptions::{Alarm, Poller, Subscription, TTL_RESOLUTION, Wake};
 use crate::engine::wait::turns::WaitHistory;
-use crate::model::{Backoff, HoldId, Name, Timestamp};
+use crate::model::{HoldId, Name, Timestamp};
 use crate::op::reply::Acquired;
 use crate::telemetry::WakeCause;
 
-/// How often a waiter checks a lock whose holder may not publish its release.
-const UNPUBLISHED_RELEASE_POLL: Backoff =
-    Backoff::exponential(Duration::from_millis(20), Duration::from_millis(250), 2);
 /// The maximum number of times that a multi-lock request moves to another lock's queue.
 const MAX_QUEUE_CHANGES: u8 = 8;
 /// How often a waiting writer refreshes its intent within the intent's TTL.
@@ -60,13 +57,7 @@ impl<'a> Position<'a> {
     pub(super) fn join_queue(&mut self, now: Timestamp, has_sibling: bool) -> bool {
         let request = self.request;
         let join = || {
-            let key = QueueKey {
-                kind: request.kind,
-                name: self.blocked_on.clone(),
-                polling: request.polling.clone().map(Box::new),
-                size: request.settings.size,
-                records_intent: request.intent_ttl().is_some(),
-            };
+            let key = QueueKey::new(request, self.blocked_on);
             if request.kind.queues_locally() && !has_sibling {
                 self.engine.wait_queues.join(key, now)
             } else {

@@ -1,7 +1,7 @@
 //! A granted hold: what this client knows of its lease, and the signal that it has ended.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use tokio::sync::Notify;
@@ -9,6 +9,7 @@ use tokio::sync::Notify;
 use crate::engine::context::shared::Shared;
 use crate::engine::context::stop::Stop;
 use crate::engine::spec::hold::HoldSpec;
+use crate::engine::wait::quorum_lock::QuorumRelease;
 use crate::error::{Error, Result};
 use crate::model::lease::{End, LeaseState, LossReason, Tracker};
 use crate::model::{HoldId, LeaseTerm, Name, Timestamp, Token, Ttl};
@@ -25,6 +26,8 @@ pub(crate) struct Hold {
     pub(super) created_at: Timestamp,
     /// Orders the holds that were created at the same time.
     pub(super) number: u64,
+    /// Set just before the release, if the hold is part of a RedLock.
+    pub(in crate::engine) quorum_release: OnceLock<Arc<QuorumRelease>>,
     token: Option<Token>,
     clock: Clock,
     state: Mutex<State>,
@@ -101,6 +104,7 @@ impl Hold {
         Arc::new(Self {
             spec,
             created_at: now,
+            quorum_release: OnceLock::new(),
             number: NEXT_NUMBER.fetch_add(1, Ordering::Relaxed),
             token,
             clock: shared.clock,
@@ -219,11 +223,6 @@ impl Hold {
 
     pub(crate) fn deadline(&self) -> Timestamp {
         self.state.lock().lease.deadline()
-    }
-
-    /// Returns when the latest request that confirmed the hold was sent.
-    pub(in crate::engine) fn confirmed_at(&self) -> Timestamp {
-        self.state.lock().lease.confirmed_at()
     }
 
     /// Returns the lease term, which a reentrant acquisition may have extended.

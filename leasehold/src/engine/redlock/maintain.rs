@@ -17,6 +17,7 @@ use super::vote::{PendingVote, RoundSlot, Vote};
 use crate::engine::hold::Until;
 use crate::engine::hold::lease_set::LeaseSet;
 use crate::engine::release::owned_hold::OwnedHold;
+use crate::engine::wait::quorum_lock::QuorumRelease;
 use crate::error::Answer;
 use crate::model::{Backoff, LeaseTerm, Timestamp, Token};
 use crate::sync::{Mutex, Runtime};
@@ -76,6 +77,7 @@ impl QuorumHold {
         token: Option<Token>,
     ) -> Arc<Self> {
         let now = nodes.clock.now();
+        nodes.lock.rotation.lock().on_acquired();
         let caller = Runtime::current();
         let member = |slot| match slot {
             RoundSlot::Pending(vote) => QuorumMember::Pending(vote, caller.clone()),
@@ -130,7 +132,14 @@ impl QuorumHold {
     /// Stops the tasks, rolls back the pending votes, and returns the holds.
     pub(crate) fn take_holds(&self) -> Vec<OwnedHold> {
         let members = std::mem::take(&mut *self.members.lock());
+        if members.is_empty() {
+            return vec![];
+        }
         let _ = self.ended.set(());
+        let release = QuorumRelease::begin(&self.nodes.lock, self.nodes.quorum(), self.acquired_at);
+        for held in members.iter().filter_map(QuorumMember::held) {
+            let _ = held.hold().quorum_release.set(Arc::clone(&release));
+        }
         let holds = members.into_iter().filter_map(|member| match member {
             QuorumMember::Quarantined(held, _) | QuorumMember::Counted(held) => Some(held),
             QuorumMember::Missing | QuorumMember::Pending(..) => None,
@@ -195,11 +204,14 @@ impl Maintainer {
     fn poll_votes(&self, context: &mut Context<'_>) -> Poll<()> {
         let lock = &self.lock;
         for (member, node) in lock.members.lock().iter_mut().zip(&lock.nodes.all) {
-            if let QuorumMember::Pending(vote, runtime) = member
+            while let QuorumMember::Pending(pending, runtime) = member
                 && *runtime == self.runtime
-                && let Poll::Ready(vote) = vote.poll_unpin(context)
+                && let Poll::Ready(slot) = pending.poll_unpin(context)
             {
-                *member = lock.on_late_vote(node, vote);
+                match slot {
+                    RoundSlot::Pending(retry) => *pending = retry,
+                    RoundSlot::Voted(vote) => *member = lock.on_late_vote(node, vote),
+                }
             }
         }
         Poll::Pending

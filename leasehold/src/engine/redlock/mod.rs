@@ -1,19 +1,21 @@
 //! RedLock: one lock that is held on a majority of independent servers.
 //!
-//! Each server is a [`Node`], whose vote is one `Attempt`. [`acquire`](fn@acquire) runs
-//! rounds of votes until a majority grants the lock. The resulting [`QuorumHold`] keeps trying to
-//! acquire the lock on the remaining servers.
+//! Each server is a [`Node`], whose vote is one `Attempt`. The [`machine`] decides when a call votes,
+//! reads or waits, and the [`driver`] sends its requests. The resulting [`QuorumHold`] keeps trying
+//! to acquire the lock on the remaining servers.
 
 mod acquire;
 mod distinct;
+mod driver;
 mod fan_out;
 mod inspect;
+mod listener;
+mod machine;
 mod maintain;
 mod node;
 mod release;
-mod round;
-mod tie;
 mod vote;
+mod voting;
 
 pub(crate) use acquire::acquire;
 pub(crate) use fan_out::query;

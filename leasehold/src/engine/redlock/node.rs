@@ -5,16 +5,19 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
+use futures_util::FutureExt;
 use tracing::Instrument;
 
-use super::vote::{PendingVote, Previous, RoundSlot, Vote};
-use crate::engine::acquire::acquisition::acquire;
+use super::machine::{Found, Link};
+use super::vote::{PendingVote, RoundSlot, Vote};
 use crate::engine::acquire::attempt::{Attempt, Grant, is_transient};
 use crate::engine::acquire::trace::AcquireTrace;
-use crate::engine::context::retry::Retry;
+use crate::engine::context::retry::{Retry, retry};
+use crate::engine::send::dispatch;
 use crate::engine::send::own_releases::OwnReleases;
-use crate::engine::spec::request::{AcquireRequest, WaitLimit};
+use crate::engine::spec::request::AcquireRequest;
 use crate::engine::state::Engine;
+use crate::engine::wait::quorum_lock::QuorumLock;
 use crate::error::{Answer, Error, Result};
 use crate::model::{Backoff, LeaseTerm, ServerEpoch, Timestamp, Token, Ttl, majority};
 use crate::op::fence::{Raise, TokenKey};
@@ -29,7 +32,8 @@ const MAX_RESEND_DELAY: Duration = Backoff::MAX_RETRY_DELAY.saturating_mul(2);
 /// All servers of a RedLock handle.
 pub(crate) struct Nodes {
     pub(super) all: Vec<Arc<Node>>,
-    /// The clock of the first node, which times the rounds.
+    pub(super) lock: Arc<QuorumLock>,
+    /// The clock of one node, which times the rounds.
     pub(super) clock: Clock,
     /// Set once every server is known to differ from the others.
     pub(super) verified_distinct: AtomicBool,
@@ -39,8 +43,18 @@ impl Nodes {
     /// Combines at least one node. All must have the same lease term.
     pub(crate) fn new(all: Vec<Arc<Node>>) -> Self {
         debug_assert!(all.iter().enumerate().all(|(at, node)| node.index == at));
+        let mut sorted: Vec<_> = all.iter().collect();
+        sorted.sort_by_key(|node| node.engine.id());
+        let ids = sorted.iter().map(|node| node.engine.id()).collect();
+        let Node {
+            engine, request, ..
+        } = &**sorted[0];
+        let clock = engine.shared.clock;
         Self {
-            clock: all[0].engine.shared.clock,
+            lock: engine
+                .quorum_locks
+                .get((request.name.clone(), request.kind, ids), clock),
+            clock,
             all,
             verified_distinct: AtomicBool::new(false),
         }
@@ -91,30 +105,28 @@ impl Node {
         self.engine.shared.reaper.runtime()
     }
 
-    /// Returns `true` if other clients were recently waiting for the lock on this server.
-    pub(super) fn is_contended(&self) -> bool {
-        let shared = &self.engine.shared;
-        self.engine
-            .turns
-            .is_contended(&self.request.name, || shared.clock.now())
-    }
-
-    pub(super) fn is_connected(&self) -> bool {
-        self.engine.shared.store.is_connected()
-    }
-
-    /// Returns `true` if the latest attempt to connect to this server has failed.
-    pub(super) fn is_down(&self) -> bool {
-        self.engine.shared.store.is_down(&self.request.name)
+    pub(super) fn link(&self) -> Link {
+        let store = &self.engine.shared.store;
+        if store.is_down(&self.request.name) {
+            Link::Down
+        } else if store.is_connected() {
+            Link::Connected
+        } else {
+            Link::Connecting
+        }
     }
 
     /// Requests the lock without waiting for it, once the future is polled.
     pub(super) fn vote(self: &Arc<Self>) -> PendingVote {
-        PendingVote {
-            request: Box::pin(Arc::clone(self).vote_or_retry()),
-            previous: Previous::None,
-            round_trip: Duration::ZERO,
+        Box::pin(Arc::clone(self).vote_or_retry())
+    }
+
+    pub(super) fn vote_after(self: &Arc<Self>, delay: Duration) -> PendingVote {
+        let vote = self.vote();
+        if delay.is_zero() {
+            return vote;
         }
+        Box::pin(self.engine.shared.clock.sleep(delay).then(|()| vote))
     }
 
     /// Retries a busy reply if the request may have overtaken a release of this client.
@@ -122,56 +134,68 @@ impl Node {
         let shared = &self.engine.shared;
         let mut own_releases = OwnReleases::Unchecked;
         own_releases.before_request(shared, &self.request);
-        let vote = self.request_vote().await;
-        if !matches!(vote.answer, Answer::Busy) || !own_releases.may_explain(Acquired::Busy(None)) {
-            return RoundSlot::Voted(vote);
-        }
+        let sent_at = shared.clock.now();
+        let vote = self.request_vote(sent_at).await;
         // Most rounds roll back a canceled vote, so always retrying would slow `try_lock` in a loop.
-        let since = shared
-            .clock
-            .now()
-            .before(vote.round_trip + MAX_RESEND_DELAY);
-        if !shared.store.may_have_reordered_since(since) {
-            return RoundSlot::Voted(vote);
+        if matches!(
+            (&vote.answer, own_releases),
+            (Answer::Busy, OwnReleases::Pending(_))
+        ) && shared
+            .store
+            .may_have_reordered_since(sent_at.before(MAX_RESEND_DELAY))
+        {
+            return RoundSlot::Pending(Box::pin(self.vote_after_release(own_releases)));
         }
-        RoundSlot::Pending(PendingVote {
-            request: Box::pin(self.vote_after_release(own_releases)),
-            previous: Previous::BusyDuringRelease,
-            round_trip: vote.round_trip,
-        })
+        RoundSlot::Voted(vote)
     }
 
     async fn vote_after_release(self: Arc<Self>, mut own_releases: OwnReleases) -> RoundSlot {
-        own_releases.wait(&self.engine.shared, &self.request).await;
-        RoundSlot::Voted(self.request_vote().await)
+        let shared = &self.engine.shared;
+        own_releases.wait(shared, &self.request).await;
+        RoundSlot::Voted(self.request_vote(shared.clock.now()).await)
     }
 
-    async fn request_vote(&self) -> Vote {
+    async fn request_vote(&self, sent_at: Timestamp) -> Vote {
         let shared = &self.engine.shared;
-        let sent_at = shared.clock.now();
         let trace = AcquireTrace::start(shared, &self.request.name);
         let acquire = pin!(self.try_acquire(sent_at).instrument(trace.span.clone()));
         let result = self.with_epoch(acquire).await;
         trace.finish(&result);
-        self.classify(result, sent_at).await
+        self.classify(result).await
     }
 
-    /// Waits until `deadline` for a pending vote, or for the reason why the server is unreachable.
-    pub(super) async fn finish_vote(&self, slot: &mut RoundSlot, deadline: Timestamp) {
-        let RoundSlot::Pending(vote) = slot else {
-            return;
+    /// Waits for a pending vote, or for the reason why the server is unreachable.
+    pub(super) async fn fail_fast(self: Arc<Self>, vote: PendingVote) -> RoundSlot {
+        let reply = self.await_reply(Timestamp::NEVER, vote).await;
+        reply.unwrap_or_else(|answer| {
+            self.counters.count(&answer);
+            RoundSlot::Voted(Vote { answer, hold: None })
+        })
+    }
+
+    /// Reads the lock. With `track`, the server reports the next change of a plain lock's key.
+    pub(super) async fn read(&self, timeout: Duration, track: bool) -> Found {
+        let shared = &self.engine.shared;
+        let request = &self.request;
+        if shared.shutdown.check().is_err() {
+            return Found::Failed;
+        }
+        let deadline = shared.clock.now().after(timeout);
+        let options = RequestOptions {
+            fail_fast: true,
+            track: track
+                && !request.kind.publishes_release()
+                && shared.key_tracking
+                && shared.store.has_foreign_clients(),
+            ..RequestOptions::new(deadline)
         };
-        match self.await_reply(deadline, vote).await {
-            Ok(vote) => *slot = RoundSlot::Voted(vote),
-            Err(Answer::Silent) => {}
-            Err(answer) => {
-                self.counters.count(&answer);
-                *slot = RoundSlot::Voted(Vote {
-                    answer,
-                    hold: None,
-                    round_trip: Duration::ZERO,
-                });
-            }
+        match dispatch::peek(&shared.store, request, &request.name, options)
+            .await
+            .into_result()
+        {
+            Ok(None) => Found::Free,
+            Ok(Some(Acquired::Busy(ttl))) => Found::Busy(ttl),
+            Ok(Some(_)) | Err(_) => Found::Failed,
         }
     }
 
@@ -192,16 +216,6 @@ impl Node {
         };
         let result = shared.clock.timeout_at(deadline, result).await;
         result.unwrap_or(Err(Answer::Silent))
-    }
-
-    /// Waits for the lock on this server, like a mutex.
-    pub(super) async fn wait_for_grant(&self, outage: Duration) -> Vote {
-        let result = acquire(&self.engine, &self.request, WaitLimit::Unbounded { outage }).await;
-        let sent_at = match &result {
-            Ok(Some(grant)) => grant.hold.hold().confirmed_at(),
-            Ok(None) | Err(_) => self.engine.shared.clock.now(),
-        };
-        self.classify(result.map_err(Error::from), sent_at).await
     }
 
     /// Runs one attempt. A round does not wait for a busy lock, so it bypasses the acquire loop,
@@ -244,18 +258,14 @@ impl Node {
         answer.clone()
     }
 
-    async fn classify(&self, result: Result<Option<Grant>>, sent_at: Timestamp) -> Vote {
+    async fn classify(&self, result: Result<Option<Grant>>) -> Vote {
         let (answer, hold) = match result {
             Ok(Some(grant)) => (self.classify_grant().await, Some(grant.hold)),
             Ok(None) => (Answer::Busy, None),
             Err(error) => (Answer::Failed(error), None),
         };
         self.counters.count(&answer);
-        Vote {
-            answer,
-            hold,
-            round_trip: self.engine.shared.clock.now().since(sent_at),
-        }
+        Vote { answer, hold }
     }
 
     /// Makes a new connection cache its epoch during `request`, so that the request and
@@ -317,16 +327,23 @@ impl Node {
         Some(Arc::new(node))
     }
 
-    /// Raises the server's fencing counter to at least `token`.
+    /// Raises the server's fencing counter to at least `token`. The first request is sent at once.
     pub(super) fn store_token(
         &self,
         token: Token,
         deadline: Timestamp,
-    ) -> impl Future<Output = Result<()>> + Send + use<> {
+    ) -> impl Future<Output = Result<Token>> + Send + use<> {
         let counter = TokenKey::new(&self.request.name, self.request.settings.token_ttl);
         let op = Raise { counter, token };
-        let store = &self.engine.shared.store;
-        let response = store.submit(op, RequestOptions::new(deadline));
-        async { response.await.into_result().map(drop) }
+        let shared = Arc::clone(&self.engine.shared);
+        let clock = shared.clock;
+        let submit = move || {
+            shared
+                .store
+                .submit(op.clone(), RequestOptions::new(deadline))
+        };
+        let mut first = Some(submit());
+        let attempt = move || first.take().unwrap_or_else(&submit);
+        retry(clock, deadline, attempt).map(move |raised| raised.map(|_| token))
     }
 }

@@ -49,7 +49,7 @@ pub(in crate::engine) fn release_after(
     // ended and no release is pending.
     let mut release = BackgroundRelease::new(engine, hold.spec.clone(), hold.max_ttl(), in_slot);
     release.is_held = stop_renewal(engine, hold).is_none();
-    release.hand_off = HandOff::begin(engine, &hold.spec, engine.shared.clock.now());
+    release.hand_off = HandOff::begin(engine, hold, engine.shared.clock.now());
     release.after = outcome;
     release.start(engine);
 }

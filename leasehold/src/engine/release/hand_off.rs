@@ -1,8 +1,11 @@
 //! Tells a client's own waiters about its release, and learns from the reply who else is waiting.
 
-use crate::engine::spec::hold::HoldSpec;
+use std::sync::Arc;
+
+use crate::engine::hold::Hold;
 use crate::engine::spec::kind::Kind;
 use crate::engine::state::Engine;
+use crate::engine::wait::quorum_lock::QuorumRelease;
 use crate::engine::wait::subscriptions::OwnRelease;
 use crate::engine::wait::turns::Turns;
 use crate::error::Result;
@@ -12,22 +15,30 @@ use crate::op::semaphore;
 use crate::store::Clock;
 
 /// Accompanies the release of a granted lock, from before its first request until the reply.
-#[derive(Debug)]
 pub(in crate::engine) struct HandOff {
     sent_at: Timestamp,
     kind: Kind,
     /// Exists if local waiters are subscribed to the lock's channel.
     own_release: Option<OwnRelease>,
     wakes_local_waiters: bool,
+    /// A RedLock takes no turns at a single server, and combines the replies of all.
+    quorum: Option<Arc<QuorumRelease>>,
 }
 
 impl HandOff {
     /// Returns `None` if no local waiter can go next without a notification.
-    pub(in crate::engine) fn begin(
-        engine: &Engine,
-        spec: &HoldSpec,
-        now: Timestamp,
-    ) -> Option<Self> {
+    pub(in crate::engine) fn begin(engine: &Engine, hold: &Hold, now: Timestamp) -> Option<Self> {
+        let spec = &hold.spec;
+        if let Some(quorum) = hold.quorum_release.get() {
+            let channel = || spec.kind.channel(&spec.name, None);
+            return Some(Self {
+                sent_at: now,
+                kind: spec.kind,
+                own_release: engine.subscriptions.expect_own_release(channel, now),
+                wakes_local_waiters: false,
+                quorum: Some(Arc::clone(quorum)),
+            });
+        }
         let successor = match spec.kind {
             Kind::Fair => Some(engine.heartbeats.take_successor(&spec.id)?),
             kind if kind.queues_locally() => None,
@@ -58,6 +69,7 @@ impl HandOff {
             kind,
             own_release: engine.subscriptions.expect_own_release(channel, sent_at),
             wakes_local_waiters: is_next && shared.store.preserves_order(),
+            quorum: None,
         }
     }
 
@@ -90,7 +102,9 @@ impl HandOff {
         }
         let subscribers = reply.subscribers();
         let other_clients = subscribers.saturating_sub(self.own_release.is_some().into());
-        if self.kind.queues_locally() {
+        if let Some(quorum) = &self.quorum {
+            quorum.on_reply(other_clients);
+        } else if self.kind.queues_locally() {
             turns.on_notified(name, self.kind, other_clients, self.sent_at, || clock.now());
         }
         if let Some(release) = self.own_release

@@ -98,7 +98,7 @@ async fn send_release(engine: &Engine, hold: &Hold, in_slot: Option<&Releasing>)
     // If a request loses its reply, the retry finds the lock gone. That is not a loss, provided
     // that the first request was sent while the lease was valid.
     let may_have_freed = AtomicBool::new(false);
-    let hand_off = HandOff::begin(engine, spec, now);
+    let hand_off = HandOff::begin(engine, hold, now);
     let attempt = || async {
         let lease_deadline = Some(hold.deadline()).filter(|&end| shared.clock.is_before(end));
         let deadline = lease_deadline.map_or(call_deadline, |end| end.min(call_deadline));

@@ -191,7 +191,7 @@ impl Commit {
             return Err(loss.into());
         }
         let span = shared.telemetry.release_span(&spec.name, &spec.id);
-        let hand_off = HandOff::begin(engine, spec, shared.clock.now());
+        let hand_off = HandOff::begin(engine, hold, shared.clock.now());
         let wake_waiters = || {
             if let Some(hand_off) = &hand_off {
                 hand_off.on_submitted();

@@ -3,6 +3,8 @@
 pub(super) mod heartbeat;
 pub(super) mod invalidations;
 pub(super) mod queue;
+pub(super) mod quorum_lock;
+pub(super) mod rotation;
 pub(super) mod slow_poll;
 pub(super) mod subscriptions;
 pub(super) mod turns;

@@ -18,6 +18,7 @@ use tokio::sync::Notify;
 use super::subscriptions::Subscription;
 use crate::engine::send::budget::Budget;
 use crate::engine::spec::kind::Kind;
+use crate::engine::spec::request::AcquireRequest;
 use crate::error::{Error, Result};
 use crate::model::{Backoff, Name, Timestamp};
 use crate::store::Clock;
@@ -43,6 +44,19 @@ pub(crate) struct QueueKey {
     pub(crate) size: Option<NonZeroU64>,
     /// A writer with preference must not queue behind a head that lets new readers in.
     pub(crate) records_intent: bool,
+}
+
+impl QueueKey {
+    /// Returns the queue in which `request` waits for its lock `name`.
+    pub(crate) fn new(request: &AcquireRequest, name: &Name) -> Self {
+        Self {
+            kind: request.kind,
+            name: name.clone(),
+            polling: request.polling.clone().map(Box::new),
+            size: request.settings.size,
+            records_intent: request.intent_ttl().is_some(),
+        }
+    }
 }
 
 /// The name alone is faster to hash, and few locks have several queues.

@@ -7,13 +7,16 @@
 use std::time::Duration;
 
 use crate::engine::context::shared::Shared;
-use crate::model::Timestamp;
+use crate::model::{Backoff, Timestamp};
 use crate::sync::Mutex;
 
 const MIN_INTERVAL_MS: u64 = 1_500;
 const MAX_INTERVAL_MS: u64 = 2_000;
 /// The interval while no notification can arrive.
 const UNSUBSCRIBED_INTERVAL: Duration = Duration::from_secs(1);
+/// How often a waiter also checks a lock whose holder may not publish its release.
+pub(crate) const UNPUBLISHED_RELEASE_POLL: Backoff =
+    Backoff::exponential(Duration::from_millis(20), Duration::from_millis(250), 2);
 
 /// Returns the time until the next poll, with jitter so that clients do not poll together.
 pub(crate) fn interval(shared: &Shared) -> Duration {

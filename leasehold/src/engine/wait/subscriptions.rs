@@ -353,6 +353,13 @@ impl Subscription {
         self.seen = *self.state.borrow_and_update();
     }
 
+    /// Like [`mark_seen`](Self::mark_seen), but returns how many were those of other clients.
+    pub(in crate::engine) fn take_messages(&mut self) -> u32 {
+        let known = self.seen.messages;
+        self.mark_seen();
+        self.seen.messages_since(known)
+    }
+
     /// Also discards the notifications of the releases that this client sent before the last mark.
     /// They are obsolete once a later request has acquired the lock exclusively.
     pub(super) fn skip_own_notifications(&mut self) {

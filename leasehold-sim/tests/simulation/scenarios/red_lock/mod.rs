@@ -1,7 +1,9 @@
 //! Acquires of a RedLock whose servers fail, are slow or disagree.
 
+mod fencing;
 mod own_release;
 mod progress;
+mod rates;
 mod ties;
 mod turns;
 mod workload;
@@ -10,7 +12,7 @@ use std::time::Duration;
 
 use futures_util::future::try_join_all;
 use leasehold_sim::sim::Host;
-use leasehold_sim::{Client, RedLock};
+use leasehold_sim::{Client, RedLock, testing};
 
 use super::support::secs;
 use crate::world::link::{Effect, Scope};
@@ -34,7 +36,11 @@ impl Caller {
         let urls: Vec<_> = servers.iter().map(|server| server.url()).collect();
         let lock = host.spawn(async move {
             let clients = try_join_all(urls.iter().map(|url| Client::connect(url)));
-            let lock = RedLock::new(clients.await.unwrap(), NAME);
+            let clients = clients.await.unwrap();
+            for client in &clients {
+                testing::set_slow_poll(client, true);
+            }
+            let lock = RedLock::new(clients, NAME);
             lock.lock().await.unwrap().release().await.unwrap();
             lock
         });

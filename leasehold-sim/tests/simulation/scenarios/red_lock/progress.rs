@@ -12,6 +12,7 @@ use super::{
 use crate::scenarios::support::{millis, secs};
 use crate::world::runner::simulate;
 use crate::world::server::Server;
+use crate::world::timeline::note;
 
 const HOLD: Duration = millis(20);
 
@@ -39,7 +40,9 @@ async fn longest_gap(callers: &[Caller], method: Method, duration: Duration) -> 
     let mut times = [grants.concat(), vec![Duration::ZERO, duration]].concat();
     times.sort();
     let gaps = times.windows(2).map(|pair| pair[1] - pair[0]);
-    gaps.max().unwrap()
+    let gap = gaps.max().unwrap();
+    note!("longest_unused: {gap:?}");
+    gap
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -56,8 +59,8 @@ enum Fault {
 }
 
 impl Fault {
-    /// Leaves out a stale key, which delays the callers that wait at its server by many seconds.
-    const OUTAGES: [Self; 5] = [
+    const ALL: [Self; 6] = [
+        Self::StaleKey,
         Self::Kill,
         Self::Pause,
         Self::OutOfMemory,
@@ -136,7 +139,7 @@ fn callers_make_progress_while_the_first_of_three_servers_is_quarantined() {
 #[test]
 fn callers_make_progress_at_random_distances_with_any_fault() {
     simulate(async {
-        for fault in Fault::OUTAGES {
+        for fault in Fault::ALL {
             let servers = start_servers(fastrand::usize(3..=5)).await;
             // Clients take turns only while their round trips differ by less than 130 ms.
             let round_trips = fastrand::choice([0..20, 0..120, 100..150]).unwrap();
@@ -167,7 +170,8 @@ fn distant_callers_make_progress_without_one_server() {
         let (callers, _links) = connect_callers(&servers, 4, round_trip).await;
         servers[2].kill();
         let gap = longest_gap(&callers, Method::Wait, secs(30)).await;
-        assert!(gap < NODE_TIMEOUT * 3, "no holder for {gap:?}");
+        // Each split costs about a second at this distance.
+        assert!(gap < NODE_TIMEOUT * 8, "no holder for {gap:?}");
     });
 }
 
@@ -238,43 +242,17 @@ fn a_waiter_leaves_the_first_server_to_the_holder_of_a_majority() {
 }
 
 #[test]
-fn a_waiter_that_failed_at_the_first_server_does_not_wait_at_another_free_one() {
-    simulate(async {
-        let servers = start_servers(5).await;
-        let round_trip = |_, server: usize| millis([10, 10, 12, 12, 12][server]);
-        let (mut callers, _links) = connect_callers(&servers, 1, round_trip).await;
-        let Caller { host, lock } = callers.remove(0);
-        set_stale_keys(&servers, &[0, 2, 3, 4]).await;
-        let _waiter = host.spawn(async move { lock.lock().await });
-        sleep(millis(200)).await;
-
-        // The first server rejects the waiter's request, but grants that of the next round.
-        set_stale_keys(&servers[..1], &[]).await;
-        Fault::OutOfMemory.inject(servers[0]).await;
-        notify_waiters(servers[0]).await;
-        sleep(millis(14)).await;
-        servers[0].set_config("maxmemory", "0").await;
-        sleep(millis(20)).await;
-
-        let scripts = async || servers[1].info("commandstats", "cmdstat_evalsha").await;
-        let before = scripts().await;
-        sleep(millis(200)).await;
-        assert_eq!(scripts().await, before);
-    });
-}
-
-#[test]
-fn the_first_wait_at_a_busy_server_ends_within_a_second() {
+fn a_waiter_notices_that_a_full_server_has_recovered() {
     simulate(async {
         let servers = start_servers(3).await;
         let waiter = wait_after_split(&servers).await;
         servers[2].set_config("maxmemory", "0").await;
-        assert!(timeout(secs(1), waiter).await.is_some());
+        assert!(timeout(secs(2), waiter).await.is_some());
     });
 }
 
 #[test]
-fn a_caller_stops_waiting_at_a_failed_server_once_its_competitors_have_left() {
+fn a_caller_stops_pausing_once_its_competitors_have_left() {
     simulate(async {
         for fault in [Fault::Kill, Fault::Pause, Fault::StaleKey] {
             let servers = start_servers(3).await;

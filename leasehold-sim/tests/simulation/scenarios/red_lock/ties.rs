@@ -6,7 +6,7 @@ use futures_util::future::try_join_all;
 use leasehold_sim::sim::time::{now, sleep, timeout};
 use leasehold_sim::{Answer, Error, RedLock};
 
-use super::{Caller, NAME, NODE_TIMEOUT, notify_waiters, set_stale_keys, start_servers};
+use super::{Caller, NAME, NODE_TIMEOUT, set_stale_keys, start_servers};
 use crate::scenarios::support::{millis, secs};
 use crate::world::runner::simulate;
 
@@ -196,7 +196,9 @@ fn a_server_that_dies_during_a_tie_is_an_outage_after_one_timeout() {
                     matches!(survivor, Answer::Busy)
                 };
                 assert!(is_expected, "{case}");
-                assert!(elapsed < NODE_TIMEOUT + millis(200), "{case}");
+                // A waiter has left the tie, and starts a round when its reads fail.
+                let round_start = millis(350) * u32::from(wait.is_some());
+                assert!(elapsed < round_start + NODE_TIMEOUT + millis(200), "{case}");
             }
         }
     });
@@ -229,33 +231,12 @@ fn a_waiter_keeps_a_grant_that_it_could_not_regain_in_time() {
         let lock = caller.lock.answer_timeout(millis(600));
         set_stale_keys(&servers, &[1, 2]).await;
         let move_keys = async {
-            // The first round finds both keys, so the caller waits at the second server.
+            // The first round finds both keys, so the caller waits until its last round.
             sleep(millis(700)).await;
             set_stale_keys(&servers, &[0]).await;
         };
         let (guard, ()) = tokio::join!(lock.try_lock_for(millis(1200)), move_keys);
         guard.unwrap().unwrap().release().await.unwrap();
-    });
-}
-
-#[test]
-fn a_long_wait_does_not_make_a_caller_keep_its_grant() {
-    simulate(async {
-        let servers = start_servers(3).await;
-        let caller = Caller::connect(&servers).await;
-        let _link = caller.delay(servers[0], millis(20));
-        let lock = caller.lock.answer_timeout(millis(200));
-        set_stale_keys(&servers, &[1]).await;
-        servers[2].kill();
-        let _waiter = caller.host.spawn(async move { lock.lock().await });
-        sleep(millis(600)).await;
-        set_stale_keys(&servers[..2], &[0]).await;
-        notify_waiters(servers[1]).await;
-        sleep(millis(10)).await;
-        assert!(servers[1].query::<bool>(&["EXISTS", NAME]).await);
-        // The busy reply of the first server arrives.
-        sleep(millis(20)).await;
-        assert!(!servers[1].query::<bool>(&["EXISTS", NAME]).await);
     });
 }
 

@@ -1,11 +1,11 @@
-//! Callers wait at the same server, where they take turns.
+//! Callers take turns, wherever they are and whichever server is slow.
 
 use std::time::Duration;
 
 use leasehold_sim::sim::time::{now, sleep};
 
 use super::workload::Workload;
-use super::{Caller, NODE_TIMEOUT, connect_callers, set_stale_keys, start_servers};
+use super::{Caller, connect_callers, start_servers};
 use crate::scenarios::support::{millis, secs};
 use crate::world::runner::{reseed, simulate};
 use crate::world::server::Server;
@@ -89,14 +89,14 @@ async fn time_hand_off(callers: &[Caller]) -> Duration {
 }
 
 #[test]
-fn a_slow_server_delays_a_waiter_only_briefly_and_only_if_it_is_the_first() {
+fn a_slow_server_does_not_delay_a_waiter() {
     simulate(async {
-        for (round_trips, limit) in [([30, 0, 0], millis(10)), ([0, 0, 30], millis(5))] {
+        for round_trips in [[30, 0, 0], [0, 0, 30]] {
             let servers = start_servers(3).await;
             let round_trip = |_, server: usize| millis(round_trips[server]);
             let (callers, _links) = connect_callers(&servers, 2, round_trip).await;
             let waited = time_hand_off(&callers).await;
-            assert!(waited < limit, "{round_trips:?}: {waited:?}");
+            assert!(waited < millis(5), "{round_trips:?}: {waited:?}");
         }
     });
 }
@@ -122,38 +122,5 @@ fn a_dead_first_server_does_not_delay_a_waiter() {
         servers[0].kill();
         let waited = time_hand_off(&callers).await;
         assert!(waited < millis(5), "{waited:?}");
-    });
-}
-
-#[test]
-fn the_loser_of_a_tie_does_not_wait_again_for_a_paused_first_server() {
-    simulate(async {
-        let servers = start_servers(3).await;
-        let Caller { host, lock } = Caller::connect(&servers).await;
-        set_stale_keys(&servers, &[1]).await;
-        servers[0].set_paused(true);
-        let round_ends = now() + NODE_TIMEOUT;
-        let _waiter = host.spawn(async move { lock.lock().await });
-        sleep(millis(100)).await;
-        let channels = async || servers[1].info("stats", "pubsub_channels").await;
-        assert_eq!(channels().await, "0");
-        // This replaces the caller's grant. The caller notices when it retries the third server
-        // halfway through the round, and then subscribes.
-        set_stale_keys(&servers[2..], &[0]).await;
-        let (mut scripts, mut last_script_at) = (String::new(), now());
-        let mut is_subscribed = false;
-        while !is_subscribed {
-            assert!(now() < round_ends, "the caller has not subscribed");
-            sleep(millis(1)).await;
-            is_subscribed = channels().await == "1";
-            let latest = servers[2].info("commandstats", "cmdstat_evalsha").await;
-            if latest != scripts {
-                (scripts, last_script_at) = (latest, now());
-            }
-        }
-        assert!(scripts.contains("calls="), "{scripts}");
-        let delay = now() - last_script_at;
-        // Another wait for the first server would take 5 ms.
-        assert!(delay < millis(3), "{delay:?}");
     });
 }
