@@ -196,7 +196,11 @@ async fn acquire_any(
             let Plan {
                 wire, is_fenced, ..
             } = *worker.plan();
-            let lock = RedLock::new(&worker.clients, name)
+            let mut clients = worker.clients.clone();
+            if worker.plan().shuffles_servers {
+                fastrand::shuffle(&mut clients);
+            }
+            let lock = RedLock::new(clients, name)
                 .ttl(worker.plan().any_ttl())
                 .longest_lease(worker.plan().longest_ttl())
                 .wire(wire);

@@ -2,12 +2,14 @@
 
 use std::time::Duration;
 
+use futures_util::future::join_all;
+use leasehold_sim::Wire;
 use leasehold_sim::sim::Host;
 use leasehold_sim::sim::time::{now, sleep, timeout};
 
 use super::draw::{any_scale, one_in, one_of, some_of, up_to};
 use super::journal::{ActiveFault, Fault, record_deletion};
-use super::plan::{ClientFault, Plan, Rhythm, ServerFault};
+use super::plan::{ClientFault, Lock, Plan, Rhythm, ServerFault};
 use super::worker::{Shared, next_round};
 use super::{counts, crowd, locks};
 use crate::world::deployment::{Topology, follow};
@@ -272,14 +274,44 @@ fn cut_renewal_connection(host: Host) {
     }
 }
 
-/// Stops a minority of the servers until the clients have had a long time to recover.
+/// Makes a minority of the servers fail until the clients have had a long time to recover.
 async fn lose_minority(shared: &Shared) {
     let servers = shared.deployment.servers();
     let lost = some_of(&servers, fastrand::usize(1..=(servers.len() - 1) / 2));
-    lost.iter().for_each(|server| server.kill());
-    sleep(shared.plan.duration() * 2).await;
-    let _fault = ActiveFault::begin(Fault::Minority, None);
-    lost.iter().for_each(|server| server.launch(&[]));
+    join_all(lost.into_iter().map(|server| lose_server(shared, server))).await;
+}
+
+/// Kills `server`, slows it down, or leaves a stale key on it.
+async fn lose_server(shared: &Shared, server: Server) {
+    let outage = sleep(shared.plan.duration() * 2);
+    match fastrand::u8(..3) {
+        0 => {
+            server.kill();
+            outage.await;
+            server.launch(&[]);
+        }
+        1 => {
+            let delay = Effect::Delay(any_scale(Duration::from_secs(1), 6));
+            let slow_down = |host: &Host| wire::impair(Scope::Link(*host, server.port), delay);
+            let _links: Vec<_> = shared.hosts.borrow().iter().map(slow_down).collect();
+            outage.await;
+        }
+        _ => {
+            let name = locks::name(Lock::Quorum);
+            let hold = "00000000-0000-4000-8000-000000000000:1";
+            // Replacing a live hold could cost its holder the majority.
+            while server.has_key(&name).await {
+                sleep(Duration::from_millis(1)).await;
+            }
+            let () = match shared.plan.wire {
+                Wire::Plain => server.query(&["SET", &name, hold]).await,
+                _ => server.query(&["HSET", &name, hold, "1"]).await,
+            };
+            outage.await;
+            let () = server.query(&["DEL", &name]).await;
+        }
+    }
+    drop(ActiveFault::begin(Fault::Minority, None));
 }
 
 /// Restarts `master`, and sometimes all other servers of a RedLock with it.

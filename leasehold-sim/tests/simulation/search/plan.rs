@@ -32,6 +32,8 @@ pub(super) struct Plan {
     pub(super) waits_for_replica: bool,
     pub(super) wire: Wire,
     pub(super) is_fenced: bool,
+    /// Each call lists the servers of a RedLock in another order.
+    pub(super) shuffles_servers: bool,
     pub(super) work: Vec<Work>,
     /// The number of tasks per host for each kind of work.
     pub(super) tasks: u32,
@@ -114,7 +116,7 @@ pub(super) enum ServerFault {
     Migration,
     /// The address moves to the promoted replica, while the old master keeps running.
     SecondMaster,
-    /// A minority of a RedLock's servers is down for so long that the checkers expect progress.
+    /// A minority of a RedLock's servers fails for so long that the checkers expect progress.
     LastingOutage,
 }
 
@@ -357,6 +359,7 @@ impl Plan {
         Self {
             seed,
             topology,
+            shuffles_servers: topology == Topology::RedLock && one_in(2),
             is_durable: !topology.has_replicas() && one_in(2),
             hosts: fastrand::usize(1..=3),
             ttl,

@@ -26,8 +26,6 @@ use crate::world::timeline::note;
 const SLACK: Duration = Duration::from_millis(1200);
 /// The same for one mutex on a healthy link. Even a waiter without a subscription polls less often.
 const ROUND_SLACK: Duration = Duration::from_millis(500);
-/// How long a waiter for a RedLock can take to notice a release that it has missed.
-const LATE_WAKEUP: Duration = Duration::from_secs(16);
 /// The number of violations of each kind that a failure prints.
 const MAX_REPORTED: usize = 2;
 
@@ -36,10 +34,7 @@ pub(super) async fn run(plan: Plan) {
     let shared = set_up(plan).await;
     let plan = &shared.plan;
     // A lock that a fault has left behind must expire first.
-    let mut recovery = plan.recovery_time() + plan.longest_ttl();
-    if plan.topology == Topology::RedLock {
-        recovery += LATE_WAKEUP;
-    }
+    let recovery = plan.recovery_time() + plan.longest_ttl();
     journal::record(EventKind::Run {
         seed: plan.seed,
         ttl: nanos(recovery),
