@@ -47,3 +47,10 @@ pub fn deadline(asked: Duration, lease: Duration) -> Result<Duration> {
     let tracker = Tracker::granted(term, Timestamp::from_origin(asked));
     Ok(tracker.deadline().since_origin())
 }
+
+/// Returns `true` if a grant counts toward a fenced hold with `token`, given the token that its
+/// server has `issued` with it and the highest that it has `stored` since.
+#[must_use]
+pub fn supports_token(issued: u8, stored: u8, token: u8) -> bool {
+    quorum::supports_token(issued, stored, &token)
+}

@@ -6,6 +6,7 @@
 
 mod protocol;
 mod state;
+mod tokens;
 
 use std::io::Write;
 
