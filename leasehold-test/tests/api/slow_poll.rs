@@ -181,7 +181,7 @@ async fn every_waiter_finds_a_key_that_was_changed_without_a_notification_on_red
         backend.write(&deny_publish).await;
         waiter.free_without_notification(&backend).await;
         step(&format!("{waiter:?}"), waiters.join_all()).await;
-        // A RedLock's next round may come first.
+        // A RedLock's read after its subscription may come later than the change.
         let is_polled = stats(&client).woken_to_look > 0;
         assert!(is_polled || waiter == Waiter::Quorum, "{waiter:?}");
     };
@@ -190,8 +190,8 @@ async fn every_waiter_finds_a_key_that_was_changed_without_a_notification_on_red
 
 #[tokio::test(start_paused = true)]
 async fn a_client_sends_one_poll_for_all_waiters_of_a_lock() {
-    // A plain lock has its own faster poll, and each waiter of a RedLock runs its own rounds.
-    let is_slow = |waiter: &Waiter| !matches!(waiter, Waiter::Plain | Waiter::Quorum);
+    // A plain lock has its own faster poll.
+    let is_slow = |waiter: &Waiter| *waiter != Waiter::Plain;
     for waiter in Waiter::ALL.into_iter().filter(is_slow) {
         let backend = Backend::start(Kind::Memory).await;
         let _held = waiter.block(&backend.client().await).await.unwrap();

@@ -1,5 +1,6 @@
 //! A RedLock on five independent servers, shared with other libraries.
 
+use std::cell::Cell;
 use std::time::Duration;
 
 use leasehold::{Client, RedLock, RedLockGuard, Wire};
@@ -18,6 +19,8 @@ const NODE_TIMEOUT: Duration = Duration::from_secs(5);
 const FIRST_ATTEMPT_DELAY: Duration = Duration::from_millis(300);
 /// The number of wake-up latency samples.
 const ROUNDS: usize = 5;
+/// The length of a contended hold.
+const HOLD: Duration = Duration::from_millis(10);
 
 macro_rules! test_libraries {
     ($($module:ident: $library:ident)+) => {$(
@@ -44,6 +47,18 @@ test_libraries! {
     pottery: Pottery
     redlock: Redlock
     redisson: Redisson
+}
+
+#[tokio::test]
+async fn polling_libraries_get_holds_beside_ours() {
+    for library in [Library::Rslock, Library::Redsync] {
+        run_both_directions(
+            library,
+            "both_libraries_get_holds",
+            both_libraries_get_holds,
+        )
+        .await;
+    }
 }
 
 /// One library's handle to the lock.
@@ -224,5 +239,30 @@ async fn the_lock_tolerates_two_of_five_servers_down(fixture: &mut Fixture) -> O
     fixture
         .assert_mutual_exclusion(fixture.holder.lock().await)
         .await;
+    None
+}
+
+async fn both_libraries_get_holds(fixture: &mut Fixture) -> Option<Duration> {
+    let holds = [Cell::new(0), Cell::new(0)];
+    let is_held = Cell::new(false);
+    let compete = async |side: &Side, own: &Cell<usize>| {
+        while holds.iter().any(|count| count.get() < ROUNDS) {
+            let hold = side.lock().await;
+            assert!(!is_held.replace(true), "two holders");
+            sleep(HOLD).await;
+            own.set(own.get() + 1);
+            is_held.set(false);
+            hold.release().await;
+            // A library that polls gets the lock only if it is sometimes free.
+            sleep(HOLD).await;
+        }
+    };
+    let both = async {
+        tokio::join!(
+            compete(&fixture.holder, &holds[0]),
+            compete(&fixture.other, &holds[1])
+        )
+    };
+    timeout(HANG, both).await.expect("neither library starves");
     None
 }
