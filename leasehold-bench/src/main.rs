@@ -133,7 +133,7 @@ enum What {
         #[arg(long)]
         page: Option<PathBuf>,
     },
-    /// Measure the acquire latency of RedLock on five servers.
+    /// Measure the latency of RedLock, and its contended rate while a server fails.
     #[cfg(feature = "masters")]
     Majority {
         /// Replace the "RedLock" section of this Markdown file with the results.

@@ -37,9 +37,8 @@ const DEFAULT_MAX_TTL: Duration = Duration::from_secs(30);
 ///
 /// Pass one client per server, for 1 to 9 servers that do not replicate each other. Prefer an odd
 /// number: four servers tolerate no more failures than three. Every process that uses a lock name
-/// must use the same set of servers. List them in the same order too: clients
-/// wait and take turns at the first server, and one order reduces
-/// [delays](crate::manual::guarantees#limits) while a server is down.
+/// must use the same set of servers. List them in the same order too, so that concurrent
+/// [`try_lock`](Self::try_lock) calls can break a tie while a server is down.
 ///
 /// Two clients of the same server and database are an error. Two databases of one server are
 /// accepted with a [warning](crate::StoreUrl#warnings), because they fail together. To recognize
@@ -62,9 +61,8 @@ const DEFAULT_MAX_TTL: Duration = Duration::from_secs(30);
 ///
 /// # Fairness
 ///
-/// A waiter waits for the lock on one server, usually the first available one in the list, then
-/// tries the other servers again. Waiters are not served in FIFO order, but clients
-/// [take turns](crate::manual::choosing#waiting-and-fairness).
+/// Waiters listen at every server, so a slow or failed minority does not delay them. They are not
+/// served in FIFO order, but a client that releases the lock lets the other waiting clients go first.
 ///
 /// # Reentrancy
 ///
@@ -243,7 +241,8 @@ impl RedLock {
         ///
         /// Each server has its own counter. The client takes the highest token from the servers
         /// that granted the lock, and updates the remaining servers when they reply. Any two
-        /// majorities overlap, so the next holder gets a higher token.
+        /// majorities overlap, so the next holder gets a higher token. If a server fails after its
+        /// grant, another one takes its place.
         ///
         /// After data loss, the token order depends on the servers' clocks. A new token can be
         /// lower than an old one if every server that stored the old token has lost it or is
@@ -290,8 +289,8 @@ impl RedLock {
     /// apart from the [check for duplicate servers](Self#servers). An attempt without a quorum allows
     /// at least 100 ms more for the remaining replies, so that the error has each server's result.
     ///
-    /// If concurrent callers split the servers that reply, they retry within this time until one
-    /// wins. Allow at least five round trips to the slowest server, plus 40 ms and the time to
+    /// If concurrent callers split the servers that reply, a call that cannot wait retries within
+    /// this time. Allow at least five round trips to the slowest server, plus 40 ms and the time to
     /// connect. Otherwise an attempt can fail although only a minority of the servers is busy.
     #[doc(alias = "node_timeout")]
     #[must_use]
