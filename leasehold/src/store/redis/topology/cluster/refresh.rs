@@ -131,7 +131,8 @@ impl Refresher {
         let is_healthy = routes.is_fully_connected() && routes.layout.slots.is_complete();
         // A replaced master that has forgotten its successor reports nothing unusual.
         let needs_second_opinion = routes.layout.slots.is_one_shard() && seeds.len() > 1;
-        if (!is_healthy || needs_second_opinion) && round.is_pending() {
+        let expects_second_round = !round.is_pending() || routes.layout.slots.may_hide_takeover();
+        if (!is_healthy || needs_second_opinion) && !expects_second_round {
             // The connected nodes may no longer be part of the cluster.
             for seed in seeds.iter().filter(|seed| !routes.is_connected_to(seed)) {
                 round.dial(seed.clone(), Source::Seed);

@@ -126,8 +126,7 @@ impl Cluster {
         shared.update_layout(|layout| *layout = first, None)?;
         let mut refresher = Refresher::new(Arc::clone(&shared));
         if shared.routes().layout.slots.may_hide_takeover() {
-            let deadline = Clock::Boot.now().after(settings.response_timeout);
-            Clock::Boot.timeout_at(deadline, refresher.refresh()).await;
+            refresher.refresh().await;
         }
         let routes = shared.routes();
         let all = async {
