@@ -334,7 +334,7 @@ async fn a_release_wakes_the_waiter() {
             .map(|memory| Client::builder().memory(memory))
     };
     let (holder, waiter) = (connect(), connect());
-    for round in 1..=5 {
+    for _ in 0..5 {
         let guard = red_lock(&holder, "x").lock().await.unwrap();
         // The paused clock advances only when every task is idle.
         sleep(SECOND / 100).await;
@@ -343,12 +343,8 @@ async fn a_release_wakes_the_waiter() {
         sleep(SECOND / 100).await;
         assert!(!waiting.is_finished());
         guard.release().await.unwrap();
-        let guard = step("the waiter", waiting).await.unwrap();
-        let stats = waiter.iter().map(testing::stats);
-        assert_eq!(
-            stats.map(|stats| stats.woken_by_message).sum::<u64>(),
-            round
-        );
+        let woken = tokio::time::timeout(SECOND / 100, waiting).await;
+        let guard = woken.expect("the waiter is notified").unwrap();
         guard.release().await.unwrap();
         sleep(SECOND / 100).await;
     }

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use futures_util::future::select_all;
 use leasehold_sim::sim::time::{now, sleep, timeout};
+use leasehold_sim::{Backoff, Wait};
 
 use super::workload::Workload;
 use super::{
@@ -296,5 +297,32 @@ fn callers_make_progress_with_a_stale_key_and_a_slow_server() {
         set_stale_keys(&servers, &[0]).await;
         let gap = longest_gap(&callers, Method::Poll, secs(10)).await;
         assert!(gap < NODE_TIMEOUT / 2, "no holder for {gap:?}");
+    });
+}
+
+#[test]
+fn a_polling_waiter_finds_a_recovered_server_at_a_poll_or_at_its_deadline() {
+    simulate(async {
+        for (interval, wait, limit) in [(50, 9_000, 1_200), (5_000, 800, 900)] {
+            let servers = start_servers(3).await;
+            let lock = Caller::connect(&servers)
+                .await
+                .lock
+                .wait(Wait::Poll(Backoff::constant(millis(interval))));
+            set_stale_keys(&servers, &[1]).await;
+            Fault::OutOfMemory.inject(servers[2]).await;
+            let recover = async {
+                sleep(millis(20)).await;
+                servers[2].set_config("maxmemory", "0").await;
+            };
+            let (result, ()) = tokio::join!(
+                timeout(millis(limit), lock.try_lock_for(millis(wait))),
+                recover
+            );
+            assert!(
+                matches!(result, Some(Ok(Some(_)))),
+                "{interval}: {result:?}"
+            );
+        }
     });
 }

@@ -45,6 +45,8 @@ const NO_QUORUM_BACKOFF: Backoff =
     Backoff::exponential(Duration::from_millis(50), Duration::from_millis(500), 2);
 /// How many round trips a round, or its rollback, may take before it counts as stalled.
 const PATIENCE: u32 = 2;
+/// The last round trip may have included an outage.
+const MAX_READ_DELAY: Duration = Duration::from_millis(500);
 
 pub(super) struct Machine {
     phase: Phase,
@@ -91,7 +93,7 @@ struct Server {
 enum LastVote {
     Usable,
     /// The server is full or quarantined, for example. It reads as free, but cannot grant the lock.
-    Refused,
+    Refused(Timestamp),
     /// It has timed out in a round without a quorum.
     Missing,
 }
@@ -177,7 +179,7 @@ impl Machine {
             (Event::Voted(server, answer, token), Phase::Voting(round, _)) => {
                 call.servers[server].last_vote = match answer {
                     Answer::Given | Answer::Busy => LastVote::Usable,
-                    _ => LastVote::Refused,
+                    _ => LastVote::Refused(now),
                 };
                 round.ballots.on_vote(server, answer, token, now);
             }
@@ -199,13 +201,7 @@ impl Machine {
                 reads.on_reply(server, found, call, step)
             }
             (Event::Changed, Phase::Waiting(reads)) => reads.schedule(after_change(step)),
-            (Event::PollDue, Phase::Waiting(reads)) => {
-                // Only a vote can show that a server has recovered.
-                for server in &mut call.servers {
-                    server.last_vote = LastVote::Usable;
-                }
-                reads.schedule(now);
-            }
+            (Event::PollDue, Phase::Waiting(reads)) => reads.schedule(now),
             (Event::OwnRelease, Phase::Waiting(_)) => self.phase = Phase::New,
             // A lost round is followed by a read, so it needs no wake-up.
             _ => {}
@@ -353,6 +349,8 @@ impl Call {
         self.seen_busy_at
             .is_some_and(|at| now.since(at) <= self.settings.node_timeout)
             && connected.count() >= self.quorum()
+// Otherwise the lock may have been released without a notification.
+&& matches!(self.settings.polling, Polling::AtExpiry)
     }
 
     fn end_outage(&mut self, step: &mut Step<'_>) {
@@ -386,8 +384,8 @@ impl Call {
 
 /// Returns when to read after a change that was no release. By then, a rival's round has ended.
 fn after_change(step: &Step<'_>) -> Timestamp {
-    step.now
-        .after(step.rotation.trip() * PATIENCE + step.rotation.draw_pause())
+    let rival_round = (step.rotation.trip() * PATIENCE).min(MAX_READ_DELAY);
+    step.now.after(rival_round + step.rotation.draw_pause())
 }
 
 fn end(result: Action, step: &mut Step<'_>) -> Phase {

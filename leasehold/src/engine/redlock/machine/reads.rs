@@ -12,6 +12,9 @@ use crate::engine::wait::subscriptions::TTL_RESOLUTION;
 use crate::model::quorum::nth_largest;
 use crate::model::{Timestamp, majority};
 
+/// How long a server that has refused a vote does not count as free. Only a vote shows its recovery.
+const REFUSAL_TTL: Duration = Duration::from_secs(1);
+
 /// The reads since the last release or round.
 pub(super) struct Reads {
     next_at: Timestamp,
@@ -111,8 +114,8 @@ impl Reads {
         {
             self.schedule(step.now.after(ttl + TTL_RESOLUTION));
         }
-        let cannot_grant =
-            found == Found::Free && call.servers[server].last_vote == LastVote::Refused;
+        let cannot_grant = found == Found::Free
+            && matches!(call.servers[server].last_vote, LastVote::Refused(at) if step.now.since(at) < REFUSAL_TTL);
         self.replies[server] = Some(Reply {
             found: if cannot_grant { Found::Failed } else { found },
             sent_at,

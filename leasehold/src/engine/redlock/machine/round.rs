@@ -132,7 +132,8 @@ impl Round {
         let first = *self.first_token.get_or_insert_with(|| {
             self.deadline = now.after(call.settings.node_timeout);
             self.stage = Stage::Storing {
-                until: now.after(step.rotation.trip() * PATIENCE),
+                until: now
+                    .after((step.rotation.trip() * PATIENCE).min(call.settings.node_timeout / 2)),
             };
             highest
         });
@@ -168,7 +169,7 @@ impl Round {
         let full_time = self.deadline.min(self.started.after(MIN_REQUEST_TIME));
         let ends = pending().map(|server| match call.servers[server].last_vote {
             LastVote::Missing => at_least_until,
-            LastVote::Usable | LastVote::Refused => at_least_until.max(full_time),
+            LastVote::Usable | LastVote::Refused(_) => at_least_until.max(full_time),
         });
         self.deadline = ends.max().unwrap_or(step.now);
         if step.now < self.deadline {
