@@ -9,6 +9,7 @@ use futures_util::future::join_all;
 use super::distinct;
 use super::driver::Driver;
 use super::listener::open_inbox;
+use super::machine::Link;
 use super::maintain::QuorumHold;
 use super::node::Nodes;
 use crate::engine::acquire::mistakes::{check_self_deadlock, watch_nested_wait};
@@ -69,7 +70,14 @@ async fn acquire_in_order(
                 .await
         };
         let recently = nodes.clock.now().before(node_timeout).max(budget.started);
-        if matches!(is_admitted, Ok(false)) && waiter.has_seen_busy_since(recently) {
+        let connected = nodes
+            .all
+            .iter()
+            .filter(|node| node.link() == Link::Connected);
+        if matches!(is_admitted, Ok(false))
+            && connected.count() >= nodes.quorum()
+            && waiter.has_seen_busy_since(recently)
+        {
             return Ok(None);
         }
     }

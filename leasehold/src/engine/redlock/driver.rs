@@ -62,6 +62,10 @@ impl<'a> Driver<'a> {
 
     pub(super) async fn run(&mut self) -> Result<Option<Arc<QuorumHold>>> {
         let result = self.run_machine().await;
+        if result.as_ref().is_err_and(|error| !error.is_retryable()) {
+            // Otherwise the queued calls would find the error one at a time.
+            self.head.iter().for_each(Waiter::admit_all);
+        }
         if !matches!(result, Ok(Some(_))) {
             let now = self.nodes.clock.now();
             let deadline = self.machine.budget().rollback_deadline(now);

@@ -63,13 +63,12 @@ impl<'a> Listener<'a> {
         check_self_deadlock(&first.engine, &first.request, &first.request.name);
         let inbox = open_inbox(nodes);
         let mut wakeups = SelectAll::new();
+        let own_releases = stream::unfold(nodes.lock.released.subscribe(), async |mut released| {
+            released.changed().await.ok()?;
+            Some((Event::OwnRelease, released))
+        });
+        wakeups.push(own_releases.boxed());
         if inbox.is_some() {
-            let own_releases =
-                stream::unfold(nodes.lock.released.subscribe(), async |mut released| {
-                    released.changed().await.ok()?;
-                    Some((Event::OwnRelease, released))
-                });
-            wakeups.push(own_releases.boxed());
             for (node, mut subscription) in nodes.all.iter().zip(subscribe(nodes)) {
                 // Every wait begins with a read.
                 subscription.mark_seen();
@@ -107,8 +106,7 @@ impl<'a> Listener<'a> {
 
     pub(super) fn read(&mut self, server: usize, timeout: Duration) {
         let node = &self.nodes.all[server];
-        let track =
-            std::mem::replace(&mut self.has_read[server], true) && node.request.polling.is_none();
+        let track = std::mem::replace(&mut self.has_read[server], true);
         let read = node.read(timeout, track);
         self.reads
             .push(read.map(move |found| Event::Read(server, found)).boxed());

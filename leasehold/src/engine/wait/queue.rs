@@ -432,6 +432,13 @@ impl Waiter<'_> {
         }
     }
 
+    /// Lets every queued waiter send its own requests.
+    pub(crate) fn admit_all(&self) {
+        for signal in std::mem::take(&mut self.queue.lock().queued).values() {
+            signal.notify_one();
+        }
+    }
+
     pub(crate) fn on_failure(&self, error: Error, since: Timestamp) {
         if self.is_head() {
             let failing = HeadRequest::Failing { since, error };

@@ -66,6 +66,14 @@ impl Rotation {
         }
     }
 
+    /// Keeps the trip, because the majority may still need a slow server.
+    pub(crate) fn forget_place(&mut self, now: Timestamp) {
+        *self = Self {
+            trip: self.trip,
+            ..Self::new(now)
+        };
+    }
+
     pub(crate) fn is_holding(&self) -> bool {
         matches!(self.usage, Usage::Holding)
     }

@@ -6,6 +6,7 @@ mod progress;
 mod rates;
 mod ties;
 mod turns;
+mod waiters;
 mod workload;
 
 use std::time::Duration;

@@ -5,6 +5,7 @@
 //! | `New` | `Waiting` if the lock is known to be contended, or else `Voting` |
 //! | `Voting` | `Won`, `Waiting` if the lock is busy or split, or `BackingOff` without a quorum |
 //! | `Waiting` | `Voting` after a release without a pause, or if a majority reads as free |
+//! | `Sleeping`, which replaces `Waiting` if the call only polls | `Voting` |
 //! | `BackingOff` | `Voting` |
 //! | `Won` | The guard, or `BackingOff` if its lease has expired |
 //! | Any that would wait, once the [`Budget`] is spent | `Ended`, or `Voting` for a last round |
@@ -12,7 +13,7 @@
 //! Invariants:
 //!
 //! - A call has grants only while it is `Voting` or has `Won`.
-//! - It reports a busy lock only if a majority has replied, to a round or to recent reads.
+//! - It reports a busy lock only after a round, or during the pause after a rival's release.
 //! - It starts no round during a [pause](crate::engine::wait::rotation), except for its last one or
 //!   after an outage.
 //! - After [`Machine::handle`], the next timeout is in the future.
@@ -57,6 +58,8 @@ enum Phase {
     New,
     Voting(Round, Cause),
     Waiting(Reads),
+    /// A call that only polls votes at this time. A read first would let every rival overtake it.
+    Sleeping(Timestamp),
     /// The next round starts at this time, unless the call ends with this error.
     BackingOff(Timestamp, Box<Error>),
     /// The driver returns the guard, or reports that it has [expired](Event::Expired).
@@ -67,7 +70,8 @@ enum Phase {
 /// Why a round has started.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Cause {
-    ReadAsFree,
+    /// A majority has read as free, or a call that only polls has slept.
+    Poll,
     Other,
 }
 
@@ -78,9 +82,9 @@ struct Call {
     budget: Budget,
     servers: Vec<Server>,
     notifications: Notifications,
-    /// When the latest requests were sent that have found the lock busy.
+    /// The latest time during the call at which the lock was known to be busy.
     seen_busy_at: Option<Timestamp>,
-    failed_rounds: u32,
+    retries: u32,
 }
 
 #[derive(Clone, Copy)]
@@ -117,7 +121,7 @@ impl Machine {
             settings,
             budget,
             seen_busy_at: None,
-            failed_rounds: 0,
+            retries: 0,
         };
         Self {
             phase: Phase::New,
@@ -152,13 +156,13 @@ impl Machine {
         match &self.phase {
             Phase::Voting(round, _) => round.next_timeout(),
             Phase::Waiting(reads) => reads.next_timeout().min(self.call.budget.wait_end()),
-            Phase::BackingOff(end, _) => *end,
+            Phase::Sleeping(end) | Phase::BackingOff(end, _) => *end,
             Phase::New | Phase::Won | Phase::Ended => Timestamp::NEVER,
         }
     }
 
     pub(super) fn is_waiting(&self) -> bool {
-        matches!(self.phase, Phase::Waiting(_))
+        matches!(self.phase, Phase::Waiting(_) | Phase::Sleeping(_))
     }
 
     /// Returns when a round that starts `now` times out.
@@ -202,7 +206,8 @@ impl Machine {
             }
             (Event::Changed, Phase::Waiting(reads)) => reads.schedule(after_change(step)),
             (Event::PollDue, Phase::Waiting(reads)) => reads.schedule(now),
-            (Event::OwnRelease, Phase::Waiting(_)) => self.phase = Phase::New,
+            (Event::PollDue, Phase::Sleeping(end)) => *end = now,
+            (Event::OwnRelease, Phase::Waiting(_) | Phase::Sleeping(_)) => self.phase = Phase::New,
             // A lost round is followed by a read, so it needs no wake-up.
             _ => {}
         }
@@ -218,7 +223,8 @@ impl Machine {
                 Some(call.end_round(round, *cause, outcome, step))
             }
             Phase::Waiting(reads) => call.keep_waiting(reads, step),
-            Phase::BackingOff(end, _) if step.now < *end => None,
+            Phase::Sleeping(end) | Phase::BackingOff(end, _) if step.now < *end => None,
+            Phase::Sleeping(_) => Some(call.vote(Cause::Poll, step)),
             Phase::BackingOff(..) if call.budget.may_wait(step.now) => {
                 Some(call.vote(Cause::Other, step))
             }
@@ -237,7 +243,7 @@ impl Call {
         if !self.budget.may_wait(step.now) {
             self.vote(Cause::Other, step)
         } else if !step.rotation.is_contended(step.now) {
-            *step.rotation = Rotation::new(step.now);
+            step.rotation.forget_place(step.now);
             self.vote(Cause::Other, step)
         } else if step.rotation.is_holding() {
             self.wait(after_change(step), step)
@@ -263,9 +269,13 @@ impl Call {
         Phase::Voting(Round::start(self.servers.len(), deadline, step), cause)
     }
 
-    fn wait(&self, read_at: Timestamp, step: &mut Step<'_>) -> Phase {
+    fn wait(&self, check_at: Timestamp, step: &mut Step<'_>) -> Phase {
         step.actions.extend([Action::CancelReads, Action::Listen]);
-        Phase::Waiting(Reads::new(self.servers.len(), read_at))
+        if let Polling::Only(_) = self.settings.polling {
+            let end = check_at.max(step.rotation.pause_end());
+            return Phase::Sleeping(end.min(self.budget.wait_end()));
+        }
+        Phase::Waiting(Reads::new(self.servers.len(), check_at))
     }
 
     fn end_round(
@@ -287,28 +297,41 @@ impl Call {
         if !self.budget.may_wait(step.now) {
             return end(Action::GiveUp, step);
         }
-        // A caller that has read first and got nothing was only late. More delay would starve it.
-        if cause != Cause::ReadAsFree || round.ballots.grants() > 0 {
+        // A caller that has polled and got nothing was only late. More delay would starve it.
+        if cause != Cause::Poll || round.ballots.grants() > 0 {
             step.rotation.on_loss();
         }
         step.actions.push(Action::RollBack);
-        let mut read_at = after_change(step);
-        if let Polling::Only(backoff) = &self.settings.polling {
-            read_at = read_at.max(step.now.after(backoff.delay(0)));
-        }
-        self.wait(read_at, step)
+        let check_at = match &self.settings.polling {
+            Polling::AtExpiry | Polling::Also(_) => after_change(step),
+            Polling::Only(backoff) => {
+                let delay = backoff
+                    .delay(self.retries)
+                    .saturating_add(step.rotation.draw_pause());
+                self.retries = self.retries.saturating_add(1);
+                step.now.after(delay)
+            }
+        };
+        self.wait(check_at, step)
     }
 
     fn keep_waiting(&mut self, reads: &mut Reads, step: &mut Step<'_>) -> Option<Phase> {
         let now = step.now;
         if !self.budget.may_wait(now) {
-            return Some(if self.is_known_busy(now) {
-                end(Action::GiveUp, step)
-            } else {
-                self.vote(Cause::Other, step)
-            });
+            // A last round during a pause would overtake the rival whose turn it is.
+            return Some(
+                if self.seen_busy_at.is_some() && now < step.rotation.pause_end() {
+                    end(Action::GiveUp, step)
+                } else {
+                    self.vote(Cause::Other, step)
+                },
+            );
         }
         if self.notifications.take_release(now, step.rotation) {
+            let held_at = now.before(step.rotation.trip());
+            if held_at > self.budget.started {
+                self.on_busy(held_at, step);
+            }
             step.rotation.start_pause(now);
             return Some(if now < step.rotation.pause_end() {
                 self.wait(now, step)
@@ -323,10 +346,14 @@ impl Call {
             _ if now < step.rotation.pause_end() => return Some(self.wait(now, step)),
             Verdict::Free(trip) => {
                 step.rotation.set_trip(trip);
-                return Some(self.vote(Cause::ReadAsFree, step));
+                return Some(self.vote(Cause::Poll, step));
             }
             // A round reports the cause, and may need fewer permissions.
-            Verdict::Failed => return Some(self.vote(Cause::Other, step)),
+            Verdict::Failed => {
+                let round = self.vote(Cause::Other, step);
+                self.budget.begin_outage(now);
+                return Some(round);
+            }
         }
         reads.send_if_due(&self.settings.polling, step);
         None
@@ -340,17 +367,11 @@ impl Call {
         }
     }
 
-    /// Returns `true` if the call can end without a last round, which would overtake other waiters.
-    fn is_known_busy(&self, now: Timestamp) -> bool {
-        let connected = self
-            .servers
-            .iter()
-            .filter(|server| server.link == Link::Connected);
-        self.seen_busy_at
-            .is_some_and(|at| now.since(at) <= self.settings.node_timeout)
-            && connected.count() >= self.quorum()
-// Otherwise the lock may have been released without a notification.
-&& matches!(self.settings.polling, Polling::AtExpiry)
+    /// Returns `true` if the call may give up a split round: it will read the lock afterwards, or it
+    /// can already report it as busy.
+    fn may_leave_split(&self, now: Timestamp) -> bool {
+        !matches!(self.settings.polling, Polling::Only(_))
+            && (self.budget.may_wait(now) || self.seen_busy_at.is_some())
     }
 
     fn end_outage(&mut self, step: &mut Step<'_>) {
@@ -375,8 +396,8 @@ impl Call {
             return end(Action::Fail(error), step);
         }
         step.actions.push(Action::RollBack);
-        let delay = NO_QUORUM_BACKOFF.delay(self.failed_rounds);
-        self.failed_rounds = self.failed_rounds.saturating_add(1);
+        let delay = NO_QUORUM_BACKOFF.delay(self.retries);
+        self.retries = self.retries.saturating_add(1);
         self.seen_busy_at = None;
         Phase::BackingOff(self.budget.within_wait(now, delay), error)
     }

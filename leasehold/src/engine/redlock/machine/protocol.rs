@@ -17,7 +17,7 @@ pub(crate) enum Polling {
     AtExpiry,
     /// Also with these delays, because the holder may not publish its release.
     Also(Backoff),
-    /// Only with these delays. The waiter receives no notifications.
+    /// The waiter receives no notifications, and votes with these delays instead of reading.
     Only(Backoff),
 }
 

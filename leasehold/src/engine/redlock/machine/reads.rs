@@ -109,9 +109,7 @@ impl Reads {
                 at
             }
         };
-        if let Found::Busy(Some(ttl)) = found
-            && !matches!(call.settings.polling, Polling::Only(_))
-        {
+        if let Found::Busy(Some(ttl)) = found {
             self.schedule(step.now.after(ttl + TTL_RESOLUTION));
         }
         let cannot_grant = found == Found::Free

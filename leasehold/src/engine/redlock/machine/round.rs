@@ -3,9 +3,9 @@
 //! | [`Stage`] | Begins when |
 //! |---|---|
 //! | `Open` | The votes are requested |
-//! | `Split` | A majority has replied without deciding the round, and the call can still wait |
+//! | `Split` | A majority has replied without deciding the round |
 //! | `Storing` | A majority has granted a fenced lock |
-//! | `Tied` | `Split` would begin or end in a last round, or `Storing` is overdue |
+//! | `Tied` | The call cannot give up a `Split`, or `Storing` is overdue |
 //! | `Explaining` | The round has ended without a quorum |
 
 use std::time::Duration;
@@ -80,7 +80,7 @@ impl Round {
         if matches!(self.stage, Stage::Open) && self.ballots.has_definite_majority() {
             let trip = step.now.since(self.started).max(step.rotation.trip());
             step.rotation.set_trip(trip);
-            let patience = trip * PATIENCE * u32::from(call.budget.may_wait(step.now));
+            let patience = trip * PATIENCE * u32::from(call.may_leave_split(step.now));
             self.stage = Stage::Split {
                 until: self.started.after(patience),
             };
@@ -109,7 +109,7 @@ impl Round {
         match &mut self.stage {
             Stage::Open | Stage::Explaining { .. } => {}
             Stage::Split { until } | Stage::Storing { until } if now < *until => {}
-            Stage::Split { .. } if call.budget.may_wait(now) => return Some(Outcome::Split),
+            Stage::Split { .. } if call.may_leave_split(now) => return Some(Outcome::Split),
             Stage::Split { .. } | Stage::Storing { .. } => {
                 self.stage = Stage::Tied(Tie::new(self.started, self.deadline, now));
             }

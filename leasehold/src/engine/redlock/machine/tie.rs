@@ -1,4 +1,4 @@
-//! Breaks a tie in a call's last round: a majority has replied, some with a grant and some with busy,
+//! Breaks a tie that a call cannot give up: a majority has replied, some with a grant and some with busy,
 //! and the servers that would decide the round may never reply.
 //!
 //! Each caller retries the busy servers. Callers that all keep their grants until they time out can

@@ -27,6 +27,7 @@ fn search(adjust: impl Fn(&mut Plan), is_expected: impl Fn(&World) -> bool) {
             round_trip: Duration::from_millis(1 << fastrand::u8(..7)),
             hold: Duration::from_micros(1 << fastrand::u8(..20)),
             faults: [(); 2].map(|()| fastrand::choice(Fault::ALL).unwrap()),
+            poll_interval: None,
             is_fenced: fastrand::bool(),
             loses_notifications: false,
         };
@@ -67,5 +68,14 @@ fn calls_with_timeouts_end_in_time() {
         |plan| plan.limit = WaitLimit::Timeout(plan.round_trip * fastrand::u32(..30)),
         // A last round has one timeout for its votes, and one for its token.
         |world| world.figures.longest_overrun <= world::NODE_TIMEOUT * 2,
+    );
+}
+
+#[test]
+fn callers_that_poll_in_step_do_not_livelock() {
+    search(
+        |plan| plan.poll_interval = Some(plan.round_trip * 4),
+        // A tie with a frozen server can last for a whole round.
+        |world| world.figures.longest_unused < world::NODE_TIMEOUT * 5 + world.time_to_settle(),
     );
 }

@@ -8,7 +8,7 @@ use crate::engine::send::budget::Budget;
 use crate::engine::spec::request::WaitLimit;
 use crate::engine::wait::rotation::Rotation;
 use crate::error::{Answer, Error};
-use crate::model::{Timestamp, Token, majority};
+use crate::model::{Backoff, Timestamp, Token, majority};
 
 pub(super) const NODE_TIMEOUT: Duration = Duration::from_secs(1);
 pub(super) const SLOW_POLL: Duration = Duration::from_secs(2);
@@ -51,6 +51,7 @@ pub(super) struct Plan {
     pub(super) hold: Duration,
     /// These begin at random times, on as many servers as form a minority.
     pub(super) faults: [Fault; 2],
+    pub(super) poll_interval: Option<Duration>,
     pub(super) is_fenced: bool,
     /// The slow poll runs only if this is set.
     pub(super) loses_notifications: bool,
@@ -191,7 +192,9 @@ impl World {
             let settings = Settings {
                 servers: self.plan.servers,
                 node_timeout: NODE_TIMEOUT,
-                polling: Polling::AtExpiry,
+                polling: self.plan.poll_interval.map_or(Polling::AtExpiry, |delay| {
+                    Polling::Only(Backoff::constant(delay))
+                }),
             };
             self.clients[client].call = Some(Machine::new(
                 settings,
@@ -252,7 +255,7 @@ impl World {
             Action::Store(server, token) => self.store(client, server, token),
             Action::Read(server) => self.read(client, server),
             Action::CancelReads => self.clients[client].reads.fill(None),
-            Action::Listen => self.clients[client].is_listening = true,
+            Action::Listen => self.clients[client].is_listening = self.plan.poll_interval.is_none(),
             Action::RollBack => self.roll_back(client),
             Action::Accept(_, token) => self.hold(client, token),
             Action::GiveUp => {
