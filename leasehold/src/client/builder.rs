@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::Client;
+use crate::engine::shallow;
 use crate::engine::{self, Engine, EngineConfig, Subscriptions};
 use crate::error::{Error, Result};
 use crate::model::{ClientId, Name, Ttl};
@@ -530,7 +531,7 @@ impl ClientBuilder {
     /// Returns the same errors as [`connect`](Self::connect).
     pub async fn connect_to(self, url: &StoreUrl) -> Result<Client> {
         self.prepare(url)?;
-        self.open(url.clone()).await
+        shallow(self.open(url.clone())).await
     }
 
     /// Checks what every connection needs, and logs the URL's warnings.

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use super::builder::ClientBuilder;
+use crate::engine::shallow;
 use crate::engine::{self, Engine, EngineConfig, LiveHolds, Subscriptions, live_check};
 use crate::error::Result;
 use crate::model::Examined;
@@ -24,36 +25,39 @@ impl ClientBuilder {
     #[doc(alias = "doctor")]
     #[doc(alias = "diagnose")]
     pub async fn examine(self, url: &str) -> Result<Vec<Examined>> {
-        let url = url.parse()?;
-        self.prepare(&url)?;
-        if url.is_local() || url.is_memory() {
-            let client = self.open(url).await?;
-            let reports = client.examine().await;
-            client.close().await;
-            return reports;
-        }
-        // Without a client record, which a failed connection attempt would leave behind.
-        let config = EngineConfig {
-            client_info: Arc::new(SharedClientInfo::none()),
-            ..self.engine_config()
-        };
-        // This only validates the directory. A diagnosis releases no lock of another process.
-        self.open_recovery_dir(&url, config.id)?;
-        let mut settings = self.redis_settings(&url, &config.client_info)?;
-        settings.lazy = false;
-        let mut reports = RedisStore::examine_url(&url, &settings, &self.prefix).await?;
-        let subscriptions = Arc::<Subscriptions>::default();
-        let events = Arc::clone(&subscriptions) as Arc<dyn EventHandler>;
-        match RedisStore::connect(&url, settings, events).await {
-            Ok(store) => {
-                let store = Store::Redis(Closable::new(store));
-                let engine = Engine::start(store, subscriptions, config);
-                let checked = live_check::run(&engine, &mut reports).await;
-                engine::close(&engine, LiveHolds::Release).await;
-                checked?;
+        shallow(async move {
+            let url = url.parse()?;
+            self.prepare(&url)?;
+            if url.is_local() || url.is_memory() {
+                let client = self.open(url).await?;
+                let reports = client.examine().await;
+                client.close().await;
+                return reports;
             }
-            Err(error) => live_check::report_connect_error(&mut reports, &error),
-        }
-        Ok(reports)
+            // Without a client record, which a failed connection attempt would leave behind.
+            let config = EngineConfig {
+                client_info: Arc::new(SharedClientInfo::none()),
+                ..self.engine_config()
+            };
+            // This only validates the directory. A diagnosis releases no lock of another process.
+            self.open_recovery_dir(&url, config.id)?;
+            let mut settings = self.redis_settings(&url, &config.client_info)?;
+            settings.lazy = false;
+            let mut reports = RedisStore::examine_url(&url, &settings, &self.prefix).await?;
+            let subscriptions = Arc::<Subscriptions>::default();
+            let events = Arc::clone(&subscriptions) as Arc<dyn EventHandler>;
+            match RedisStore::connect(&url, settings, events).await {
+                Ok(store) => {
+                    let store = Store::Redis(Closable::new(store));
+                    let engine = Engine::start(store, subscriptions, config);
+                    let checked = live_check::run(&engine, &mut reports).await;
+                    engine::close(&engine, LiveHolds::Release).await;
+                    checked?;
+                }
+                Err(error) => live_check::report_connect_error(&mut reports, &error),
+            }
+            Ok(reports)
+        })
+        .await
     }
 }

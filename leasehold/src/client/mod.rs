@@ -23,7 +23,7 @@ use crate::engine::succession::EndedTerms;
 use crate::engine::value::ValueTables;
 #[cfg(doc)]
 use crate::error::Error;
-use crate::lock::RedLock;
+use crate::lock::{ProvedSend, RedLock};
 
 pub use builder::ClientBuilder;
 
@@ -99,6 +99,7 @@ pub struct Client {
     engine: Arc<Engine>,
     value_tables: Arc<ValueTables>,
     ended_terms: Arc<EndedTerms>,
+    _guards: ProvedSend,
 }
 
 impl Client {
@@ -107,6 +108,7 @@ impl Client {
             engine,
             value_tables: Arc::default(),
             ended_terms: Arc::default(),
+            _guards: ProvedSend::default(),
         }
     }
 

@@ -42,6 +42,7 @@ pub(crate) use acquire::owner_call::check_upgrade;
 pub(crate) use acquire::related_names::{warn_of_alias, warn_of_shared_key, warn_of_side_key};
 pub(crate) use acquire::upgrade::try_upgrade;
 pub(crate) use admin::live_check;
+pub(crate) use context::shallow::shallow;
 pub(crate) use context::stop::Stop;
 pub(crate) use election::observer::Observer;
 pub(crate) use election::succession;

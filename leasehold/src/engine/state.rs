@@ -21,6 +21,7 @@ use super::wait::queue::WaitQueues;
 use super::wait::quorum_lock::QuorumLocks;
 use super::wait::subscriptions::{Poller, Subscription, Subscriptions};
 use super::wait::turns::Turns;
+use crate::engine::context::shallow::shallow;
 use crate::error::{Error, Result};
 use crate::model::{ClientId, HoldId, Name, Owner};
 use crate::op::Operation;
@@ -215,35 +216,45 @@ impl Engine {
     }
 
     /// Executes an operation that belongs to no hold, with retries until the call timeout.
-    pub(crate) async fn execute<O: Operation>(&self, op: O) -> Result<O::Reply> {
-        let submit = |store: &Store, options| store.submit(op.clone(), options);
-        self.shared.execute(submit).await
+    pub(crate) fn execute<O: Operation>(
+        &self,
+        op: O,
+    ) -> impl Future<Output = Result<O::Reply>> + Send {
+        shallow(async move {
+            let submit = |store: &Store, options| store.submit(op.clone(), options);
+            self.shared.execute(submit).await
+        })
     }
 
     /// Executes an idempotent write that continues in the background if the caller is canceled or
     /// times out.
-    pub(crate) async fn execute_detached<O: Operation>(&self, op: O) -> Result<O::Reply> {
-        debug_assert!(O::IDEMPOTENT);
-        let deadline = self.shared.call_deadline();
-        let in_flight = self.shared.reaper.in_flight();
-        self.shared.shutdown.check()?;
-        let shared = Arc::clone(&self.shared);
-        let (sender, receiver) = oneshot::channel();
-        self.shared.reaper.spawn(async move {
-            let deadline = shared.clock.now().after(DETACHED_TIMEOUT);
-            let submit = |store: &Store, options| store.submit(op.clone(), options);
-            let result = shared.execute_until(deadline, Purpose::Call, submit).await;
-            drop(in_flight);
-            let _ = sender.send(result);
-        });
-        match self.shared.clock.timeout_at(deadline, receiver).await {
-            Some(Ok(result)) => result,
-            Some(Err(_)) => Err(ShutdownReason::RuntimeShutDown.into()),
-            None => {
-                let timeout = Error::Timeout(self.shared.call_timeout);
-                Err(self.shared.diagnose(timeout).await)
+    pub(crate) fn execute_detached<O: Operation>(
+        &self,
+        op: O,
+    ) -> impl Future<Output = Result<O::Reply>> + Send {
+        shallow(async move {
+            debug_assert!(O::IDEMPOTENT);
+            let deadline = self.shared.call_deadline();
+            let in_flight = self.shared.reaper.in_flight();
+            self.shared.shutdown.check()?;
+            let shared = Arc::clone(&self.shared);
+            let (sender, receiver) = oneshot::channel();
+            self.shared.reaper.spawn(async move {
+                let deadline = shared.clock.now().after(DETACHED_TIMEOUT);
+                let submit = |store: &Store, options| store.submit(op.clone(), options);
+                let result = shared.execute_until(deadline, Purpose::Call, submit).await;
+                drop(in_flight);
+                let _ = sender.send(result);
+            });
+            match self.shared.clock.timeout_at(deadline, receiver).await {
+                Some(Ok(result)) => result,
+                Some(Err(_)) => Err(ShutdownReason::RuntimeShutDown.into()),
+                None => {
+                    let timeout = Error::Timeout(self.shared.call_timeout);
+                    Err(self.shared.diagnose(timeout).await)
+                }
             }
-        }
+        })
     }
 
     /// Returns `true` if a loop that runs until it is told to stop must outlast `error`.

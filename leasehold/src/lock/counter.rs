@@ -503,7 +503,7 @@ async fn replace<N: Number>(
     range: impl RangeBounds<N>,
     new: Option<N>,
 ) -> Result<N> {
-    N::decode(replace_raw(options, range, new).await?)
+    N::decode(Box::pin(replace_raw(options, range, new)).await?)
 }
 
 /// Like [`replace`], but returns the stored string, or `None` if the key did not exist.

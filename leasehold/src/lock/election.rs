@@ -1,8 +1,11 @@
 //! Leader election.
 
 use std::fmt;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
+
+use futures_util::FutureExt;
 
 use super::leader_guard::LeaderGuard;
 use super::leader_observer::LeaderObserver;
@@ -11,6 +14,7 @@ use super::options::{LockOptions, WAIT_ENDED};
 use super::repeated_work::{WorkResult, catch, outcome_of};
 use super::setters::setters;
 use super::status::Status;
+use crate::engine::shallow;
 use crate::engine::succession::EndedTerms;
 use crate::engine::{
     AcquireRequest, Engine, Kind, Stop, WaitLimit, admin, election, report_failure,
@@ -130,15 +134,15 @@ impl Election {
         work: impl AsyncFn(Leadership) -> R + Clone,
     ) -> Result<()> {
         let stop = Stop::default();
-        let terms = async {
-            // Owns the work, so that the future is `Send` even if the work is not `Sync`.
-            let work = work;
-            while let Some(guard) = self.campaign_before(value, &stop).await? {
-                lead(guard, work.clone()).await;
-            }
-            Ok(())
-        };
-        stop.follow(shutdown, Box::pin(terms)).await
+        let mut shutdown = pin!(shutdown.fuse());
+        loop {
+            let campaign = pin!(shallow(self.campaign_before(value, &stop)));
+            let Some(guard) = stop.follow(shutdown.as_mut(), campaign).await? else {
+                return Ok(());
+            };
+            let mut term = Box::pin(lead(guard, work.clone()));
+            stop.follow(shutdown.as_mut(), term.as_mut()).await;
+        }
     }
 
     /// Runs `work` whenever this candidate is the leader, until `work` completes.
@@ -182,10 +186,10 @@ impl Election {
         work: impl AsyncFnOnce(Leadership) -> T + Clone,
     ) -> Result<T> {
         loop {
-            let guard = self.campaign_through_outages(value).await?;
+            let guard = shallow(self.campaign_through_outages(value)).await?;
             let (lease, work) = (guard.lease(), work.clone());
             if let Ok(output) = lease.while_held(work(guard.leadership.clone())).await
-                && !matches!(guard.resign().await, Err(Error::Lost(_)))
+                && !matches!(shallow(guard.resign()).await, Err(Error::Lost(_)))
             {
                 return Ok(output);
             }
@@ -367,13 +371,13 @@ impl Election {
 
     async fn campaign_within(&self, value: &str, limit: WaitLimit) -> Result<Option<LeaderGuard>> {
         let request = self.request(value)?;
-        let won = election::campaign(
+        let won = shallow(election::campaign(
             &self.options.engine,
             &self.ended_terms,
             &request,
             value,
             limit,
-        )
+        ))
         .await?;
         Ok(won.map(LeaderGuard::new))
     }
@@ -388,12 +392,15 @@ impl Election {
 /// Runs `work` for one term.
 async fn lead<R: WorkResult>(guard: LeaderGuard, work: impl AsyncFnOnce(Leadership) -> R) {
     let (lease, leadership) = (guard.lease(), guard.leadership.clone());
-    let outcome = async { outcome_of(&work(leadership).await) };
-    if let Ok(outcome) = lease.while_held(catch(outcome)).await {
+    let scoped = {
+        let call = pin!(async { outcome_of(&work(leadership).await) });
+        lease.until_ended(call, catch).await
+    };
+    if let Ok(outcome) = scoped.into_result() {
         report_failure(guard.name(), &outcome);
     }
-    Stop::catch_up().await;
-    guard.step_down().await;
+    shallow(Stop::catch_up()).await;
+    shallow(guard.step_down()).await;
 }
 
 impl fmt::Debug for Election {

@@ -10,7 +10,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::lease::Lease;
-use super::outcome::WorkOutcome;
+use super::outcome::{Scoped, WorkOutcome};
+use crate::engine::shallow;
 use crate::engine::{self, Hold, OwnedHold, Until};
 #[cfg(doc)]
 use crate::error::Error;
@@ -179,10 +180,10 @@ impl<S: Side> Guard<S> {
     #[doc(alias = "unlockAsync")]
     #[doc(alias = "tryRelease")]
     pub async fn release(self) -> Result<()> {
-        match Arc::into_inner(self.owned) {
-            Some(last) => last.release().await,
-            None => Ok(()),
-        }
+        let Some(release) = Arc::into_inner(self.owned).map(|last| shallow(last.release())) else {
+            return Ok(());
+        };
+        release.await
     }
 
     /// Returns `true` if the lease is still valid.
@@ -204,7 +205,7 @@ impl<S: Side> Guard<S> {
     ///
     /// This method is cancel safe.
     pub async fn lost(&self) {
-        self.hold().wait(Until::Lost).await;
+        shallow(self.hold().wait(Until::Lost)).await;
     }
 
     /// Returns the [`Lease`], which lets other code monitor the lock without owning the guard.
@@ -241,8 +242,8 @@ impl<S: Side> Guard<S> {
     /// # Ok(())
     /// # }
     /// ```
-    pub async fn while_held<T>(&self, work: impl Future<Output = T>) -> Result<T> {
-        self.lease().while_held(work).await
+    pub fn while_held<T>(&self, work: impl Future<Output = T>) -> impl Future<Output = Result<T>> {
+        self.lease().limit(work)
     }
 
     /// Runs `work`, releases the lock, and reports what happened to both.
@@ -278,11 +279,16 @@ impl<S: Side> Guard<S> {
     /// # }
     /// ```
     pub async fn run<T>(self, work: impl AsyncFnOnce(Lease) -> T) -> WorkOutcome<T> {
-        self.lease().run(work, self.release()).await.outcome
+        self.lease()
+            .run(work, self.release(), |scoped| scoped.outcome)
+            .await
     }
 
-    pub(super) async fn scope<T>(self, work: impl AsyncFnOnce(Lease) -> T) -> Result<T> {
-        self.lease().run(work, self.release()).await.into_result()
+    pub(super) fn scope<T>(
+        self,
+        work: impl AsyncFnOnce(Lease) -> T,
+    ) -> impl Future<Output = Result<T>> {
+        self.lease().run(work, self.release(), Scoped::into_result)
     }
 
     /// Returns the name of the lock, without the client's prefix.
@@ -333,7 +339,7 @@ impl<S: Side> Guard<S> {
     #[doc(alias = "refresh")]
     #[doc(alias = "updateLeaseTime")]
     pub async fn extend(&self, lease: Duration) -> Result<()> {
-        engine::extend(&self.owned, lease).await
+        shallow(engine::extend(&self.owned, lease)).await
     }
 
     /// Returns another guard for the same acquisition.
@@ -444,7 +450,7 @@ impl ReadGuard {
     /// ```
     #[doc(alias = "upgrade")]
     pub async fn try_upgrade(&self) -> Result<Option<WriteGuard>> {
-        let writer = engine::try_upgrade(&self.owned, self.fenced_upgrade).await?;
+        let writer = shallow(engine::try_upgrade(&self.owned, self.fenced_upgrade)).await?;
         Ok(writer.map(WriteGuard::new))
     }
 }
@@ -467,7 +473,7 @@ impl WriteGuard {
     /// Dropping the future releases both the write lock and the read lock.
     pub async fn downgrade(self) -> Result<ReadGuard> {
         let fenced = self.token().is_some();
-        let reader = engine::downgrade(self.owned).await?;
+        let reader = shallow(engine::downgrade(self.owned)).await?;
         Ok(ReadGuard::new(reader).with_fenced_upgrade(fenced))
     }
 }

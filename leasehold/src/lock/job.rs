@@ -2,8 +2,11 @@
 
 use std::convert::Infallible;
 use std::fmt;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
+
+use futures_util::FutureExt;
 
 use super::active_run::ActiveRun;
 use super::guard::MutexGuard;
@@ -13,6 +16,7 @@ use super::outcome::WorkOutcome;
 use super::repeated_work::{WorkResult, catch, outcome_of};
 use super::setters::setters;
 use crate::engine::job::{self, Reported, Skipped};
+use crate::engine::shallow;
 use crate::engine::{Engine, Kind, Stop, admin};
 use crate::error::{Error, Result};
 use crate::model::job_plan::{Plan, Rules};
@@ -211,15 +215,15 @@ impl Job {
         work: impl AsyncFn(Period, Lease) -> R + Clone,
     ) -> Result<()> {
         let stop = Stop::default();
-        let runs = async {
-            // Owns the work, so that the future is `Send` even if the work is not `Sync`.
-            let work = work;
-            while let Some(started) = self.start_before(&stop).await? {
-                self.run_in_loop(started, work.clone(), outcome_of).await;
-            }
-            Ok(())
-        };
-        stop.follow(shutdown, Box::pin(runs)).await
+        let mut shutdown = pin!(shutdown.fuse());
+        loop {
+            let start = pin!(shallow(self.start_before(&stop)));
+            let Some(started) = stop.follow(shutdown.as_mut(), start).await? else {
+                return Ok(());
+            };
+            let mut run = Box::pin(self.run_in_loop(started, work.clone(), outcome_of));
+            stop.follow(shutdown.as_mut(), run.as_mut()).await;
+        }
     }
 
     /// Runs `work` if the current period is unclaimed and no run is in progress. Does not wait.
@@ -254,7 +258,13 @@ impl Job {
     ) -> Result<JobOutcome<T>> {
         match self.start_now(Duration::ZERO).await? {
             Ok((run, guard)) => {
-                JobOutcome::of_work(guard.run(async |lease| call(&run, lease, work).await).await)
+                let work = |lease| call(&run, lease, work);
+                guard
+                    .lease()
+                    .run(work, guard.release(), |scoped| {
+                        JobOutcome::of_work(scoped.outcome)
+                    })
+                    .await
             }
             Err(skipped) => Ok(skipped),
         }
@@ -428,7 +438,7 @@ impl Job {
     ///
     /// Same as [`try_start`](Self::try_start).
     pub async fn try_claim(&self) -> Result<Result<(Period, MutexGuard), JobOutcome<Infallible>>> {
-        Ok(self.try_start().await?.map(|(run, guard)| {
+        Ok(shallow(self.try_start()).await?.map(|(run, guard)| {
             run.set_outcome(RunOutcome::Finished);
             (run.period(), guard)
         }))
@@ -454,7 +464,7 @@ impl Job {
     /// Same as [`try_run`](Self::try_run).
     pub async fn run_next<T>(&self, work: impl AsyncFnOnce(Period, Lease) -> T) -> Result<T> {
         let (run, guard) = self.start_next().await?;
-        (guard.scope(async |lease| call(&run, lease, work).await)).await
+        guard.scope(|lease| call(&run, lease, work)).await
     }
 
     /// Runs `work` in every period that this caller claims, until the client is closed.
@@ -476,7 +486,7 @@ impl Job {
     ) -> Result<Infallible> {
         loop {
             let started = self.start_next().await?;
-            (self.run_in_loop(started, &mut work, |()| RunOutcome::Finished)).await;
+            Box::pin(self.run_in_loop(started, &mut work, |()| RunOutcome::Finished)).await;
         }
     }
 
@@ -549,7 +559,7 @@ impl Job {
         &self,
         wait: Duration,
     ) -> Result<Result<(ActiveRun, MutexGuard), JobOutcome<T>>> {
-        let started = self.validate()?.try_start(wait).await?;
+        let started = shallow(self.validate()?.try_start(wait)).await?;
         let activate = |started| ActiveRun::new(&self.options.engine, started);
         Ok(started.map(activate).map_err(JobOutcome::of_skipped))
     }
@@ -563,7 +573,7 @@ impl Job {
     }
 
     pub(crate) async fn start_next(&self) -> Result<(ActiveRun, MutexGuard)> {
-        let started = self.start_before(&Stop::default()).await?;
+        let started = shallow(self.start_before(&Stop::default())).await?;
         started.ok_or(WAIT_ENDED)
     }
 
@@ -573,14 +583,23 @@ impl Job {
         work: impl AsyncFnOnce(Period, Lease) -> R,
         outcome_of: fn(&R) -> RunOutcome,
     ) {
-        let scope = guard.run(async |lease| {
-            let outcome = catch(async { outcome_of(&work(run.period(), lease).await) }).await;
-            run.set_outcome(outcome);
-            Stop::catch_up().await;
+        let lease = guard.lease();
+        let scoped = {
+            let call = pin!(async { outcome_of(&work(run.period(), lease.clone()).await) });
+            lease.until_ended(call, catch).await
+        };
+        match scoped.outcome {
+            WorkOutcome::Completed(outcome) | WorkOutcome::CompletedButLost(outcome, _) => {
+                run.set_outcome(outcome)
+            }
+            WorkOutcome::Canceled(_) => return,
+        }
+        shallow(Stop::catch_up()).await;
+        if lease.is_held() {
             run.report_failure(self.name());
-        });
-        // A loss has been logged and recorded.
-        let _ = scope.await;
+            // A loss has been logged and recorded.
+            let _ = guard.release().await;
+        }
     }
 
     fn validate(&self) -> Result<job::Job<'_>> {
@@ -614,10 +633,16 @@ fn claim_of(progress: Progress) -> Option<SystemTime> {
 }
 
 /// Calls work whose output tells nothing about its success.
-async fn call<T>(run: &ActiveRun, lease: Lease, work: impl AsyncFnOnce(Period, Lease) -> T) -> T {
-    let output = work(run.period(), lease).await;
-    run.set_outcome(RunOutcome::Finished);
-    output
+fn call<T>(
+    run: &ActiveRun,
+    lease: Lease,
+    work: impl AsyncFnOnce(Period, Lease) -> T,
+) -> impl Future<Output = T> {
+    Box::pin(async move {
+        let output = work(run.period(), lease).await;
+        run.set_outcome(RunOutcome::Finished);
+        output
+    })
 }
 
 impl fmt::Debug for Job {

@@ -7,6 +7,7 @@ use super::leadership::Leadership;
 use super::lease::Lease;
 use super::outcome::WorkOutcome;
 use crate::engine::election::Elected;
+use crate::engine::shallow;
 use crate::engine::succession::{EndReason, TermEnd};
 use crate::engine::{OwnedHold, Until};
 #[cfg(doc)]
@@ -85,7 +86,7 @@ impl LeaderGuard {
     #[doc(alias = "release", alias = "step_down")]
     pub async fn resign(self) -> Result<()> {
         let mut end = self.end;
-        let result = self.owned.release().await;
+        let result = shallow(self.owned.release()).await;
         end.reason = result
             .as_ref()
             .map_or(EndReason::Yielded, |()| EndReason::Released);
@@ -113,7 +114,7 @@ impl LeaderGuard {
     ///
     /// This method is cancel safe.
     pub async fn lost(&self) {
-        self.owned.hold().wait(Until::Lost).await;
+        shallow(self.owned.hold().wait(Until::Lost)).await;
     }
 
     /// Runs `work`, canceling it if the leadership is lost first.
@@ -121,8 +122,8 @@ impl LeaderGuard {
     /// # Errors
     ///
     /// Returns the same errors as [`Lease::while_held`].
-    pub async fn while_held<T>(&self, work: impl Future<Output = T>) -> Result<T> {
-        self.lease().while_held(work).await
+    pub fn while_held<T>(&self, work: impl Future<Output = T>) -> impl Future<Output = Result<T>> {
+        self.lease().limit(work)
     }
 
     /// Runs `work` once, canceling it if the leadership is lost, and then resigns.
@@ -131,7 +132,9 @@ impl LeaderGuard {
     ///
     /// Dropping the future cancels `work` and resigns.
     pub async fn run<T>(self, work: impl AsyncFnOnce(Lease) -> T) -> WorkOutcome<T> {
-        self.lease().run(work, self.resign()).await.outcome
+        self.lease()
+            .run(work, self.resign(), |scoped| scoped.outcome)
+            .await
     }
 
     /// Returns the [`Lease`], which lets other code monitor the leadership without the guard.

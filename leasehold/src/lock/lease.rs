@@ -1,10 +1,16 @@
 //! A read-only view of a lock's lease.
 
 use std::fmt;
+use std::future::poll_fn;
+use std::pin::{Pin, pin};
 use std::sync::Arc;
+use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
+use futures_util::FutureExt;
+
 use super::outcome::Scoped;
+use crate::engine::shallow;
 use crate::engine::{Hold, Holds, LeaseSet, Until};
 use crate::error::{Error, Result};
 use crate::model::lease::{End, LeaseState};
@@ -153,7 +159,7 @@ impl Lease {
     ///
     /// This method is cancel safe. Loss is permanent, so a later call still observes it.
     pub async fn lost(&self) {
-        delegate!(self, holds => holds.wait(Until::Lost).await);
+        self.wait(Until::Lost).await;
     }
 
     /// Waits until at most `margin` of the lease remains, or the lock is lost or released.
@@ -166,7 +172,7 @@ impl Lease {
     /// This method is cancel safe.
     #[doc(alias = "expires_within")]
     pub async fn ends_within(&self, margin: Duration) {
-        delegate!(self, holds => holds.wait(Until::EndsWithin(margin)).await);
+        self.wait(Until::EndsWithin(margin)).await;
     }
 
     /// Runs `work`, canceling it if the lock is lost or released first.
@@ -175,8 +181,8 @@ impl Lease {
     ///
     /// Returns [`Error::Lost`] if `work` was canceled, or if the lock is no longer held when `work`
     /// completes.
-    pub async fn while_held<T>(&self, work: impl Future<Output = T>) -> Result<T> {
-        self.until_ended(work).await.into_result()
+    pub fn while_held<T>(&self, work: impl Future<Output = T>) -> impl Future<Output = Result<T>> {
+        self.clone().limit(work)
     }
 
     /// Returns the ID of the acquisition, or `None` for a `MultiLock` or `RedLock`.
@@ -205,7 +211,7 @@ impl Lease {
     /// This method is cancel safe.
     pub async fn shutdown_requested(&self) {
         let stop = self.only_hold().map(Hold::stop).unwrap_or_default();
-        stop.requested().await;
+        shallow(stop.requested()).await;
     }
 
     /// Reports that the work of a [`Job`](crate::Job) is about to return unfinished.
@@ -219,6 +225,20 @@ impl Lease {
         if let Some(hold) = self.only_hold() {
             hold.mark_interrupted();
         }
+    }
+
+    /// Implements `while_held`. An `async fn` would store `work` twice: as its argument, and pinned.
+    pub(super) fn limit<T>(self, work: impl Future<Output = T>) -> impl Future<Output = Result<T>> {
+        let mut work = Box::pin(work);
+        async move {
+            self.until_ended(work.as_mut(), Future::poll)
+                .await
+                .into_result()
+        }
+    }
+
+    fn wait(&self, until: Until) -> impl Future<Output = ()> + Send + Unpin {
+        shallow(async move { delegate!(self, holds => holds.wait(until).await) })
     }
 
     fn only_hold(&self) -> Option<&Hold> {
@@ -238,30 +258,44 @@ impl Lease {
     /// Calls `work` as the work of a scoped call.
     #[cfg(feature = "blocking")]
     pub(crate) fn sync_scope<T>(&self, work: impl FnOnce() -> T) -> T {
-        self.holds.sync_scope(work)
+        self.holds.scope(work)
     }
 
-    async fn until_ended<T>(&self, work: impl Future<Output = T>) -> Scoped<T> {
-        let output = tokio::select! {
-            biased;
-            () = async { delegate!(self, holds => holds.wait(Until::Ended).await) } => None,
-            output = self.holds.scope(work) => Some(output),
-        };
-        Scoped::new(output, self.end())
+    /// Runs `work` until it completes or the lease ends. `poll` is [`Future::poll`] or wraps it, which
+    /// unlike a wrapping future adds no [nesting](shallow).
+    pub(super) fn until_ended<F, T>(
+        &self,
+        mut work: Pin<&mut F>,
+        poll: fn(Pin<&mut F>, &mut Context<'_>) -> Poll<T>,
+    ) -> impl Future<Output = Scoped<T>> {
+        let mut ended = self.wait(Until::Ended);
+        poll_fn(move |context| {
+            let output = match ended.poll_unpin(context) {
+                Poll::Ready(()) => None,
+                Poll::Pending => Some(ready!(self.holds.scope(|| poll(work.as_mut(), context)))),
+            };
+            Poll::Ready(Scoped::new(output, self.end()))
+        })
     }
 
     /// Implements `run` and the `with` methods: runs `work` while the lock is held, and then
     /// `release`. After a loss it drops `release`, and with it the guard, instead of waiting.
-    pub(super) async fn run<T>(
+    ///
+    /// `finish` converts the result, which saves the caller a level of [nesting](shallow).
+    pub(super) async fn run<T, U>(
         self,
         work: impl AsyncFnOnce(Self) -> T,
         release: impl Future<Output = Result<()>>,
-    ) -> Scoped<T> {
-        let scoped = self.until_ended(work(self.clone())).await;
+        finish: fn(Scoped<T>) -> U,
+    ) -> U {
+        let scoped = {
+            let work = pin!(work(self.clone()));
+            self.until_ended(work, Future::poll).await
+        };
         if !scoped.is_completed() {
-            return scoped;
+            return finish(scoped);
         }
-        scoped.after_release(release.await, self.loss())
+        finish(scoped.after_release(release.await, self.loss()))
     }
 }
 

@@ -9,11 +9,12 @@ use super::fair::FairMutex;
 use super::lease::Lease;
 use super::mutex::Mutex;
 use super::options::{LockOptions, WAIT_ENDED};
-use super::outcome::WorkOutcome;
+use super::outcome::{Scoped, WorkOutcome};
 use super::rw_lock::RwLock;
 use super::setters::setters;
 use super::try_with::try_with;
 use crate::engine::multi::{self, MultiHolds};
+use crate::engine::shallow;
 use crate::engine::{Engine, Kind, OwnedHold, WaitLimit};
 use crate::error::{Error, Result};
 use crate::model::lease::LeaseState;
@@ -237,7 +238,7 @@ impl MultiLock {
 
     async fn acquire(&self, wait: Option<WaitLimit>) -> Result<Option<MultiGuard>> {
         let members = self.members.iter().map(|member| member.validate(wait));
-        let holds = multi::acquire(members.collect::<Result<_>>()?).await?;
+        let holds = shallow(multi::acquire(members.collect::<Result<_>>()?)).await?;
         Ok(holds.map(MultiGuard::new))
     }
 }
@@ -407,7 +408,7 @@ impl MultiGuard {
     /// If the future is dropped, the clients complete the release in the background.
     #[doc(alias = "unlock")]
     pub async fn release(self) -> Result<()> {
-        self.owned.release().await
+        shallow(self.owned.release()).await
     }
 
     /// Extends the fixed lease of every lock so that it lasts for at least `lease` from now. After
@@ -458,8 +459,8 @@ impl MultiGuard {
     /// # Errors
     ///
     /// Returns [`Error::Lost`] if a lock is lost before `work` finishes.
-    pub async fn while_held<T>(&self, work: impl Future<Output = T>) -> Result<T> {
-        self.lease.while_held(work).await
+    pub fn while_held<T>(&self, work: impl Future<Output = T>) -> impl Future<Output = Result<T>> {
+        self.lease().limit(work)
     }
 
     /// Runs `work`, releases the locks, and reports whether `work` finished and a lock was lost.
@@ -470,11 +471,13 @@ impl MultiGuard {
     ///
     /// Dropping the future cancels `work` and releases the locks.
     pub async fn run<T>(self, work: impl AsyncFnOnce(Lease) -> T) -> WorkOutcome<T> {
-        self.lease().run(work, self.release()).await.outcome
+        self.lease()
+            .run(work, self.release(), |scoped| scoped.outcome)
+            .await
     }
 
-    async fn scope<T>(self, work: impl AsyncFnOnce(Lease) -> T) -> Result<T> {
-        self.lease().run(work, self.release()).await.into_result()
+    fn scope<T>(self, work: impl AsyncFnOnce(Lease) -> T) -> impl Future<Output = Result<T>> {
+        self.lease().run(work, self.release(), Scoped::into_result)
     }
 
     /// Consumes the guard without releasing the locks, and returns their names and hold IDs.
@@ -513,7 +516,7 @@ impl MultiGuard {
     /// See [`release`](Self::release).
     #[doc(alias = "transfer")]
     pub async fn hand_over(self) -> Result<bool> {
-        self.owned.transfer().await
+        shallow(self.owned.transfer()).await
     }
 
     /// Returns the name, hold ID and fencing token of each lock, sorted by name.

@@ -12,6 +12,7 @@ use super::options::{LockOptions, WAIT_ENDED};
 use super::setters::setters;
 use super::status::{Holder, Status};
 use super::try_with::try_with;
+use crate::engine::shallow;
 use crate::engine::{self, AcquireRequest, Engine, Kind, WaitLimit, admin};
 use crate::error::{Error, Result};
 #[cfg(doc)]
@@ -493,7 +494,7 @@ impl<O: Order> Mutex<O> {
     #[doc(alias = "take_over")]
     pub async fn adopt(&self, hold: HoldId) -> Result<MutexGuard> {
         self.options.check_adoptable()?;
-        let adopted = engine::adopt(&self.options.engine, &self.request()?, hold).await?;
+        let adopted = shallow(engine::adopt(&self.options.engine, &self.request()?, hold)).await?;
         Ok(MutexGuard::new(adopted))
     }
 

@@ -4,6 +4,10 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::FutureExt;
+
+use super::ProvedSend;
+use crate::engine::shallow;
 use crate::engine::{self, AcquireRequest, Engine, Kind, OwnedHold, WaitLimit};
 use crate::error::{Error, Result};
 use crate::model::{
@@ -39,6 +43,7 @@ pub(crate) struct LockOptions {
     pub(crate) owner: Option<Owner>,
     pub(crate) fenced: bool,
     pub(crate) token_ttl: Option<Duration>,
+    _guards: ProvedSend,
 }
 
 /// The requested lease, before validation.
@@ -69,6 +74,7 @@ impl LockOptions {
             owner: None,
             fenced: false,
             token_ttl: None,
+            _guards: ProvedSend::default(),
         }
     }
 
@@ -109,13 +115,13 @@ impl LockOptions {
     }
 
     /// Acquires the lock, or returns `None` if it stays busy.
-    pub(super) async fn acquire(
-        &self,
-        request: &AcquireRequest,
+    pub(super) fn acquire<'a>(
+        &'a self,
+        request: &'a AcquireRequest,
         limit: WaitLimit,
-    ) -> Result<Option<OwnedHold>> {
-        let grant = engine::acquire(&self.engine, request, limit).await?;
-        Ok(grant.map(|grant| grant.hold))
+    ) -> impl Future<Output = Result<Option<OwnedHold>>> + Send {
+        engine::acquire(&self.engine, request, limit)
+            .map(|grant| Ok(grant?.map(|grant| grant.hold)))
     }
 
     /// Returns the keys of a new request that the store must apply only once.
@@ -126,8 +132,8 @@ impl LockOptions {
         ))
     }
 
-    pub(super) async fn inspect(&self, kind: Kind) -> Result<Inspected> {
-        engine::admin::inspect_as(&self.engine, kind, &self.key()?).await
+    pub(super) fn inspect(&self, kind: Kind) -> impl Future<Output = Result<Inspected>> + Send {
+        shallow(async move { engine::admin::inspect_as(&self.engine, kind, &self.key()?).await })
     }
 
     /// Returns the limit of a call that has no timeout.

@@ -11,6 +11,7 @@ use super::options::{LockOptions, WAIT_ENDED};
 use super::setters::setters;
 use super::status::{Holder, Status};
 use super::try_with::try_with;
+use crate::engine::shallow;
 use crate::engine::{self, Engine, Kind, WaitLimit, admin};
 use crate::error::{Error, Result};
 #[cfg(doc)]
@@ -161,7 +162,7 @@ impl PermitSemaphore {
     /// Dropping the future does not leak a permit: if a request was already sent, the client rolls
     /// it back in the background. The caller loses its position in the client's wait queue.
     pub async fn acquire(&self) -> Result<Permit> {
-        self.acquire_many(1).await
+        shallow(self.acquire_many(1)).await
     }
 
     /// Tries to acquire a permit without waiting. Returns `None` if no permit is available.
@@ -178,7 +179,7 @@ impl PermitSemaphore {
     /// See [`acquire`](Self::acquire).
     #[doc(alias = "tryAcquire")]
     pub async fn try_acquire(&self) -> Result<Option<Permit>> {
-        self.try_acquire_many(1).await
+        shallow(self.try_acquire_many(1)).await
     }
 
     /// Acquires a permit, waiting up to `wait`. Returns `None` on timeout.
@@ -193,7 +194,7 @@ impl PermitSemaphore {
     /// See [`acquire`](Self::acquire).
     #[doc(alias = "acquire_timeout")]
     pub async fn try_acquire_for(&self, wait: Duration) -> Result<Option<Permit>> {
-        self.try_acquire_many_for(1, wait).await
+        shallow(self.try_acquire_many_for(1, wait)).await
     }
 
     /// Acquires a permit, runs `work`, and releases the permit.
@@ -374,7 +375,7 @@ impl PermitSemaphore {
         let count = u16::try_from(permits.count()).unwrap_or(MAX_PERMITS);
         self.checked_size()?;
         let request = self.options.request(Kind::Permits(count))?;
-        engine::adopt(&self.options.engine, &request, hold)
+        shallow(engine::adopt(&self.options.engine, &request, hold))
             .await
             .map(Permit::new)
     }
@@ -515,7 +516,11 @@ impl PermitSemaphore {
     ///
     /// Same as [`Client::force_unlock`](crate::Client::force_unlock).
     pub async fn force_unlock(&self) -> Result<bool> {
-        admin::force_unlock_permits(&self.options.engine, &self.options.key()?).await
+        shallow(admin::force_unlock_permits(
+            &self.options.engine,
+            &self.options.key()?,
+        ))
+        .await
     }
 
     /// Deletes the semaphore and all its permits. Returns `true` if it existed.
@@ -542,9 +547,8 @@ impl PermitSemaphore {
 
     async fn execute<O: Operation>(&self, op: impl FnOnce(Keys) -> O) -> Result<O::Reply> {
         let size = self.checked_size()?;
-        self.options
-            .execute(|name| op(Keys::sized(name, size)))
-            .await
+        let keys = Keys::sized(self.options.key()?, size);
+        self.options.engine.execute(op(keys)).await
     }
 
     fn checked_size(&self) -> Result<Option<NonZeroU64>> {

@@ -7,12 +7,13 @@ use std::time::Duration;
 use super::lease::Lease;
 use super::mutex::Mutex;
 use super::options::{LockOptions, WAIT_ENDED};
-use super::outcome::WorkOutcome;
+use super::outcome::{Scoped, WorkOutcome};
 use super::setters::setters;
 use super::status::Status;
 use super::try_with::try_with;
 use crate::engine::WaitLimit;
 use crate::engine::redlock::{self, Node, Nodes, QuorumHold};
+use crate::engine::shallow;
 use crate::error::{Answer, Error, Result, format_no_quorum};
 use crate::model::lease::LeaseState;
 use crate::model::{ClientId, HoldId, Token, Ttl, Wire, majority};
@@ -373,19 +374,22 @@ impl RedLock {
     ///
     /// This method is cancel safe.
     pub async fn status_by_server(&self) -> Result<Vec<(Answer, Option<Status>)>> {
-        let nodes = self.nodes()?;
-        let timeout = self.node_timeout(nodes.term().ttl())?;
-        let reads = self.members.iter().map(Mutex::status).collect();
-        let mut replies = redlock::inspect(nodes, timeout, reads).await?;
-        for ((answer, status), member) in replies.iter_mut().zip(&self.members) {
-            let own_id = Some(member.options.engine.id());
-            match status.as_ref().and_then(|status| status.holders.first()) {
-                Some(holder) if ClientId::of(&holder.hold) != own_id => *answer = Answer::Busy,
-                None if matches!(answer, Answer::Given) => *answer = Answer::Free,
-                _ => {}
+        shallow(async move {
+            let nodes = self.nodes()?;
+            let timeout = self.node_timeout(nodes.term().ttl())?;
+            let reads = self.members.iter().map(Mutex::status).collect();
+            let mut replies = redlock::inspect(nodes, timeout, reads).await?;
+            for ((answer, status), member) in replies.iter_mut().zip(&self.members) {
+                let own_id = Some(member.options.engine.id());
+                match status.as_ref().and_then(|status| status.holders.first()) {
+                    Some(holder) if ClientId::of(&holder.hold) != own_id => *answer = Answer::Busy,
+                    None if matches!(answer, Answer::Given) => *answer = Answer::Free,
+                    _ => {}
+                }
             }
-        }
-        Ok(replies)
+            Ok(replies)
+        })
+        .await
     }
 
     /// Force-unlocks the lock on every server, regardless of who holds it.
@@ -414,7 +418,7 @@ impl RedLock {
     {
         let first = self.members.first().ok_or_else(|| server_count_error(0))?;
         let requests = self.members.iter().cloned().map(request).collect();
-        redlock::query(&first.options.engine, requests).await
+        shallow(redlock::query(&first.options.engine, requests)).await
     }
 
     async fn acquire(&self, wait: Option<WaitLimit>) -> Result<Option<RedLockGuard>> {
@@ -423,7 +427,7 @@ impl RedLock {
         check_max_ttl(ttl.as_duration(), self.max_ttl)?;
         let unbounded = || self.members[0].options.unbounded_wait();
         let limit = wait.unwrap_or_else(unbounded);
-        let hold = redlock::acquire(nodes, self.node_timeout(ttl)?, limit).await?;
+        let hold = shallow(redlock::acquire(nodes, self.node_timeout(ttl)?, limit)).await?;
         Ok(hold.map(|hold| RedLockGuard::new(&self.name, self.max_ttl, hold)))
     }
 
@@ -520,7 +524,7 @@ impl RedLockGuard {
     /// If the future is dropped, the clients complete the release in the background.
     #[doc(alias = "unlock")]
     pub async fn release(self) -> Result<()> {
-        redlock::release(&self.hold).await
+        shallow(redlock::release(&self.hold)).await
     }
 
     /// Consumes the guard without releasing the lock.
@@ -602,8 +606,8 @@ impl RedLockGuard {
     /// # Errors
     ///
     /// Returns [`Error::Lost`] if the lock is lost before `work` finishes.
-    pub async fn while_held<T>(&self, work: impl Future<Output = T>) -> Result<T> {
-        self.lease.while_held(work).await
+    pub fn while_held<T>(&self, work: impl Future<Output = T>) -> impl Future<Output = Result<T>> {
+        self.lease().limit(work)
     }
 
     /// Runs `work`, releases the lock, and reports whether `work` finished and the lock was lost.
@@ -614,11 +618,13 @@ impl RedLockGuard {
     ///
     /// Dropping the future cancels `work` and releases the lock.
     pub async fn run<T>(self, work: impl AsyncFnOnce(Lease) -> T) -> WorkOutcome<T> {
-        self.lease().run(work, self.release()).await.outcome
+        self.lease()
+            .run(work, self.release(), |scoped| scoped.outcome)
+            .await
     }
 
-    async fn scope<T>(self, work: impl AsyncFnOnce(Lease) -> T) -> Result<T> {
-        self.lease().run(work, self.release()).await.into_result()
+    fn scope<T>(self, work: impl AsyncFnOnce(Lease) -> T) -> impl Future<Output = Result<T>> {
+        self.lease().run(work, self.release(), Scoped::into_result)
     }
 
     /// Returns the fencing token, or `None` if the lock is not [fenced](super::RedLock::fenced).

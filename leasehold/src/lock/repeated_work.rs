@@ -2,9 +2,9 @@
 
 use std::any::Any;
 use std::fmt::Display;
-use std::panic::AssertUnwindSafe;
-
-use futures_util::FutureExt;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::pin::Pin;
+use std::task::{Context, Poll};
 
 use crate::model::job_status::RunOutcome;
 
@@ -13,6 +13,10 @@ use crate::model::job_status::RunOutcome;
 /// implements `Display`.
 ///
 /// An error is logged, and a job also stores its first 200 characters.
+#[diagnostic::on_unimplemented(
+    message = "the work must return `()` or a `Result` whose error implements `Display`, not `{Self}`",
+    note = "if the work only loops, give its closure a return type: `async |_| -> () {{ loop {{ .. }} }}`"
+)]
 pub trait WorkResult: sealed::Sealed {}
 
 impl WorkResult for () {}
@@ -42,10 +46,13 @@ pub(crate) fn outcome_of(result: &impl WorkResult) -> RunOutcome {
     result.error().map_or(RunOutcome::Succeeded, failed)
 }
 
-/// Awaits `work`, and turns a panic into a failure.
-pub(super) async fn catch(work: impl Future<Output = RunOutcome>) -> RunOutcome {
-    let caught = AssertUnwindSafe(work).catch_unwind().await;
-    caught.unwrap_or_else(outcome_of_panic)
+/// Polls `work`, and turns a panic into a failure.
+pub(super) fn catch(
+    work: Pin<&mut impl Future<Output = RunOutcome>>,
+    context: &mut Context<'_>,
+) -> Poll<RunOutcome> {
+    let polled = catch_unwind(AssertUnwindSafe(|| work.poll(context)));
+    polled.unwrap_or_else(|panic| Poll::Ready(outcome_of_panic(panic)))
 }
 
 pub(crate) fn outcome_of_panic(panic: Box<dyn Any + Send>) -> RunOutcome {

@@ -10,6 +10,7 @@ use super::options::{LockOptions, WAIT_ENDED};
 use super::setters::setters;
 use super::status::{Holder, Status};
 use super::try_with::try_with;
+use crate::engine::shallow;
 use crate::engine::{self, Engine, Kind, OwnedHold, WaitLimit, admin};
 #[cfg(doc)]
 use crate::error::Error;
@@ -503,7 +504,7 @@ impl RwLock {
     async fn adopt(&self, kind: Kind, hold: HoldId) -> Result<OwnedHold> {
         self.options.check_adoptable()?;
         let request = self.options.request(kind)?;
-        engine::adopt(&self.options.engine, &request, hold).await
+        shallow(engine::adopt(&self.options.engine, &request, hold)).await
     }
 
     async fn acquire_read(&self, limit: WaitLimit) -> Result<Option<ReadGuard>> {

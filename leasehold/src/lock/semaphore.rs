@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use super::options::{LockOptions, WAIT_ENDED};
 use super::setters::setters;
+use crate::engine::shallow;
 use crate::engine::{Engine, Kind, WaitLimit, add_permits};
 use crate::error::{Error, Result};
 use crate::model::Ttl;
@@ -109,7 +110,7 @@ impl Semaphore {
     /// rolls the request back in the background. Permits can leak only if the store then stays
     /// unreachable for more than a minute.
     pub async fn acquire(&self) -> Result<()> {
-        self.acquire_many(1).await
+        shallow(self.acquire_many(1)).await
     }
 
     /// Tries to acquire a permit without waiting. Returns `false` if none is available.
@@ -124,7 +125,7 @@ impl Semaphore {
     /// See [`acquire`](Self::acquire).
     #[doc(alias = "tryAcquire")]
     pub async fn try_acquire(&self) -> Result<bool> {
-        self.try_acquire_many(1).await
+        shallow(self.try_acquire_many(1)).await
     }
 
     /// Acquires a permit, waiting up to `wait`. Returns `false` on timeout.
@@ -139,7 +140,7 @@ impl Semaphore {
     /// See [`acquire`](Self::acquire).
     #[doc(alias = "acquire_timeout")]
     pub async fn try_acquire_for(&self, wait: Duration) -> Result<bool> {
-        self.try_acquire_many_for(1, wait).await
+        shallow(self.try_acquire_many_for(1, wait)).await
     }
 
     /// Releases one permit, without checking that the caller acquired it.
@@ -243,7 +244,9 @@ impl Semaphore {
     ///
     /// See [`release`](Self::release).
     pub async fn release_many(&self, permits: u32) -> Result<()> {
-        self.add(check_positive(permits)?, false).await.map(drop)
+        shallow(self.add(check_positive(permits)?, false))
+            .await
+            .map(drop)
     }
 
     /// Releases the given number of permits if the semaphore exists.
@@ -259,7 +262,7 @@ impl Semaphore {
     /// See [`release`](Self::release).
     #[doc(alias = "releaseIfExists")]
     pub async fn release_if_exists(&self, permits: u32) -> Result<bool> {
-        self.add(check_positive(permits)?, true).await
+        shallow(self.add(check_positive(permits)?, true)).await
     }
 
     /// Adds permits, or removes them if `permits` is negative.
@@ -276,7 +279,7 @@ impl Semaphore {
     /// See [`release`](Self::release).
     #[doc(alias = "addPermits")]
     pub async fn add_permits(&self, permits: i32) -> Result<()> {
-        self.add(permits.into(), false).await.map(drop)
+        shallow(self.add(permits.into(), false)).await.map(drop)
     }
 
     /// Sets the number of permits and a TTL if the semaphore does not exist yet.

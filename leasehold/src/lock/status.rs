@@ -5,6 +5,7 @@ use std::time::{Duration, SystemTime};
 
 use super::options::LockOptions;
 use crate::engine::admin::{self, Records};
+use crate::engine::shallow;
 use crate::engine::{Engine, Kind};
 use crate::error::{Error, Result};
 use crate::model::{HoldId, LockKind};
@@ -69,7 +70,7 @@ impl Status {
         options: &LockOptions,
         kinds: &[LockKind],
     ) -> Result<Option<Self>> {
-        let status = Self::read(&options.engine, &options.name).await?;
+        let status = shallow(Self::read(&options.engine, &options.name)).await?;
         if let Some(Self { name, kind, .. }) = &status
             && !kinds.contains(kind)
         {
@@ -88,7 +89,7 @@ impl Status {
             lock.holds.sort_by_key(|hold| !hold.exclusive);
             Ok(Some(lock).filter(|lock| !lock.holds.is_empty()))
         };
-        Self::with_clients(&options.engine, &options.name, inspect).await
+        shallow(Self::with_clients(&options.engine, &options.name, inspect)).await
     }
 
     async fn with_clients(

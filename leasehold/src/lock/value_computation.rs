@@ -1,10 +1,12 @@
 //! The computation of a value by the caller that has acquired its lock.
 
 use std::fmt;
+use std::pin::pin;
 use std::time::Duration;
 
 use super::lease::Lease;
 use super::value_codec::Codec;
+use crate::engine::shallow;
 use crate::engine::value::{ValueHold, Written};
 use crate::error::{Error, Result};
 
@@ -69,10 +71,14 @@ impl<T> Awaited<T> {
             Self::Lock(computation, old) => (computation, old),
         };
         let lease = computation.lease();
-        let value = match lease.while_held(compute(old, lease.clone())).await? {
+        let scoped = {
+            let work = pin!(compute(old, lease.clone()));
+            lease.until_ended(work, Future::poll).await
+        };
+        let value = match scoped.into_result()? {
             Ok(value) => value,
             Err(error) => {
-                computation.fail().await;
+                shallow(computation.fail()).await;
                 return Ok(Err(error));
             }
         };
@@ -99,7 +105,7 @@ impl<T> Computation<T> {
             .codec
             .encode(name, Some(&value))
             .map(|(update, _)| update);
-        self.hold.commit_computed(update, self.outage).await?;
+        shallow(self.hold.commit_computed(update, self.outage)).await?;
         Ok(value)
     }
 

@@ -6,6 +6,7 @@ use std::time::Duration;
 use super::lease::Lease;
 use super::outcome::WorkOutcome;
 use super::value_codec::Codec;
+use crate::engine::shallow;
 use crate::engine::value::ValueHold;
 use crate::engine::{self, Ending};
 #[cfg(doc)]
@@ -110,7 +111,7 @@ impl<T> ValueGuard<T> {
         let (update, value) = self
             .codec
             .encode(self.hold.owned.hold().name(), value.as_ref())?;
-        self.hold.store(update).await?;
+        shallow(self.hold.store(update)).await?;
         (self.value, self.hold.ending) = (value, Ending::Unchanged);
         Ok(())
     }
@@ -129,7 +130,7 @@ impl<T> ValueGuard<T> {
         let update = self
             .codec
             .encode(self.hold.owned.hold().name(), Some(&value));
-        self.hold.commit(update.map(|(update, _)| update)).await
+        shallow(self.hold.commit(update.map(|(update, _)| update))).await
     }
 
     /// Releases the lock without changing the value. The lock is then not abandoned.
@@ -139,7 +140,7 @@ impl<T> ValueGuard<T> {
     /// Returns the same errors as [`MutexGuard::release`](crate::MutexGuard::release).
     #[doc(alias = "unlock")]
     pub async fn release(self) -> Result<()> {
-        self.hold.release(Ending::Orderly).await
+        shallow(self.hold.release(Ending::Orderly)).await
     }
 
     /// Runs `work`, canceling it if the lock is lost first.
@@ -148,8 +149,8 @@ impl<T> ValueGuard<T> {
     ///
     /// Returns [`Error::Lost`] if `work` was canceled, or if the lock is no longer held when `work`
     /// completes.
-    pub async fn while_held<R>(&self, work: impl Future<Output = R>) -> Result<R> {
-        self.lease().while_held(work).await
+    pub fn while_held<R>(&self, work: impl Future<Output = R>) -> impl Future<Output = Result<R>> {
+        self.lease().limit(work)
     }
 
     /// Runs `work` as [`MutexGuard::run`](crate::MutexGuard::run) does, and then
@@ -157,7 +158,9 @@ impl<T> ValueGuard<T> {
     ///
     /// To store the result, use [`while_held`](Self::while_held) and [`commit`](Self::commit).
     pub async fn run<R>(self, work: impl AsyncFnOnce(Lease) -> R) -> WorkOutcome<R> {
-        self.lease().run(work, self.release()).await.outcome
+        self.lease()
+            .run(work, self.release(), |scoped| scoped.outcome)
+            .await
     }
 
     /// Makes the lease last for at least `lease` from now.
@@ -166,7 +169,7 @@ impl<T> ValueGuard<T> {
     ///
     /// Returns the same errors as [`MutexGuard::extend`](crate::MutexGuard::extend).
     pub async fn extend(&self, lease: Duration) -> Result<()> {
-        engine::extend(&self.hold.owned, lease).await
+        shallow(engine::extend(&self.hold.owned, lease)).await
     }
 
     /// Returns a view of the lease, which reports a loss.

@@ -4,12 +4,15 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::StreamExt;
+
 use super::lease::Lease;
 use super::options::{LockOptions, WAIT_ENDED};
 use super::setters::setters;
 use super::value_codec::Codec;
 use super::value_computation::{Awaited, Computation, OldValue, any_value, fresh_value};
 use super::value_guard::ValueGuard;
+use crate::engine::shallow;
 use crate::engine::value::{self, Caller, Flight, ValueHold, ValueTables, Written};
 use crate::engine::{AcquireRequest, Engine, Kind, ValueSettings, WaitLimit};
 #[cfg(doc)]
@@ -136,7 +139,7 @@ impl<T> ValueMutex<T> {
         compute: impl AsyncFnOnce(Lease) -> Result<T, E>,
     ) -> Result<Result<T, E>> {
         let awaited = self.get_or_lock(any_value).await?;
-        awaited.complete(|_, lease| compute(lease)).await
+        Box::pin(awaited.complete(|_, lease| compute(lease))).await
     }
 
     /// Like [`get_or_compute`](Self::get_or_compute), but also replaces a value that `is_fresh`
@@ -180,7 +183,7 @@ impl<T> ValueMutex<T> {
         compute: impl AsyncFnOnce(OldValue<T>, Lease) -> Result<T, E>,
     ) -> Result<Result<T, E>> {
         let awaited = self.get_or_lock(fresh_value(is_fresh)).await?;
-        awaited.complete(|old, lease| compute(old, lease)).await
+        Box::pin(awaited.complete(|old, lease| compute(old, lease))).await
     }
 
     /// Reads the value without acquiring the lock or waiting for replicas.
@@ -193,12 +196,12 @@ impl<T> ValueMutex<T> {
         let name = self.options.key()?;
         // Unlike an acquire, a read has never refused an outage timeout of zero.
         let outage = Some(self.options.outage).filter(|outage| !outage.is_zero());
-        let bytes = value::get(
+        let bytes = shallow(value::get(
             &self.options.engine,
             &self.tables,
             &name,
             outage.unwrap_or(Duration::MAX),
-        )
+        ))
         .await?;
         bytes
             .map(|bytes| self.codec.decode(&name, &bytes))
@@ -307,17 +310,23 @@ impl<T> ValueMutex<T> {
         let (request, codec) = (self.request()?, self.codec);
         let (outage, shares_failures) = (self.options.outage, self.shares_failures);
         let name = request.name.clone();
-        let caller = Caller {
+        let mut offers = Caller {
             engine: &self.options.engine,
             tables: &self.tables,
             request,
             outage,
             shares_failures,
-            accept: |bytes: &[u8], written| accept(codec.decode(&name, bytes), written),
-        };
-        let (hold, bytes) = match caller.get_or_acquire().await? {
-            Flight::Accepted(value) => return Ok(Awaited::Value(value)),
-            Flight::Locked(hold, bytes) => (hold, bytes),
+        }
+        .offers();
+        let (hold, bytes) = loop {
+            match offers.next().await.ok_or(WAIT_ENDED)?? {
+                Flight::Locked(hold, bytes) => break (hold, bytes),
+                Flight::Offer(bytes, written) => {
+                    if let Some(value) = accept(codec.decode(&name, &bytes), written)? {
+                        return Ok(Awaited::Value(value));
+                    }
+                }
+            }
         };
         let old = match bytes.map(|bytes| codec.decode(&name, &bytes)) {
             None => OldValue::Missing,
@@ -359,7 +368,7 @@ impl<T> ValueMutex<T> {
     async fn update_as(&self, hold: &HoldId, value: Option<T>) -> Result<()> {
         let name = self.options.key()?;
         let (update, _) = self.codec.encode(&name, value.as_ref())?;
-        value::store_as(&self.options.engine, &name, hold, update).await
+        shallow(value::store_as(&self.options.engine, &name, hold, update)).await
     }
 
     async fn acquire(&self, limit: WaitLimit) -> Result<Option<ValueGuard<T>>> {

@@ -17,6 +17,7 @@ use futures_util::future::try_join;
 use super::send::dispatch;
 use super::spec::hold::HoldSpec;
 use super::spec::kind::Kind;
+use crate::engine::context::shallow::shallow;
 use crate::engine::state::Engine;
 use crate::error::{Error, Refusal, Result};
 use crate::model::{Examined, HoldId, LeaseTerm, LockKind, Name, Ttl};
@@ -100,9 +101,15 @@ pub(crate) async fn examine(engine: &Arc<Engine>) -> Result<Vec<Examined>> {
 }
 
 /// Force-unlocks a lock of a known kind. Fails if the key holds another kind.
-pub(crate) async fn force_unlock(engine: &Engine, kind: Kind, name: &Name) -> Result<bool> {
-    let submit = |store: &Store, options| dispatch::force_unlock(store, kind, name, options);
-    engine.shared.execute(submit).await
+pub(crate) fn force_unlock(
+    engine: &Engine,
+    kind: Kind,
+    name: &Name,
+) -> impl Future<Output = Result<bool>> + Send {
+    shallow(async move {
+        let submit = |store: &Store, options| dispatch::force_unlock(store, kind, name, options);
+        engine.shared.execute(submit).await
+    })
 }
 
 /// Detects the kind of a lock, and force-unlocks it.

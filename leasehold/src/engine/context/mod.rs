@@ -6,6 +6,7 @@ pub(super) mod exit;
 pub(super) mod reaper;
 pub(super) mod repeats;
 pub(super) mod retry;
+pub(super) mod shallow;
 pub(super) mod shared;
 pub(super) mod shutdown;
 pub(super) mod stop;

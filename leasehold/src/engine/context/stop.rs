@@ -3,9 +3,11 @@
 //! A process stops its loops and then closes its client. During an outage both wait for the store,
 //! so they share one call timeout.
 
-use std::future::pending;
+use std::future::poll_fn;
+use std::pin::Pin;
 use std::sync::Arc;
 
+use futures_util::future::Fuse;
 use tokio::sync::watch;
 
 use super::shared::Shared;
@@ -30,22 +32,18 @@ impl Stop {
         let _ = self.0.subscribe().wait_for(|flag| *flag).await;
     }
 
-    /// Runs `body`, and sets the flag if `shutdown` completes meanwhile.
-    pub(crate) async fn follow<T>(
+    /// Awaits `body`, and requests the stop if `shutdown` completes meanwhile.
+    pub(crate) fn follow<T>(
         &self,
-        shutdown: impl Future,
-        body: impl Future<Output = T>,
-    ) -> T {
-        let request = async {
-            drop(shutdown.await);
-            self.replace(true);
-            pending().await
-        };
-        tokio::select! {
-            biased;
-            never = request => never,
-            output = body => output,
-        }
+        mut shutdown: Pin<&mut Fuse<impl Future>>,
+        mut body: Pin<&mut impl Future<Output = T>>,
+    ) -> impl Future<Output = T> {
+        poll_fn(move |context| {
+            if shutdown.as_mut().poll(context).is_ready() {
+                self.replace(true);
+            }
+            body.as_mut().poll(context)
+        })
     }
 
     /// Lets [`follow`](Self::follow) see a shutdown that the work has just seen or caused.

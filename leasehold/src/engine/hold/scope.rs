@@ -35,12 +35,7 @@ impl Holds {
     }
 
     /// Runs `work` with these holds recorded as its scope.
-    pub(crate) fn scope<F: Future>(&self, work: F) -> impl Future<Output = F::Output> + use<F> {
-        SCOPE.scope(self.nested(), work)
-    }
-
-    #[cfg(feature = "blocking")]
-    pub(crate) fn sync_scope<T>(&self, work: impl FnOnce() -> T) -> T {
+    pub(crate) fn scope<T>(&self, work: impl FnOnce() -> T) -> T {
         SCOPE.sync_scope(self.nested(), work)
     }
 

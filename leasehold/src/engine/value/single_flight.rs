@@ -2,8 +2,10 @@
 
 use std::pin::pin;
 use std::sync::Arc;
+use std::task::Poll;
 use std::time::Duration;
 
+use futures_util::{FutureExt, Stream, stream};
 use tokio::sync::watch;
 
 use super::ValueTables;
@@ -12,15 +14,18 @@ use super::read::read;
 use super::waiter::ValueWaiter;
 use crate::engine::acquire::attempt::is_transient;
 use crate::engine::acquire::mistakes::watch_nested_wait;
+use crate::engine::context::shallow::shallow;
 use crate::engine::send::budget::Budget;
 use crate::engine::spec::request::{AcquireRequest, WaitLimit};
 use crate::engine::state::Engine;
 use crate::error::{Error, Result};
 use crate::op::value::{ReadMode, Stored};
+use crate::sync::Mutex;
 
-/// How the wait for a value ended.
-pub(crate) enum Flight<T> {
-    Accepted(T),
+/// What the wait for a value has found.
+pub(crate) enum Flight {
+    /// The wait continues only if the caller has no use for this value.
+    Offer(Arc<Vec<u8>>, Written),
     /// The caller must replace this value, or store the first one.
     Locked(ValueHold, Option<Vec<u8>>),
 }
@@ -34,19 +39,18 @@ pub(crate) enum Written {
 }
 
 /// The settings of one call.
-pub(crate) struct Caller<'a, F> {
+pub(crate) struct Caller<'a> {
     pub(crate) engine: &'a Arc<Engine>,
     pub(crate) tables: &'a Arc<ValueTables>,
     pub(crate) request: AcquireRequest,
     /// The call fails if the store is unavailable for this long.
     pub(crate) outage: Duration,
     pub(crate) shares_failures: bool,
-    /// Returns the result of the call, or `None` if a value is of no use.
-    pub(crate) accept: F,
 }
 
 /// What a call remembers across errors.
 struct CallState {
+    offer: Arc<Mutex<Option<Flight>>>,
     reconnects: watch::Receiver<()>,
     /// Its first reply since the last reconnect.
     first: Option<Stored>,
@@ -55,16 +59,39 @@ struct CallState {
 }
 
 impl CallState {
+    /// Suspends the wait until the stream is polled again.
+    async fn offer(&self, stored: &Stored, written: Written) {
+        if let Some(value) = &stored.value {
+            *self.offer.lock() = Some(Flight::Offer(Arc::clone(value), written));
+            futures_util::pending!();
+        }
+    }
+
     fn has_reconnected(&self) -> bool {
         self.reconnects.borrow().has_changed()
     }
 }
 
-impl<T, F: Fn(&[u8], Written) -> Result<Option<T>>> Caller<'_, F> {
-    pub(crate) async fn get_or_acquire(self) -> Result<Flight<T>> {
+impl Caller<'_> {
+    /// Waits for values, until the caller drops the stream, or gets the lock or an error.
+    ///
+    /// A callback would be simpler, but one that is not `Send` could not be [`shallow`].
+    pub(crate) fn offers(self) -> impl Stream<Item = Result<Flight>> + Send + Unpin {
+        let offer = Arc::default();
+        let mut locked = shallow(self.acquire(Arc::clone(&offer)));
+        stream::poll_fn(
+            move |context| match (locked.poll_unpin(context), offer.lock().take()) {
+                (Poll::Pending, Some(offer)) => Poll::Ready(Some(Ok(offer))),
+                (result, _) => result.map(Some),
+            },
+        )
+    }
+
+    async fn acquire(self, offer: Arc<Mutex<Option<Flight>>>) -> Result<Flight> {
         let shared = &self.engine.shared;
-        let wait = Box::pin(async {
+        let wait = pin!(async {
             let mut call = CallState {
+                offer,
                 reconnects: self.engine.subscriptions.reconnects(),
                 first: None,
                 budget: Budget::new(
@@ -92,7 +119,7 @@ impl<T, F: Fn(&[u8], Written) -> Result<Option<T>>> Caller<'_, F> {
     }
 
     /// Returns `None` if the caller must start again with a read of its own.
-    async fn wait(&self, call: &mut CallState) -> Result<Option<Flight<T>>> {
+    async fn wait(&self, call: &mut CallState) -> Result<Option<Flight>> {
         let shared = &self.engine.shared;
         let deadline = call
             .budget
@@ -111,9 +138,7 @@ impl<T, F: Fn(&[u8], Written) -> Result<Option<T>>> Caller<'_, F> {
         )
         .await?
         .stored;
-        if let Some(value) = self.result_of(call, &known)? {
-            return Ok(Some(Flight::Accepted(value)));
-        }
+        self.examine(call, &known).await?;
         let mut waiter =
             ValueWaiter::join(self.engine, self.tables, &self.request, self.outage, known);
         let mut free_in = Some(0);
@@ -121,10 +146,8 @@ impl<T, F: Fn(&[u8], Written) -> Result<Option<T>>> Caller<'_, F> {
             if let Some(number) = free_in
                 && let Some((hold, found)) = waiter.try_acquire(number).await?
             {
-                return Ok(Some(match self.result_of(call, &found.stored)? {
-                    Some(value) => Flight::Accepted(value),
-                    None => Flight::Locked(hold, found.stored.into_value()),
-                }));
+                self.examine(call, &found.stored).await?;
+                return Ok(Some(Flight::Locked(hold, found.stored.into_value())));
             }
             let reading = if call.has_reconnected() {
                 None
@@ -144,34 +167,25 @@ impl<T, F: Fn(&[u8], Written) -> Result<Option<T>>> Caller<'_, F> {
                 call.budget.begin_outage(held_until);
             }
             let current = reading.result?;
-            if let Some(value) = self.result_of(call, &current.stored)? {
-                return Ok(Some(Flight::Accepted(value)));
-            }
+            self.examine(call, &current.stored).await?;
             free_in = current.busy_for.is_none().then_some(reading.number);
         }
     }
 
-    /// Returns the result of the call if `stored` has one.
-    fn result_of(&self, call: &mut CallState, stored: &Stored) -> Result<Option<T>> {
-        let accept = |written| match &stored.value {
-            Some(value) => (self.accept)(value, written),
-            None => Ok(None),
-        };
-        if call.has_reconnected() {
-            return accept(Written::BeforeCall);
-        }
-        let Some(first) = &call.first else {
+    /// Offers the value unless the caller has seen it, and fails if a computation has failed since.
+    async fn examine(&self, call: &mut CallState, stored: &Stored) -> Result<()> {
+        let Some(first) = call.first.as_ref().filter(|_| !call.has_reconnected()) else {
+            call.offer(stored, Written::BeforeCall).await;
+            // After a reconnect, the next attempt discards this.
             call.first = Some(stored.clone());
-            return accept(Written::BeforeCall);
+            return Ok(());
         };
-        if (stored.write != first.write || stored.value != first.value)
-            && let Some(value) = accept(Written::DuringCall)?
-        {
-            return Ok(Some(value));
+        if stored.write != first.write || stored.value != first.value {
+            call.offer(stored, Written::DuringCall).await;
         }
         if self.shares_failures && stored.failure.is_some() && stored.failure != first.failure {
             return Err(Error::ComputationFailed);
         }
-        Ok(None)
+        Ok(())
     }
 }

@@ -1,0 +1,68 @@
+//! Checks small programs against the libraries that this test was built with.
+
+use std::path::PathBuf;
+use std::process::Command;
+use std::sync::LazyLock;
+
+static LINK_ARGUMENTS: LazyLock<Vec<String>> = LazyLock::new(|| {
+    let build = Command::new(env!("CARGO"))
+        .args([
+            "test",
+            "--workspace",
+            "--no-run",
+            "--test=futures",
+            "--message-format=json",
+        ])
+        // Cargo sets these for this test, and some build scripts would run again if they changed.
+        .env_clear()
+        .envs(std::env::vars().filter(|(name, _)| {
+            !name.starts_with("CARGO_PKG_") && !name.starts_with("CARGO_MANIFEST_")
+        }))
+        .output()
+        .expect("cargo starts");
+    assert!(
+        build.status.success(),
+        "{}",
+        String::from_utf8_lossy(&build.stderr)
+    );
+    let mut arguments = vec![];
+    for line in String::from_utf8_lossy(&build.stdout).lines() {
+        let message: serde_json::Value = serde_json::from_str(line).expect("cargo prints JSON");
+        if let Some(name @ ("leasehold" | "redis")) = message["target"]["name"].as_str()
+            && let Some(file) = message["filenames"][0]
+                .as_str()
+                .filter(|file| file.ends_with(".rlib"))
+        {
+            arguments.push(format!("--extern={name}={file}"));
+            arguments.push(format!(
+                "-Ldependency={}",
+                PathBuf::from(file).with_file_name("").display()
+            ));
+        }
+    }
+    arguments
+});
+
+/// Returns the compiler's errors, if `program` has any.
+pub(crate) fn check(program: &str) -> Result<(), String> {
+    let directory = tempfile::tempdir().expect("there is a temporary directory");
+    let file = directory.path().join("program.rs");
+    std::fs::write(&file, program).expect("the directory is writable");
+    let output = Command::new("rustc")
+        .args([
+            "--edition=2024",
+            "--crate-type=lib",
+            "--emit=metadata",
+            "-Awarnings",
+            "--out-dir",
+        ])
+        .args([directory.path(), &file])
+        .args(&*LINK_ARGUMENTS)
+        .output()
+        .expect("rustc starts");
+    if output.status.success() {
+        Ok(())
+    } else {
+        Err(String::from_utf8_lossy(&output.stderr).into_owned())
+    }
+}
