@@ -87,3 +87,20 @@ fn a_polling_call_follows_the_release_of_its_own_client() {
         timeout(secs(1), calls).await.unwrap().unwrap();
     });
 }
+
+#[test]
+fn queued_calls_share_one_outage_timeout() {
+    simulate(async {
+        let servers = start_servers(3).await;
+        let lock = Caller::connect(&servers).await.lock.outage(secs(1));
+        set_stale_keys(&servers, &[0, 1, 2]).await;
+        let calls = timeout(secs(6), join_all((0..30).map(|_| lock.lock())));
+        let (results, ()) = tokio::join!(calls, async {
+            sleep(millis(500)).await;
+            servers[..2]
+                .iter()
+                .for_each(|server| server.set_paused(true));
+        });
+        assert!(results.unwrap().iter().all(Result::is_err));
+    });
+}

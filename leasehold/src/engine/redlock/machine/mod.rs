@@ -390,10 +390,11 @@ impl Call {
             && answers.iter().filter(|answer| is_reachable(answer)).count() >= self.quorum()
         {
             self.end_outage(step);
-        } else if now < self.budget.begin_outage(now) {
-            step.actions.push(Action::ShareOutage(Some(error.clone())));
         } else {
-            return end(Action::Fail(error), step);
+            step.actions.push(Action::ShareOutage(Some(error.clone())));
+            if now >= self.budget.begin_outage(now) {
+                return end(Action::Fail(error), step);
+            }
         }
         step.actions.push(Action::RollBack);
         let delay = NO_QUORUM_BACKOFF.delay(self.retries);
