@@ -207,7 +207,7 @@ impl RwLock {
     ///
     /// Dropping the future cancels `work` and releases the lock.
     pub async fn with_read<T>(&self, work: impl AsyncFnOnce(Lease) -> T) -> Result<T> {
-        self.read().await?.scope(work).await
+        shallow(self.read()).await?.scope(work).await
     }
 
     try_with! {
@@ -229,7 +229,7 @@ impl RwLock {
     ///
     /// Dropping the future cancels `work` and releases the lock.
     pub async fn with_write<T>(&self, work: impl AsyncFnOnce(Lease) -> T) -> Result<T> {
-        self.write().await?.scope(work).await
+        shallow(self.write()).await?.scope(work).await
     }
 
     try_with! {

@@ -43,7 +43,7 @@ macro_rules! try_with {
             $($wait: std::time::Duration,)?
             work: impl AsyncFnOnce(Lease) -> T,
         ) -> Result<Option<T>> {
-            let Some(guard) = self.$acquire($($wait)?).await? else {
+            let Some(guard) = crate::engine::shallow(self.$acquire($($wait)?)).await? else {
                 return Ok(None);
             };
             guard.scope(work).await.map(Some)
