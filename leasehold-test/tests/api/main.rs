@@ -29,6 +29,7 @@ mod multi_waits;
 mod observing;
 mod on_call;
 mod owners;
+mod plain_default;
 mod polling;
 mod recipes;
 mod records;

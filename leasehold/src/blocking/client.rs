@@ -14,7 +14,7 @@ use super::{
 use crate::client::CloseReport;
 use crate::error::Result;
 use crate::lock::Status;
-use crate::model::{Examined, HoldId, Owner};
+use crate::model::{Examined, HoldId, Owner, Wire};
 use crate::store::memory::Memory;
 use crate::store::url::StoreUrl;
 
@@ -610,6 +610,17 @@ impl ClientBuilder {
     #[must_use]
     pub fn key_tracking(self, enabled: bool) -> Self {
         let inner = self.inner.key_tracking(enabled);
+        Self { inner }
+    }
+
+    /// Sets the default key format of the client's mutexes, multi-locks and RedLocks.
+    ///
+    /// See the async [`wire`](crate::ClientBuilder::wire).
+    #[doc(alias = "key_format")]
+    #[doc(alias = "SETNX")]
+    #[must_use]
+    pub fn wire(self, wire: Wire) -> Self {
+        let inner = self.inner.wire(wire);
         Self { inner }
     }
 

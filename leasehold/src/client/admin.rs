@@ -52,9 +52,11 @@ impl Client {
     /// [prefix](crate::ClientBuilder::prefix), only locks under that prefix are listed, and their
     /// names are matched and returned without it.
     ///
-    /// Semaphores without leases, latches, counters and locks in the
-    /// [plain format](crate::Wire::Plain) are omitted, because they are indistinguishable from
-    /// other string keys.
+    /// Locks in the plain format are listed only if that is the client's
+    /// [default](crate::ClientBuilder::wire), because the scan must then read the first kilobyte of
+    /// every matching string. Their holder must be a Leasehold client that may write its client
+    /// record. Other libraries' plain locks, semaphores without leases, latches and counters are
+    /// omitted, because they are indistinguishable from other strings.
     ///
     /// On Redis this scans the whole keyspace, so use it for administration only. The
     /// [call timeout](crate::ClientBuilder::call_timeout) applies to each page of the scan, not to
@@ -266,6 +268,10 @@ impl Client {
     /// This acquires nothing, so the lock may be held again when the call returns, and the call
     /// can miss a short gap between two holders. It reads the lock after each release notification,
     /// when the TTL ends, and every 2 s. A fair mutex with waiters notifies only them.
+    ///
+    /// If the client's [default format](crate::ClientBuilder::wire) is plain, any string counts as
+    /// held, even a number. Other clients take a number for a semaphore without holders, and log a
+    /// warning if it has a TTL.
     ///
     /// # Errors
     ///

@@ -8,7 +8,7 @@ use super::Client;
 use crate::engine::shallow;
 use crate::engine::{self, Engine, EngineConfig, Subscriptions};
 use crate::error::{Error, Result};
-use crate::model::{ClientId, Name, Ttl};
+use crate::model::{ClientId, Name, Ttl, Wire};
 use crate::store::closable::Closable;
 use crate::store::credentials::Login;
 use crate::store::local::LocalStore;
@@ -138,6 +138,7 @@ pub struct ClientBuilder {
     lazy: bool,
     renewal_thread: bool,
     key_tracking: bool,
+    wire: Wire,
     pub(super) recovery_dir: Option<PathBuf>,
     pub(super) recovery_delay: Option<Duration>,
 }
@@ -161,6 +162,7 @@ impl Default for ClientBuilder {
             lazy: false,
             renewal_thread: true,
             key_tracking: true,
+            wire: Wire::default(),
             recovery_dir: None,
             recovery_delay: None,
         }
@@ -505,6 +507,27 @@ impl ClientBuilder {
         self
     }
 
+    /// Sets the default key format of the client's mutexes, multi-locks and RedLocks.
+    ///
+    /// Defaults to [`Wire::Redisson`]. Use [`Wire::Plain`] to
+    /// [share locks with `SET NX` code](crate::manual::migrating). A handle's own
+    /// [`wire`](crate::Mutex::wire) takes precedence.
+    ///
+    /// Fair mutexes, value mutexes, read-write locks, jobs, elections, semaphores, latches and
+    /// counters have only one format, which this does not change.
+    ///
+    /// With the plain format, [`list`](Client::list) and [`wait_until_free`](Client::wait_until_free)
+    /// also take strings for locks. An acquire returns [`Error::Config`] for a plain mutex with an
+    /// [`owner`](crate::Mutex::owner), and for a RedLock that sets no format while those of its
+    /// clients differ.
+    #[doc(alias = "key_format")]
+    #[doc(alias = "SETNX")]
+    #[must_use]
+    pub fn wire(mut self, wire: Wire) -> Self {
+        self.wire = wire;
+        self
+    }
+
     /// Connects to the store at `url` with these settings.
     ///
     /// See [`Client::connect`] for the URL formats.
@@ -678,6 +701,7 @@ impl ClientBuilder {
             default_ttl: self.ttl,
             renewal_thread: self.renewal_thread,
             key_tracking: self.key_tracking,
+            default_wire: self.wire,
             url: None,
             recovery: None,
         }

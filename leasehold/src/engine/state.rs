@@ -23,7 +23,7 @@ use super::wait::subscriptions::{Poller, Subscription, Subscriptions};
 use super::wait::turns::Turns;
 use crate::engine::context::shallow::shallow;
 use crate::error::{Error, Result};
-use crate::model::{ClientId, HoldId, Name, Owner};
+use crate::model::{ClientId, HoldId, Name, Owner, Wire};
 use crate::op::Operation;
 use crate::store::recovery::{RecoveryDir, RecoveryFile};
 use crate::store::url::StoreUrl;
@@ -40,6 +40,7 @@ pub(crate) struct EngineConfig {
     pub(crate) prefix: Result<String>,
     /// The TTL of handles that set no lease of their own.
     pub(crate) default_ttl: Duration,
+    pub(crate) default_wire: Wire,
     pub(crate) call_timeout: Duration,
     pub(crate) min_request_time: Duration,
     pub(crate) renewal_thread: bool,
@@ -64,6 +65,7 @@ pub(crate) struct Engine {
     id: ClientId,
     prefix: Result<String>,
     default_ttl: Duration,
+    pub(super) default_wire: Wire,
     next_serial: AtomicU64,
     /// The default kind and fencing mode of mutexes, so that one test suite can cover them all.
     #[cfg(feature = "test-util")]
@@ -132,6 +134,7 @@ impl Engine {
             id: config.id,
             prefix: config.prefix,
             default_ttl: config.default_ttl,
+            default_wire: config.default_wire,
             next_serial: AtomicU64::new(1),
             #[cfg(feature = "test-util")]
             test_defaults: std::sync::OnceLock::new(),
@@ -281,7 +284,7 @@ impl Engine {
         if let Some(defaults) = self.test_defaults.get() {
             return *defaults;
         }
-        (Kind::Mutex, false)
+        (Kind::of_mutex(self.default_wire), false)
     }
 }
 

@@ -79,7 +79,7 @@ use crate::model::{HoldId, Identity, LockKind, Wire};
 #[derive(Clone)]
 pub struct Mutex<O: Order = Unfair> {
     pub(super) options: LockOptions,
-    kind: Kind,
+    pub(super) kind: Kind,
     order: PhantomData<fn() -> O>,
 }
 
@@ -222,7 +222,7 @@ impl<O: Order> Mutex<O> {
     /// ```
     #[doc(alias = "with_lock")]
     pub async fn with<T>(&self, work: impl AsyncFnOnce(Lease) -> T) -> Result<T> {
-        self.lock().await?.scope(work).await
+        shallow(self.lock()).await?.scope(work).await
     }
 
     try_with! {
@@ -568,7 +568,7 @@ impl<O: Order> Mutex<O> {
         if self.kind == Kind::Plain && self.options.owner.is_some() {
             return Err(Error::config(
                 "`owner` cannot be used with the plain key format, which stores no hold count; \
-                 remove `owner` or use the default format",
+                 remove `owner`, or set `Wire::Redisson` on every handle of this lock",
             ));
         }
         self.options.request(self.kind)
@@ -585,7 +585,8 @@ impl Mutex {
 
     /// Sets the key format, which determines the other libraries that can share this lock.
     ///
-    /// Defaults to Redisson's hash format. All clients of a lock must use the same format.
+    /// Defaults to the [client's format](crate::ClientBuilder::wire). All clients of a lock must use
+    /// the same one.
     ///
     /// # Examples
     ///

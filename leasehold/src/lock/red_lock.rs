@@ -197,7 +197,8 @@ impl RedLock {
 
     /// Sets the key format used on every server.
     ///
-    /// The default hash format is compatible with Redisson's Redlock implementation.
+    /// Defaults to the [clients' format](crate::ClientBuilder::wire), which must then be the same for
+    /// all of them. The hash format is compatible with Redisson's Redlock implementation.
     /// [`Wire::Plain`] is compatible with many other Redlock libraries. See [`Mutex::wire`].
     #[doc(alias = "key_format")]
     #[must_use]
@@ -417,6 +418,7 @@ impl RedLock {
         F: Future<Output = Result<bool>> + Send + 'static,
     {
         let first = self.members.first().ok_or_else(|| server_count_error(0))?;
+        self.check_format()?;
         let requests = self.members.iter().cloned().map(request).collect();
         shallow(redlock::query(&first.options.engine, requests)).await
     }
@@ -436,6 +438,7 @@ impl RedLock {
         if let Some(nodes) = self.nodes.get() {
             return Ok(nodes);
         }
+        self.check_format()?;
         let (mut nodes, mut first_ttl) = (vec![], None);
         for (index, member) in self.members.iter().enumerate() {
             let request = member.request()?;
@@ -456,6 +459,21 @@ impl RedLock {
             return Err(server_count_error(nodes.len()));
         }
         Ok(self.nodes.get_or_init(|| Arc::new(Nodes::new(nodes))))
+    }
+
+    fn check_format(&self) -> Result<()> {
+        if self
+            .members
+            .windows(2)
+            .all(|pair| pair[0].kind == pair[1].kind)
+        {
+            return Ok(());
+        }
+        Err(Error::config(format!(
+            "the clients of RedLock {:?} have different key formats; give them the same `wire`, or \
+             set `wire` on the lock",
+            self.name
+        )))
     }
 
     fn node_timeout(&self, ttl: Ttl) -> Result<Duration> {

@@ -7,7 +7,8 @@ use std::fmt;
 /// All clients must use the same format for a given name. An operation on a key in the other format
 /// returns [`Error::Protocol`](crate::Error::Protocol) and leaves the key unchanged.
 ///
-/// Switch formats only while the lock is free.
+/// [`ClientBuilder::wire`](crate::ClientBuilder::wire) sets the default. A lock can
+/// [change its format](crate::manual::migrating#jobs-elections-and-other-formats) in two rolling deploys.
 #[doc(alias = "KeyFormat")]
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
 #[non_exhaustive]
@@ -18,7 +19,7 @@ pub enum Wire {
     Redisson,
     /// A string that identifies the holder, as written by `SET name value NX PX ttl`.
     ///
-    /// This is the format of redsync, node-redlock, redis-py's `Lock`, redislock and many others.
+    /// This is the format of rslock, redsync, node-redlock, redis-py's `Lock`, redislock and many others.
     /// Those libraries do not publish release notifications, so waiters also poll, with a backoff
     /// from 20 ms to 250 ms. Requires Redis 6.2 or later, or Valkey, when used with a server.
     ///

@@ -34,6 +34,13 @@ impl Expected {
             Self::PermitCount => "a permit count",
             Self::RequestResult => "a deduplication record",
         };
+        if let Self::Lock = self {
+            return Error::protocol(format!(
+                "the key {key:?} does not contain {expected}{}. If it is another library's `SET NX` \
+                 lock, use a mutex with `Wire::Plain`",
+                collision(key)
+            ));
+        }
         Error::protocol(format!(
             "the key {key:?} does not contain {expected}: repair the key or use another name{}",
             collision(key)
@@ -44,8 +51,9 @@ impl Expected {
 /// Returns the error for a key of the wrong Redis type.
 pub(crate) fn wrong_type(key: &str) -> Error {
     Error::protocol(format!(
-        "the key {key:?} has the wrong type: it stores application data or another kind of lock; \
-         use another name, or the matching lock kind and key format{}",
+        "the key {key:?} has the wrong type{}. If it is a `SET NX` lock, use `Wire::Plain`, or for a \
+         job or an election see \"Migrating from rslock or SET NX\" in the manual. Otherwise it \
+         stores a lock of another kind or format, or application data",
         collision(key)
     ))
 }

@@ -11,6 +11,8 @@ pub(crate) const PAGE_SIZE: usize = 1000;
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Sought {
     Locks,
+    /// Those, and the strings that may be plain locks.
+    LocksAndStrings,
     /// The claims and run records of jobs.
     Jobs,
 }
@@ -33,8 +35,8 @@ pub(crate) enum Masters {
     Abandoned,
 }
 
-/// A `SCAN` cursor for hashes and one for another type. Each is `None` once its scan is complete.
-pub(crate) type MasterCursors = [Option<String>; 2];
+/// The cursors for hashes, sorted sets and strings. Each is `None` if its scan is complete or not needed.
+pub(crate) type MasterCursors = [Option<String>; 3];
 
 /// The result of one step of a scan.
 #[derive(Debug)]

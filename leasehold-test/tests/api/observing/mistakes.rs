@@ -217,3 +217,25 @@ async fn a_long_wait_under_another_lock_warns_once_with_both_names() {
     })
     .await;
 }
+
+#[tokio::test]
+async fn a_number_that_is_reported_as_free_warns_only_if_it_expires() {
+    isolated_async(async {
+        let (capture, client) = Capture::run(async |_| Client::memory()).await;
+        client
+            .semaphore("lasting")
+            .try_set_permits(1)
+            .await
+            .unwrap();
+        client
+            .semaphore("expiring")
+            .try_set_permits_with_ttl(1, Duration::from_secs(60))
+            .await
+            .unwrap();
+        for (name, warnings) in [("lasting", 0), ("expiring", 1)] {
+            assert!(client.wait_until_free(name, Duration::ZERO).await.unwrap());
+            assert_eq!(capture.traces.named("number_with_ttl").len(), warnings);
+        }
+    })
+    .await;
+}

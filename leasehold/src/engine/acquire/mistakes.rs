@@ -30,6 +30,12 @@ pub(super) fn warn_of_missing_semaphore(shared: &Shared, request: &AcquireReques
     warn(shared, "semaphore_missing", &request.name, &message);
 }
 
+pub(in crate::engine) fn warn_of_expiring_number(shared: &Shared, name: &Name) {
+    let message = "reporting a number with a TTL as free; if it is a `SET NX` lock, build the \
+                   client with `Wire::Plain`";
+    warn(shared, "number_with_ttl", name, message);
+}
+
 /// Warns if a caller that is about to wait for `name` keeps it busy itself.
 pub(in crate::engine) fn check_self_deadlock(
     engine: &Engine,

@@ -9,8 +9,9 @@ use super::records::Records;
 use crate::engine::context::retry::retry;
 use crate::engine::state::Engine;
 use crate::error::{Error, Result};
-use crate::model::{ClientId, LockKind};
+use crate::model::{ClientId, LockKind, Name, SideKey, Wire};
 use crate::op::Inspected;
+use crate::op::record::Record;
 use crate::store::{Cursor, KeyPage, Masters, Outcome, PAGE_SIZE, Sought, glob};
 use crate::sync::task;
 
@@ -118,7 +119,11 @@ async fn next_keys(
         return Ok(None);
     };
     let prefix = engine.prefix()?;
-    let mut page = scan_keys(engine, Sought::Locks, &format!("{prefix}{pattern}"), cursor).await?;
+    let sought = match engine.default_wire {
+        Wire::Redisson => Sought::Locks,
+        Wire::Plain => Sought::LocksAndStrings,
+    };
+    let mut page = scan_keys(engine, sought, &format!("{prefix}{pattern}"), cursor).await?;
     // Match again without the prefix: the store treats a `*` in the prefix as a wildcard.
     page.names = (page.names.iter())
         .filter(|key| !ClientId::is_record(key))
@@ -170,13 +175,40 @@ async fn inspect_all(
         let locks = try_join_all(names.iter().map(|name| inspect(engine, name))).await?;
         Ok(locks.into_iter().flatten().collect())
     };
-    super::inspect_with_clients(engine, locks, records).await
+    let mut listed = vec![];
+    for (name, lock) in super::inspect_with_clients(engine, locks, records).await? {
+        if lock.kind != LockKind::Plain || has_known_holder(&lock, records)? {
+            listed.push((name, lock));
+        }
+    }
+    Ok(listed)
+}
+
+/// An application's string can look like a hold ID, but names no client that has a record.
+fn has_known_holder(lock: &Inspected, records: &Records) -> Result<bool> {
+    let Some(holder) = lock
+        .holds
+        .iter()
+        .find(|holder| ClientId::of(&holder.id).is_some())
+    else {
+        return Ok(false);
+    };
+    match records.get(&holder.id) {
+        Some(record) => Ok(*record != Record::default()),
+        None => Err(Error::unavailable(
+            "cannot read the client record of a lock's holder",
+        )),
+    }
 }
 
 async fn inspect(engine: &Engine, name: &str) -> Result<Option<Found>> {
-    let lock = async { super::inspect(engine, &engine.name(name)?).await };
+    let lock = async {
+        let key = engine.name(name)?;
+        let lock = super::inspect(engine, &key).await?;
+        Ok(lock.filter(|lock| is_listed(engine, &key, lock)))
+    };
     match lock.await {
-        Ok(lock) => Ok(lock.filter(is_listed).map(|lock| (name.to_owned(), lock))),
+        Ok(lock) => Ok(lock.map(|lock| (name.to_owned(), lock))),
         // The key belongs to an application, or is not a valid lock name.
         Err(Error::Protocol(_) | Error::Config(_)) => Ok(None),
         Err(other) => Err(other),
@@ -184,9 +216,11 @@ async fn inspect(engine: &Engine, name: &str) -> Result<Option<Found>> {
 }
 
 /// Returns `true` if this kind of lock can be distinguished from application keys.
-fn is_listed(lock: &Inspected) -> bool {
+fn is_listed(engine: &Engine, key: &Name, lock: &Inspected) -> bool {
     match lock.kind {
-        LockKind::Number | LockKind::Plain => false,
+        LockKind::Number => false,
+        // Some side keys store the ID of their lock's holder.
+        LockKind::Plain => engine.default_wire == Wire::Plain && SideKey::reserved(key).is_none(),
         LockKind::Mutex | LockKind::Fair | LockKind::ReadWrite | LockKind::Permits => true,
     }
 }

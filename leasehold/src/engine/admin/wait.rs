@@ -3,13 +3,15 @@
 use std::pin::pin;
 use std::time::Duration;
 
+use crate::engine::acquire::mistakes::warn_of_expiring_number;
+use crate::engine::context::shared::Shared;
 use crate::engine::spec::request::MIN_REQUEST_TIME;
 use crate::engine::state::Engine;
 use crate::engine::wait::slow_poll::Observation;
 use crate::engine::wait::subscriptions::{Poller, Subscription, TTL_RESOLUTION};
-use crate::error::Result;
-use crate::model::{LockKind, Name};
-use crate::op::any::Inspect;
+use crate::error::{Error, Result};
+use crate::model::{LockKind, Name, Timestamp, Wire};
+use crate::op::{Inspected, Operation, any, plain};
 use crate::store::{Purpose, RequestOptions, Store};
 
 /// Returns `false` only if a reply at the end of `wait` still shows a holder.
@@ -17,23 +19,11 @@ pub(crate) async fn wait_until_free(engine: &Engine, name: &Name, wait: Duration
     let shared = &engine.shared;
     let clock = shared.clock;
     let deadline = clock.now().after(wait);
-    let inspect = |store: &Store, mut options: RequestOptions| {
-        if store.is_connected() {
-            let minimum = shared.min_request_time.min(shared.call_timeout);
-            let extended = clock.now().after(minimum);
-            // The extra time is for a slow reply, not for a silent server.
-            options.fail_fast = extended > options.deadline;
-            options.deadline = options.deadline.max(extended);
-        }
-        store.submit(Inspect::new(name), options)
-    };
     let wait = pin!(async {
         let mut subscription = None;
         loop {
             let retry_until = deadline.max(clock.now().after(MIN_REQUEST_TIME));
-            let lock = shared
-                .execute_until(retry_until, Purpose::Independent, inspect)
-                .await?;
+            let lock = inspect(engine, name, retry_until).await?;
             let Some(lock) = lock.filter(|lock| lock.holder_count > 0) else {
                 return Ok(true);
             };
@@ -54,6 +44,51 @@ pub(crate) async fn wait_until_free(engine: &Engine, name: &Name, wait: Duration
         }
     });
     shared.call(wait).await
+}
+
+/// Only the client's default format says whether a string may be another library's lock.
+async fn inspect(
+    engine: &Engine,
+    name: &Name,
+    retry_until: Timestamp,
+) -> Result<Option<Inspected>> {
+    let shared = &engine.shared;
+    let found = read(shared, any::Inspect::new(name), retry_until).await;
+    match (&found, engine.default_wire) {
+        (
+            Ok(Some(Inspected {
+                kind: LockKind::Number,
+                ..
+            }))
+            | Err(Error::Protocol(_)),
+            Wire::Plain,
+        ) => {
+            return read(shared, plain::Inspect { name: name.clone() }, retry_until)
+                .await
+                .map(Some);
+        }
+        (Ok(Some(lock)), _) if lock.kind == LockKind::Number && lock.remaining.is_some() => {
+            warn_of_expiring_number(shared, name);
+        }
+        _ => {}
+    }
+    found
+}
+
+async fn read<O: Operation>(shared: &Shared, op: O, retry_until: Timestamp) -> Result<O::Reply> {
+    let submit = |store: &Store, mut options: RequestOptions| {
+        if store.is_connected() {
+            let minimum = shared.min_request_time.min(shared.call_timeout);
+            let extended = shared.clock.now().after(minimum);
+            // The extra time is for a slow reply, not for a silent server.
+            options.fail_fast = extended > options.deadline;
+            options.deadline = options.deadline.max(extended);
+        }
+        store.submit(op.clone(), options)
+    };
+    shared
+        .execute_until(retry_until, Purpose::Independent, submit)
+        .await
 }
 
 /// Returns the channel on which the release of a lock is published.

@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use futures_util::future::{join_all, try_join};
+use futures_util::future::{join_all, try_join3};
 
 use super::connect::identity::Identity;
 use super::error;
@@ -70,26 +70,25 @@ pub(crate) async fn page(
         )));
     }
     let id = session.connection.id;
-    let start = || [START; 2].map(|cursor| Some(cursor.to_owned()));
-    let [hashes, others] = masters.remove(&id).unwrap_or_else(start);
-    let (other_type, other_pattern) = match sought {
-        // A permit semaphore's own key is a plain number. Only its set of permits identifies it.
-        Sought::Locks => ("zset", "*:timeout"),
-        Sought::Jobs => ("string", pattern),
+    let is_needed = match sought {
+        Sought::Locks => [true, true, false],
+        Sought::LocksAndStrings => [true, true, true],
+        Sought::Jobs => [true, false, true],
     };
-    // Two filtered scans in one round trip cost less than inspecting every key of an unfiltered
-    // one.
-    let ((hashes, mut names), (others, keys)) = try_join(
+    let start = || is_needed.map(|is_needed| is_needed.then(|| START.to_owned()));
+    let [hashes, sets, strings] = masters.remove(&id).unwrap_or_else(start);
+    // Filtered scans in one round trip cost less than inspecting every key of an unfiltered one.
+    let ((hashes, mut names), (sets, set_keys), (strings, string_keys)) = try_join3(
         scan(session, hashes, "hash", pattern, deadline),
-        scan(session, others, other_type, other_pattern, deadline),
+        // A permit semaphore's own key is a plain number. Only its set of permits identifies it.
+        scan(session, sets, "zset", "*:timeout", deadline),
+        scan(session, strings, "string", pattern, deadline),
     )
     .await?;
-    match sought {
-        Sought::Locks => names.extend(keys.iter().flat_map(|key| Name::of_permits(key))),
-        Sought::Jobs => names.extend(keys),
-    }
+    names.extend(set_keys.iter().flat_map(|key| Name::of_permits(key)));
+    names.extend(string_keys);
     let scanned = hashes.as_ref().map_or(names.len(), |_| PAGE_SIZE);
-    masters.insert(id, [hashes, others]);
+    masters.insert(id, [hashes, sets, strings]);
     let has_more = first_incomplete(&sessions, &masters).is_some();
     Ok(KeyPage {
         names,
@@ -102,7 +101,8 @@ fn first_incomplete<'a>(
     sessions: &'a [Arc<Session>],
     masters: &HashMap<u64, MasterCursors>,
 ) -> Option<&'a Arc<Session>> {
-    (sessions.iter()).find(|session| masters.get(&session.connection.id) != Some(&[None, None]))
+    (sessions.iter())
+        .find(|session| masters.get(&session.connection.id) != Some(&[None, None, None]))
 }
 
 /// Returns the next cursor, and the keys at `cursor` that have `key_type` and may match `pattern`.
