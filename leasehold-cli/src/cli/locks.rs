@@ -280,7 +280,7 @@ pub(crate) struct Format {
     /// Use the plain key format (SET NX PX)
     ///
     /// This is the format of redsync, node-redlock, redis-py and many other libraries. All clients
-    /// of a lock must use the same format. `ls` does not list plain locks.
+    /// of a lock must use the same format. `ls` and `top` need --plain to list such locks.
     #[arg(long, hide_short_help = true)]
     pub(crate) plain: bool,
 }

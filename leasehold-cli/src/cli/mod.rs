@@ -350,9 +350,8 @@ pub(crate) enum Command {
     /// List held locks, sorted by name
     ///
     /// Scans the whole keyspace, up to a thousand keys per round trip, and prints the list at the
-    /// end. If stderr is a terminal, it shows its progress there. It omits locks in the plain
-    /// format. It reports a lock whose key is not UTF-8 in a warning, because no command can name
-    /// it.
+    /// end. If stderr is a terminal, it shows its progress there. It reports a lock whose key is
+    /// not UTF-8 in a warning, because no command can name it.
     ///
     /// Once a scan has made progress, `ls` retries for up to 30s during an outage. After a
     /// reconnect or a failover, it scans that master again. It exits with 69 after about eight such
@@ -619,6 +618,13 @@ pub(crate) struct Ls {
     /// the objects are those of `job --json`. A job that cannot be read has only name and error.
     #[arg(long)]
     pub(crate) jobs: bool,
+
+    /// Include locks in the plain key format (SET NX PX)
+    ///
+    /// This reads the first kilobyte of every string that matches the pattern. It finds only the
+    /// locks that Leasehold has acquired.
+    #[arg(long, conflicts_with = "jobs")]
+    pub(crate) plain: bool,
 
     /// Print a JSON array of `status --json` objects
     #[arg(long)]

@@ -38,6 +38,8 @@ const SETTINGS: &[(&str, &str)] = &[
 /// Advice in library messages, and its equivalent for the CLI.
 const ADVICE: &[(&str, &str)] = &[
     ("`prefix` or --prefix", "--prefix"),
+    ("a mutex with `Wire::Plain`", "--plain"),
+    ("`Wire::Plain`", "--plain"),
     ("a reset clears", "`leasehold job NAME reset` clears"),
     ("; in Rust, pass outside text through `escape_name`", ""),
     ("`Calendar::started_by_cron`", "--cron"),

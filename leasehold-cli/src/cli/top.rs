@@ -35,6 +35,13 @@ pub(crate) struct Top {
     #[arg(long, value_name = "N", default_value_t = 50_000)]
     #[arg(value_parser = RangedU64ValueParser::<usize>::new().range(1..=1_000_000))]
     pub(crate) limit: usize,
+
+    /// Include locks in the plain key format (SET NX PX)
+    ///
+    /// This reads the first kilobyte of every string that matches the pattern. It finds only the
+    /// locks that Leasehold has acquired.
+    #[arg(long)]
+    pub(crate) plain: bool,
 }
 
 fn interval(text: &str) -> Result<Duration, String> {

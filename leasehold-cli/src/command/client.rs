@@ -16,6 +16,9 @@ pub(super) fn builder(store: &StoreConfig, label: &str) -> Result<ClientBuilder,
     let mut builder = store.tls.apply(builder, &store.sources)?;
     let address_map = store.address_map.iter().map(|(from, to)| (from, to));
     builder = builder.map_addresses(address_map);
+    if store.lists_plain {
+        builder = builder.wire(Wire::Plain);
+    }
     if let Some(sharded) = store.sharded {
         builder = builder.sharded_pubsub(sharded);
     }

@@ -38,14 +38,21 @@ pub(super) async fn add_hints<T>(
     expected: Expected,
     result: Result<T, CommandError>,
 ) -> Result<T, CommandError> {
-    let mut parts = match result {
-        Err(CommandError::Library(Error::Protocol(message))) => vec![message],
+    let message = match result {
+        Err(CommandError::Library(Error::Protocol(message))) => message,
         other => return other,
     };
+    let mut hints = vec![];
     for name in names {
-        parts.extend(hint(client, name, expected).await);
+        hints.extend(hint(client, name, expected).await);
     }
-    Err(Error::Protocol(parts.join("; ")).into())
+    if hints.is_empty() {
+        return Err(Error::Protocol(message).into());
+    }
+    // The library has not read the key, so its advice is only a guess.
+    let advice = message.rfind(". If it is ");
+    let finding = &message[..advice.unwrap_or(message.len())];
+    Err(Error::Protocol(format!("{finding}; {}", hints.join("; "))).into())
 }
 
 async fn hint(client: &Client, name: &str, expected: Expected) -> Option<String> {
@@ -54,12 +61,24 @@ async fn hint(client: &Client, name: &str, expected: Expected) -> Option<String>
         Err(Error::Protocol(_)) => return plain_hint(client, name, expected).await,
         Err(_) => return None,
     };
+    if status.kind == LockKind::Plain && expected == Expected::Mutex {
+        return plain_hint(client, name, expected).await;
+    }
     let (kind, options) = describe(status.kind);
     let found = match status.number.filter(|_| status.kind == LockKind::Number) {
         Some(number) => format!("{name:?} is the number {number}"),
         None => format!("{name:?} is {kind}"),
     };
     match expected {
+        // Many programs store a number as the value of their lock.
+        Expected::Mutex | Expected::Lock(Kind::Mutex(Wire::Redisson))
+            if status.kind == LockKind::Number && status.remaining.is_some() =>
+        {
+            Some(format!(
+                "{found}; {}",
+                plain_hint(client, name, expected).await?
+            ))
+        }
         Expected::AnyLock => None,
         Expected::Mutex if matches!(status.kind, LockKind::Mutex | LockKind::Fair) => None,
         Expected::Lock(requested) if is_compatible(requested, status.kind) => None,
@@ -76,15 +95,16 @@ async fn hint(client: &Client, name: &str, expected: Expected) -> Option<String>
 
 /// Suggests `--plain` if the key is a string. It may equally be application data.
 async fn plain_hint(client: &Client, name: &str, expected: Expected) -> Option<String> {
-    if !matches!(
-        expected,
-        Expected::AnyLock | Expected::Lock(Kind::Mutex(Wire::Redisson))
-    ) {
-        return None;
-    }
+    let advice = match expected {
+        Expected::AnyLock | Expected::Lock(Kind::Mutex(Wire::Redisson)) => "use --plain",
+        Expected::Mutex => {
+            "see \"Migrating from rslock or SET NX\" in the manual, because jobs and elections have no --plain"
+        }
+        _ => return None,
+    };
     client.mutex(name).wire(Wire::Plain).status().await.ok()??;
     Some(format!(
-        "if {name:?} is another library's lock (SET NX PX), use --plain"
+        "if {name:?} is another library's lock (SET NX PX), {advice}"
     ))
 }
 

@@ -11,8 +11,9 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
-use super::job;
 use super::status_line::StatusLine;
+use super::{job, notice};
+use crate::cli::Ls;
 use crate::error::CommandError;
 use crate::exit::Exit;
 use crate::{output, view};
@@ -28,14 +29,17 @@ const WRITE_SIZE: usize = 64 * 1024;
 /// The formatted locks by name. They need less memory than their statuses.
 type Rows = BTreeMap<String, Box<str>>;
 
-pub(super) async fn ls(client: &Client, pattern: &str, json: bool) -> Result<Exit, CommandError> {
-    let format = if json { json_row } else { view::text };
+pub(super) async fn ls(client: &Client, args: &Ls) -> Result<Exit, CommandError> {
+    let format = if args.json { json_row } else { view::text };
     let progress = watch::Sender::new("scanning".to_owned());
     let rows = tokio::select! {
-        rows = collect(client.scan(pattern), format, &progress) => rows?,
+        rows = collect(client.scan(&args.pattern), format, &progress) => rows?,
         never = show_progress(&progress) => match never {},
     };
-    print(&rows, json)
+    if rows.is_empty() && !args.plain && !args.json && io::stdout().is_terminal() {
+        notice::print("no locks found; --plain includes those in the plain format");
+    }
+    print(&rows, args.json)
 }
 
 pub(super) async fn jobs(client: &Client, pattern: &str, json: bool) -> Result<Exit, CommandError> {

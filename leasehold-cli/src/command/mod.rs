@@ -125,7 +125,7 @@ async fn execute(
     match request {
         Request::Status { lock, json } => status::status(client, &lock, json).await,
         Request::Ls(args) if args.jobs => ls::jobs(client, &args.pattern, args.json).await,
-        Request::Ls(args) => ls::ls(client, &args.pattern, args.json).await,
+        Request::Ls(args) => ls::ls(client, &args).await,
         Request::Wait(task) => wait::wait(client, task, wait_limit).await,
         Request::Renew(task) => renew::renew(client, task).await,
         Request::Release { lock, hold } => release::release(client, &lock, hold).await,

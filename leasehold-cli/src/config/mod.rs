@@ -116,6 +116,11 @@ impl TryFrom<Cli> for Config {
         let log = log.and_then(LevelFilter::into_level);
         let mut store = StoreConfig::new(cli.global, |name| std::env::var_os(name))?;
         recovery::configure(&cli.command, &mut store)?;
+        store.lists_plain = matches!(
+            cli.command,
+            cli::Command::Ls(cli::Ls { plain: true, .. })
+                | cli::Command::Top(cli::Top { plain: true, .. })
+        );
         let quiet = cli.command.is_quiet();
         let task = match cli.command {
             cli::Command::Run(run) => Task::Run((*run).try_into()?),

@@ -37,6 +37,9 @@ pub(crate) struct StoreConfig {
     /// The file that supplied the URLs, if it can be read again.
     pub(crate) url_file: Option<OsString>,
     pub(crate) prefix: String,
+    /// Whether listings include locks in the plain format.
+    #[serde(skip)]
+    pub(crate) lists_plain: bool,
     pub(crate) tls: TlsOptions,
     /// Pairs of an announced address and the reachable one.
     pub(crate) address_map: Vec<(String, String)>,
@@ -114,6 +117,7 @@ impl StoreConfig {
                 has_redis_url: variable("REDIS_URL").is_some(),
                 url_file: file.map(OsString::from),
                 prefix,
+                lists_plain: false,
                 tls,
                 address_map: global.map_address,
                 sharded: global.sharded_pubsub,

@@ -191,3 +191,43 @@ fn a_lock_whose_key_is_not_utf_8_is_reported() {
         "{output:?}"
     );
 }
+
+#[test]
+fn plain_locks_are_listed_on_request_and_an_empty_list_says_so() {
+    let fixture = Fixture::redis();
+    assert_eq!(
+        fixture
+            .exec(&["acquire", "--plain", "--lease=1h", "lock:p"])
+            .code,
+        0
+    );
+    let output = fixture.exec(&["ls"]);
+    assert_eq!((&*output.stdout, &*output.stderr), ("", ""));
+    Terminal::open(&fixture, "$LEASEHOLD ls").wait_for_text("--plain");
+    assert!(
+        fixture
+            .exec(&["ls", "--plain"])
+            .stdout
+            .starts_with("lock:p: held")
+    );
+}
+
+#[test]
+fn a_clash_with_a_plain_lock_names_the_option_or_the_guide() {
+    let fixture = Fixture::redis();
+    for value in ["1", "locked"] {
+        fixture.server().command(&format!("SET old {value} EX 60"));
+        for (command, advice) in [
+            (&["run"][..], "use --plain"),
+            (&["run", "--once-per=1h"], "Migrating from rslock"),
+            (&["elect"], "Migrating from rslock"),
+        ] {
+            let output = fixture.exec(&[command, &["old", "--", "true"]].concat());
+            assert_eq!(output.code, 65, "{output:?}");
+            assert!(
+                output.stderr.contains(advice) && !output.stderr.contains("Otherwise"),
+                "{output:?}"
+            );
+        }
+    }
+}

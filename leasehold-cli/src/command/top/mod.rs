@@ -61,7 +61,7 @@ pub(super) async fn top(store: &StoreConfig, args: Top) -> Result<Exit, CommandE
     let mut app = App {
         store,
         client: &client,
-        state: State::new(title(store, &args.pattern), args.limit),
+        state: State::new(title(store, &args.pattern), args.limit, args.plain),
         warnings,
         refresh_now: Arc::default(),
         unlocking: JoinSet::new(),

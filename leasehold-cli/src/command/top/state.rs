@@ -10,6 +10,7 @@ use super::table::Table;
 
 pub(super) struct State {
     pub(super) title: String,
+    pub(super) lists_plain: bool,
     pub(super) snapshot: Snapshot,
     pub(super) table: Table,
     pub(super) view: View,
@@ -24,9 +25,10 @@ pub(super) struct State {
 }
 
 impl State {
-    pub(super) fn new(title: String, limit: usize) -> Self {
+    pub(super) fn new(title: String, limit: usize, lists_plain: bool) -> Self {
         Self {
             title,
+            lists_plain,
             snapshot: Snapshot::new(limit),
             table: Table::default(),
             view: View::Table,

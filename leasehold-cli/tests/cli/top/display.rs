@@ -272,3 +272,16 @@ fn names_of_disputed_width_are_drawn_and_erased_completely() {
         top.wait_for_names(&["a"]);
     }
 }
+
+#[test]
+fn plain_locks_are_shown_on_request() {
+    let fixture = Fixture::redis();
+    assert_eq!(
+        fixture
+            .exec(&["acquire", "--plain", "--lease=1h", "lock:p"])
+            .code,
+        0
+    );
+    Top::start(&fixture, OFTEN).wait_for("--plain includes");
+    Top::start(&fixture, "--plain").wait_for("lock:p plain");
+}

@@ -34,7 +34,14 @@ pub(super) fn frame(frame: &mut Frame<'_>, state: &mut State) {
         }
         View::Table | View::Filter => {
             let header = take_top(&mut body, 1);
-            rows::draw(frame, header, body, &mut state.table, &state.snapshot);
+            rows::draw(
+                frame,
+                header,
+                body,
+                &mut state.table,
+                &state.snapshot,
+                state.lists_plain,
+            );
         }
     }
     draw_lines(frame, title, [bars::title(state, columns)]);

@@ -23,6 +23,7 @@ pub(super) fn draw(
     body: Rect,
     table: &mut Table,
     snapshot: &Snapshot,
+    lists_plain: bool,
 ) {
     let layout = layout(snapshot, usize::from(body.width));
     let titles = line(&layout, |column, _| title(column, table));
@@ -31,7 +32,8 @@ pub(super) fn draw(
         let text = match snapshot.as_of {
             None => "No locks found yet",
             Some(_) if snapshot.len() > 0 => "No locks match the filter",
-            Some(_) => "No locks found",
+            Some(_) if lists_plain => "No locks found",
+            Some(_) => "No locks found; --plain includes those in the plain format",
         };
         return draw_lines(frame, body, [Line::styled(text, DIM)]);
     }
