@@ -14,6 +14,7 @@ mod plain;
 mod quorum;
 mod read_write;
 mod recovery;
+mod rolling_deploy;
 mod semaphores;
 mod sentinel_cluster;
 mod soak;

@@ -84,6 +84,10 @@ pub mod leader_election {}
 pub mod leases_and_loss {}
 
 #[doc = include_str!("rustdoc_links.txt")]
+#[doc = include_str!("migrating.md")]
+pub mod migrating {}
+
+#[doc = include_str!("rustdoc_links.txt")]
 #[doc = include_str!("observing.md")]
 #[doc = concat!("\n```yaml\n", include_str!("../../alerts.yml"), "```")]
 pub mod observing {}
