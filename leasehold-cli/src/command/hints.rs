@@ -46,13 +46,16 @@ pub(super) async fn add_hints<T>(
     for name in names {
         hints.extend(hint(client, name, expected).await);
     }
-    if hints.is_empty() {
-        return Err(Error::Protocol(message).into());
-    }
     // The library has not read the key, so its advice is only a guess.
-    let advice = message.rfind(". If it is ");
-    let finding = &message[..advice.unwrap_or(message.len())];
-    Err(Error::Protocol(format!("{finding}; {}", hints.join("; "))).into())
+    let finding = match message.rsplit_once(". If it is ") {
+        Some((finding, _)) if hints.is_empty() => {
+            format!("{finding}: it stores application data or another kind of lock")
+        }
+        Some((finding, _)) => finding.to_owned(),
+        None => message,
+    };
+    hints.insert(0, finding);
+    Err(Error::Protocol(hints.join("; ")).into())
 }
 
 async fn hint(client: &Client, name: &str, expected: Expected) -> Option<String> {
