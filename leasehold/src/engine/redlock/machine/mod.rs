@@ -70,6 +70,7 @@ enum Phase {
 /// Why a round has started.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Cause {
+    Uncontended,
     /// A majority has read as free, or a call that only polls has slept.
     Poll,
     Other,
@@ -84,7 +85,9 @@ struct Call {
     notifications: Notifications,
     /// The latest time during the call at which the lock was known to be busy.
     seen_busy_at: Option<Timestamp>,
-    retries: u32,
+    own_release_at: Option<Timestamp>,
+    polls: u32,
+    failed_rounds: u32,
 }
 
 #[derive(Clone, Copy)]
@@ -121,7 +124,9 @@ impl Machine {
             settings,
             budget,
             seen_busy_at: None,
-            retries: 0,
+            own_release_at: None,
+            polls: 0,
+            failed_rounds: 0,
         };
         Self {
             phase: Phase::New,
@@ -208,6 +213,7 @@ impl Machine {
             (Event::PollDue, Phase::Waiting(reads)) => reads.schedule(now),
             (Event::PollDue, Phase::Sleeping(end)) => *end = now,
             (Event::OwnRelease, Phase::Waiting(_) | Phase::Sleeping(_)) => self.phase = Phase::New,
+            (Event::OwnRelease, _) => call.own_release_at = Some(now),
             // A lost round is followed by a read, so it needs no wake-up.
             _ => {}
         }
@@ -244,7 +250,7 @@ impl Call {
             self.vote(Cause::Other, step)
         } else if !step.rotation.is_contended(step.now) {
             step.rotation.forget_place(step.now);
-            self.vote(Cause::Other, step)
+            self.vote(Cause::Uncontended, step)
         } else if step.rotation.is_holding() {
             self.wait(after_change(step), step)
         } else {
@@ -297,20 +303,24 @@ impl Call {
         if !self.budget.may_wait(step.now) {
             return end(Action::GiveUp, step);
         }
+        if cause == Cause::Uncontended {
+            // The previous trip may be old, and must not lengthen the pauses.
+            step.rotation.set_trip(round.ballots.longest_round_trip());
+        }
         // A caller that has polled and got nothing was only late. More delay would starve it.
         if cause != Cause::Poll || round.ballots.grants() > 0 {
             step.rotation.on_loss();
         }
         step.actions.push(Action::RollBack);
         let check_at = match &self.settings.polling {
-            Polling::AtExpiry | Polling::Also(_) => after_change(step),
-            Polling::Only(backoff) => {
+            Polling::Only(backoff) if self.own_release_at < Some(round.started) => {
                 let delay = backoff
-                    .delay(self.retries)
+                    .delay(self.polls)
                     .saturating_add(step.rotation.draw_pause());
-                self.retries = self.retries.saturating_add(1);
+                self.polls = self.polls.saturating_add(1);
                 step.now.after(delay)
             }
+            _ => after_change(step),
         };
         self.wait(check_at, step)
     }
@@ -320,7 +330,7 @@ impl Call {
         if !self.budget.may_wait(now) {
             // A last round during a pause would overtake the rival whose turn it is.
             return Some(
-                if self.seen_busy_at.is_some() && now < step.rotation.pause_end() {
+                if self.is_known_busy(now) && now < step.rotation.pause_end() {
                     end(Action::GiveUp, step)
                 } else {
                     self.vote(Cause::Other, step)
@@ -374,6 +384,16 @@ impl Call {
             && (self.budget.may_wait(now) || self.seen_busy_at.is_some())
     }
 
+    /// Returns `true` if a recent result shows a busy lock, and no outage has begun since.
+    fn is_known_busy(&self, now: Timestamp) -> bool {
+        let connected = self
+            .servers
+            .iter()
+            .filter(|server| server.link == Link::Connected);
+        self.seen_busy_at >= Some(now.before(self.settings.node_timeout))
+            && connected.count() >= self.quorum()
+    }
+
     fn end_outage(&mut self, step: &mut Step<'_>) {
         self.budget.end_outage();
         step.actions.push(Action::ShareOutage(None));
@@ -397,8 +417,8 @@ impl Call {
             }
         }
         step.actions.push(Action::RollBack);
-        let delay = NO_QUORUM_BACKOFF.delay(self.retries);
-        self.retries = self.retries.saturating_add(1);
+        let delay = NO_QUORUM_BACKOFF.delay(self.failed_rounds);
+        self.failed_rounds = self.failed_rounds.saturating_add(1);
         self.seen_busy_at = None;
         Phase::BackingOff(self.budget.within_wait(now, delay), error)
     }
