@@ -1,5 +1,6 @@
 //! Waits until a mutex has a usable value, or until the caller holds it and must compute one.
 
+use std::future::poll_fn;
 use std::pin::pin;
 use std::sync::Arc;
 use std::task::Poll;
@@ -59,11 +60,15 @@ struct CallState {
 }
 
 impl CallState {
-    /// Suspends the wait until the stream is polled again.
+    /// Suspends the wait until the stream has returned the value, and is polled again.
     async fn offer(&self, stored: &Stored, written: Written) {
         if let Some(value) = &stored.value {
             *self.offer.lock() = Some(Flight::Offer(Arc::clone(value), written));
-            futures_util::pending!();
+            poll_fn(|_| match *self.offer.lock() {
+                Some(_) => Poll::Pending,
+                None => Poll::Ready(()),
+            })
+            .await;
         }
     }
 
