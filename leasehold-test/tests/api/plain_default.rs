@@ -56,7 +56,7 @@ async fn a_foreign_string_is_held_but_not_listed() {
         .connect(&server.url())
         .await
         .unwrap();
-    for value in ["1", "locked", "00000000-0000-4000-8000-000000000000:1"] {
+    for value in ["1", "locked", "5f2b8c1e-7d3a-4e6f-9b0c-1a2b3c4d5e6f:1"] {
         let () = server.query(&["SET", "x", value]).await;
         assert_eq!(listed(&client).await, []);
         assert!(!client.wait_until_free("x", Duration::ZERO).await.unwrap());
@@ -111,4 +111,27 @@ async fn the_script_of_the_cookbook_writes_only_for_the_holder() {
         );
         holder.release().await.unwrap();
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_semaphore_becomes_free_with_its_last_permit() {
+    let client = memory_client(Wire::Plain);
+    let permit = client
+        .permit_semaphore("x")
+        .size(2)
+        .acquire()
+        .await
+        .unwrap();
+    let (is_free, ()) =
+        tokio::join!(biased; client.wait_until_free("x", LONG), async { drop(permit) });
+    assert!(is_free.unwrap());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_short_hold_of_an_idle_client_is_listed() {
+    let client = memory_client(Wire::Plain);
+    // The client record expires.
+    tokio::time::sleep(Duration::from_secs(3600)).await;
+    let _guard = client.mutex("x").lock().await.unwrap();
+    assert_eq!(listed(&client).await, [("x".to_owned(), LockKind::Plain)]);
 }

@@ -54,9 +54,8 @@ impl Client {
     ///
     /// Locks in the plain format are listed only if that is the client's
     /// [default](crate::ClientBuilder::wire), because the scan must then read the first kilobyte of
-    /// every matching string. Their holder must be a Leasehold client that may write its client
-    /// record. Other libraries' plain locks, semaphores without leases, latches and counters are
-    /// omitted, because they are indistinguishable from other strings.
+    /// every matching string. Other libraries' plain locks, semaphores without leases, latches and
+    /// counters are omitted, because they are indistinguishable from other strings.
     ///
     /// On Redis this scans the whole keyspace, so use it for administration only. The
     /// [call timeout](crate::ClientBuilder::call_timeout) applies to each page of the scan, not to
@@ -270,8 +269,8 @@ impl Client {
     /// when the TTL ends, and every 2 s. A fair mutex with waiters notifies only them.
     ///
     /// If the client's [default format](crate::ClientBuilder::wire) is plain, any string counts as
-    /// held, even a number. Other clients take a number for a semaphore without holders, and log a
-    /// warning if it has a TTL.
+    /// held, even a number, and so does a semaphore that has no holder when the call begins. Other
+    /// clients take a number for such a semaphore, and log a warning if it has a TTL.
     ///
     /// # Errors
     ///

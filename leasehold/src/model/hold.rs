@@ -37,6 +37,11 @@ impl ClientId {
         Self(uuid::Uuid::from_u128(id >> ZERO_BITS << ZERO_BITS))
     }
 
+    /// Returns `true` if Leasehold has generated this ID. A random UUID does not end in ten zeros.
+    pub(crate) fn is_leasehold(self) -> bool {
+        self.0.get_version_num() == 4 && self == Self::from_prefix(self.0.as_u128())
+    }
+
     /// Returns the ID of this client's hold number `serial`.
     pub(crate) fn hold(self, serial: u64) -> HoldId {
         // Every acquire needs an ID, so build it with a single allocation.

@@ -11,7 +11,6 @@ use crate::engine::state::Engine;
 use crate::error::{Error, Result};
 use crate::model::{ClientId, LockKind, Name, SideKey, Wire};
 use crate::op::Inspected;
-use crate::op::record::Record;
 use crate::store::{Cursor, KeyPage, Masters, Outcome, PAGE_SIZE, Sought, glob};
 use crate::sync::task;
 
@@ -175,30 +174,7 @@ async fn inspect_all(
         let locks = try_join_all(names.iter().map(|name| inspect(engine, name))).await?;
         Ok(locks.into_iter().flatten().collect())
     };
-    let mut listed = vec![];
-    for (name, lock) in super::inspect_with_clients(engine, locks, records).await? {
-        if lock.kind != LockKind::Plain || has_known_holder(&lock, records)? {
-            listed.push((name, lock));
-        }
-    }
-    Ok(listed)
-}
-
-/// An application's string can look like a hold ID, but names no client that has a record.
-fn has_known_holder(lock: &Inspected, records: &Records) -> Result<bool> {
-    let Some(holder) = lock
-        .holds
-        .iter()
-        .find(|holder| ClientId::of(&holder.id).is_some())
-    else {
-        return Ok(false);
-    };
-    match records.get(&holder.id) {
-        Some(record) => Ok(*record != Record::default()),
-        None => Err(Error::unavailable(
-            "cannot read the client record of a lock's holder",
-        )),
-    }
+    super::inspect_with_clients(engine, locks, records).await
 }
 
 async fn inspect(engine: &Engine, name: &str) -> Result<Option<Found>> {
@@ -219,8 +195,12 @@ async fn inspect(engine: &Engine, name: &str) -> Result<Option<Found>> {
 fn is_listed(engine: &Engine, key: &Name, lock: &Inspected) -> bool {
     match lock.kind {
         LockKind::Number => false,
-        // Some side keys store the ID of their lock's holder.
-        LockKind::Plain => engine.default_wire == Wire::Plain && SideKey::reserved(key).is_none(),
+        LockKind::Plain => {
+            // An application's string can look like a hold ID, and some side keys store one.
+            let is_ours =
+                lock.clients().any(ClientId::is_leasehold) && SideKey::reserved(key).is_none();
+            is_ours && engine.default_wire == Wire::Plain
+        }
         LockKind::Mutex | LockKind::Fair | LockKind::ReadWrite | LockKind::Permits => true,
     }
 }

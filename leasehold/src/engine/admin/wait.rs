@@ -21,14 +21,19 @@ pub(crate) async fn wait_until_free(engine: &Engine, name: &Name, wait: Duration
     let deadline = clock.now().after(wait);
     let wait = pin!(async {
         let mut subscription = None;
+        let mut wire = engine.default_wire;
         loop {
             let retry_until = deadline.max(clock.now().after(MIN_REQUEST_TIME));
-            let lock = inspect(engine, name, retry_until).await?;
+            let lock = inspect(shared, name, wire, retry_until).await?;
             let Some(lock) = lock.filter(|lock| lock.holder_count > 0) else {
                 return Ok(true);
             };
             if !clock.is_before(deadline) {
                 return Ok(false);
+            }
+            if lock.kind == LockKind::Permits {
+                // Without holders, this semaphore will be a number.
+                wire = Wire::Redisson;
             }
             let channel = channel(lock.kind, name);
             subscription.take_if(|known: &mut Subscription| known.channel() != channel);
@@ -48,13 +53,13 @@ pub(crate) async fn wait_until_free(engine: &Engine, name: &Name, wait: Duration
 
 /// Only the client's default format says whether a string may be another library's lock.
 async fn inspect(
-    engine: &Engine,
+    shared: &Shared,
     name: &Name,
+    wire: Wire,
     retry_until: Timestamp,
 ) -> Result<Option<Inspected>> {
-    let shared = &engine.shared;
     let found = read(shared, any::Inspect::new(name), retry_until).await;
-    match (&found, engine.default_wire) {
+    match (&found, wire) {
         (
             Ok(Some(Inspected {
                 kind: LockKind::Number,
