@@ -127,6 +127,11 @@ fn history(holder: &Holder) -> String {
 fn state(status: &Status, describe: impl Fn(&Holder) -> String) -> String {
     let number = status.number.as_deref().map(escaped).unwrap_or_default();
     let state = match (status.kind, status.holders.as_slice()) {
+        (LockKind::Number, _) if status.remaining.is_some() => {
+            return format!(
+                "{number} (semaphore, latch or counter; for a SET NX lock, use --plain)"
+            );
+        }
         (LockKind::Number, _) => return format!("{number} (semaphore, latch or counter)"),
         (LockKind::Permits, _) => format!("{number} available, {} leased", status.holding),
         (_, []) => "free".to_owned(),

@@ -621,8 +621,8 @@ pub(crate) struct Ls {
 
     /// Include locks in the plain key format (SET NX PX)
     ///
-    /// This reads the first kilobyte of every string that matches the pattern. It finds only the
-    /// locks that Leasehold has acquired.
+    /// This reads the start of every string that matches the pattern, so give a pattern on a large
+    /// server. It finds only the locks that Leasehold has acquired.
     #[arg(long, conflicts_with = "jobs")]
     pub(crate) plain: bool,
 

@@ -38,8 +38,8 @@ pub(crate) struct Top {
 
     /// Include locks in the plain key format (SET NX PX)
     ///
-    /// This reads the first kilobyte of every string that matches the pattern. It finds only the
-    /// locks that Leasehold has acquired.
+    /// This reads the start of every string that matches the pattern, so give a pattern on a large
+    /// server. It finds only the locks that Leasehold has acquired.
     #[arg(long)]
     pub(crate) plain: bool,
 }

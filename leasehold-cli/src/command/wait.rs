@@ -148,8 +148,8 @@ fn check_free(task: &Wait, semaphore: &mut bool, status: Option<Status>) -> Resu
             .number
             .is_some_and(|free| !free.starts_with(['-', '0']))),
         LockKind::Number => Err(Error::Protocol(format!(
-            "key {0:?} holds a number, not a lock; use `leasehold semaphore NAME wait` or \
-             `leasehold latch NAME wait`",
+            "key {0:?} holds a number; use --plain if it is a `SET NX` lock, and otherwise \
+             `leasehold semaphore NAME wait` or `leasehold latch NAME wait`",
             task.lock.name
         ))),
         _ => Ok(status.is_free()),

@@ -135,3 +135,15 @@ async fn a_short_hold_of_an_idle_client_is_listed() {
     let _guard = client.mutex("x").lock().await.unwrap();
     assert_eq!(listed(&client).await, [("x".to_owned(), LockKind::Plain)]);
 }
+
+#[tokio::test]
+async fn a_hold_id_that_is_stored_without_a_ttl_is_not_listed() {
+    let server = Server::start().await;
+    let builder = long_timeouts().wire(Wire::Plain);
+    let client = builder.connect(&server.url()).await.unwrap();
+    let guard = client.mutex("x").lock().await.unwrap();
+    let () = server
+        .query(&["SET", "saved", guard.hold_id().as_str()])
+        .await;
+    assert_eq!(listed(&client).await, [("x".to_owned(), LockKind::Plain)]);
+}

@@ -53,7 +53,7 @@ impl Client {
     /// names are matched and returned without it.
     ///
     /// Locks in the plain format are listed only if that is the client's
-    /// [default](crate::ClientBuilder::wire), because the scan must then read the first kilobyte of
+    /// [default](crate::ClientBuilder::wire), because the scan must then read the start of
     /// every matching string. Other libraries' plain locks, semaphores without leases, latches and
     /// counters are omitted, because they are indistinguishable from other strings.
     ///
@@ -271,6 +271,7 @@ impl Client {
     /// If the client's [default format](crate::ClientBuilder::wire) is plain, any string counts as
     /// held, even a number, and so does a semaphore that has no holder when the call begins. Other
     /// clients take a number for such a semaphore, and log a warning if it has a TTL.
+    /// [`status`](Self::status) does not depend on the default format.
     ///
     /// # Errors
     ///

@@ -9,8 +9,6 @@ use crate::error::{Error, Result};
 
 /// The prefix of the keys of client records.
 pub(crate) const RECORD_PREFIX: &str = "leasehold:client:";
-/// The length of a formatted client ID.
-const CLIENT_ID_LEN: usize = uuid::fmt::Hyphenated::LENGTH;
 /// The number of digits in `u64::MAX`.
 const MAX_SERIAL_LEN: usize = 20;
 /// How many low bits of a client ID are zero, leaving room for a permit's mark and serial number.
@@ -23,6 +21,13 @@ const SERIAL_BITS: u32 = 38;
 pub(crate) struct ClientId(uuid::Uuid);
 
 impl ClientId {
+    /// The length of a formatted ID.
+    pub(crate) const LENGTH: usize = uuid::fmt::Hyphenated::LENGTH;
+
+    pub(crate) fn parse(text: &[u8]) -> Option<Self> {
+        uuid::Uuid::try_parse_ascii(text).ok().map(Self)
+    }
+
     /// Asks the operating system: a forked process would inherit the state of a generator.
     #[expect(clippy::expect_used, reason = "no lock is safe without a unique ID")]
     pub(crate) fn random() -> Self {
@@ -45,11 +50,11 @@ impl ClientId {
     /// Returns the ID of this client's hold number `serial`.
     pub(crate) fn hold(self, serial: u64) -> HoldId {
         // Every acquire needs an ID, so build it with a single allocation.
-        let mut text = [b':'; CLIENT_ID_LEN + 1 + MAX_SERIAL_LEN];
+        let mut text = [b':'; Self::LENGTH + 1 + MAX_SERIAL_LEN];
         self.0.hyphenated().encode_lower(&mut text);
         let mut buffer = itoa::Buffer::new();
         let digits = buffer.format(serial).as_bytes();
-        let (from, end) = (CLIENT_ID_LEN + 1, CLIENT_ID_LEN + 1 + digits.len());
+        let (from, end) = (Self::LENGTH + 1, Self::LENGTH + 1 + digits.len());
         text[from..end].copy_from_slice(digits);
         HoldId(str::from_utf8(&text[..end]).unwrap_or_default().into())
     }
@@ -69,7 +74,7 @@ impl ClientId {
             return Some(client).filter(|client| client.0.get_version_num() == 4);
         }
         let (client, _) = hold.as_str().split_once(':')?;
-        uuid::Uuid::try_parse(client).ok().map(Self)
+        Self::parse(client.as_bytes())
     }
 
     /// Returns the key of this client's record.
@@ -162,7 +167,7 @@ impl HoldId {
             return false;
         };
         let digits = serial.strip_prefix('-').unwrap_or(serial);
-        let hyphenated = client.len() == CLIENT_ID_LEN && uuid::Uuid::try_parse(client).is_ok();
+        let hyphenated = client.len() == ClientId::LENGTH && uuid::Uuid::try_parse(client).is_ok();
         hyphenated && !digits.is_empty() && digits.bytes().all(|b| b.is_ascii_digit())
     }
 }

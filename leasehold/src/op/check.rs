@@ -51,9 +51,10 @@ impl Expected {
 /// Returns the error for a key of the wrong Redis type.
 pub(crate) fn wrong_type(key: &str) -> Error {
     Error::protocol(format!(
-        "the key {key:?} has the wrong type{}. If it is a `SET NX` lock, use `Wire::Plain`, or for a \
-         job or an election see \"Migrating from rslock or SET NX\" in the manual. Otherwise it \
-         stores a lock of another kind or format, or application data",
+        "the key {key:?} has the wrong type{}. If it is a `SET NX` lock, use a mutex with \
+         `Wire::Plain`; for jobs, elections and other kinds, see \"Migrating from rslock or SET \
+         NX\" in the manual. Otherwise it stores another kind of lock or application data, or the \
+         clients of a mutex disagree about its format",
         collision(key)
     ))
 }

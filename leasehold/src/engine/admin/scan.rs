@@ -196,10 +196,10 @@ fn is_listed(engine: &Engine, key: &Name, lock: &Inspected) -> bool {
     match lock.kind {
         LockKind::Number => false,
         LockKind::Plain => {
-            // An application's string can look like a hold ID, and some side keys store one.
+            // Applications and some side keys also store hold IDs.
             let is_ours =
                 lock.clients().any(ClientId::is_leasehold) && SideKey::reserved(key).is_none();
-            is_ours && engine.default_wire == Wire::Plain
+            is_ours && lock.remaining.is_some() && engine.default_wire == Wire::Plain
         }
         LockKind::Mutex | LockKind::Fair | LockKind::ReadWrite | LockKind::Permits => true,
     }

@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use futures_util::future::{join_all, try_join3};
+use futures_util::future::{join_all, try_join_all, try_join3};
 
 use super::connect::identity::Identity;
 use super::error;
@@ -13,7 +13,7 @@ use super::resp::{Value, cmd};
 use super::session::state::Session;
 use super::topology::router::Topology;
 use crate::error::{Error, Refusal, Result};
-use crate::model::{HoldId, Name, Timestamp};
+use crate::model::{ClientId, HoldId, Name, Timestamp};
 use crate::store::RequestOptions;
 use crate::store::scan::{Cursor, KeyPage, MasterCursors, Masters, PAGE_SIZE, Sought};
 use crate::telemetry::config_warning;
@@ -86,7 +86,10 @@ pub(crate) async fn page(
     )
     .await?;
     names.extend(set_keys.iter().flat_map(|key| Name::of_permits(key)));
-    names.extend(string_keys);
+    names.extend(match sought {
+        Sought::LocksAndStrings => possible_locks(session, string_keys, deadline).await?,
+        Sought::Locks | Sought::Jobs => string_keys,
+    });
     let scanned = hashes.as_ref().map_or(names.len(), |_| PAGE_SIZE);
     masters.insert(id, [hashes, sets, strings]);
     let has_more = first_incomplete(&sessions, &masters).is_some();
@@ -143,6 +146,28 @@ async fn scan(
     )
     .await;
     Ok(((next != START).then_some(next), names))
+}
+
+/// Omits the strings that do not start with the ID of a Leasehold client. That is nearly all of
+/// them, and an inspection would cost a script call and up to a kilobyte for each.
+async fn possible_locks(
+    session: &Session,
+    keys: Vec<String>,
+    deadline: Timestamp,
+) -> Result<Vec<String>> {
+    let check = |key: String| async move {
+        let mut read = cmd(&["GETRANGE", &key, "0"]);
+        read.number(ClientId::LENGTH - 1);
+        let reply = session.connection.send(&read, Priority::Normal, deadline);
+        let is_possible = match reply.await? {
+            Value::Bytes(start) => ClientId::parse(&start).is_some_and(ClientId::is_leasehold),
+            // The inspection follows a redirection, and reports any other error.
+            _ => true,
+        };
+        Ok::<_, Error>(is_possible.then_some(key))
+    };
+    let keys = try_join_all(keys.into_iter().map(check)).await?;
+    Ok(keys.into_iter().flatten().collect())
 }
 
 /// Reports another library's lock whose key no `&str` can name.
