@@ -149,7 +149,7 @@ async fn contended_rate(
     match health {
         Health::Healthy => {}
         Health::Slow => {
-            proxies[0].set_flow(Direction::Replies, Flow::Delayed(REPLY_DELAY + SLOWDOWN))
+            proxies[0].set_flow(Direction::Replies, Flow::Delayed(REPLY_DELAY + SLOWDOWN));
         }
         Health::Frozen => servers[0].pause(),
         Health::Dead => drop((proxies.remove(0), servers.remove(0))),

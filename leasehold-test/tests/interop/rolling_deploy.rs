@@ -1,4 +1,5 @@
 //! A service moves from rslock to Leasehold and back, one replica at a time, as the manual describes.
+#![allow(clippy::unwrap_used, reason = "test helpers fail by panicking")]
 
 use std::cell::Cell;
 use std::time::Duration;

@@ -590,7 +590,7 @@ impl Job {
         };
         match scoped.outcome {
             WorkOutcome::Completed(outcome) | WorkOutcome::CompletedButLost(outcome, _) => {
-                run.set_outcome(outcome)
+                run.set_outcome(outcome);
             }
             WorkOutcome::Canceled(_) => return,
         }

@@ -114,7 +114,7 @@ impl Model for Tokens {
             }
             Step::End { server } => servers[server].grant = None,
             Step::Write { server, token } => {
-                servers[server].counter = token.max(servers[server].counter)
+                servers[server].counter = token.max(servers[server].counter);
             }
             Step::Confirm { server, token } => {
                 let Server { counter, grant } = &mut servers[server];

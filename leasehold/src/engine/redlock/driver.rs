@@ -139,7 +139,7 @@ impl<'a> Driver<'a> {
             Action::CountSilent(server) => nodes.all[server].counters.count(&Answer::Silent),
             Action::Store(server, token) => {
                 self.voting
-                    .store(server, token, nodes.clock.now().after(timeout))
+                    .store(server, token, nodes.clock.now().after(timeout));
             }
             Action::RollBack => {
                 let checked = self.check_distinct();

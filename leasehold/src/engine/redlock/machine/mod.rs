@@ -196,7 +196,7 @@ impl Machine {
                 round.ballots.on_own_release(server, now);
             }
             (Event::GrantEnded(server), Phase::Voting(round, _)) => {
-                round.ballots.on_grant_ended(server)
+                round.ballots.on_grant_ended(server);
             }
             (Event::Stored(server, result), Phase::Voting(round, _)) => {
                 round.ballots.on_stored(server, result);
@@ -207,7 +207,7 @@ impl Machine {
                 self.phase = call.fail(Error::unavailable(message), step);
             }
             (Event::Read(server, found), Phase::Waiting(reads)) => {
-                reads.on_reply(server, found, call, step)
+                reads.on_reply(server, found, call, step);
             }
             (Event::Changed, Phase::Waiting(reads)) => reads.schedule(after_change(step)),
             (Event::PollDue, Phase::Waiting(reads)) => reads.schedule(now),

@@ -230,7 +230,7 @@ impl World {
         let timeout = machine.next_timeout();
         if timeout != previous_timeout && timeout != Timestamp::NEVER {
             self.after(timeout.since(self.now), move |world| {
-                world.handle(client, vec![])
+                world.handle(client, vec![]);
             });
         }
         for action in actions {
@@ -247,7 +247,7 @@ impl World {
                 self.after(delay, move |world| {
                     if world.clients[client].votes[server] == vote {
                         world.send(client, server, move |world| {
-                            world.vote(client, server, vote)
+                            world.vote(client, server, vote);
                         });
                     }
                 });
