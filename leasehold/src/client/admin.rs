@@ -54,8 +54,9 @@ impl Client {
     ///
     /// Locks in the plain format are listed only if that is the client's
     /// [default](crate::ClientBuilder::wire), because the scan must then read the start of
-    /// every matching string. Other libraries' plain locks, semaphores without leases, latches and
-    /// counters are omitted, because they are indistinguishable from other strings.
+    /// every matching string. Other libraries' plain locks, those without a TTL, semaphores without
+    /// leases, latches and counters are omitted, because they are indistinguishable from other
+    /// strings.
     ///
     /// On Redis this scans the whole keyspace, so use it for administration only. The
     /// [call timeout](crate::ClientBuilder::call_timeout) applies to each page of the scan, not to

@@ -384,7 +384,7 @@ impl Call {
             && (self.budget.may_wait(now) || self.seen_busy_at.is_some())
     }
 
-    /// Returns `true` if a recent result shows a busy lock, and no outage has begun since.
+    /// Returns `true` if a recent result shows a busy lock, and a majority is still connected.
     fn is_known_busy(&self, now: Timestamp) -> bool {
         let connected = self
             .servers
