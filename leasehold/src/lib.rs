@@ -9,6 +9,8 @@
 
 #[cfg(feature = "blocking")]
 pub mod blocking;
+#[doc(hidden)]
+pub mod cli_support;
 mod client;
 mod engine;
 mod error;

@@ -29,6 +29,7 @@ pub(super) struct ReleaserInput<Store> {
 pub(super) struct Lock {
     pub(super) name: String,
     pub(super) kind: LockKind,
+    pub(super) ttl: Duration,
     /// A RedLock has another ID on each server.
     pub(super) holds: Vec<HoldId>,
 }
@@ -108,6 +109,7 @@ impl Recovery for HeldLocks<'_> {
         let locks = names.map(|(index, name)| Lock {
             name,
             kind,
+            ttl: self.task.lease.length(),
             holds: self.holds_of(index),
         });
         let input = ReleaserInput {

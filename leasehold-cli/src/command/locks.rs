@@ -296,21 +296,7 @@ pub(super) async fn adopt(
     } else {
         client.status(name).await?.map(|status| status.kind)
     };
-    // Adopt any mutex as fair: a fair waiter may join the queue before the release, and only a fair
-    // release notifies it.
-    let kind = kind.filter(|&kind| kind != LockKind::Mutex);
-    adopt_as(client, name, kind.unwrap_or(LockKind::Fair), hold, lease).await
-}
-
-/// Adopts a hold of a known kind, which needs no access to the keys of other kinds.
-pub(super) async fn adopt_as(
-    client: &Client,
-    name: &str,
-    kind: LockKind,
-    hold: HoldId,
-    lease: Duration,
-) -> Result<AnyGuard, Error> {
-    match kind {
+    match kind.unwrap_or(LockKind::Mutex) {
         LockKind::Plain => {
             let mutex = client.mutex(name).wire(Wire::Plain).fixed_lease(lease);
             mutex.adopt(hold).await.map(AnyGuard::Mutex)
@@ -326,10 +312,8 @@ pub(super) async fn adopt_as(
             let semaphore = client.permit_semaphore(name).fixed_lease(lease);
             semaphore.adopt(hold).await.map(AnyGuard::Permit)
         }
-        LockKind::Mutex => {
-            let mutex = client.mutex(name).fixed_lease(lease);
-            mutex.adopt(hold).await.map(AnyGuard::Mutex)
-        }
+        // Adopt any mutex as fair: a fair waiter may join the queue before the release, and only a
+        // fair release notifies it.
         _ => {
             let mutex = client.fair_mutex(name).fixed_lease(lease);
             mutex.adopt(hold).await.map(AnyGuard::Mutex)

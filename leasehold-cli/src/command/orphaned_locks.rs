@@ -2,14 +2,14 @@
 
 use std::io;
 
+use leasehold::cli_support::recover_hold;
 use leasehold::{Client, Error, LockKind};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
 use super::client::builder;
 use super::held_locks::{Lock, ReleaserInput};
-use super::locks::{OUTAGE_TIMEOUT, RETRY_DELAY, adopt_as};
-use super::release::PLACEHOLDER_LEASE;
+use super::locks::{OUTAGE_TIMEOUT, RETRY_DELAY};
 use super::rotation::follow_url_file;
 use super::runtime;
 use crate::config::StoreConfig;
@@ -93,15 +93,12 @@ async fn release_until(client: &Client, lock: &Lock, deadline: Instant) -> Resul
 /// Returns `false` if the server has none of the lock's holds.
 async fn release(client: &Client, lock: &Lock) -> Result<bool, Error> {
     for hold in &lock.holds {
-        let adopt = |kind| adopt_as(client, &lock.name, kind, hold.clone(), PLACEHOLDER_LEASE);
-        let guard = match adopt(lock.kind).await {
-            // With -x, `run` takes the write lock instead of a mutex if the name has one.
-            Err(Error::Protocol(_)) => adopt(LockKind::ReadWrite).await,
-            guard => guard,
-        };
-        match async { guard?.release().await }.await {
-            Err(Error::Lost(_)) => {}
-            released => return released.map(|()| true),
+        let release = |kind| recover_hold(client, &lock.name, kind, hold, lock.ttl);
+        // With -x, `run` takes the write lock instead of a mutex if the name has one.
+        if release(lock.kind).await?
+            || (lock.kind == LockKind::Mutex && release(LockKind::ReadWrite).await?)
+        {
+            return Ok(true);
         }
     }
     Ok(false)

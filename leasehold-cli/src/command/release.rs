@@ -10,7 +10,7 @@ use crate::error::CommandError;
 use crate::exit::Exit;
 
 /// `adopt` requires a lease, but does not change the hold's expiry.
-pub(super) const PLACEHOLDER_LEASE: Duration = Duration::from_secs(30);
+const PLACEHOLDER_LEASE: Duration = Duration::from_secs(30);
 
 pub(super) async fn release(
     client: &Client,

@@ -2,7 +2,8 @@
 //!
 //! A holder acquires the lock, and may release it or hand it over to a process that stays alive.
 //! At any step, it can die or lose its connection, and its file can be copied. Two processes
-//! recover concurrently, and a waiter acquires the lock whenever it is free.
+//! recover concurrently, and a waiter acquires the lock whenever it is free. Another process may
+//! adopt the hold at any step, without a hand-over.
 //!
 //! An acquire is one step. The model omits one that arrives after the recovery, and a failover that
 //! undoes a release. Either leaves the lock to its TTL.
@@ -10,7 +11,7 @@
 use stateright::{Checker, Model, Property};
 
 const SAFE: &str = "no live holder's lock is freed";
-const COMPLETE: &str = "a finished recovery has released the lock, unless it was being handed over";
+const COMPLETE: &str = "a finished recovery has released the lock, unless another process takes it";
 
 /// A deviation from the protocol.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -21,6 +22,22 @@ enum Flaw {
     ErasesLate,
     ReleasesWithoutHoldId,
     IgnoresThePlace,
+    AdoptsWithoutCustody,
+    OnlyReadsTheCustody,
+    DeletesItsCustody,
+}
+
+#[derive(Clone, Copy, Debug, Hash, PartialEq)]
+enum Custodian {
+    Adopter,
+    Recovery,
+}
+
+/// A renewed lease takes the custody first, and a fixed one verifies the hold first.
+#[derive(Clone, Copy, Debug, Default, Hash, PartialEq)]
+struct Adopter {
+    has_custody: bool,
+    has_verified: bool,
 }
 
 #[derive(Clone, Copy, Debug, Hash, PartialEq)]
@@ -46,6 +63,8 @@ struct Recoverer {
     has_lock: bool,
     /// Whether the file listed the hold when it was read.
     has_read: Option<bool>,
+    /// The reply to its request for the custody.
+    has_custody: Option<bool>,
     has_finished: bool,
 }
 
@@ -59,6 +78,8 @@ struct State {
     /// Whether the copy lists the hold, if there is a copy.
     copy: Option<bool>,
     waiter_holds: bool,
+    custody: Option<Custodian>,
+    adopter: Adopter,
     recoverers: [Recoverer; 2],
     was_recovered: bool,
 }
@@ -76,6 +97,8 @@ enum Step {
     CopyFile,
     Expire,
     WaiterAcquires,
+    AdopterTakesCustody,
+    AdopterVerifies,
     Recoverer(usize, RecoveryStep),
 }
 
@@ -84,14 +107,20 @@ enum RecoveryStep {
     OpenCopy,
     Lock,
     Read,
+    TakeCustody,
     Release,
 }
 
 struct Protocol(Option<Flaw>);
 
 impl State {
+    fn is_adopted(&self) -> bool {
+        self.adopter.has_custody && self.adopter.has_verified
+    }
+
     fn relies_on_first_hold(&self) -> bool {
         match self.phase {
+            Phase::Holding | Phase::HandingOver if self.is_adopted() => true,
             Phase::Holding | Phase::HandingOver => !self.is_dead,
             Phase::HandedOver => true,
             Phase::Starting | Phase::Released => false,
@@ -149,12 +178,19 @@ impl Protocol {
                     Some(state.is_listed)
                 };
             }
+            RecoveryStep::TakeCustody if this.has_lock && this.has_read? => {
+                this.has_custody = Some(state.custody != Some(Custodian::Adopter));
+                if !self.has(Flaw::OnlyReadsTheCustody) {
+                    state.custody.get_or_insert(Custodian::Recovery);
+                }
+            }
             // This can repeat, like a request that is retried or that arrives late.
             RecoveryStep::Release if this.has_lock => {
                 let matches =
                     state.key == Some(Hold::First) || self.has(Flaw::ReleasesWithoutHoldId);
-                if this.has_read? && matches {
+                if this.has_read? && this.has_custody? && matches {
                     (state.key, state.was_recovered) = (None, true);
+                    state.custody.take_if(|_| self.has(Flaw::DeletesItsCustody));
                 }
                 this.has_finished = true;
             }
@@ -173,7 +209,7 @@ impl Model for Protocol {
     }
 
     fn actions(&self, state: &State, steps: &mut Vec<Step>) {
-        use RecoveryStep::{Lock, OpenCopy, Read, Release};
+        use RecoveryStep::{Lock, OpenCopy, Read, Release, TakeCustody};
         steps.extend([Step::List, Step::Acquire, Step::Release, Step::Erase]);
         steps.extend([
             Step::BeginHandOver,
@@ -182,8 +218,12 @@ impl Model for Protocol {
             Step::Die,
         ]);
         steps.extend([Step::CopyFile, Step::Expire, Step::WaiterAcquires]);
+        steps.extend([Step::AdopterTakesCustody, Step::AdopterVerifies]);
         for index in 0..state.recoverers.len() {
-            steps.extend([OpenCopy, Lock, Read, Release].map(|step| Step::Recoverer(index, step)));
+            steps.extend(
+                [OpenCopy, Lock, Read, TakeCustody, Release]
+                    .map(|step| Step::Recoverer(index, step)),
+            );
         }
     }
 
@@ -193,6 +233,15 @@ impl Model for Protocol {
             Step::CopyFile => state.copy = Some(state.is_listed),
             Step::Expire if state.key == Some(Hold::First) && !state.relies_on_first_hold() => {
                 state.key = None;
+                // The adopter's lease counts from before its first request, so it has ended too.
+                state.adopter.has_verified = false;
+            }
+            Step::AdopterTakesCustody => {
+                state.adopter.has_custody = self.has(Flaw::AdoptsWithoutCustody)
+                    || *state.custody.get_or_insert(Custodian::Adopter) == Custodian::Adopter;
+            }
+            Step::AdopterVerifies if state.key == Some(Hold::First) => {
+                state.adopter.has_verified = true;
             }
             Step::WaiterAcquires if state.key.is_none() => {
                 (state.key, state.waiter_holds) = (Some(Hold::Waiter), true);
@@ -210,8 +259,13 @@ impl Model for Protocol {
                     && (!state.waiter_holds || state.key == Some(Hold::Waiter))
             }),
             Property::<Self>::always(COMPLETE, |_, state| {
-                let remains = state.phase == Phase::Holding && state.key == Some(Hold::First);
+                let remains = state.phase == Phase::Holding
+                    && state.key == Some(Hold::First)
+                    && !state.adopter.has_custody;
                 !remains || !state.recoverers.iter().any(|process| process.has_finished)
+            }),
+            Property::<Self>::sometimes("an adopted hold outlasts a recovery", |_, state| {
+                state.is_adopted() && state.is_listed && state.recoverers[0].has_finished
             }),
             Property::<Self>::sometimes("the waiter gets a recovered lock", |_, state| {
                 state.was_recovered && state.waiter_holds
@@ -238,6 +292,9 @@ fn each_flawed_recovery_has_a_counterexample() {
         (Flaw::ErasesLate, SAFE),
         (Flaw::ReleasesWithoutHoldId, SAFE),
         (Flaw::IgnoresThePlace, SAFE),
+        (Flaw::AdoptsWithoutCustody, SAFE),
+        (Flaw::OnlyReadsTheCustody, SAFE),
+        (Flaw::DeletesItsCustody, SAFE),
     ] {
         let checker = Protocol(Some(flaw)).checker().spawn_bfs().join();
         assert!(checker.discovery(property).is_some(), "{flaw:?}");

@@ -224,6 +224,11 @@ impl Name {
         [&self.prefixed(IDEMPOTENCY_PREFIX), ":", request.as_str()].concat()
     }
 
+    /// Returns the key that says whether an adopter or crash recovery has taken over `hold`.
+    pub(crate) fn custody_key(&self, hold: &HoldId) -> Self {
+        Self(format!("{}:custody", self.idempotency_key(hold)).into())
+    }
+
     /// Returns `true` if `key` is an [`idempotency_key`](Self::idempotency_key) of this name.
     pub(crate) fn has_idempotency_key(&self, key: &str) -> bool {
         let request = key.strip_prefix(&self.prefixed(IDEMPOTENCY_PREFIX));

@@ -117,6 +117,11 @@ impl Store {
         }
     }
 
+    /// Returns `true` if clients release the holds that the recovery file of a dead process lists.
+    pub(crate) fn has_recovery_files(&self) -> bool {
+        matches!(self, Self::Redis(_))
+    }
+
     /// Returns `true` if other libraries, which may not publish their releases, can use the store.
     pub(crate) fn has_foreign_clients(&self) -> bool {
         matches!(self, Self::Redis(_))

@@ -102,6 +102,20 @@ fn a_write_lock_that_replaces_a_mutex_is_released() {
 }
 
 #[test]
+fn an_adopted_hold_is_not_released() {
+    for arguments in ["run job", "run --plain job", "elect job"] {
+        let fixture = &Fixture::redis();
+        let job = format!("echo $LEASEHOLD_HOLD > hold; {JOB}");
+        let holder = Holder::start(fixture, arguments, &job);
+        let hold = fixture.wait_for_file("hold");
+        let output = fixture.exec(&["renew", "job", &hold, "--lease", "1s"]);
+        assert_eq!(output.code, 0, "{output:?}");
+        holder.crash();
+        assert!(!fixture.is_free("job"), "{arguments}");
+    }
+}
+
+#[test]
 fn a_job_counts_as_abandoned() {
     let fixture = &Fixture::redis();
     Holder::start(fixture, "run --once-per 1y job", JOB).crash();

@@ -1,5 +1,6 @@
 //! Crash recovery. The TTLs outlast each test, so only a release can free a lock.
 
+mod adoption;
 mod files;
 mod holds;
 

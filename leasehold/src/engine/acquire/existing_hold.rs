@@ -9,15 +9,15 @@ use crate::engine::context::shared::Shared;
 use crate::engine::hold::Hold;
 use crate::engine::hold::holder_records;
 use crate::engine::release::owned_hold::OwnedHold;
-use crate::engine::send::dispatch;
 use crate::engine::send::replaced::is_replaced;
+use crate::engine::send::{custody, dispatch};
 use crate::engine::spec::hold::HoldSpec;
 use crate::engine::spec::kind::Kind;
 use crate::engine::spec::request::{AcquireRequest, WaitLimit};
 use crate::engine::state::Engine;
 use crate::error::{Error, Result};
 use crate::model::lease::{LossReason, Tracker};
-use crate::model::{HoldId, LeaseTerm, Ttl};
+use crate::model::{ClientId, HoldId, LeaseTerm, Ttl};
 use crate::store::{Purpose, Store};
 
 /// Takes over a hold that another client acquired.
@@ -30,6 +30,8 @@ pub(crate) async fn adopt(
     // The lease counts from before the first request, which may be the one that was executed.
     let sent_at = shared.clock.now();
     let mut spec = HoldSpec::new(request.kind, &request.name, id, request.term);
+    spec.needs_custody = shared.store.has_recovery_files()
+        && ClientId::of(&spec.id).is_some_and(ClientId::is_leasehold);
     spec.term = verify_adopted(shared, &spec).await?;
     let lease = Tracker::granted(spec.term, sent_at);
     let hold = Hold::new(shared, spec, lease, None, shared.clock.now());
@@ -59,6 +61,8 @@ async fn verify_adopted(shared: &Shared, spec: &HoldSpec) -> Result<LeaseTerm> {
     }
     let term = match spec.term {
         LeaseTerm::Renewed { ttl, .. } => {
+            // A renewal must not extend a hold beyond the custody of a recovering client.
+            protect(shared, spec, ttl).await?;
             let held =
                 shared.execute(|store, options| dispatch::renew(store, spec, Some(ttl), options));
             held.await?.then_some(spec.term)
@@ -71,12 +75,26 @@ async fn verify_adopted(shared: &Shared, spec: &HoldSpec) -> Result<LeaseTerm> {
             let stored = stored.await?;
             // A lock without a TTL is relied on for as long as the caller requested.
             let ttl = stored.remaining.map_or(requested, Ttl::from_remaining);
+            if stored.count > 0 {
+                protect(shared, spec, ttl).await?;
+            }
             (stored.count > 0).then_some(LeaseTerm::Fixed(ttl))
         }
     };
     term.ok_or(Error::Lost(
         "the hold ID does not hold this lock (it expired, was released, or belongs to another \
          lock)",
+    ))
+}
+
+async fn protect(shared: &Shared, spec: &HoldSpec, lease: Ttl) -> Result<()> {
+    let deadline = shared.call_deadline();
+    let requests = custody::protect(shared, spec, lease, Purpose::Independent, deadline);
+    if shared.call(pin!(requests)).await? {
+        return Ok(());
+    }
+    Err(Error::Lost(
+        "the process that acquired the hold has died, and crash recovery is releasing it",
     ))
 }
 
@@ -105,7 +123,13 @@ pub(crate) fn extend(
         let deadline = shared.call_deadline().min(hold.deadline());
         let submit =
             |store: &Store, options| dispatch::renew(store, &hold.spec, Some(ttl), options);
-        let renewal = pin!(shared.execute_until(deadline, Purpose::Call, submit));
+        let renewal = pin!(async {
+            let custody = custody::protect(shared, &hold.spec, ttl, Purpose::Call, deadline);
+            Ok(custody.await?
+                && shared
+                    .execute_until(deadline, Purpose::Call, submit)
+                    .await?)
+        });
         let result = shared.call(renewal).await;
         match result {
             Ok(true) => hold.confirm(sent_at, Some(ttl)),

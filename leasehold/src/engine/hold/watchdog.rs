@@ -21,8 +21,8 @@ use super::holder_records;
 use super::schedule::{MAX_EARLY_RENEWAL, Schedule};
 use crate::engine::context::shared::Shared;
 use crate::engine::context::shutdown::ShutdownReason;
-use crate::engine::send::dispatch;
 use crate::engine::send::overdue::{Failure, LeaseRequest};
+use crate::engine::send::{custody, dispatch};
 use crate::engine::spec::kind::Kind;
 use crate::engine::wait::invalidations::{CheckRounds, Invalidated};
 use crate::engine::wait::subscriptions::Subscriptions;
@@ -420,6 +420,9 @@ impl Watchdog {
                 let mut leases = (holds.iter().zip(&ttls).zip(&held))
                     .filter(|(_, is_held)| **is_held)
                     .filter_map(|((hold, ttl), _)| Some((&**hold, (*ttl)?)));
+                for (hold, lease) in leases.clone() {
+                    custody::on_renewal(shared, &hold.spec, lease);
+                }
                 if let Some(records) = holder_records::renewal(shared, &mut leases) {
                     shared.spawn_renewal(records);
                 }

@@ -1,15 +1,46 @@
 //! Releases one hold of a dead process.
 
 use crate::engine::context::shared::Shared;
+use crate::engine::send::custody::{self, Custodian};
 use crate::engine::send::dispatch;
 use crate::engine::send::replaced::is_replaced;
 use crate::engine::spec::hold::HoldSpec;
+use crate::engine::spec::kind::Kind;
+use crate::engine::state::Engine;
 use crate::error::Result;
+use crate::model::{HoldId, LeaseTerm, LockKind, Name, Ttl};
 use crate::op::reply::Released;
 use crate::op::rw::intent::Withdraw;
 use crate::store::{Purpose, RequestOptions};
 
-/// Removes the hold, or its place as a waiter. Returns `true` if it held the lock.
+/// Releases a hold that no file lists, and that expires within `ttl`. The caller has its own proof
+/// that the holder is dead.
+pub(crate) async fn release_unlisted(
+    engine: &Engine,
+    name: &Name,
+    kind: LockKind,
+    id: &HoldId,
+    ttl: Ttl,
+) -> Result<bool> {
+    let candidates: &[Kind] = match kind {
+        LockKind::Plain => &[Kind::Plain],
+        LockKind::Mutex => &[Kind::Mutex],
+        LockKind::Fair => &[Kind::Fair],
+        LockKind::ReadWrite => &[Kind::Write, Kind::Read],
+        // A release takes the count from the ID.
+        LockKind::Permits | LockKind::Number => &[Kind::Permits(1)],
+    };
+    for &kind in candidates {
+        let spec = HoldSpec::new(kind, name, id.clone(), LeaseTerm::Fixed(ttl));
+        if release(&engine.shared, &spec).await? {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
+/// Removes the hold unless it has been adopted, or its place as a waiter. Returns `true` if it
+/// held the lock.
 ///
 /// The requests name the hold ID, so they cannot affect a later holder, and several clients may
 /// send them.
@@ -23,6 +54,9 @@ pub(super) async fn release(shared: &Shared, listed: &HoldSpec) -> Result<bool> 
         purpose: Purpose::Independent,
         ..RequestOptions::new(shared.call_deadline())
     };
+    if !custody::take(shared, &spec, Custodian::Recovery, spec.term.ttl(), options).await? {
+        return Ok(false);
+    }
     let requests = async {
         let released = dispatch::release(&shared.store, &spec, options()).await;
         let was_held = released.into_result()? != Released::Gone;

@@ -18,8 +18,8 @@ use crate::engine::hold::Hold;
 use crate::engine::hold::reentrancy::{Count, ReentrantHold};
 use crate::engine::hold::slot::Releasing;
 use crate::engine::hold::watchdog::Watchdog;
-use crate::engine::send::dispatch;
 use crate::engine::send::replaced::is_replaced;
+use crate::engine::send::{custody, dispatch};
 use crate::engine::spec::hold::HoldSpec;
 use crate::engine::spec::kind::Kind;
 use crate::engine::state::Engine;
@@ -140,6 +140,7 @@ impl BackgroundRelease {
         if let Some(cleanup) = self.cleanup.take()
             && is_confirmed
         {
+            custody::on_release(&shared, spec);
             cleanup.confirm();
         } else if shared.shutdown.check().is_err() {
             spec.leave_to_recovery();

@@ -8,8 +8,8 @@ use crate::engine::context::retry::retry;
 use crate::engine::context::shared::Shared;
 use crate::engine::hold::Hold;
 use crate::engine::hold::slot::Releasing;
-use crate::engine::send::dispatch;
 use crate::engine::send::replaced::is_replaced;
+use crate::engine::send::{custody, dispatch};
 use crate::engine::spec::hold::HoldSpec;
 use crate::engine::state::Engine;
 use crate::error::{Error, Result};
@@ -48,6 +48,7 @@ pub(super) async fn release(
     let is_complete = outcome != ReleaseOutcome::Unconfirmed && !spec.in_flight.is_pending();
     if is_complete {
         spec.unregister();
+        custody::on_release(shared, spec);
     }
     (result, is_complete)
 }

@@ -34,6 +34,8 @@ pub(crate) struct HoldSpec {
     pub(in crate::engine) min_hold_end: OnceLock<Timestamp>,
     /// The store may have a writer's intent under this ID, which a rollback must remove.
     pub(crate) records_intent: bool,
+    /// The hold is adopted, and the recovery file of another process may still list it.
+    pub(crate) needs_custody: bool,
     /// Exists for a mutex with a value.
     pub(crate) value: Option<Arc<ValueState>>,
     pub(crate) in_flight: Arc<InFlight>,
@@ -53,6 +55,7 @@ impl HoldSpec {
             settings: HoldSettings::default(),
             min_hold_end: OnceLock::new(),
             records_intent: false,
+            needs_custody: false,
             value: None,
             in_flight: Arc::default(),
             file: None,

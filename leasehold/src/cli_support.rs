@@ -1,0 +1,26 @@
+//! Calls for `leasehold-cli` of the same version. They are not public API, and may change in any
+//! release.
+
+use std::time::Duration;
+
+use crate::engine;
+use crate::model::Ttl;
+use crate::{Client, HoldId, LockKind, Result};
+
+/// Makes one attempt to release the hold of a dead process, which expires within `ttl`. Returns
+/// `false` if it is gone or has been adopted.
+///
+/// # Errors
+///
+/// Returns an error if a request fails.
+pub async fn recover_hold(
+    client: &Client,
+    name: &str,
+    kind: LockKind,
+    hold: &HoldId,
+    ttl: Duration,
+) -> Result<bool> {
+    let engine = client.engine();
+    let ttl = Ttl::from_remaining(ttl);
+    engine::release_unlisted(engine, &engine.name(name)?, kind, hold, ttl).await
+}
