@@ -198,6 +198,12 @@ impl Cluster {
     ///
     /// If no server owns the slot.
     pub async fn master_of(&self, key: &str, except: Option<usize>) -> usize {
+        let master = self.owner_of(key, except).await;
+        master.expect("no server owns the slot")
+    }
+
+    /// During a failover, a server can briefly know no owner.
+    async fn owner_of(&self, key: &str, except: Option<usize>) -> Option<usize> {
         let node = (0..self.servers.len()).find(|index| Some(*index) != except);
         let node = node.expect("no other server to query");
         self.master_reported_by(&self.servers[node], key).await
@@ -206,14 +212,18 @@ impl Cluster {
     /// Returns `true` if `predicate` accepts the master that each server reports for `key`.
     async fn all_report(&self, key: &str, predicate: impl Fn(usize) -> bool) -> bool {
         for server in &self.servers {
-            if !predicate(self.master_reported_by(server, key).await) {
+            if !self
+                .master_reported_by(server, key)
+                .await
+                .is_some_and(&predicate)
+            {
                 return false;
             }
         }
         true
     }
 
-    async fn master_reported_by(&self, node: &Server, key: &str) -> usize {
+    async fn master_reported_by(&self, node: &Server, key: &str) -> Option<usize> {
         let slot: u64 = node.query(&["CLUSTER", "KEYSLOT", key]).await;
         let ranges: Vec<redis::Value> = node.query(&["CLUSTER", "SLOTS"]).await;
         let port = ranges.into_iter().find_map(|range| {
@@ -228,13 +238,12 @@ impl Cluster {
             (first..=last)
                 .contains(&slot)
                 .then(|| integer(&master[1]))?
-        });
-        let port = port.expect("no server owns the slot");
+        })?;
         let found = self
             .servers
             .iter()
             .position(|server| u64::from(server.port()) == port);
-        found.expect("the master is an unknown server")
+        Some(found.expect("the master is an unknown server"))
     }
 
     /// Waits until the cluster has replaced the unresponsive master for `key`. Lowers the node
@@ -250,7 +259,11 @@ impl Cluster {
 
     async fn wait_for_master_change(&self, old: usize, key: &str) {
         let moved = async {
-            while self.master_of(key, Some(old)).await == old {
+            while self
+                .owner_of(key, Some(old))
+                .await
+                .is_none_or(|owner| owner == old)
+            {
                 tokio::time::sleep(Duration::from_millis(10)).await;
             }
         };
