@@ -93,9 +93,11 @@ async fn the_token_counters_of_every_kind_can_expire() {
 #[tokio::test(start_paused = true)]
 async fn a_red_lock_can_poll() {
     let (interval, start) = (Duration::from_millis(200), Instant::now());
-    let lock = RedLock::new([(); 3].map(|()| Client::memory()), "x");
-    let lock = lock.wait(Wait::Poll(Backoff::constant(interval)));
-    let guard = lock.lock().await.unwrap();
+    let stores = [(); 3].map(|()| leasehold::Memory::new());
+    // A release wakes the waiters of the same clients at once.
+    let clients = || stores.iter().map(|store| Client::builder().memory(store));
+    let guard = RedLock::new(clients(), "x").lock().await.unwrap();
+    let lock = RedLock::new(clients(), "x").wait(Wait::Poll(Backoff::constant(interval)));
     let (_, next) = tokio::join!(guard.run(async |_| sleep(interval / 20).await), lock.lock());
     assert!(next.unwrap().is_held() && start.elapsed() >= interval / 2);
 }
