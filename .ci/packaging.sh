@@ -27,13 +27,14 @@ part_package() (
 # Applications keep their lock files, so the library must work with the versions that it requires.
 part_oldest() (
     use_temporary_server
-    export CARGO_TARGET_DIR=$PWD/target/oldest CARGO_PROFILE_DEV_DEBUG=false
+    local target=$PWD/target/oldest
     unpack_crates "${scratch:?}"
     cd "$scratch/leasehold" || exit
     # These would raise the versions, but are no part of an application's build.
     cargo remove --quiet --dev axum rusqlite
     RUSTC_BOOTSTRAP=1 cargo generate-lockfile -Z direct-minimal-versions
-    cargo test --locked --features calendar,metrics,serde --test platform
+    CARGO_PROFILE_DEV_DEBUG=false cargo test --locked --target-dir "$target" \
+        --features calendar,metrics,serde --test platform
 )
 
 # Checks that the CLI installed under ROOT holds its lock while a job runs.
