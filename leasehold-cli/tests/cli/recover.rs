@@ -5,7 +5,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::process::Command;
 
 use crate::run::recovery::{Holder, JOB};
-use crate::support::{Fixture, Process, alive, children, eventually, kill};
+use crate::support::{Fixture, Process, ProcessOutput, alive, children, eventually, kill};
 
 const RUN: &str = "run --recovery-dir dir job";
 
@@ -136,5 +136,41 @@ fn unusable_settings_are_rejected_or_cause_a_warning() {
         let output = fixture.exec(&Vec::from_iter(line.split(' ')));
         assert_eq!(output.code, code, "{line}: {output:?}");
         assert!(output.stderr.contains(message), "{line}: {output:?}");
+    }
+}
+
+/// Runs `leasehold ARGUMENTS` with a boot ID of its own, as some containers have.
+fn with_other_boot_id(fixture: &Fixture, arguments: &str) -> ProcessOutput {
+    let script = format!(
+        "cat /proc/sys/kernel/random/uuid > boot && \
+         mount --bind boot /proc/sys/kernel/random/boot_id && exec $LEASEHOLD {arguments}"
+    );
+    let mut command = Command::new("unshare");
+    fixture.configure(&mut command);
+    Process::spawn(command.args(["--map-root-user", "--mount", "sh", "-c", &script])).wait()
+}
+
+#[test]
+fn a_recent_file_with_another_boot_id_causes_a_warning() {
+    let fixture = &Fixture::redis();
+    Holder::start(fixture, RUN, JOB).kill(&[1, 2, 3, 0]);
+    let output = with_other_boot_id(fixture, "recover --once --recovery-dir dir");
+    assert!(output.stderr.contains("another boot ID"), "{output:?}");
+    assert!(!fixture.is_free("job"));
+}
+
+#[test]
+fn another_boot_id_ends_no_live_hold_and_no_claim_of_a_local_store() {
+    let fixture = &Fixture::local();
+    let _holder = Holder::start(fixture, "run job", JOB);
+    let output = with_other_boot_id(fixture, "run -n job -- true");
+    assert!(
+        output.code != 0 && output.stderr.contains("another boot ID"),
+        "{output:?}"
+    );
+    assert!(!fixture.is_free("job"));
+    for code in [0, 75] {
+        let output = with_other_boot_id(fixture, "run --once-per 36000d report -- true");
+        assert_eq!(output.code, code, "{output:?}");
     }
 }

@@ -344,6 +344,49 @@ async fn a_lock_from_a_previous_boot_is_not_held() {
     assert!(a.mutex("name").try_lock().await.unwrap().is_some());
 }
 
+/// Makes the first record of the lock `name` look like that of a container with its own boot ID.
+fn change_boot_id(dir: &Path, name: &str) {
+    let is_wanted = |file: &PathBuf| {
+        file.file_name()
+            .unwrap()
+            .to_str()
+            .unwrap()
+            .starts_with(name)
+    };
+    let file = lock_files(dir).into_iter().find(is_wanted).unwrap();
+    fs::write(
+        &file,
+        with_other_boot_id(fs::read(&file).unwrap(), ("", "")),
+    )
+    .unwrap();
+}
+
+#[tokio::test]
+async fn a_store_with_a_live_holder_of_another_boot_id_is_refused() {
+    let dir = directory();
+    let a = client(dir.path()).await;
+    let live = a.mutex("live").lock().await.unwrap();
+    let _minimum = a.mutex("minimum").min_hold(HANG).lock().await.unwrap();
+    let _hold = a.mutex("forgotten").lock().await.unwrap().forget();
+    let names = ["live", "minimum", "forgotten"];
+    for name in names {
+        change_boot_id(dir.path(), name);
+    }
+    let b = client(dir.path()).await;
+    for name in names {
+        let error = b.mutex(name).try_lock().await.unwrap_err();
+        assert!(error.to_string().contains("another boot ID"), "{error}");
+    }
+    assert!(matches!(b.list("*").await, Err(Error::Config(_))));
+
+    // Without a hold file, nothing disproves a reboot. The new boot's own holders do not.
+    let _hold = live.forget();
+    let mut guards = vec![];
+    for name in names {
+        guards.push(b.mutex(name).try_lock().await.unwrap().unwrap());
+    }
+}
+
 #[tokio::test]
 async fn tokens_keep_increasing_across_a_reboot() {
     let dir = directory();

@@ -10,6 +10,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use super::format::{Header, Plan};
+use super::reboot;
 use super::reserve::TransientFile;
 use super::space::{Contents, Space};
 use super::sys::io_error;
@@ -35,7 +36,7 @@ pub(super) struct Record {
     /// The boot during which the record was written. A reboot invalidates its timestamps and holds,
     /// but not its counters or tokens.
     #[serde(rename = "boot")]
-    boot_id: String,
+    pub(super) boot_id: String,
     #[serde(rename = "state")]
     pub(super) state: Keyspace,
     /// The socket names of the subscribers to each channel.
@@ -58,9 +59,19 @@ impl Record {
         open(path, false)?.map(read).transpose()
     }
 
-    /// Decodes a payload. If it is from an earlier boot, keeps only the keys that survive a
-    /// reboot.
-    pub(super) fn decode(payload: &[u8], boot_id: &str) -> Result<Self> {
+    /// Reads a file as it was written, whatever its boot. Returns `None` after any error.
+    pub(super) fn peek_stored(path: &Path) -> Option<Self> {
+        let file = LockedFile::load(path, open(path, false).ok()??).ok()?;
+        serde_json::from_slice(&file.payload).ok()
+    }
+
+    /// Decodes a payload. If it is from another boot, keeps only the keys that survive a reboot.
+    /// Calls `check_has_ended` before it discards any.
+    pub(super) fn decode(
+        payload: &[u8],
+        boot_id: &str,
+        check_has_ended: impl FnOnce(&Self) -> Result<()>,
+    ) -> Result<Self> {
         let uses_floor = payload.last().is_none_or(|last| *last == b'\n');
         let fresh = || Self {
             boot_id: boot_id.to_owned(),
@@ -78,10 +89,11 @@ impl Record {
                 ..record
             }
         } else {
-            Self {
-                state: record.state.after_reboot(),
-                ..fresh()
+            let state = record.state.clone().after_reboot();
+            if state != record.state {
+                check_has_ended(&record)?;
             }
+            Self { state, ..fresh() }
         })
     }
 
@@ -287,7 +299,9 @@ impl LockedFile {
     }
 
     pub(super) fn read_record(&self, boot_id: &str) -> Result<Record> {
-        Record::decode(&self.payload, boot_id).map_err(|error| with_path(&self.path, error))
+        let dir = self.path.parent().unwrap_or(&self.path);
+        let check = |record: &Record| reboot::check_has_ended(record, dir);
+        Record::decode(&self.payload, boot_id, check).map_err(|error| with_path(&self.path, error))
     }
 
     pub(super) fn path(&self) -> &Path {

@@ -69,11 +69,12 @@ pub(crate) fn lock_record(input: &[u8]) {
     let mut lines = input.splitn(2, |byte| *byte == b'\n');
     let hold_file = String::from_utf8_lossy(lines.next().unwrap_or_default());
     let hold_file = HoldFileState::parse(&hold_file);
-    let Ok(mut record) = Record::decode(lines.next().unwrap_or_default(), BOOT_ID) else {
+    let Ok(mut record) = Record::decode(lines.next().unwrap_or_default(), BOOT_ID, |_| Ok(()))
+    else {
         return;
     };
     let encoded = serde_json::to_vec(&record).unwrap_or_default();
-    let decoded = Record::decode(&encoded, BOOT_ID);
+    let decoded = Record::decode(&encoded, BOOT_ID, |_| Ok(()));
     assert!(decoded.is_ok_and(|decoded| decoded.state == record.state));
     record.uses_floor = true;
     tokens::idle(&record, NOW);

@@ -209,6 +209,10 @@ impl HoldFiles {
         }
     }
 
+    pub(super) fn is_alive(&self, hold: &HoldId) -> io::Result<bool> {
+        Ok(matches!(self.liveness(hold)?, Liveness::Alive(_)))
+    }
+
     /// Removes the hold file of a dead holder.
     pub(super) fn remove(&self, hold: &HoldId) {
         let _ = fs::remove_file(self.path(hold));
@@ -269,9 +273,14 @@ pub(super) fn read_stale(path: &Path) -> Option<StaleHoldFile> {
     let file = reserve::open_unreserved(|| File::open(path)).ok()?;
     file.try_lock_shared().ok()?;
     let text = io::read_to_string(file).unwrap_or_default();
-    let is_valid = |name: &&str| is_lock_file(name) && !name.contains('/');
-    let lock_file = text.lines().nth(1).filter(is_valid).map(str::to_owned);
+    let lock_file = lock_file_in(&text).map(str::to_owned);
     Some(StaleHoldFile { lock_file })
+}
+
+/// Returns the name of the lock file that the text of a hold file refers to.
+pub(super) fn lock_file_in(text: &str) -> Option<&str> {
+    let is_valid = |name: &&str| is_lock_file(name) && !name.contains('/');
+    text.lines().nth(1).filter(is_valid)
 }
 
 /// Locks a new hold file and moves it to `path`. Returns `false` if a concurrent sweep interfered.

@@ -20,6 +20,7 @@ mod format;
 pub(super) mod fuzz;
 mod hold;
 mod notify;
+mod reboot;
 mod reserve;
 mod results;
 mod shared;
@@ -263,7 +264,7 @@ impl LocalStore {
             };
             let mut state = match locked.read_record(&self.shared.boot_id) {
                 Ok(record) => record.state,
-                Err(error) => {
+                Err(error @ Error::Protocol(_)) => {
                     log!(
                         warn,
                         local_store_failed,
@@ -272,6 +273,7 @@ impl LocalStore {
                     );
                     continue;
                 }
+                Err(error) => return Err(error),
             };
             let now = local_store_now();
             self.shared.holds.reclaim(&mut state, now)?;

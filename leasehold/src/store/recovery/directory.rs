@@ -4,6 +4,7 @@ use std::fs::{self, File, Metadata};
 use std::io::{self, BufRead, BufReader, Read};
 use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, UNIX_EPOCH};
 
 use rustix::fs::{Mode, OFlags};
@@ -14,8 +15,9 @@ use crate::error::{Error, Result};
 use crate::model::{AbandonedFile, ClientId};
 use crate::platform;
 use crate::platform::files::{check_dir, check_file_size_limit, create_dir, is_at, is_full};
-use crate::store::clock::unix_time;
+use crate::store::clock::{Clock, unix_time};
 use crate::store::url::{StoreUrl, Target};
+use crate::telemetry::config_warning;
 
 const EXTENSION: &str = "holds";
 const WRITABLE_BY_OTHERS: u32 = 0o022;
@@ -23,6 +25,8 @@ const WRITABLE_BY_OTHERS: u32 = 0o022;
 const MAX_HEADER_LEN: u64 = 1024;
 /// How long an invalid file is kept. A newer version of Leasehold may understand it.
 const INVALID_FILE_LIFETIME: Duration = Duration::from_secs(24 * 3600);
+/// A container may count the uptime from its own start, so a shorter one is not trusted.
+const MIN_UPTIME: Duration = Duration::from_secs(600);
 
 /// The files of one store's clients.
 pub(crate) struct RecoveryDir {
@@ -30,6 +34,7 @@ pub(crate) struct RecoveryDir {
     /// The start of their names.
     prefix: String,
     boot_id: String,
+    has_warned_of_boot_id: AtomicBool,
 }
 
 impl RecoveryDir {
@@ -47,6 +52,7 @@ impl RecoveryDir {
             path: std::path::absolute(path.components().as_path()).map_err(unusable)?,
             prefix: format!("{}-", store_hash(url)),
             boot_id: platform::boot_id().map_err(unusable)?,
+            has_warned_of_boot_id: AtomicBool::new(false),
         };
         let created = create_dir(&dir.path);
         if created.is_ok() {
@@ -89,7 +95,8 @@ impl RecoveryDir {
             UNFINISHED => None,
             _ => return None,
         };
-        if abandoned.is_none() && is_old(&fs::symlink_metadata(path).ok()?) {
+        if abandoned.is_none() && is_older(&fs::symlink_metadata(path).ok()?, INVALID_FILE_LIFETIME)
+        {
             let _ = fs::remove_file(path);
         }
         abandoned
@@ -112,10 +119,16 @@ impl RecoveryDir {
             .take(MAX_HEADER_LEN)
             .read_until(b'\n', &mut line)?;
         let place = Place::new(&self.boot_id, &metadata);
-        let is_valid = |header: &Header| header.version == VERSION && header.place == place;
-        let Some(header) = Codec::default().decode(&line).filter(is_valid) else {
+        let is_known = |header: &Header| header.version == VERSION;
+        let Some(header) = Codec::default().decode(&line).filter(is_known) else {
             return Ok(None);
         };
+        if header.place.boot_id != self.boot_id {
+            self.warn_of_other_boot(path, &metadata);
+        }
+        if header.place != place {
+            return Ok(None);
+        }
         let (codec, mut slots) = (Codec::after(&line), vec![]);
         reader.read_to_end(&mut slots)?;
         let lines = slots.split_inclusive(|&byte| byte == b'\n');
@@ -132,6 +145,19 @@ impl RecoveryDir {
             delay: Duration::from_millis(header.delay_ms),
             holds: lines.filter_map(|line| codec.decode(line)).collect(),
         }))
+    }
+
+    /// Warns once of a file that is too recent to be from before a reboot.
+    fn warn_of_other_boot(&self, path: &Path, file: &Metadata) {
+        let uptime = Clock::Boot.now().since_origin();
+        if !is_older(file, uptime.max(MIN_UPTIME))
+            && !self.has_warned_of_boot_id.swap(true, Ordering::Relaxed)
+        {
+            config_warning(&format!(
+                "the locks in {path:?} last for their TTL, because the file has another boot ID; \
+                 containers with their own boot IDs cannot recover each other's locks"
+            ));
+        }
     }
 }
 
@@ -151,8 +177,8 @@ fn mark_found(file: &File, codec: &Codec, end: u64) -> io::Result<()> {
     file.write_all_at(&line, end)
 }
 
-fn is_old(file: &Metadata) -> bool {
-    let limit = UNIX_EPOCH + unix_time().saturating_sub(INVALID_FILE_LIFETIME);
+fn is_older(file: &Metadata, age: Duration) -> bool {
+    let limit = UNIX_EPOCH + unix_time().saturating_sub(age);
     file.modified().is_ok_and(|time| time < limit)
 }
 

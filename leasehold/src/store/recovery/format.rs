@@ -59,7 +59,7 @@ impl Found {
 /// Distinguishes a file from its copies, which are unlocked while the holder lives.
 #[derive(Deserialize, PartialEq, Serialize)]
 pub(super) struct Place {
-    boot_id: String,
+    pub(super) boot_id: String,
     device: u64,
     inode: u64,
     /// A restored backup can get the inode number of its deleted original.
