@@ -104,13 +104,31 @@ impl Client {
     /// [recovery directory](ClientBuilder::recovery_dir) or if the disk was full.
     ///
     /// No lock of this client is recovered while any process has this descriptor or a copy of it
-    /// open, so let each child process that works under a lock inherit it. Truncating the file to
-    /// zero bytes leaves all present and future locks of the client to their TTL. **Never unlock
-    /// it:** other clients would take this one for dead, and release its locks.
+    /// open. **It is close-on-exec,** so pass it explicitly to each child process that works under a
+    /// lock. Likewise, an `exec` of this process counts as its death.
+    ///
+    /// Truncating the file to zero bytes leaves all present and future locks of the client to their
+    /// TTL. **Never unlock it:** other clients would take this one for dead, and release its locks.
     ///
     /// # Errors
     ///
     /// Returns [`Error::Unavailable`] if the file descriptor cannot be duplicated.
+    ///
+    /// # Examples
+    ///
+    /// The shell moves the file from its stdin to descriptor 9, which the program then inherits.
+    ///
+    /// ```
+    /// use std::process::{Child, Command, Stdio};
+    ///
+    /// fn spawn(client: &leasehold::Client, program: &str) -> std::io::Result<Child> {
+    ///     let file = client.recovery_file().map_err(std::io::Error::other)?;
+    ///     Command::new("sh")
+    ///         .args(["-c", r#"exec "$@" 9<&0 </dev/null"#, "sh", program])
+    ///         .stdin(file.map_or_else(Stdio::null, Stdio::from))
+    ///         .spawn()
+    /// }
+    /// ```
     pub fn recovery_file(&self) -> Result<Option<File>> {
         match &self.engine.recovery {
             Some(recovery) => recovery.file(),

@@ -98,15 +98,27 @@ async fn execute(clients: &[Client], command: &str, name: &str) -> Result<()> {
             keep((lock.write().await?, lock.read().await?.forget()));
         }
         "closed" => keep((mutex.lock().await?, client.clone().close().await)),
-        "forked" => {
+        "forked" | "spawned" => {
             keep(mutex.lock().await?);
-            match fork::fork().unwrap() {
-                Fork::Parent(child) => println!("{child}"),
-                Fork::Child => std::process::exit(nix::unistd::sleep(60).cast_signed()),
-            }
+            println!("{}", start_child(client, command));
         }
         "contend" => contend::forever(client, name.as_ref()).await,
         _ => panic!("unknown command {command}"),
     }
     Ok(())
+}
+
+/// Starts a child that keeps the recovery file open, and returns its process ID.
+fn start_child(client: &Client, command: &str) -> u32 {
+    if command == "forked" {
+        return match fork::fork().unwrap() {
+            Fork::Parent(child) => child.cast_unsigned(),
+            Fork::Child => std::process::exit(nix::unistd::sleep(60).cast_signed()),
+        };
+    }
+    // As in the example of `recovery_file`.
+    let mut shell = std::process::Command::new("sh");
+    shell.args(["-c", r#"exec "$@" 9<&0 </dev/null"#, "sh", "sleep", "60"]);
+    shell.stdin(client.recovery_file().unwrap().unwrap());
+    shell.spawn().map(|child| child.id()).unwrap()
 }

@@ -162,16 +162,18 @@ async fn a_stopped_and_disconnected_holder_keeps_its_lock() {
 }
 
 #[tokio::test]
-async fn a_forked_child_delays_the_recovery() {
-    let host = Host::start().await;
-    let mut holder = host.holder(&[]).await;
-    holder.send("forked x").await;
-    let child = Pid::from_raw(holder.line().await.parse().unwrap());
-    holder.kill().await;
-    let client = host.client().await;
-    assert_eq!(client.recover().await.unwrap(), 0);
-    kill(child, Signal::SIGKILL).unwrap();
-    drop(step("the release", client.mutex("x").lock()).await.unwrap());
+async fn a_child_with_the_file_delays_the_recovery() {
+    for command in ["forked x", "spawned x"] {
+        let host = Host::start().await;
+        let mut holder = host.holder(&[]).await;
+        holder.send(command).await;
+        let child = Pid::from_raw(holder.line().await.parse().unwrap());
+        holder.kill().await;
+        let client = host.client().await;
+        assert_eq!(client.recover().await.unwrap(), 0);
+        kill(child, Signal::SIGKILL).unwrap();
+        drop(step("the release", client.mutex("x").lock()).await.unwrap());
+    }
 }
 
 #[tokio::test]
