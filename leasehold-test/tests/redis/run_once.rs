@@ -240,7 +240,7 @@ async fn a_run_that_cannot_be_repeated_is_released_although_its_outcome_is_rejec
 }
 
 #[tokio::test]
-async fn an_outcome_outlasts_a_gap_in_rotating_credentials() {
+async fn an_outcome_a_result_and_a_release_outlast_a_gap_in_rotating_credentials() {
     let server = Server::start().await;
     let user = ["ACL", "SETUSER", "app", "on", ">p", "~*", "&*", "+@all"];
     server.query::<()>(&user).await;
@@ -249,12 +249,32 @@ async fn an_outcome_outlasts_a_gap_in_rotating_credentials() {
     let client = builder.connect(&server.url()).await.unwrap();
     let job = client.job("x", CENTURY).attempts(2);
     let (run, guard) = job.try_start().await.unwrap().unwrap();
-    server.query::<()>(&["ACL", "DELUSER", "app"]).await;
+    let dropped = client.mutex("dropped").lock().await.unwrap();
+    let (on_gap, gap) = tokio::sync::oneshot::channel();
     let is_final = async || job.status().await.is_err_and(|error| !error.is_retryable());
-    eventually("the rejection counts as permanent", is_final).await;
-    let finish = step("the outcome", run.finish(RunOutcome::Succeeded));
-    let (stored, ()) = tokio::join!(biased; finish, server.query::<()>(&user));
+    let value = client.value_mutex("v");
+    let compute = value.get_or_compute(async |_| {
+        server.query::<()>(&["ACL", "DELUSER", "app"]).await;
+        eventually("the rejection counts as permanent", is_final).await;
+        drop(dropped);
+        on_gap.send(()).map(|()| b"token".to_vec())
+    });
+    let finish = async {
+        gap.await.unwrap();
+        let end_gap = async {
+            assert!(is_final().await);
+            server.query::<()>(&user).await;
+        };
+        tokio::join!(biased; run.finish(RunOutcome::Succeeded), end_gap).0
+    };
+    let (computed, stored) = tokio::join!(compute, step("the outcome", finish));
     stored.unwrap();
+    assert_eq!(computed.unwrap().ok(), value.get().await.unwrap());
+    drop(
+        step("the release", client.mutex("dropped").lock())
+            .await
+            .unwrap(),
+    );
     guard.release().await.unwrap();
     assert!(job.status().await.unwrap().last_success.is_some());
 }

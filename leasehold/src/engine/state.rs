@@ -262,7 +262,7 @@ impl Engine {
 
     /// Returns `true` if a loop that runs until it is told to stop must outlast `error`.
     pub(super) fn may_recover_from(&self, error: &Error) -> bool {
-        error.is_retryable() || self.shared.store.may_accept_login_again(error)
+        self.shared.store.may_recover_from(error)
     }
 
     /// Returns the TTL of a new handle.

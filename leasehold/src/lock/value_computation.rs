@@ -9,6 +9,7 @@ use super::value_codec::Codec;
 use crate::engine::shallow;
 use crate::engine::value::{ValueHold, Written};
 use crate::error::{Error, Result};
+use crate::op::value::Origin;
 
 /// What the computation of [`get_or_refresh`](crate::ValueMutex::get_or_refresh) replaces.
 ///
@@ -50,7 +51,7 @@ pub(crate) fn fresh_value<T>(
     move |decoded, written| {
         Ok(decoded
             .ok()
-            .filter(|value| written == Written::DuringCall || is_fresh(value)))
+            .filter(|value| written == Written::DuringCall(Origin::Computation) || is_fresh(value)))
     }
 }
 
@@ -101,10 +102,12 @@ impl<T> Computation<T> {
 
     pub(crate) async fn commit(self, value: T) -> Result<T> {
         let name = self.hold.owned.hold().name();
-        let update = self
-            .codec
-            .encode(name, Some(&value))
-            .map(|(update, _)| update);
+        let (update, decoded) = match self.codec.encode(name, Some(&value)) {
+            Ok((update, decoded)) => (Ok(update), decoded),
+            Err(error) => (Err(error), None),
+        };
+        // An encoding can lose information, and every caller must get the same value.
+        let value = decoded.unwrap_or(value);
         shallow(self.hold.commit_computed(update, self.outage)).await?;
         Ok(value)
     }

@@ -146,9 +146,10 @@ impl<T> ValueMutex<T> {
     /// rejects, or that cannot be decoded.
     ///
     /// `compute` receives what the store has while the lock is held, so it needs no check of its
-    /// own. If it returns an error, the old value stays. A caller accepts any value that is
-    /// written while it waits, without `is_fresh`, except during a reconnect of its client. If
-    /// the writer keeps the lock, the caller may see that value only at its next poll.
+    /// own. If it returns an error, the old value stays. A caller accepts the result of a
+    /// computation that ends while it waits, without `is_fresh`, except during a reconnect of its
+    /// client. Every write of version 0.1.2 counts as such a result. If a writer keeps the lock,
+    /// the caller may see its value only at the next poll.
     ///
     /// # Errors
     ///
@@ -269,7 +270,8 @@ impl<T> ValueMutex<T> {
     ///
     /// They get [`Error::ComputationFailed`], in any process. The error itself is not stored, and a
     /// later call computes again. So does a waiting caller after a panic, a reconnect, a
-    /// cancellation or a crash. Both the computing and the waiting handle need this setting.
+    /// cancellation or a crash, or if the computation has received [`OldValue::Undecodable`]. Both
+    /// the computing and the waiting handle need this setting.
     #[must_use]
     pub fn share_failures(mut self) -> Self {
         self.shares_failures = true;
@@ -338,7 +340,8 @@ impl<T> ValueMutex<T> {
                 hold,
                 codec,
                 outage,
-                shares_failures,
+                // Another version of the program may be able to decode the value.
+                shares_failures: shares_failures && !matches!(old, OldValue::Undecodable(_)),
             },
             old,
         ))

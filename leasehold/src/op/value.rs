@@ -68,7 +68,36 @@ pub(crate) struct Stored {
     pub(crate) value: Option<Arc<Vec<u8>>>,
 }
 
+/// What has written a value.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Origin {
+    /// A computation, or any write of version 0.1.2 or earlier.
+    Computation,
+    Manual,
+}
+
+impl Origin {
+    /// Gives the number of a manual write a leading zero, which older clients ignore.
+    pub(crate) fn mark(self, request: HoldId) -> HoldId {
+        match self {
+            Self::Computation => request,
+            Self::Manual => HoldId::found(&request.as_str().replacen(':', ":0", 1)),
+        }
+    }
+}
+
 impl Stored {
+    pub(crate) fn origin(&self) -> Origin {
+        match self
+            .write
+            .as_ref()
+            .and_then(|id| id.get(ClientId::LENGTH..))
+        {
+            Some([b':', b'0', _, ..]) => Origin::Manual,
+            _ => Origin::Computation,
+        }
+    }
+
     pub(crate) fn into_value(self) -> Option<Vec<u8>> {
         self.value.map(Arc::unwrap_or_clone)
     }

@@ -76,9 +76,11 @@ impl Store {
         Response::new(outcome, O::IDEMPOTENT)
     }
 
-    /// Returns `true` if `error` rejects credentials that have worked and can change.
-    pub(crate) fn may_accept_login_again(&self, error: &Error) -> bool {
+    /// Returns `true` if `error` is retryable, or rejects credentials that have worked and can
+    /// change. Loops, and writes that their caller cannot repeat, outlast such an error.
+    pub(crate) fn may_recover_from(&self, error: &Error) -> bool {
         match self {
+            _ if error.is_retryable() => true,
             Self::Redis(store) => (store.get()).is_ok_and(|store| store.login.may_recover(error)),
             Self::Memory(_) | Self::Local(_) => false,
         }

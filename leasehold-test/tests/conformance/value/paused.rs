@@ -6,7 +6,7 @@ use std::pin::pin;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use leasehold::{Client, Error, Memory, ValueMutex, WorkOutcome};
+use leasehold::{Client, Error, Memory, OldValue, ValueMutex, WorkOutcome};
 use leasehold_test::Random;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -161,4 +161,47 @@ async fn a_result_is_stored_although_the_client_was_closed_meanwhile() {
     };
     assert_eq!(mutex.get_or_compute(compute).await.unwrap(), Ok(1));
     assert_eq!(value_of(&memory).get().await.unwrap(), Some(1));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_manual_write_during_the_wait_must_be_fresh() {
+    for (written, expected) in [(1, 7), (5, 5)] {
+        let memory = Memory::new();
+        let guard = value_of(&memory).lock().await.unwrap();
+        let edit = async {
+            sleep(SECOND).await;
+            guard.commit(written).await.unwrap();
+        };
+        let waiter = value_of(&memory);
+        let refresh = waiter.get_or_refresh(|value| *value > 1, async |_, _| Ok::<_, ()>(7));
+        let ((), value) = tokio::join!(edit, refresh);
+        assert_eq!(value.unwrap(), Ok(expected));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_refusal_of_an_undecodable_value_is_not_shared() {
+    let memory = Memory::new();
+    let new = value_of(&memory).share_failures();
+    new.lock().await.unwrap().commit(1).await.unwrap();
+    let old = Client::builder().memory(&memory).value_mutex("v");
+    let old = old.json::<String>().share_failures();
+    let refuse = async |found, _| {
+        sleep(SECOND * 2).await;
+        Err(matches!(found, OldValue::Undecodable(_)))
+    };
+    let refresh = async {
+        sleep(SECOND).await;
+        new.get_or_refresh(|_| false, async |_, _| Ok::<_, ()>(2))
+            .await
+    };
+    let (refused, refreshed) = tokio::join!(old.get_or_refresh(|_| true, refuse), refresh);
+    assert_eq!((refused.unwrap(), refreshed.unwrap()), (Err(true), Ok(2)));
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_computing_caller_gets_the_value_that_the_others_read() {
+    let value = Client::memory().value_mutex("v").json::<Option<f64>>();
+    let computed = value.get_or_compute(async |_| Ok::<_, ()>(Some(f64::INFINITY)));
+    assert_eq!(computed.await.unwrap().ok(), value.get().await.unwrap());
 }

@@ -4,19 +4,43 @@ use futures_util::future::BoxFuture;
 
 use crate::error::{Error, Result};
 use crate::model::{Backoff, Timestamp};
-use crate::store::{Clock, Outcome};
+use crate::store::{Clock, Outcome, Store};
 
 /// Calls `attempt` until it gets a reply, fails with a permanent error, or runs out of time.
-pub(crate) async fn retry<T, F: Future<Output = Outcome<T>>>(
+pub(crate) fn retry<T, F: Future<Output = Outcome<T>>>(
     clock: Clock,
     deadline: Timestamp,
+    attempt: impl FnMut() -> F,
+) -> impl Future<Output = Result<T>> {
+    retry_if(clock, deadline, Error::is_retryable, attempt)
+}
+
+/// Like [`retry`], for a write that its caller cannot repeat. It also outlasts a rotation of the
+/// credentials.
+pub(crate) fn retry_write<T, F: Future<Output = Outcome<T>>>(
+    store: &Store,
+    deadline: Timestamp,
+    attempt: impl FnMut() -> F,
+) -> impl Future<Output = Result<T>> {
+    retry_if(
+        store.clock(),
+        deadline,
+        |error| store.may_recover_from(error),
+        attempt,
+    )
+}
+
+async fn retry_if<T, F: Future<Output = Outcome<T>>>(
+    clock: Clock,
+    deadline: Timestamp,
+    is_transient: impl Fn(&Error) -> bool,
     mut attempt: impl FnMut() -> F,
 ) -> Result<T> {
     let mut state = Retry::default();
     loop {
         let error = match attempt().await.into_result() {
             Ok(reply) => return Ok(reply),
-            Err(error) if !error.is_retryable() => return Err(error),
+            Err(error) if !is_transient(&error) => return Err(error),
             Err(error) => error,
         };
         state.back_off(clock, deadline, error)?.await;

@@ -193,10 +193,7 @@ impl Recorder {
                 }
                 // The store accepted the start of the run, so a refusal may be brief.
                 let is_worth_waiting = this.may_be_repeated() && matches!(error, Error::Refused(_));
-                if !error.is_retryable()
-                    && !is_worth_waiting
-                    && !store.may_accept_login_again(&error)
-                {
+                if !is_worth_waiting && !store.may_recover_from(&error) {
                     break Err(error);
                 }
                 retry.back_off(shared.clock, options.deadline, error)?.await;

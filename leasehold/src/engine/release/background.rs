@@ -11,7 +11,7 @@ use super::hand_off::HandOff;
 use super::send::{stop_renewal, submit_granted};
 use crate::engine::context::exit::warn_unreleased_lock;
 use crate::engine::context::reaper::{Cleanup, Work};
-use crate::engine::context::retry::retry;
+use crate::engine::context::retry::{retry, retry_write};
 use crate::engine::context::shared::Shared;
 use crate::engine::context::shutdown::ShutdownReason;
 use crate::engine::hold::Hold;
@@ -192,7 +192,7 @@ impl BackgroundRelease {
         let result = loop {
             let resubmit = || self.submit(None, deadline).right_future();
             let attempt = || failed.take().unwrap_or_else(resubmit);
-            let result = retry(clock, deadline, attempt).await;
+            let result = retry_write(&self.shared.store, deadline, attempt).await;
             let error = match &result {
                 Ok(_) | Err(Error::Closed(_)) => break result,
                 Err(error) => error,

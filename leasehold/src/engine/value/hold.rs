@@ -21,7 +21,7 @@ use crate::engine::state::Engine;
 use crate::error::{Error, Result};
 use crate::model::Timestamp;
 use crate::model::lease::LossReason;
-use crate::op::value::{Found, Update, Write};
+use crate::op::value::{Found, Origin, Update, Write};
 use crate::store::Purpose;
 use crate::telemetry::{in_span, log};
 
@@ -80,7 +80,7 @@ impl ValueHold {
         let engine = &self.owned.engine;
         let hold = self.owned.hold();
         hold.check_not_lost()?;
-        let op = write::new(engine, hold.name(), hold.id(), update);
+        let op = write::new(engine, hold.name(), hold.id(), update, Origin::Manual);
         let options = hold.spec.options(engine.shared.call_deadline());
         let on_lost = || hold.mark_lost(LossReason::NotInStore);
         write::store(engine, &op, Some(&hold.spec), options, on_lost).await
@@ -89,7 +89,7 @@ impl ValueHold {
     /// Stores the value and releases the lock in one request. Unless that succeeds, or if there is
     /// no valid `update`, the lock is released as abandoned.
     pub(crate) async fn commit(self, update: Result<Update>) -> Result<()> {
-        let mut commit = Commit::new(self, update, Duration::ZERO)?;
+        let mut commit = Commit::new(self, update, Origin::Manual, Duration::ZERO)?;
         commit.hold.owned.hold().check_not_lost()?;
         commit.hold.owned.engine.shared.shutdown.check()?;
         commit.send().await
@@ -104,7 +104,7 @@ impl ValueHold {
     ) -> Result<()> {
         let shared = Arc::clone(&self.owned.engine.shared);
         let name = self.owned.hold().name().clone();
-        let mut commit = Commit::new(self, update, outage)?;
+        let mut commit = Commit::new(self, update, Origin::Computation, outage)?;
         let deadline = commit.deadline.after(GRACE);
         let timeout = commit.deadline.since(shared.clock.now());
         let (sender, result) = oneshot::channel();
@@ -163,11 +163,16 @@ struct Commit {
 }
 
 impl Commit {
-    fn new(mut hold: ValueHold, update: Result<Update>, outage: Duration) -> Result<Self> {
+    fn new(
+        mut hold: ValueHold,
+        update: Result<Update>,
+        origin: Origin,
+        outage: Duration,
+    ) -> Result<Self> {
         hold.ending = Ending::Abandoned;
         let engine = &hold.owned.engine;
         let granted = hold.owned.hold();
-        let mut op = write::new(engine, granted.name(), granted.id(), update?);
+        let mut op = write::new(engine, granted.name(), granted.id(), update?, origin);
         op.releases = true;
         let timeout = outage
             .min(granted.remaining())

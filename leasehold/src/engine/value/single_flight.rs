@@ -20,7 +20,7 @@ use crate::engine::send::budget::Budget;
 use crate::engine::spec::request::{AcquireRequest, WaitLimit};
 use crate::engine::state::Engine;
 use crate::error::{Error, Result};
-use crate::op::value::{ReadMode, Stored};
+use crate::op::value::{Origin, ReadMode, Stored};
 use crate::sync::Mutex;
 
 /// What the wait for a value has found.
@@ -36,7 +36,7 @@ pub(crate) enum Flight {
 pub(crate) enum Written {
     /// Also if that is not known.
     BeforeCall,
-    DuringCall,
+    DuringCall(Origin),
 }
 
 /// The settings of one call.
@@ -186,7 +186,8 @@ impl Caller<'_> {
             return Ok(());
         };
         if stored.write != first.write || stored.value != first.value {
-            call.offer(stored, Written::DuringCall).await;
+            call.offer(stored, Written::DuringCall(stored.origin()))
+                .await;
         }
         if self.shares_failures && stored.failure.is_some() && stored.failure != first.failure {
             return Err(Error::ComputationFailed);

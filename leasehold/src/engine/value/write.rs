@@ -3,14 +3,14 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use crate::engine::context::retry::retry;
+use crate::engine::context::retry::retry_write;
 use crate::engine::send::replaced::is_replaced;
 use crate::engine::spec::hold::HoldSpec;
 use crate::engine::state::Engine;
 use crate::error::{Error, Result};
 use crate::model::{HoldId, Name};
 use crate::op::reply::Released;
-use crate::op::value::{Update, Write};
+use crate::op::value::{Origin, Update, Write};
 use crate::store::RequestOptions;
 
 const NOT_HOLDER: Error =
@@ -26,7 +26,7 @@ pub(crate) async fn store_as(
     let options = RequestOptions::new(engine.shared.call_deadline());
     store(
         engine,
-        &new(engine, name, hold, update),
+        &new(engine, name, hold, update, Origin::Manual),
         None,
         options,
         || (),
@@ -50,8 +50,14 @@ pub(super) async fn store(
         .map(drop)
 }
 
-pub(super) fn new(engine: &Engine, name: &Name, hold: &HoldId, update: Update) -> Write {
-    Write::new(name, hold, engine.new_request_id(), update)
+pub(super) fn new(
+    engine: &Engine,
+    name: &Name,
+    hold: &HoldId,
+    update: Update,
+    origin: Origin,
+) -> Write {
+    Write::new(name, hold, origin.mark(engine.new_request_id()), update)
 }
 
 /// Retries `op` until the deadline.
@@ -77,7 +83,7 @@ pub(super) async fn send(
         }
         outcome
     };
-    let mut reply = retry(shared.clock, options.deadline, attempt).await;
+    let mut reply = retry_write(&shared.store, options.deadline, attempt).await;
     if let (Err(error), Some(spec)) = (&reply, own_hold)
         && is_replaced(shared, spec, error).await
     {
