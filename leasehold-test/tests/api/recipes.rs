@@ -362,3 +362,19 @@ mod redis {
         assert!(script.write(10_000_000_000_000_000, 4).await);
     }
 }
+
+#[tokio::test]
+async fn work_that_never_waits_sees_a_shutdown_after_it_yields() {
+    let job = Client::memory().job("x", leasehold_test::LONG);
+    let shutdown = tokio::sync::Notify::new();
+    let work = async |_, lease: leasehold::Lease| {
+        shutdown.notify_one();
+        yield_now().await;
+        if lease.is_shutdown_requested() {
+            lease.report_interrupted();
+        }
+    };
+    job.run_until(shutdown.notified(), work).await.unwrap();
+    let run = job.status().await.unwrap().last_run.unwrap();
+    assert_eq!(run.outcome, Some(leasehold::RunOutcome::Interrupted));
+}

@@ -55,7 +55,8 @@ use crate::op::job_record::{Inspect, Keys, Reset};
 ///    waiting caller skips it, because the next period follows soon.
 ///
 /// If the claim keeps a caller from running, the caller logs a warning with the time until the job
-/// is due. It does not warn under rules 1 and 3.
+/// is due. It does not warn under rule 3, and under rule 1 only if the claim's recorded run started
+/// before the period.
 ///
 /// # Failures of a claim or an outcome
 ///
@@ -64,7 +65,7 @@ use crate::op::job_record::{Inspect, Keys, Reset};
 /// | Event | Result |
 /// |---|---|
 /// | The process crashes before its claim | Another caller can claim the period once the mutex is free |
-/// | The call is canceled during its claim | The period may be claimed without a run, and the client logs a warning. `run_until` finishes the claim and the run instead, unless the store is down |
+/// | The call is canceled during its claim | The client logs a warning, and records the run as interrupted, so that the next caller runs it. `run_until` finishes the claim and the run instead, unless the store is down |
 /// | The reply to a claim is lost | The client retries, and the work runs once. If the retries fail, the period may be claimed without a run |
 /// | The work ends while the store is unavailable | The client retries the outcome until one TTL after the release, and logs a warning if that fails. An exit ends the retries within 2 s, or at once if the server is down. The run then counts as abandoned, so `attempts` can repeat work that succeeded |
 /// | `close_and_release` precedes the outcome | The run loses its mutex, and `attempts` can repeat it |

@@ -197,6 +197,10 @@ impl Lease {
     /// Returns `true` if the `run_until` that has started this work is shutting down.
     ///
     /// The lock stays held until the work returns. Outside of `run_until`, this is always `false`.
+    ///
+    /// The async `run_until` polls its shutdown future in the same task as the work. Work that never
+    /// waits, for example because it uses `block_in_place`, must therefore call
+    /// [`yield_now`](tokio::task::yield_now) before each check.
     #[doc(alias = "is_cancelled")]
     #[must_use]
     pub fn is_shutdown_requested(&self) -> bool {

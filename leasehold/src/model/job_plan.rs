@@ -12,6 +12,8 @@ const FIRST_RETRY_DELAY: u64 = 1_000;
 const MAX_RETRY_DELAY: u64 = 60_000;
 /// How far the clock of a host on which cron starts the job may be ahead of the store's.
 const MAX_LEAD: u64 = 30_000;
+/// A call that is further ahead of a firing than this counts as a duplicate of the previous one.
+const MAX_CLOCK_ERROR: u64 = 900_000;
 /// A first attempt that follows its firing by more than this is probably a surprise.
 const LATE: u64 = 3_600_000;
 
@@ -140,6 +142,17 @@ impl<'a> Planner<'a> {
         (is_close && schedule.is_started_by_cron()).then(|| schedule.period_at(end))
     }
 
+    /// Returns the time until the next firing, if cron has probably started the caller for that
+    /// one, but too early to wait for it, and the current period has had its run.
+    pub(crate) fn excessive_lead(&self) -> Option<Duration> {
+        let Period { start, end } = self.period;
+        let lead = end.saturating_sub(self.progress.now);
+        let is_early = self.rules.schedule.is_started_by_cron()
+            && lead < MAX_CLOCK_ERROR.min((end - start) / 2)
+            && self.imminent_period().is_none();
+        (is_early && self.plan_first_run() == Plan::Done).then(|| Duration::from_millis(lead))
+    }
+
     /// Returns how long ago a cron expression fired, if that is long and the user has set no limit.
     pub(crate) fn lateness(&self) -> Option<Duration> {
         let delay = self.progress.now.saturating_sub(self.period.start);
@@ -169,7 +182,15 @@ impl<'a> Planner<'a> {
     pub(crate) fn plan_first_run(&self) -> Plan {
         let (Progress { now, claimed_until }, period) = (self.progress, self.period);
         if claimed_until == period.end {
-            return Plan::Done;
+            // A new schedule can split the claimed period.
+            let is_split = self
+                .claimed_period
+                .is_some_and(|claimed| claimed.start < period.start);
+            return if is_split && !self.has_run_in(period) {
+                Plan::Overlapped
+            } else {
+                Plan::Done
+            };
         }
         match self.opens_at(period) {
             Some(time) if time <= now && self.is_too_late(period, now) => Plan::TooLate,

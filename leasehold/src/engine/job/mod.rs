@@ -8,6 +8,7 @@
 //! Step 1 keeps a caller with nothing to run from making the mutex busy for one that has. A caller
 //! that is told to stop tries to finish step 4, because the claim would otherwise have no run.
 
+mod claim;
 pub(super) mod recorder;
 mod report;
 pub(super) mod warnings;
@@ -16,12 +17,14 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use self::claim::PendingClaim;
 use self::recorder::Recorder;
 pub(crate) use self::report::Reported;
-use self::report::{CancelWarning, Reporter};
+use self::report::Reporter;
 use super::acquire::acquisition::acquire;
 use super::context::repeats::warn_once;
 use super::context::stop::Stop;
+use super::hold::Hold;
 use super::hold::client_record::host_name;
 use super::release::owned_hold::OwnedHold;
 use super::spec::request::{AcquireRequest, WaitLimit};
@@ -152,7 +155,7 @@ impl Job<'_> {
         loop {
             let planner = self.read(limit).await?;
             let imminent = planner.imminent_period();
-            if wanted.is_none() && imminent.is_some() {
+            if wanted.is_none() {
                 self.report().early_call(&planner);
             }
             let wanted = *wanted.get_or_insert(imminent.unwrap_or(planner.period));
@@ -301,31 +304,50 @@ impl Job<'_> {
         Ok(planner)
     }
 
-    /// Claims the period, and warns if the caller is canceled meanwhile.
+    /// Claims the period, and starts to record the run.
     async fn start(&self, due: Due, limit: WaitLimit) -> Result<Started> {
-        let warning = CancelWarning::new(self.report());
-        let result = self.claim(due, limit).await;
-        warning.disarm();
-        result
+        let run = due.run;
+        let hold = Arc::clone(due.hold.hold());
+        let recorder = |is_stored| {
+            Recorder::new(
+                &hold,
+                run.clone(),
+                due.read_at,
+                self.rules.attempts,
+                is_stored,
+            )
+        };
+        let pending = PendingClaim::new(due.hold, self.report(), recorder(true));
+        let is_recorded = self.claim(&hold, &run, due.is_first, limit).await;
+        let mut owned = pending.finish();
+        let recorder = Arc::new(recorder(is_recorded?));
+        owned.before_release = Some(Arc::<Recorder>::clone(&recorder));
+        hold.check_not_lost()?;
+        Ok(Started {
+            run,
+            hold: owned,
+            recorder,
+        })
     }
 
-    /// Records the claim. A request without a reply may have used up the period, so a caller that
-    /// can wait retries it for as long as it holds the mutex.
-    async fn claim(&self, due: Due, limit: WaitLimit) -> Result<Started> {
-        let Due {
-            run,
-            hold: mut owned,
-            read_at,
-            is_first,
-        } = due;
-        let hold = Arc::clone(owned.hold());
+    /// Records the claim, and returns whether the store has accepted the record of the run too.
+    ///
+    /// A request without a reply may have used up the period, so a caller that can wait retries it
+    /// for as long as it holds the mutex.
+    async fn claim(
+        &self,
+        hold: &Hold,
+        run: &JobRun,
+        is_first: bool,
+        limit: WaitLimit,
+    ) -> Result<bool> {
         let plain = job::Claim::new(hold.name(), hold.id(), run.period.end);
         let mut is_recorded = true;
         loop {
             hold.check_not_lost()?;
-            let claim = plain.clone().with_run(is_recorded.then_some(&run));
+            let claim = plain.clone().with_run(is_recorded.then_some(run));
             match self.engine.execute(claim).await {
-                Ok(true) => break,
+                Ok(true) => return Ok(is_recorded),
                 Ok(false) => hold.mark_lost(LossReason::NotInStore),
                 // Only the record counts the attempts, so a retry cannot do without it.
                 Err(error) if is_recorded && is_first && may_be_about_record(&error) => {
@@ -336,21 +358,6 @@ impl Job<'_> {
                 Err(error) => return Err(error),
             }
         }
-        let recorder = Recorder::new(
-            &hold,
-            run.clone(),
-            read_at,
-            self.rules.attempts,
-            is_recorded,
-        );
-        let recorder = Arc::new(recorder);
-        owned.before_release = Some(Arc::<Recorder>::clone(&recorder));
-        hold.check_not_lost()?;
-        Ok(Started {
-            run,
-            hold: owned,
-            recorder,
-        })
     }
 
     fn report(&self) -> Reporter<'_> {

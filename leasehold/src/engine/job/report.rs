@@ -97,9 +97,20 @@ impl Reporter<'_> {
         }
     }
 
-    /// Warns if a caller that seems early may instead be very late for a firing without a run.
+    /// Warns if a call near the end of a period may leave a firing without a run.
     pub(super) fn early_call(&self, planner: &Planner<'_>) {
-        if planner.progress.claimed_until == planner.period.start {
+        if let Some(lead) = planner.excessive_lead() {
+            config_warning(&format!(
+                "job {:?} was started {} before its next firing by the store's clock, and does not \
+                 run it; check the clocks of this host and the store",
+                self.name(),
+                format_delay(lead)
+            ));
+        }
+        // A caller that seems early may instead be very late.
+        if planner.imminent_period().is_some()
+            && planner.progress.claimed_until == planner.period.start
+        {
             config_warning(&format!(
                 "job {:?} waits for its next firing, which is about to be due, and leaves the last \
                  one without a run",
@@ -151,13 +162,11 @@ impl Reporter<'_> {
             ));
         }
         if let Some(delay) = planner.lateness() {
-            let minutes = delay.as_secs() / 60;
             config_warning(&format!(
-                "job {:?} starts {}h {}m after its cron expression last fired; check the \
+                "job {:?} starts {} after its cron expression last fired; check the \
                  expression and the time zone, or set `start_within`",
                 self.name(),
-                minutes / 60,
-                minutes % 60
+                format_delay(delay)
             ));
         }
     }
@@ -192,34 +201,29 @@ impl Reporter<'_> {
             Plan::Run | Plan::Repeat(_) | Plan::StandBy | Plan::RetryIn(_) | Plan::Done => return,
         };
         let name = self.name();
-        let seconds = starts_in.as_secs_f64().ceil();
+        let delay = format_delay(starts_in);
         config_warning(&format!(
-            "job {name:?} is not due for {seconds}s, because {cause}"
+            "job {name:?} is not due for {delay}, because {cause}"
+        ));
+    }
+
+    pub(super) fn canceled_claim(&self) {
+        config_warning(&format!(
+            "job {:?} was canceled while it claimed its period, so it leaves the run to another \
+             caller",
+            self.name()
         ));
     }
 }
 
-/// Reports, when it is dropped, that the job may have a claim without a run.
-pub(super) struct CancelWarning<'a>(Option<Reporter<'a>>);
-
-impl<'a> CancelWarning<'a> {
-    pub(super) fn new(reporter: Reporter<'a>) -> Self {
-        Self(Some(reporter))
-    }
-
-    pub(super) fn disarm(mut self) {
-        self.0 = None;
-    }
-}
-
-impl Drop for CancelWarning<'_> {
-    fn drop(&mut self) {
-        if let Some(reporter) = &self.0 {
-            config_warning(&format!(
-                "job {:?} was canceled while it claimed its period, which may now count as an \
-                 abandoned run; a reset clears the claim",
-                reporter.name()
-            ));
-        }
+/// Formats a delay in its two largest units.
+fn format_delay(delay: Duration) -> String {
+    let seconds = delay.as_millis().div_ceil(1000);
+    let (minutes, hours) = (seconds / 60, seconds / 3600);
+    match (hours, minutes) {
+        (0, 0) => format!("{seconds}s"),
+        (0, _) => format!("{minutes}m {}s", seconds % 60),
+        (1..48, _) => format!("{hours}h {}m", minutes % 60),
+        _ => format!("{}d {}h", hours / 24, hours % 24),
     }
 }
