@@ -189,3 +189,18 @@ fn only_a_success_on_another_replica_postpones_an_overdue_job() {
     scrape.extend([series("last_success", "new", 900.0)]);
     assert_alerts(&scrape, &scrape, &[]);
 }
+
+#[tokio::test]
+async fn a_loss_fires_its_alert_after_the_exporter_has_dropped_the_series() {
+    isolated_async(async {
+        let (metrics, mutex) = (record_metrics(), Client::memory().mutex("x"));
+        let guard = mutex.lock().await.unwrap();
+        metrics.drop_series();
+        mutex.force_unlock().await.unwrap();
+        guard.release().await.unwrap_err();
+        let is_counted = async || metrics.value("leasehold_losses_total") > 0.0;
+        eventually("the loss", is_counted).await;
+        assert_alerts(&Scrape::new(), &metrics.scrape(), &["LockLost"]);
+    })
+    .await;
+}

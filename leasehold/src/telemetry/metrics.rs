@@ -26,6 +26,9 @@ const JOB_FAILURE: &str = "leasehold_job_failure_seen_timestamp_seconds";
 const HOLD_TIME: &str = "leasehold_hold_seconds";
 
 /// One client's metrics, registered once so that recording needs no lookup.
+///
+/// Rare counters are looked up at each change: an exporter can drop an idle series, and a stored
+/// handle does not bring it back.
 #[derive(Debug)]
 pub(super) struct Metrics {
     waits: [Histogram; AcquireOutcome::ALL.len()],
@@ -33,14 +36,17 @@ pub(super) struct Metrics {
     holds: Gauge,
     hold_time: Histogram,
     margin: Histogram,
-    losses: [Counter; LossLabel::ALL.len()],
-    recovered: Counter,
+    store: &'static str,
     wakes: [Counter; WakeCause::ALL.len()],
 }
 
 impl Metrics {
     pub(super) fn new(store: &'static str) -> Self {
         describe();
+        for reason in LossLabel::ALL {
+            losses(store, reason).increment(0);
+        }
+        counter!(RECOVERED, "store" => store).increment(0);
         Self {
             waits: AcquireOutcome::ALL
                 .map(|outcome| histogram!(WAIT, "store" => store, "outcome" => outcome.as_str())),
@@ -48,9 +54,7 @@ impl Metrics {
             holds: gauge!(HOLDS, "store" => store),
             hold_time: histogram!(HOLD_TIME, "store" => store),
             margin: histogram!(MARGIN, "store" => store),
-            losses: LossLabel::ALL
-                .map(|reason| counter!(LOSSES, "store" => store, "reason" => reason.as_str())),
-            recovered: counter!(RECOVERED, "store" => store),
+            store,
             wakes: WakeCause::ALL
                 .map(|cause| counter!(WAKES, "store" => store, "cause" => cause.as_str())),
         }
@@ -77,16 +81,20 @@ impl Metrics {
     }
 
     pub(super) fn lost(&self, reason: LossLabel) {
-        self.losses[reason as usize].increment(1);
+        losses(self.store, reason).increment(1);
     }
 
     pub(super) fn recovered(&self) {
-        self.recovered.increment(1);
+        counter!(RECOVERED, "store" => self.store).increment(1);
     }
 
     pub(super) fn woken(&self, cause: WakeCause) {
         self.wakes[cause as usize].increment(1);
     }
+}
+
+fn losses(store: &'static str, reason: LossLabel) -> Counter {
+    counter!(LOSSES, "store" => store, "reason" => reason.as_str())
 }
 
 pub(super) fn count_reconnect(connection: &'static str) {

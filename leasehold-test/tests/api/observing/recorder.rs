@@ -65,6 +65,12 @@ impl HistogramFn for Series {
 }
 
 impl Recorder {
+    /// Drops every series, as an exporter does with idle ones.
+    #[allow(dead_code, reason = "only the tests of the alerts use it")]
+    pub(crate) fn drop_series(&self) {
+        self.series.lock().unwrap().clear();
+    }
+
     fn series(&self, key: &Key, kind: &'static str) -> Arc<Series> {
         let of = |label: &Label| (label.key().to_owned(), label.value().to_owned());
         let mut all = self.series.lock().unwrap();
