@@ -33,6 +33,8 @@ use crate::sync::Mutex;
 pub(super) const MAX_BATCH: usize = 32;
 /// The rate in bytes per ms that an upload is assumed to reach. Socket buffers hide its progress.
 const MIN_UPLOAD_RATE: usize = 128;
+/// An empty write buffer of this size is freed.
+const MAX_IDLE_BYTES: usize = 256 << 10;
 
 /// A byte stream to a server.
 pub(crate) trait Stream: AsyncRead + AsyncWrite + Unpin + Send {}
@@ -173,6 +175,9 @@ impl Task {
                 0 => return Poll::Ready(Err(io::ErrorKind::WriteZero.into())),
                 written => self.unwritten.advance(written),
             }
+        }
+        if self.unwritten.try_reclaim(MAX_IDLE_BYTES) {
+            self.unwritten = BytesMut::new();
         }
         stream.poll_flush(context)
     }

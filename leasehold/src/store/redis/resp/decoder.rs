@@ -58,7 +58,9 @@ impl Decoder {
         context: &mut Context<'_>,
         stream: &mut (impl AsyncRead + Unpin),
     ) -> Poll<io::Result<()>> {
-        while let room @ 1.. = MAX_REPLY_BYTES - self.buffer.len() {
+        // The limit grows only for a long reply, and not for a burst of short ones.
+        let limit = (self.buffer.len() * 2).clamp(MAX_IDLE_BYTES, MAX_REPLY_BYTES);
+        while let room @ 1.. = limit - self.buffer.len() {
             self.buffer.reserve(READ_BYTES.min(room));
             let mut limited = stream.take(room as u64);
             if std::task::ready!(pin!(limited.read_buf(&mut self.buffer)).poll(context))? == 0 {
@@ -150,6 +152,15 @@ mod tests {
         let (values, error) = read(&b"|1\r\n+a\r\n+b\r\n+OK\r\n=5\r\ntxt:x\r\n$-1\r\n:1"[..]).await;
         assert_eq!(values, [Value::Okay, Value::Bytes("x".into()), Value::Nil]);
         assert_eq!(error.kind(), io::ErrorKind::UnexpectedEof);
+    }
+
+    #[tokio::test]
+    async fn a_burst_of_short_replies_is_decoded_before_all_of_it_is_read() {
+        let burst = b":1\r\n".repeat(MAX_IDLE_BYTES);
+        let (mut decoder, mut unread) = (Decoder::default(), &burst[..]);
+        let stop = |_| Err(io::ErrorKind::Other.into());
+        poll_fn(|context| decoder.poll_read(context, &mut unread, stop)).await;
+        assert_eq!(burst.len() - unread.len(), MAX_IDLE_BYTES);
     }
 
     #[tokio::test]
