@@ -4,7 +4,7 @@ use std::convert::Infallible;
 use std::io;
 use std::time::{Duration, SystemTime};
 
-use leasehold::{Election, Leader};
+use leasehold::{Client, Election, Leader};
 use serde_json::json;
 use tokio::time::sleep;
 
@@ -35,16 +35,30 @@ pub(super) async fn leader(store: &StoreConfig, args: cli::Leader) -> Result<Exi
             never = report_outages(&election, store) => match never {},
         }
     } else {
-        show(&election, &args).await
+        show(&client, &election, &args).await
     };
     let exit = hints::add_hints(&client, &[args.name], Expected::Mutex, exit).await;
     client.close().await;
     exit
 }
 
-async fn show(election: &Election, args: &cli::Leader) -> Result<Exit, CommandError> {
+async fn show(
+    client: &Client,
+    election: &Election,
+    args: &cli::Leader,
+) -> Result<Exit, CommandError> {
     let leader = election.leader().await?;
     print(leader.as_ref(), args)?;
+    if let Some(leader) = &leader
+        && let Ok(Some(status)) = client.mutex(&args.name).status().await
+        && let Some(holder) = status
+            .holders
+            .iter()
+            .find(|holder| holder.hold == leader.hold)
+        && holder.stopped_renewing == Some(true)
+    {
+        print_stderr("warning: the leader has stopped renewing its lock, so it may be dead");
+    }
     Ok(leader.map_or(Exit::Free, |_| Exit::Success))
 }
 

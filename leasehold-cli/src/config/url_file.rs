@@ -96,6 +96,12 @@ pub(super) fn clean_all(urls: &[impl AsRef<str>]) -> Result<Vec<String>, String>
     }
     let clean = |url: &str| match clean_url(url) {
         "" => Err("the URL is empty".to_owned()),
+        url if is_assignment(url)
+            && url.trim_end_matches(['"', '\'']).ends_with('=')
+            && !url.contains(':') =>
+        {
+            Err("it assigns an empty value to a variable; write only the URL".to_owned())
+        }
         url if url.len() > MAX_URL_KIB << 10 => {
             Err(format!("a URL is longer than {MAX_URL_KIB} KiB"))
         }

@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 
-use libc::{SIGCONT, SIGHUP};
+use libc::SIGCONT;
 use rustix::process::Pid;
 
 use super::clock;
@@ -24,7 +24,7 @@ pub(super) struct Drain {
     signalled: HashMap<Group, u64>,
     started_at: Option<u64>,
     notice_at: Option<u64>,
-    /// The user has asked the job to end, or has been told why its orphans are terminated.
+    /// The user has been told why the orphans are terminated.
     is_explained: bool,
 }
 
@@ -32,8 +32,6 @@ impl Drain {
     pub(super) fn record(&mut self, group: Group, number: i32) {
         if is_terminating(number) {
             self.signalled.entry(group).or_insert_with(clock::now);
-            // A hangup may have been a request to reload.
-            self.is_explained |= number != SIGHUP;
         }
     }
 

@@ -170,11 +170,15 @@ pub(crate) fn describe_failure(argv: &[OsString], error: &io::Error) -> String {
     let script = (error.kind() == io::ErrorKind::NotFound)
         .then(|| candidates(program).into_iter().find(|path| path.is_file()))
         .flatten();
+    let is_shell_command = argv.len() == 1 && program.to_string_lossy().contains(' ');
     let reason = match script.as_deref().and_then(interpreter) {
         Some(name) if name.ends_with('\r') => {
             "the script has Windows line endings (CRLF); convert them to LF".to_owned()
         }
         Some(name) => format!("its interpreter {name:?} was not found"),
+        None if error.kind() == io::ErrorKind::NotFound && is_shell_command => {
+            format!("{error}; to run a shell command, use -c")
+        }
         None => error.to_string(),
     };
     format!("cannot run {:?}: {reason}", program.to_string_lossy())

@@ -10,6 +10,7 @@
 #[path = "../support/mod.rs"]
 mod support;
 
+mod causes;
 mod compat;
 mod configuration;
 mod connections;

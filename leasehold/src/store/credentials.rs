@@ -43,6 +43,30 @@ pub struct Credentials {
 }
 
 impl Credentials {
+    /// Explains why a server may have rejected these credentials, without quoting them.
+    pub(crate) fn likely_mistake(&self) -> Option<&'static str> {
+        let is_variable = |text: &String| {
+            let Some(rest) = text.strip_prefix('$') else {
+                return false;
+            };
+            let is_name = |c: char| c.is_ascii_uppercase() || c == '_';
+            (rest.starts_with(['{', '(']) && rest.ends_with(['}', ')']))
+                || rest.chars().all(is_name)
+        };
+        if self
+            .username
+            .iter()
+            .chain([&self.password])
+            .any(is_variable)
+        {
+            Some("the user name or password looks like a variable that was not expanded")
+        } else if self.username.is_some() && self.password.is_empty() {
+            Some("the password is empty; in a URL, a password follows a colon, even without a user")
+        } else {
+            None
+        }
+    }
+
     /// Creates credentials that do not expire. With an empty password and no user, the client does
     /// not authenticate.
     #[must_use]

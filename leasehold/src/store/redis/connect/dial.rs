@@ -273,9 +273,12 @@ impl Endpoint {
             LoginError::Io(cause) => tls::classify(&**cause, &server),
             LoginError::Rejected(_) | LoginError::WrongPassword => None,
         };
-        let error =
+        let mut error =
             tls_error.unwrap_or_else(|| error::handshake_failed(cause, &server, is_plaintext));
-        if let Error::Refused(Refusal::Auth(reason)) = &error {
+        if let Error::Refused(Refusal::Auth(reason)) = &mut error {
+            if let Some(mistake) = used.and_then(Credentials::likely_mistake) {
+                *reason = format!("{}; {mistake}", reason.trim_end_matches('.'));
+            }
             self.login.on_rejected(used);
             // A server that has accepted the provider's credentials is probably rotating them.
             let (mut history, now) = (self.history.lock(), Clock::Boot.now());
