@@ -24,3 +24,13 @@ pub async fn recover_hold(
     let ttl = Ttl::from_remaining(ttl);
     engine::release_unlisted(engine, &engine.name(name)?, kind, hold, ttl).await
 }
+
+/// Returns `true` if the client has yet to release a dead process's hold of the lock `name`.
+#[must_use]
+pub fn is_recovering(client: &Client, name: &str) -> bool {
+    let engine = client.engine();
+    match (&engine.recovery, engine.name(name)) {
+        (Some(recovery), Ok(name)) => recovery.is_pending(&name),
+        _ => false,
+    }
+}

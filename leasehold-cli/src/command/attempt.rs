@@ -4,14 +4,32 @@ use leasehold::{Client, Error};
 
 use super::locks::AnyLock;
 use super::session::{Attempt, busy_message};
-use super::{elect, flock, scheduled_run};
-use crate::config::{Mode, Run, StoreConfig};
+use super::{elect, flock, predecessor, scheduled_run};
+use crate::config::{Mode, Run, StoreConfig, WaitLimit};
 
 pub(super) fn locks(clients: &[Client], store: &StoreConfig, task: &Run) -> Result<AnyLock, Error> {
     match clients {
         [client] => Ok(AnyLock::new(client, &task.locks, task.lease)),
         several => AnyLock::red_lock(several, &task.locks, task.lease, store.longest_lease),
     }
+}
+
+/// Like [`attempt`], but a lock that is being recovered on this host does not count as busy.
+pub(super) async fn attempt_after_recovery(
+    clients: &[Client],
+    store: &StoreConfig,
+    task: &Run,
+    locks: &AnyLock,
+) -> Result<Attempt, Error> {
+    tokio::select! {
+        biased;
+        () = predecessor::wait(clients, store, task) => {}
+        // A RedLock need not wait for the release on an unreachable server.
+        Ok(Some(guard)) = locks.acquire(WaitLimit::Unbounded), if clients.len() > 1 => {
+            return Ok(Ok(guard));
+        }
+    }
+    attempt(clients, store, task, locks).await
 }
 
 /// Acquires the lock in the way that the task's mode requires.

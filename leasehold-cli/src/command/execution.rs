@@ -21,7 +21,7 @@ use super::session::Cleanup;
 use crate::config::{JobSpec, Mode, Run, StoreConfig};
 use crate::error::CommandError;
 use crate::exit::Exit;
-use crate::output::{print_stderr, quoted};
+use crate::output::{format_duration, print_stderr, quoted};
 use crate::signals::{Signals, is_forwarded};
 use crate::stderr::NonBlocking;
 use crate::supervise::{
@@ -81,6 +81,11 @@ pub(super) async fn execute(
     let (supervised, ()) = tokio::join!(execution.supervise(), explain_loss);
     let (outcome, mut helpers) = supervised?;
     cleanup.signalled = outcome.stop_requests.any(outcome.exit, outcome.lost);
+    if let Some(delay) = store.delay_after_kill
+        && i32::from(outcome.exit.code()) == 128 + libc::SIGKILL
+    {
+        wait_after_kill(delay.min(task.lease.length()), &lease).await;
+    }
     // Even an expired timer waits for the next tick.
     if !outcome.lost && !cleanup.signalled && !task.min_hold.is_zero() {
         // `--min-hold` may keep this process alive for hours, so do not let orphans become zombies.
@@ -120,6 +125,15 @@ pub(super) async fn execute(
     }
     let may_restart = outcome.lost && !cleanup.signalled && outcome.terminated;
     Ok(Finished { exit, may_restart })
+}
+
+/// No signal ends this wait, because a service manager sends TERM right after an OOM kill.
+async fn wait_after_kill(delay: Duration, lease: &Lease) {
+    print_stderr(&format!(
+        "the command was killed; holding the lock for {} because of --recovery-delay",
+        format_duration(delay)
+    ));
+    let _ = timeout(delay, lease.lost()).await;
 }
 
 /// Returns `true` if a signal has ended the wait.
@@ -162,7 +176,7 @@ fn ending_of(outcome: &Outcome, spec: &JobSpec) -> RunOutcome {
     }
 }
 
-fn warn_unless_recorded(recorded: Option<Result<(), Error>>) {
+pub(super) fn warn_unless_recorded(recorded: Option<Result<(), Error>>) {
     let cause = match recorded {
         Some(Ok(())) => return,
         Some(Err(error)) => format!(": {error}"),

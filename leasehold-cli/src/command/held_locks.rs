@@ -2,6 +2,7 @@
 
 use std::fs::File;
 use std::io::{self, Write};
+use std::os::fd::RawFd;
 use std::sync::atomic::Ordering::SeqCst;
 use std::time::Duration;
 
@@ -9,6 +10,7 @@ use leasehold::{Client, HoldId, LockKind, Wire};
 use serde::{Deserialize, Serialize};
 
 use super::locks::AnyGuard;
+use super::predecessor::Presence;
 use crate::config::{Kind, Run, StoreConfig};
 use crate::error::CommandError;
 use crate::platform::sys::SharedMemory;
@@ -43,6 +45,7 @@ pub(super) struct HeldLocks<'a> {
     /// The current IDs of a RedLock, as text. It keeps acquiring servers after the fork.
     red_lock_ids: Option<SharedMemory<RED_LOCK_IDS_LEN>>,
     files: Vec<File>,
+    presence: Option<Presence>,
 }
 
 impl<'a> HeldLocks<'a> {
@@ -65,6 +68,7 @@ impl<'a> HeldLocks<'a> {
             holds: guard.holds().into_iter().map(|(hold, _)| hold).collect(),
             red_lock_ids: (clients.len() > 1).then(SharedMemory::new).transpose()?,
             files: files.collect::<Result<_, _>>()?,
+            presence: Presence::bind(store, task),
         };
         this.refresh(guard);
         Ok(Some(this))
@@ -95,6 +99,10 @@ impl<'a> HeldLocks<'a> {
 impl Recovery for HeldLocks<'_> {
     fn files(&self) -> &[File] {
         &self.files
+    }
+
+    fn presence(&self) -> Option<RawFd> {
+        self.presence.as_ref().map(Presence::for_helpers)
     }
 
     fn write_input(&self, pipe: &mut dyn Write, remaining: Duration) -> io::Result<()> {

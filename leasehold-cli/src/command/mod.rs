@@ -17,6 +17,7 @@ mod locks;
 mod ls;
 mod notice;
 mod orphaned_locks;
+mod predecessor;
 mod progress;
 mod recover;
 mod red_lock;

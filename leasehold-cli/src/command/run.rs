@@ -2,17 +2,18 @@
 
 use std::time::Duration;
 
-use leasehold::{Client, Error};
+use leasehold::{Client, Error, RunOutcome};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout};
 
-use super::attempt::{attempt, locks};
+use super::attempt::{attempt, attempt_after_recovery, locks};
 use super::client::dry_run_client;
-use super::execution::{execute, report_setup_failure};
+use super::execution::{execute, report_setup_failure, warn_unless_recorded};
 use super::hints::{self, Expected};
 use super::locks::AnyGuard;
 use super::scheduled_run;
 use super::session::{Acquisition, Cleanup, connect_all};
+use super::warnings::warn;
 use crate::config::{LeaseMode, Mode, Run, StoreConfig, WaitLimit};
 use crate::error::CommandError;
 use crate::exit::Exit;
@@ -42,7 +43,7 @@ pub(super) async fn run(store: &StoreConfig, mut task: Run) -> Result<Exit, Comm
     let clients;
     (clients, task.wait_limit) = tokio::select! {
         connected = connect_all(store, &task.label, task.wait_limit) => connected?,
-        number = signals.interrupted() => return Ok(Exit::Signal(number)),
+        number = signals.interrupted() => return Ok(canceled(&task, number)),
     };
     let mut cleanup = Cleanup::new();
     let exit = run_under_lock(&clients, store, &task, &mut signals, &mut cleanup).await;
@@ -116,16 +117,25 @@ async fn run_under_lock(
     loop {
         cleanup.hurries_after_signal = matches!(task.mode, Mode::Job(_) | Mode::Elect(_));
         let start = Instant::now();
-        let attempt = attempt(clients, store, task, acquisition.locks);
+        let attempt = attempt_after_recovery(clients, store, task, acquisition.locks);
         let guard = match acquisition.run(attempt, signals, cleanup).await? {
             Ok(guard) => guard,
+            Err(Exit::Signal(number)) => return Ok(canceled(task, number)),
             Err(exit) => return Ok(exit),
         };
         report_acquired(task, &guard, start.elapsed());
         // A full stderr can delay that report until a signal arrives.
         if let Some(number) = signals.try_interrupted() {
             cleanup.signalled = true;
-            return Ok(Exit::Signal(number));
+            if let AnyGuard::Job(guard, Some(run)) = guard {
+                cleanup.set_deadline(guard.lease().remaining());
+                warn_unless_recorded(
+                    cleanup
+                        .run(signals, run.finish(RunOutcome::Interrupted))
+                        .await,
+                );
+            }
+            return Ok(canceled(task, number));
         }
         let finished = execute(task, store, clients, guard, signals, cleanup).await?;
         if !(finished.may_restart && matches!(task.mode, Mode::Elect(_))) {
@@ -134,6 +144,18 @@ async fn run_under_lock(
         print_stderr("the command has exited; campaigning again");
         *cleanup = Cleanup::new();
     }
+}
+
+/// Returns the status for a signal that precedes the command. That can leave a job's period without
+/// a run, so it is reported even with `-q`.
+fn canceled(task: &Run, signal: i32) -> Exit {
+    if matches!(task.mode, Mode::Job(_)) {
+        let name = &task.locks.names[0];
+        warn(&format!(
+            "job {name:?} did not start here, because of signal {signal}"
+        ));
+    }
+    Exit::Signal(signal)
 }
 
 fn report_acquired(task: &Run, guard: &AnyGuard, waited: Duration) {

@@ -29,6 +29,7 @@ pub(super) fn configure(command: &Command, store: &mut StoreConfig) -> Result<()
         return Err(format!("--recovery-delay must be at most 1h, got {delay}"));
     }
     store.recovery_delay = (!args.no_recovery).then_some(delay);
+    store.delay_after_kill = args.recovery_delay.filter(|_| !store.is_local());
 
     let ignore = |flag: &str, reason| print_stderr(&format!("warning: ignoring {flag}: {reason}"));
     // An enclosing `run` kills this process and its helpers together. None of them could then

@@ -54,6 +54,9 @@ pub(crate) struct StoreConfig {
     pub(crate) recovery_dir: Option<PathBuf>,
     /// `None` if this process takes no part in crash recovery.
     pub(crate) recovery_delay: Option<Duration>,
+    /// How long the lock outlasts a command that was killed. Only an explicit delay applies.
+    #[serde(skip)]
+    pub(crate) delay_after_kill: Option<Duration>,
     pub(crate) sources: Sources,
 }
 
@@ -125,6 +128,7 @@ impl StoreConfig {
                 longest_lease: global.longest_lease,
                 recovery_dir: global.recovery_dir,
                 recovery_delay: None,
+                delay_after_kill: None,
                 sources,
             }),
         }

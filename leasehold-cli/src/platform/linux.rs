@@ -4,6 +4,8 @@ use std::collections::{BTreeMap, HashMap};
 use std::ffi::CStr;
 use std::fmt::Display;
 use std::io::Read;
+use std::os::linux::net::SocketAddrExt;
+use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::sync::OnceLock;
 use std::{fs, io};
 
@@ -31,6 +33,17 @@ impl Platform for Linux {
 
     fn can_fork_after_connecting(&self) -> bool {
         true
+    }
+
+    fn bind_name(&self, name: &str) -> Option<UnixDatagram> {
+        UnixDatagram::bind_addr(&SocketAddr::from_abstract_name(name).ok()?).ok()
+    }
+
+    fn is_name_bound(&self, name: &str) -> bool {
+        let connect = |address| UnixDatagram::unbound()?.connect_addr(&address);
+        SocketAddr::from_abstract_name(name)
+            .and_then(connect)
+            .is_ok()
     }
 
     fn check_process_table(&self) -> Result<(), String> {

@@ -2,6 +2,7 @@
 
 use std::ffi::CStr;
 use std::io::{self, Read};
+use std::os::unix::net::UnixDatagram;
 use std::os::unix::process::CommandExt;
 use std::process::{Command, Stdio};
 
@@ -20,6 +21,15 @@ pub(crate) trait Platform {
     /// Returns `true` if a process may fork after it has resolved a host name. On macOS, that loads
     /// a framework whose fork handler can crash the child.
     fn can_fork_after_connecting(&self) -> bool {
+        false
+    }
+
+    /// Binds a name that other processes see until the socket's last descriptor is closed.
+    fn bind_name(&self, _name: &str) -> Option<UnixDatagram> {
+        None
+    }
+
+    fn is_name_bound(&self, _name: &str) -> bool {
         false
     }
 

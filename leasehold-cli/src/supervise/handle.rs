@@ -104,6 +104,7 @@ impl SupervisorHandle {
             fcntl_setfd(hold_file, flags)?;
             keep.push(hold_file.as_raw_fd());
         }
+        keep.extend(job.recovery.and_then(Recovery::presence));
         let recovery_files = job.recovery.map(Recovery::files).unwrap_or_default();
         for file in recovery_files {
             fcntl_setfd(file, FdFlags::empty())?;

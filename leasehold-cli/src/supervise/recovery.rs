@@ -7,6 +7,7 @@ use std::ffi::CStr;
 use std::fmt::Debug;
 use std::fs::File;
 use std::io::{self, Read, Write};
+use std::os::fd::RawFd;
 use std::os::unix::net::UnixStream;
 use std::os::unix::process::CommandExt;
 use std::process::{Command, Stdio};
@@ -36,6 +37,9 @@ pub(crate) trait Recovery: Debug {
     /// Returns the recovery files. Every process of the job keeps them open, so that no other
     /// process releases the locks while it runs.
     fn files(&self) -> &[File];
+
+    /// Returns a descriptor that only the helpers keep open, so that a successor waits for them.
+    fn presence(&self) -> Option<RawFd>;
 
     /// Writes the releaser's input. The locks expire after `remaining`.
     fn write_input(&self, pipe: &mut dyn Write, remaining: Duration) -> io::Result<()>;

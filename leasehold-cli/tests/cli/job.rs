@@ -544,6 +544,59 @@ async fn a_quiet_run_warns_if_a_signal_interrupts_its_claim() {
     assert_eq!(run.wait().code, 143);
 }
 
+/// Sends TERM while request `number` of a run is stalled. Returns `false` if it has fewer requests.
+async fn terminate_at_request(server: &Server, number: usize, point: Point) -> bool {
+    let (fixture, proxy) = (Fixture::local(), Proxy::start(server.port()).await);
+    let () = server.query(&["FLUSHALL"]).await;
+    let start = |url: &str, log| {
+        let args = [
+            &["run", "-q", "--url", url],
+            ONCE,
+            &["job", "-c", "echo >> runs"],
+        ]
+        .concat();
+        Process::spawn(
+            fixture
+                .leasehold(&args)
+                .stderr(File::create(fixture.file(log)).unwrap()),
+        )
+    };
+    let read = |name| fs::read_to_string(fixture.file(name)).unwrap_or_default();
+    // The client record is written beside the run, so a stall there would not hold the run up.
+    let is_awaited = |request: &[String]| request.iter().any(|word| word.contains("job"));
+    let stall = proxy.inject(
+        Trigger::matching(is_awaited).nth(number),
+        point,
+        Action::Stall,
+    );
+    let mut run = start(&proxy.url(), "log");
+    let pid = run.pid();
+    eventually("the request", || stall.has_fired() || !alive(&pid));
+    if stall.has_fired() {
+        run.signal("TERM");
+        eventually("a run or its reason", || {
+            !read("runs").is_empty() || read("log").contains("did not start here")
+        });
+        stall.resume();
+    }
+    run.wait();
+    start(&server.url(), "next").wait();
+    assert_eq!(read("runs"), "\n", "{number} {point:?}: {}", read("log"));
+    stall.has_fired()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_period_runs_once_after_a_signal_at_any_request() {
+    let server = Server::start().await;
+    for point in [Point::BeforeExecution, Point::AfterExecution] {
+        let mut number = 1;
+        while terminate_at_request(&server, number, point).await {
+            number += 1;
+        }
+        assert!(number > 5);
+    }
+}
+
 fn a_quiet_run_warns_of_a_name_that_shares_its_claim(fixture: &Fixture) {
     let run = |name| leasehold(fixture, &format!("run -q --once-per 36000d {name} -- true"));
     let tagged = run("{x}");

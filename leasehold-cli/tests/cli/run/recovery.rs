@@ -116,6 +116,44 @@ fn an_adopted_hold_is_not_released() {
 }
 
 #[test]
+fn a_restarted_run_waits_for_the_recovery() {
+    let dirs = [(); 3].map(|()| tempfile::tempdir().unwrap());
+    let servers = dirs
+        .each_ref()
+        .map(|dir| Server::launch(&|server| server.args(DURABLE).current_dir(dir)));
+    let urls = servers
+        .each_ref()
+        .map(|server| format!("--url {}", server.url()));
+    for urls in [urls[0].clone(), urls.join(" ")] {
+        for (victims, directory) in [
+            (&[0][..], ""),
+            (&[0], "--recovery-dir dir"),
+            (&[1, 2, 3, 0], "--recovery-dir dir"),
+        ] {
+            let fixture = &Fixture::local();
+            let arguments = format!("run -n --ttl 30s {urls} {directory} job");
+            let holder = Holder::start(fixture, &arguments, JOB);
+            holder.kill(victims);
+            let restart = Vec::from_iter(arguments.split_whitespace().chain(["--", "true"]));
+            let output = fixture.exec(&restart);
+            assert_eq!(output.code, 0, "{arguments}, {victims:?}: {output:?}");
+        }
+    }
+}
+
+#[test]
+fn an_explicit_delay_applies_to_a_killed_command() {
+    let fixture = &Fixture::redis();
+    let holder = Holder::start(fixture, "run --recovery-delay 2s job", JOB);
+    let (next, elapsed) = timed(|| {
+        holder.kill(&[3]);
+        fixture.run(&[], "true").wait()
+    });
+    assert!(next.code == 0 && elapsed >= Duration::from_secs(2));
+    assert_eq!(holder.wait().code, 137);
+}
+
+#[test]
 fn a_job_counts_as_abandoned() {
     let fixture = &Fixture::redis();
     Holder::start(fixture, "run --once-per 1y job", JOB).crash();

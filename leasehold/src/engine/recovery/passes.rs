@@ -1,6 +1,6 @@
 //! Searches the directory for abandoned files, and runs one task for each.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::pin::pin;
@@ -16,7 +16,7 @@ use super::release::release;
 use crate::engine::context::shared::Shared;
 use crate::engine::spec::hold::HoldSpec;
 use crate::error::{Error, Result};
-use crate::model::{AbandonedFile, Backoff};
+use crate::model::{AbandonedFile, Backoff, Name};
 use crate::store::recovery::{Entry, RecoveryDir, RecoveryFile};
 use crate::sync::Mutex;
 use crate::telemetry::log;
@@ -46,6 +46,7 @@ struct Passes {
 /// The recovery of one file.
 struct FileRecovery {
     delay: Duration,
+    names: HashSet<String>,
     /// Sends each error that callers must see. It is dropped when the recovery has ended.
     failures: watch::Sender<Result<()>>,
 }
@@ -103,6 +104,16 @@ impl Recovery {
         Ok(self.passes.recovered.load(Ordering::Relaxed))
     }
 
+    /// Makes a pass, and returns `true` if a file that lists `name` is not recovered yet.
+    pub(crate) fn is_pending(&self, name: &Name) -> bool {
+        // The periodic pass reports an error.
+        let _ = self.passes.begin(Duration::ZERO);
+        let files = self.passes.in_progress.lock();
+        files
+            .values()
+            .any(|file| file.names.contains(name.as_str()))
+    }
+
     /// Makes a pass, and waits only for what can be done within `limit`. The tasks report errors.
     pub(crate) async fn pass_within(&self, limit: Duration) {
         let clock = self.passes.shared.clock;
@@ -137,7 +148,19 @@ impl Passes {
             {
                 let delay = file.remaining_delay();
                 let failures = watch::Sender::new(Ok(()));
-                in_progress.insert(path.clone(), FileRecovery { delay, failures });
+                let names = file
+                    .holds
+                    .iter()
+                    .map(|hold| hold.name.to_string())
+                    .collect();
+                in_progress.insert(
+                    path.clone(),
+                    FileRecovery {
+                        delay,
+                        names,
+                        failures,
+                    },
+                );
                 self.spawn(|this| async move {
                     this.recover(&path, file).await;
                     let _ = fs::remove_file(&path);
