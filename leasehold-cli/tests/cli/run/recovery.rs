@@ -108,7 +108,7 @@ fn an_adopted_hold_is_not_released() {
         let job = format!("echo $LEASEHOLD_HOLD > hold; {JOB}");
         let holder = Holder::start(fixture, arguments, &job);
         let hold = fixture.wait_for_file("hold");
-        let output = fixture.exec(&["renew", "job", &hold, "--lease", "1s"]);
+        let output = fixture.exec(&["renew", "job", "--hold", &hold, "--lease", "1s"]);
         assert_eq!(output.code, 0, "{output:?}");
         holder.crash();
         assert!(!fixture.is_free("job"), "{arguments}");
