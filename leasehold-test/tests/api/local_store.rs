@@ -513,6 +513,8 @@ async fn a_value_survives_a_reboot() {
     // The third write uses the first descriptor again.
     guard.store(vec![1]).await.unwrap();
     guard.store(vec![2]).await.unwrap();
+    // A locked hold file would disprove the reboot.
+    fs::remove_file(dir.path().join("holds").join(guard.hold_id().as_str())).unwrap();
     let file = lock_files(dir.path()).remove(0);
     fs::write(
         &file,

@@ -139,17 +139,22 @@ pub(super) async fn a_refresh_learns_what_it_replaces(kind: Kind) {
 pub(super) async fn waiters_accept_a_result_that_is_stale_at_once(kind: Kind) {
     let backend = Backend::start(kind).await;
     let (one, two) = backend.clients().await;
-    let mut guard = one.value_mutex("v").json().lock().await.unwrap();
-    guard.store(1).await.unwrap();
-    let mutex = two.value_mutex("v").json();
-    let waiter = step(
-        "the waiter",
-        mutex.get_or_refresh(|_| false, async |_, _| Err(())),
-    );
-    let (result, ()) = tokio::join!(waiter, async {
-        guard.while_held(waiters_parked(&two)).await.unwrap();
+    let (first, second) = (one.value_mutex("v").json(), two.value_mutex("v").json());
+    first.lock().await.unwrap().commit(1).await.unwrap();
+    let started = tokio::sync::Notify::new();
+    let compute = async |_, _| {
+        started.notify_one();
+        waiters_parked(&two).await;
         // The same bytes are still a new result.
-        guard.commit(1).await.unwrap();
-    });
+        Ok::<_, ()>(1)
+    };
+    let waiter = async {
+        started.notified().await;
+        second.get_or_refresh(|_| false, async |_, _| Err(())).await
+    };
+    let (result, _) = tokio::join!(
+        step("the waiter", waiter),
+        first.get_or_refresh(|_| false, compute)
+    );
     assert_eq!(result.unwrap(), Ok(1));
 }
