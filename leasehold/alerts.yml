@@ -18,11 +18,12 @@ groups:
         annotations:
           summary: The election {{ $labels.lock }} has no leader.
 
-      # The second line covers a series that the exporter had dropped as idle.
+      # The second case covers a series that the exporter had dropped as idle.
       - alert: LeaseholdLockLost
         expr: >
           increase(leasehold_losses_total{reason!="closed"}[5m]) > 0
-          or (leasehold_losses_total{reason!="closed"} > 0 unless last_over_time(leasehold_losses_total[5m] offset 5m))
+          or (leasehold_losses_total{reason!="closed"} > 0 unless leasehold_losses_total offset 5m)
+          and on (job, instance) up offset 5m == 1
         annotations:
           summary: Two processes may have been in a critical section at the same time.
 

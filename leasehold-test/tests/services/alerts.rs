@@ -200,7 +200,12 @@ async fn a_loss_fires_its_alert_after_the_exporter_has_dropped_the_series() {
         guard.release().await.unwrap_err();
         let is_counted = async || metrics.value("leasehold_losses_total") > 0.0;
         eventually("the loss", is_counted).await;
-        assert_alerts(&Scrape::new(), &metrics.scrape(), &["LockLost"]);
+        let up = |value| Scrape::from([("up".to_owned(), value)]);
+        let mut after = metrics.scrape();
+        after.extend(up(1.0));
+        assert_alerts(&up(1.0), &after, &["LockLost"]);
+        // After failed scrapes, the loss may be old.
+        assert_alerts(&up(0.0), &after, &[]);
     })
     .await;
 }
