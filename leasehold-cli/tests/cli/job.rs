@@ -544,6 +544,41 @@ async fn a_quiet_run_warns_if_a_signal_interrupts_its_claim() {
     assert_eq!(run.wait().code, 143);
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_signal_during_the_claim_of_a_standby_keeps_the_run_interrupted() {
+    let (fixture, server) = (Fixture::local(), Server::start().await);
+    let proxy = Proxy::start(server.port()).await;
+    let start = |url: &str, script| {
+        let options = [
+            "run",
+            "--url",
+            url,
+            "--wait",
+            "1h",
+            "--interrupted-code",
+            "143",
+        ];
+        let args = [&options, ONCE, &["job", "-c", script]].concat();
+        let log = File::create(fixture.file("log")).unwrap();
+        Process::spawn(fixture.leasehold(&args).stderr(log))
+    };
+    let mut runner = start(&server.url(), "echo > started; exec sleep 600");
+    fixture.wait_for_file("started");
+    let claim = proxy.inject(
+        Trigger::script("job_claim"),
+        Point::AfterExecution,
+        Action::Stall,
+    );
+    let mut standby = start(&proxy.url(), "true");
+    runner.signal("TERM");
+    claim.fired().await;
+    standby.signal("TERM");
+    fixture.wait_for_text("log", "did not start here");
+    claim.resume();
+    assert_eq!((runner.wait().code, standby.wait().code), (143, 143));
+    assert_eq!(start(&server.url(), "exit 7").wait().code, 7);
+}
+
 /// Sends TERM while request `number` of a run is stalled. Returns `false` if it has fewer requests.
 async fn terminate_at_request(server: &Server, number: usize, point: Point) -> bool {
     let (fixture, proxy) = (Fixture::local(), Proxy::start(server.port()).await);

@@ -43,6 +43,8 @@ pub(crate) struct Planner<'a> {
     claimed_period: Option<Period>,
     pub(crate) period: Period,
     pub(crate) record: RunRecord,
+    /// `false` if the caller cannot use the record, which then counts as empty.
+    pub(crate) has_record: bool,
 }
 
 /// What a caller must do about the current period.
@@ -84,6 +86,7 @@ impl<'a> Planner<'a> {
             claimed_period,
             period: rules.schedule.period_at(progress.now),
             record,
+            has_record: true,
         }
     }
 
@@ -148,9 +151,10 @@ impl<'a> Planner<'a> {
         let Period { start, end } = self.period;
         let lead = end.saturating_sub(self.progress.now);
         let is_early = self.rules.schedule.is_started_by_cron()
-            && lead < MAX_CLOCK_ERROR.min((end - start) / 2)
+            && lead < MAX_CLOCK_ERROR.min((end - start) / 4)
             && self.imminent_period().is_none();
-        (is_early && self.plan_first_run() == Plan::Done).then(|| Duration::from_millis(lead))
+        (is_early && matches!(self.plan(), Plan::Done | Plan::StandBy))
+            .then(|| Duration::from_millis(lead))
     }
 
     /// Returns how long ago a cron expression fired, if that is long and the user has set no limit.

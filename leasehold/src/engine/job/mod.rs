@@ -90,6 +90,7 @@ struct Due {
     hold: OwnedHold,
     read_at: Timestamp,
     is_first: bool,
+    has_record: bool,
 }
 
 impl Skipped {
@@ -263,6 +264,7 @@ impl Job<'_> {
             hold,
             read_at,
             is_first,
+            has_record: planner.has_record,
         }))
     }
 
@@ -283,7 +285,8 @@ impl Job<'_> {
         let (progress, record) = match engine.execute(Inspect(Keys::new(name))).await {
             Err(error) if may_be_about_record(&error) => {
                 let progress = engine.execute(job::Read::new(name)).await?;
-                let planner = plan(progress, RunRecord::default());
+                let mut planner = plan(progress, RunRecord::default());
+                planner.has_record = false;
                 // A claim warns too, which is enough for a caller that reads once a minute.
                 if !is_waiting && planner.plan() != Plan::Run {
                     self.report().missing_record(&error);
@@ -317,7 +320,7 @@ impl Job<'_> {
                 is_stored,
             )
         };
-        let pending = PendingClaim::new(due.hold, self.report(), recorder(true));
+        let pending = PendingClaim::new(due.hold, self.report(), recorder(due.has_record));
         let is_recorded = self.claim(&hold, &run, due.is_first, limit).await;
         let mut owned = pending.finish();
         let recorder = Arc::new(recorder(is_recorded?));

@@ -209,8 +209,8 @@ impl Reporter<'_> {
 
     pub(super) fn canceled_claim(&self) {
         config_warning(&format!(
-            "job {:?} was canceled while it claimed its period, so it leaves the run to another \
-             caller",
+            "job {:?} was canceled while it claimed its period; the next caller runs it if the \
+             store records the interruption",
             self.name()
         ));
     }
