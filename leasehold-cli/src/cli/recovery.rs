@@ -22,7 +22,8 @@ pub(crate) struct RecoveryArgs {
     /// only TIME to finish. TIME must be at most 1h, and never extends the TTL.
     ///
     /// If you set this option, leasehold also waits for TIME after KILL has ended CMD, or after CMD
-    /// has exited with 137, as a shell does if its child was killed.
+    /// has exited with 137, as a shell does if its child was killed. If leasehold is killed during
+    /// that wait, only --recovery-dir frees the lock before its TTL.
     #[arg(long, value_name = "TIME", value_parser = duration, hide_short_help = true)]
     pub(crate) recovery_delay: Option<Duration>,
 

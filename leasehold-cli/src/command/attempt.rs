@@ -1,6 +1,7 @@
 //! Chooses how `run` and `elect` acquire their locks.
 
 use leasehold::{Client, Error};
+use tokio::time::Instant;
 
 use super::locks::AnyLock;
 use super::session::{Attempt, busy_message};
@@ -21,15 +22,24 @@ pub(super) async fn attempt_after_recovery(
     task: &Run,
     locks: &AnyLock,
 ) -> Result<Attempt, Error> {
-    tokio::select! {
-        biased;
-        () = predecessor::wait(clients, store, task) => {}
-        // A RedLock need not wait for the release on an unreachable server.
-        Ok(Some(guard)) = locks.acquire(WaitLimit::Unbounded), if clients.len() > 1 => {
-            return Ok(Ok(guard));
-        }
+    let attempt = |wait_limit| attempt(clients, store, task, locks, wait_limit);
+    if !predecessor::is_being_recovered(clients, store, task) {
+        return attempt(task.wait_limit).await;
     }
-    attempt(clients, store, task, locks).await
+    let start = Instant::now();
+    match (&task.mode, task.wait_limit) {
+        // A single call chooses the period, and does not wait if that has had its run.
+        (Mode::Job(_), WaitLimit::Timeout(wait)) => {
+            attempt(WaitLimit::Timeout(wait.max(task.lease.length()))).await
+        }
+        (Mode::Job(_), _) => attempt(WaitLimit::Timeout(task.lease.length())).await,
+        (_, WaitLimit::Unbounded) => attempt(WaitLimit::Unbounded).await,
+        (_, limit) => tokio::select! {
+            biased;
+            result = attempt(WaitLimit::Unbounded) => result,
+            () = predecessor::wait(clients, store, task) => attempt(limit.after(start.elapsed())).await,
+        },
+    }
 }
 
 /// Acquires the lock in the way that the task's mode requires.
@@ -38,12 +48,17 @@ pub(super) async fn attempt(
     store: &StoreConfig,
     task: &Run,
     locks: &AnyLock,
+    wait_limit: WaitLimit,
 ) -> Result<Attempt, Error> {
     let guard = match (&task.mode, clients) {
-        (Mode::Job(spec), [client]) => return scheduled_run::claim(client, task, spec).await,
+        (Mode::Job(spec), [client]) => {
+            return scheduled_run::claim(client, task, spec, wait_limit).await;
+        }
         (Mode::Elect(value), [client]) => Some(elect::campaign(client, store, task, value).await?),
-        (&Mode::Flock { explicit }, [client]) => flock::acquire(client, task, explicit).await?,
-        _ => locks.acquire(task.wait_limit).await?,
+        (&Mode::Flock { explicit }, [client]) => {
+            flock::acquire(client, task, explicit, wait_limit).await?
+        }
+        _ => locks.acquire(wait_limit).await?,
     };
     Ok(guard.ok_or_else(|| busy_message(&task.locks)))
 }

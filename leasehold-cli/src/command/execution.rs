@@ -54,11 +54,13 @@ pub(super) async fn execute(
     // A full stderr must delay neither renewals, nor the deadline's updates, nor the release.
     let _stderr = NonBlocking::start();
     let (lease, (on_loss, loss)) = (guard.lease(), oneshot::channel());
+    // Dropped after the helpers have exited, so that no other `run` takes this one for dead.
+    let held_locks = HeldLocks::new(task, store, clients, &guard)?;
     let execution = Execution {
         task,
         store,
         guard: &guard,
-        held_locks: HeldLocks::new(task, store, clients, &guard)?,
+        held_locks: held_locks.as_ref(),
         signals,
         lost: false,
         has_reported_loss: false,
@@ -81,11 +83,7 @@ pub(super) async fn execute(
     let (supervised, ()) = tokio::join!(execution.supervise(), explain_loss);
     let (outcome, mut helpers) = supervised?;
     cleanup.signalled = outcome.stop_requests.any(outcome.exit, outcome.lost);
-    if let Some(delay) = store.delay_after_kill
-        && i32::from(outcome.exit.code()) == 128 + libc::SIGKILL
-    {
-        wait_after_kill(delay.min(task.lease.length()), &lease).await;
-    }
+    wait_after_kill(outcome.exit, task, store, &lease).await;
     // Even an expired timer waits for the next tick.
     if !outcome.lost && !cleanup.signalled && !task.min_hold.is_zero() {
         // `--min-hold` may keep this process alive for hours, so do not let orphans become zombies.
@@ -127,8 +125,15 @@ pub(super) async fn execute(
     Ok(Finished { exit, may_restart })
 }
 
+/// Applies an explicit recovery delay if the command was killed.
+///
 /// No signal ends this wait, because a service manager sends TERM right after an OOM kill.
-async fn wait_after_kill(delay: Duration, lease: &Lease) {
+async fn wait_after_kill(exit: Exit, task: &Run, store: &StoreConfig, lease: &Lease) {
+    let was_killed = i32::from(exit.code()) == 128 + libc::SIGKILL;
+    let Some(delay) = store.delay_after_kill.filter(|_| was_killed) else {
+        return;
+    };
+    let delay = delay.min(task.lease.length());
     print_stderr(&format!(
         "the command was killed; holding the lock for {} because of --recovery-delay",
         format_duration(delay)
@@ -211,7 +216,7 @@ struct Execution<'a> {
     task: &'a Run,
     store: &'a StoreConfig,
     guard: &'a AnyGuard,
-    held_locks: Option<HeldLocks<'a>>,
+    held_locks: Option<&'a HeldLocks<'a>>,
     signals: &'a mut Signals,
     /// Whether the command is being terminated because the lock is lost or about to expire.
     lost: bool,
@@ -256,7 +261,7 @@ impl Execution<'_> {
             signals_command_only: self.task.signals_command_only,
             hold_files: self.guard.hold_files()?,
             inherit_hold_files: self.task.inherit,
-            recovery: self.held_locks.as_ref().map(|locks| locks as _),
+            recovery: self.held_locks.map(|locks| locks as _),
             environment: self.environment(),
         });
         let helpers = match started {

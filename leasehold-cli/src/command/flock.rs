@@ -30,10 +30,11 @@ pub(super) async fn acquire(
     client: &Client,
     task: &Run,
     explicit: bool,
+    wait_limit: WaitLimit,
 ) -> Result<Option<AnyGuard>, Error> {
     let (start, shared) = (Instant::now(), task.locks.kind == Kind::Read);
     let (mut other_kind, mut retries) = (vec![], 0);
-    let remaining = || task.wait_limit.after(start.elapsed());
+    let remaining = || wait_limit.after(start.elapsed());
     let mut next_wait = start;
     loop {
         let locks = locks(client, task, &other_kind);

@@ -11,7 +11,7 @@ use super::client::builder;
 use super::held_locks::{Lock, ReleaserInput};
 use super::locks::{OUTAGE_TIMEOUT, RETRY_DELAY};
 use super::rotation::follow_url_file;
-use super::runtime;
+use super::{runtime, warnings};
 use crate::config::StoreConfig;
 use crate::error::report;
 use crate::exit::Exit;
@@ -31,6 +31,7 @@ pub(crate) fn release_orphaned_locks() -> Exit {
     else {
         return Exit::Success;
     };
+    warnings::install(input.store.sources.clone(), None);
     runtime::block_on(true, async {
         let deadline = Instant::now() + input.remaining.min(delay + OUTAGE_TIMEOUT);
         sleep(delay).await;

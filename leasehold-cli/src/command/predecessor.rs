@@ -13,19 +13,17 @@ use std::time::Duration;
 use leasehold::{Client, cli_support};
 use tokio::time::{Instant, sleep};
 
-use super::notice;
 use crate::config::{Run, StoreConfig};
 use crate::platform::platform;
 
 /// How many holders of one lock can be visible on a host.
 const SLOTS: u8 = 8;
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
-/// The helpers also outlast a normal exit briefly, which needs no notice.
-const NOTICE_DELAY: Duration = Duration::from_secs(2);
 
 /// The sockets of a holder.
 #[derive(Debug)]
 pub(super) struct Presence {
+    /// Closed first, so that a normal exit does not look like a death.
     helpers: UnixDatagram,
     _holder: UnixDatagram,
 }
@@ -57,7 +55,7 @@ fn slots(store: &StoreConfig, task: &Run) -> impl Iterator<Item = [String; 2]> {
     })
 }
 
-fn is_being_recovered(clients: &[Client], store: &StoreConfig, task: &Run) -> bool {
+pub(super) fn is_being_recovered(clients: &[Client], store: &StoreConfig, task: &Run) -> bool {
     let is_listed = |client| {
         let mut names = task.locks.names.iter();
         names.any(|name| cli_support::is_recovering(client, name))
@@ -74,11 +72,7 @@ fn is_being_recovered(clients: &[Client], store: &StoreConfig, task: &Run) -> bo
 /// Waits until the recovery has ended, or the locks have expired.
 pub(super) async fn wait(clients: &[Client], store: &StoreConfig, task: &Run) {
     let start = Instant::now();
-    let mut has_reported = false;
     while is_being_recovered(clients, store, task) && start.elapsed() < task.lease.length() {
-        if start.elapsed() > NOTICE_DELAY && !std::mem::replace(&mut has_reported, true) {
-            notice::print("waiting until the lock of a killed holder has been recovered");
-        }
         sleep(POLL_INTERVAL).await;
     }
 }

@@ -87,7 +87,9 @@ async fn validate(store: &StoreConfig, task: &Run) -> Result<(), Error> {
     let result = match &task.mode {
         Mode::Exact | Mode::Flock { .. } => locks.acquire(WaitLimit::NoWait).await.map(drop),
         Mode::Job(spec) => scheduled_run::validate(&clients[0], task, spec).await,
-        Mode::Elect(_) => attempt(&clients, store, task, &locks).await.map(drop),
+        Mode::Elect(_) => attempt(&clients, store, task, &locks, task.wait_limit)
+            .await
+            .map(drop),
     };
     close(clients).await;
     result

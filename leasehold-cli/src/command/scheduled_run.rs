@@ -53,14 +53,19 @@ fn job(client: &Client, task: &Run, spec: &JobSpec, periods: &Periods) -> Job {
 }
 
 /// Claims the job's current period.
-pub(super) async fn claim(client: &Client, task: &Run, spec: &JobSpec) -> Result<Attempt, Error> {
+pub(super) async fn claim(
+    client: &Client,
+    task: &Run,
+    spec: &JobSpec,
+    wait_limit: WaitLimit,
+) -> Result<Attempt, Error> {
     if spec.is_approximate {
         warn(
             "this schedule counts a month as 30.44 days, and does not follow the calendar; give \
              --once-per and --offset a whole number of months, or use --cron",
         );
     }
-    let wait = match task.wait_limit {
+    let wait = match wait_limit {
         WaitLimit::Timeout(wait) => wait,
         WaitLimit::NoWait | WaitLimit::Unbounded => Duration::ZERO,
     };

@@ -464,7 +464,8 @@ impl<O: Order> Mutex<O> {
     ///
     /// # Errors
     ///
-    /// - [`Error::Lost`] if `hold` does not hold the lock.
+    /// - [`Error::Lost`] if `hold` does not hold the lock, or if
+    ///   [crash recovery](crate::manual::crash_recovery) has begun to release it.
     /// - [`Error::Config`] if a setting is invalid, the handle has an [`owner`](Self::owner) or is
     ///   [`fenced`](Self::fenced), or this client already manages `hold`.
     /// - Another [`Error`] if the request fails.
@@ -472,7 +473,7 @@ impl<O: Order> Mutex<O> {
     /// # Cancel safety
     ///
     /// If the future is dropped, the previous holder keeps the lock. The lease may have been
-    /// renewed once.
+    /// renewed once, and crash recovery may leave the lock to its TTL.
     ///
     /// # Examples
     ///

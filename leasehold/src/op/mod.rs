@@ -8,6 +8,7 @@ pub(crate) mod any;
 pub(crate) mod check;
 pub(crate) mod count;
 pub(crate) mod counter;
+pub(crate) mod custody;
 pub(crate) mod election;
 pub(crate) mod fair;
 pub(crate) mod fence;

@@ -116,6 +116,19 @@ fn an_adopted_hold_is_not_released() {
 }
 
 #[test]
+fn both_sides_warn_if_the_server_refuses_the_custody_key() {
+    let fixture = &Fixture::redis();
+    let job = format!("echo $LEASEHOLD_HOLD > hold; {JOB}");
+    let holder = Holder::start(fixture, "run job", &job);
+    let hold = fixture.wait_for_file("hold");
+    fixture.server().command("CONFIG SET maxmemory 1");
+    let renewed = fixture.exec(&["renew", "job", "--hold", &hold, "--lease", "1s"]);
+    for output in [renewed, holder.crash()] {
+        assert!(output.stderr.contains("custody key"), "{output:?}");
+    }
+}
+
+#[test]
 fn a_restarted_run_waits_for_the_recovery() {
     let dirs = [(); 3].map(|()| tempfile::tempdir().unwrap());
     let servers = dirs
@@ -138,6 +151,18 @@ fn a_restarted_run_waits_for_the_recovery() {
             let output = fixture.exec(&restart);
             assert_eq!(output.code, 0, "{arguments}, {victims:?}: {output:?}");
         }
+    }
+}
+
+#[test]
+fn a_recovery_does_not_delay_a_run_that_needs_none() {
+    for (options, code) in [("-s", 0), ("--permits 2", 0), ("--once-per 36000d", 75)] {
+        let fixture = &Fixture::redis();
+        let arguments =
+            format!("run -n --ttl 1h --recovery-delay 30m --recovery-dir dir {options} job");
+        Holder::start(fixture, &arguments, JOB).kill(&[1, 2, 3, 0]);
+        let restart = Vec::from_iter(arguments.split(' ').chain(["--", "true"]));
+        assert_eq!(fixture.exec(&restart).code, code, "{options}");
     }
 }
 

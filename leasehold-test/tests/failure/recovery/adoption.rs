@@ -121,3 +121,12 @@ async fn both_sides_work_on_a_server_that_refuses_the_custody_key() {
         assert_eq!(host.recover().await, 1, "{refusal}");
     }
 }
+
+#[tokio::test]
+async fn recovery_does_not_wait_for_replicas() {
+    let host = Host::start().await;
+    host.holder(&["mutex"]).await.kill().await;
+    let builder = host.builder().replicas(1);
+    let client = builder.connect(&host.server.url()).await.unwrap();
+    assert_eq!(client.recover().await.unwrap(), 1);
+}

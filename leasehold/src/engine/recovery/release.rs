@@ -1,14 +1,14 @@
 //! Releases one hold of a dead process.
 
 use crate::engine::context::shared::Shared;
-use crate::engine::send::custody::{self, Custodian};
-use crate::engine::send::dispatch;
 use crate::engine::send::replaced::is_replaced;
+use crate::engine::send::{custody, dispatch};
 use crate::engine::spec::hold::HoldSpec;
 use crate::engine::spec::kind::Kind;
 use crate::engine::state::Engine;
 use crate::error::Result;
 use crate::model::{HoldId, LeaseTerm, LockKind, Name, Ttl};
+use crate::op::custody::Custodian;
 use crate::op::reply::Released;
 use crate::op::rw::intent::Withdraw;
 use crate::store::{Purpose, RequestOptions};

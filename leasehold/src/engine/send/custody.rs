@@ -17,26 +17,10 @@ use crate::engine::context::shared::Shared;
 use crate::engine::spec::hold::HoldSpec;
 use crate::error::{Error, Refusal, Result};
 use crate::model::{HoldId, Name, Timestamp, Ttl};
-use crate::op::{Reply, counter, mutex, plain};
+use crate::op::Reply;
+use crate::op::custody::{Custodian, Take, delete};
 use crate::store::{Outcome, Purpose, RequestOptions};
-use crate::telemetry::log;
-
-#[derive(Clone, Copy)]
-pub(in crate::engine) enum Custodian {
-    Adopter,
-    Recovery,
-}
-
-impl Custodian {
-    /// A number, because listings omit those, and because a counter's script can delete the key
-    /// without publishing.
-    fn value(self) -> &'static str {
-        match self {
-            Self::Adopter => "1",
-            Self::Recovery => "2",
-        }
-    }
-}
+use crate::telemetry::config_warning;
 
 /// Returns the custody keys of a hold. Each permit has one, because it can be adopted alone.
 fn keys(spec: &HoldSpec) -> Vec<Name> {
@@ -57,16 +41,12 @@ pub(in crate::engine) async fn take(
     lease: Ttl,
     options: impl Fn() -> RequestOptions,
 ) -> Result<bool> {
-    let acquire = |name| {
-        let op = plain::Acquire(mutex::Acquire {
-            name,
-            hold: HoldId::found(custodian.value()),
-            count: 1,
-            // The key outlasts a renewal of the lease that fails to extend it.
-            ttl: Ttl::from_remaining(lease.as_duration() * 2),
-            token_key: None,
-        });
-        let response = shared.store.submit(op, options());
+    // The key outlasts a renewal of the lease that fails to extend it.
+    let ttl = Ttl::from_remaining(lease.as_duration() * 2);
+    let acquire = |key| {
+        let response = shared
+            .store
+            .submit(Take::new(key, custodian, ttl), options());
         async move {
             match response.await.into_result() {
                 // Adopting and releasing must still work on a full server, and with a minimal ACL.
@@ -131,17 +111,11 @@ pub(in crate::engine) fn on_release(shared: &Shared, spec: &HoldSpec) {
     let cleanup = shared
         .reaper
         .begin(Work::OtherWrite, &spec.name, shared.clock.now());
-    let value = Custodian::Adopter.value();
-    let deletions = join_all(keys(spec).into_iter().map(|name| {
-        let op = counter::Replace {
-            name,
-            number: None,
-            min: value.to_owned(),
-            max: value.to_owned(),
-            float: false,
-        };
+    let deletions = join_all(keys(spec).into_iter().map(|key| {
         let options = RequestOptions::new(shared.call_deadline());
-        shared.store.submit(op, options)
+        shared
+            .store
+            .submit(delete(key, Custodian::Adopter), options)
     }));
     shared.reaper.spawn(async move {
         deletions.await;
@@ -151,12 +125,9 @@ pub(in crate::engine) fn on_release(shared: &Shared, spec: &HoldSpec) {
 
 fn warn_of_refusal(shared: &Shared, name: &Name, error: &Error) {
     if shared.repeats.is_first("custody_refused") {
-        log!(
-            warn,
-            custody_refused,
-            "cannot write a custody key, so crash recovery can release an adopted hold",
-            lock = name.as_str(),
-            error
-        );
+        config_warning(&format!(
+            "crash recovery can release an adopted hold of {name:?}, because the server refuses \
+             its custody key: {error}"
+        ));
     }
 }

@@ -147,7 +147,7 @@ impl RecoveryDir {
         }))
     }
 
-    /// Warns once of a file that is too recent to be from before a reboot.
+    /// Warns once of a file that is probably too recent to be from before a reboot.
     fn warn_of_other_boot(&self, path: &Path, file: &Metadata) {
         let uptime = Clock::Boot.now().since_origin();
         if !is_older(file, uptime.max(MIN_UPTIME))
@@ -155,7 +155,7 @@ impl RecoveryDir {
         {
             config_warning(&format!(
                 "the locks in {path:?} last for their TTL, because the file has another boot ID; \
-                 containers with their own boot IDs cannot recover each other's locks"
+                 the host has rebooted, or its containers have boot IDs of their own"
             ));
         }
     }
