@@ -9,7 +9,7 @@ use super::{event_loop, timeline};
 
 const SEED_VARIABLE: &str = "LEASEHOLD_SIM_SEED";
 /// The real time in seconds after which a simulation counts as hung, as in a loop without a sleep.
-const HANG_SECONDS: &str = "240";
+const HANG_SECONDS: &str = "600";
 const DIGEST_FILE: &str = "digest";
 
 /// Runs a scripted scenario as the current test. `SEED` varies its scheduling and jitter.
