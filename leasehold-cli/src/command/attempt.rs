@@ -1,7 +1,6 @@
 //! Chooses how `run` and `elect` acquire their locks.
 
 use leasehold::{Client, Error};
-use tokio::time::Instant;
 
 use super::locks::AnyLock;
 use super::session::{Attempt, busy_message};
@@ -26,19 +25,23 @@ pub(super) async fn attempt_after_recovery(
     if !predecessor::is_being_recovered(clients, store, task) {
         return attempt(task.wait_limit).await;
     }
-    let start = Instant::now();
-    match (&task.mode, task.wait_limit) {
-        // A single call chooses the period, and does not wait if that has had its run.
-        (Mode::Job(_), WaitLimit::Timeout(wait)) => {
-            attempt(WaitLimit::Timeout(wait.max(task.lease.length()))).await
-        }
-        (Mode::Job(_), _) => attempt(WaitLimit::Timeout(task.lease.length())).await,
-        (_, WaitLimit::Unbounded) => attempt(WaitLimit::Unbounded).await,
-        (_, limit) => tokio::select! {
-            biased;
-            result = attempt(WaitLimit::Unbounded) => result,
-            () = predecessor::wait(clients, store, task) => attempt(limit.after(start.elapsed())).await,
-        },
+    if let Mode::Job(_) = task.mode {
+        // A second call could choose another period, so the only one waits longer.
+        let recovery = predecessor::expected_time(store, task);
+        let wait = match task.wait_limit {
+            WaitLimit::Timeout(wait) => wait.max(recovery),
+            WaitLimit::NoWait | WaitLimit::Unbounded => recovery,
+        };
+        return attempt(WaitLimit::Timeout(wait)).await;
+    }
+    if let Ok(guard) = attempt(task.wait_limit).await? {
+        return Ok(Ok(guard));
+    }
+    tokio::select! {
+        biased;
+        () = predecessor::wait(clients, store, task) => attempt(WaitLimit::NoWait).await,
+        // The lock can become free earlier, as a RedLock does without an unreachable server.
+        result = attempt(WaitLimit::Unbounded) => result,
     }
 }
 

@@ -32,6 +32,8 @@ pub(crate) fn release_orphaned_locks() -> Exit {
         return Exit::Success;
     };
     warnings::install(input.store.sources.clone(), None);
+    // A full stderr must not delay the releases.
+    let _warnings = warnings::Deferred::start();
     runtime::block_on(true, async {
         let deadline = Instant::now() + input.remaining.min(delay + OUTAGE_TIMEOUT);
         sleep(delay).await;

@@ -19,6 +19,8 @@ use crate::platform::platform;
 /// How many holders of one lock can be visible on a host.
 const SLOTS: u8 = 8;
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
+/// The time for a recovering process to connect and release.
+const RELEASE_TIME: Duration = Duration::from_secs(3);
 
 /// The sockets of a holder.
 #[derive(Debug)]
@@ -67,6 +69,12 @@ pub(super) fn is_being_recovered(clients: &[Client], store: &StoreConfig, task: 
     store.recovery_delay.is_some()
         && !store.is_local()
         && (slots(store, task).any(has_only_helpers) || clients.iter().any(is_listed))
+}
+
+/// Returns how long the recovery can take if the predecessor had the same settings.
+pub(super) fn expected_time(store: &StoreConfig, task: &Run) -> Duration {
+    let delay = store.recovery_delay.unwrap_or_default();
+    (task.grace + delay + RELEASE_TIME).min(task.lease.length())
 }
 
 /// Waits until the recovery has ended, or the locks have expired.

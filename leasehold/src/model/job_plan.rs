@@ -153,8 +153,7 @@ impl<'a> Planner<'a> {
         let is_early = self.rules.schedule.is_started_by_cron()
             && lead < MAX_CLOCK_ERROR.min((end - start) / 4)
             && self.imminent_period().is_none();
-        (is_early && matches!(self.plan(), Plan::Done | Plan::StandBy))
-            .then(|| Duration::from_millis(lead))
+        (is_early && self.plan_first_run() == Plan::Done).then(|| Duration::from_millis(lead))
     }
 
     /// Returns how long ago a cron expression fired, if that is long and the user has set no limit.
