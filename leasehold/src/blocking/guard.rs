@@ -37,8 +37,9 @@ pub type WriteGuard = Guard<Writing>;
 ///
 /// # Release
 ///
-/// Prefer [`with`](super::Mutex::with) or [`release`](Self::release), which report whether the lock
-/// was lost. Dropping the guard queues the release for the client's background thread, and an
+/// Pass your work to [`run`](Self::run), or use [`with`](super::Mutex::with) if the work is safe to
+/// repeat. Like [`release`](Self::release), both release the lock and report whether it was lost.
+/// Dropping the guard queues the release for the client's background thread, and an
 /// [ordinary exit](crate::manual::cancelling#exiting) waits for it.
 ///
 /// # Panics

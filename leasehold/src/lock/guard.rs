@@ -94,15 +94,16 @@ mod sealed {
 
 /// An RAII guard that releases its lock when dropped.
 ///
-/// The guard wraps no data, because a distributed lock can be lost while its guard exists. Watch
-/// [`lost`] or run the critical section in [`with`]. If a delayed write could cause damage, have
-/// the resource check a [fencing token](Self::token).
+/// The guard wraps no data, because a distributed lock can be lost while its guard exists. Pass
+/// your work to [`run`](Self::run), or use [`with`] if the work is safe to repeat. If it must not be
+/// canceled, or does not fit in a closure, hold the guard yourself and watch [`lost`]. If a delayed
+/// write could cause damage, have the resource check a [fencing token](Self::token).
 ///
 /// # Release
 ///
-/// There are three ways to release a lock, in order of preference:
+/// There are three ways to release a lock:
 ///
-/// - [`with`] and [`run`](Self::run) release it automatically and report whether it was lost.
+/// - [`run`](Self::run) and [`with`] release it automatically and report whether it was lost.
 /// - [`release`] waits for the store's reply and reports whether the lock was lost.
 /// - Dropping the guard stops renewal immediately and queues the release for a background task.
 ///   This needs no runtime context, never blocks a running runtime and never fails. The release is

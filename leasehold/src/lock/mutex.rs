@@ -187,8 +187,9 @@ impl<O: Order> Mutex<O> {
     /// Acquires the lock, runs `work`, and releases the lock.
     ///
     /// `work` receives the [`Lease`], which reports the remaining time and the fencing token. If
-    /// the lock is lost, `work` is canceled by dropping its future. To tell canceled work from work
-    /// that finished without the lock, use [`MutexGuard::run`].
+    /// the lock is lost, `work` is canceled by dropping its future. Unless the work is safe to
+    /// repeat, use [`MutexGuard::run`], which tells canceled work from work that finished without
+    /// the lock.
     ///
     /// If the store is down when `work` ends, the release delays the result by up to the call
     /// timeout.
