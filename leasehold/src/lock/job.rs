@@ -183,8 +183,9 @@ impl Job {
     ///
     /// `work` cannot change what it has captured. Keep mutable state behind a mutex.
     ///
-    /// `work` must be `Clone` so that the future can be spawned. Borrow a value that is not
-    /// `Clone`, or put it into an `Arc`.
+    /// `work` must be `Clone` so that the future can be `Send`. Borrow a value that is not
+    /// `Clone`, or put it into an `Arc`. The future borrows the job, so to spawn it, call this
+    /// method in an `async move` block.
     ///
     /// If the store is down, this method and [`Client::close`](crate::Client::close) together
     /// delay a shutdown by one call timeout. Only a success with `attempts` left first waits for up
