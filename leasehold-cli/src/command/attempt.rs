@@ -1,6 +1,9 @@
 //! Chooses how `run` and `elect` acquire their locks.
 
+use std::time::Duration;
+
 use leasehold::{Client, Error};
+use tokio::time::sleep;
 
 use super::locks::AnyLock;
 use super::session::{Attempt, busy_message};
@@ -25,21 +28,25 @@ pub(super) async fn attempt_after_recovery(
     if !predecessor::is_being_recovered(clients, store, task) {
         return attempt(task.wait_limit).await;
     }
+    let recovery = predecessor::expected_time(store, task);
+    let wait = match task.wait_limit {
+        WaitLimit::Timeout(wait) => wait,
+        WaitLimit::NoWait | WaitLimit::Unbounded => Duration::ZERO,
+    };
     if let Mode::Job(_) = task.mode {
         // A second call could choose another period, so the only one waits longer.
-        let recovery = predecessor::expected_time(store, task);
-        let wait = match task.wait_limit {
-            WaitLimit::Timeout(wait) => wait.max(recovery),
-            WaitLimit::NoWait | WaitLimit::Unbounded => recovery,
-        };
-        return attempt(WaitLimit::Timeout(wait)).await;
+        return attempt(WaitLimit::Timeout(wait.max(recovery))).await;
     }
-    if let Ok(guard) = attempt(task.wait_limit).await? {
-        return Ok(Ok(guard));
+    if wait >= recovery || matches!(task.wait_limit, WaitLimit::Unbounded) {
+        return attempt(task.wait_limit).await;
     }
+    let extended_wait = async {
+        sleep(wait).await;
+        predecessor::wait(clients, store, task).await;
+    };
     tokio::select! {
         biased;
-        () = predecessor::wait(clients, store, task) => attempt(WaitLimit::NoWait).await,
+        () = extended_wait => attempt(WaitLimit::NoWait).await,
         // The lock can become free earlier, as a RedLock does without an unreachable server.
         result = attempt(WaitLimit::Unbounded) => result,
     }
