@@ -3,9 +3,9 @@
 
 use std::time::Duration;
 
-use crate::engine;
-use crate::model::Ttl;
-use crate::{Client, HoldId, LockKind, Result};
+use crate::client::Client;
+use crate::error::Result;
+use crate::model::{HoldId, LockKind, Ttl};
 
 /// Makes one attempt to release the hold of a dead process, which expires within `ttl`. Returns
 /// `false` if it is gone or has been adopted.
@@ -22,7 +22,7 @@ pub async fn recover_hold(
 ) -> Result<bool> {
     let engine = client.engine();
     let ttl = Ttl::from_remaining(ttl);
-    engine::release_unlisted(engine, &engine.name(name)?, kind, hold, ttl).await
+    engine.recover_hold(name, kind, hold, ttl).await
 }
 
 /// Returns `true` if the client has yet to release a dead process's hold of the lock `name`.

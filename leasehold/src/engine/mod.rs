@@ -52,7 +52,6 @@ pub(crate) use hold::scope::Holds;
 pub(crate) use hold::{Hold, Until};
 pub(crate) use job::recorder::Recorder;
 pub(crate) use job::warnings::report_failure;
-pub(crate) use recovery::release_unlisted;
 #[cfg(feature = "blocking")]
 pub(crate) use release::close::flush_releases;
 pub(crate) use release::close::{LiveHolds, close};

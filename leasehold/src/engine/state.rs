@@ -14,7 +14,7 @@ use super::hold::client_record::RecordRefresher;
 use super::hold::disconnect::disconnect_after_close;
 use super::hold::slot::OwnerTable;
 use super::hold::watchdog::Watchdog;
-use super::recovery::Recovery;
+use super::recovery::{Recovery, release_unlisted};
 use super::spec::kind::Kind;
 use super::wait::heartbeat::Heartbeats;
 use super::wait::queue::WaitQueues;
@@ -23,7 +23,7 @@ use super::wait::subscriptions::{Poller, Subscription, Subscriptions};
 use super::wait::turns::Turns;
 use crate::engine::context::shallow::shallow;
 use crate::error::{Error, Result};
-use crate::model::{ClientId, HoldId, Name, Owner, Wire};
+use crate::model::{ClientId, HoldId, LockKind, Name, Owner, Ttl, Wire};
 use crate::op::Operation;
 use crate::store::recovery::{RecoveryDir, RecoveryFile};
 use crate::store::url::StoreUrl;
@@ -263,6 +263,17 @@ impl Engine {
     /// Returns `true` if a loop that runs until it is told to stop must outlast `error`.
     pub(super) fn may_recover_from(&self, error: &Error) -> bool {
         self.shared.store.may_recover_from(error)
+    }
+
+    /// Releases a hold whose process the caller knows to be dead, unless it has been adopted.
+    pub(crate) async fn recover_hold(
+        &self,
+        name: &str,
+        kind: LockKind,
+        id: &HoldId,
+        ttl: Ttl,
+    ) -> Result<bool> {
+        release_unlisted(&self.shared, &self.name(name)?, kind, id, ttl).await
     }
 
     /// Returns the TTL of a new handle.

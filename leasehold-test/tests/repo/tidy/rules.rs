@@ -6,8 +6,15 @@ use super::source::{block_end, is_start_of_word, line_at, word};
 
 /// The layers of the library, from the top. A layer may use any layer below it, except that
 /// `lock` reaches `store` only through `engine`.
-pub(crate) const LAYERS: [&str; 7] = [
-    "blocking", "lock", "client", "engine", "store", "op", "model",
+pub(crate) const LAYERS: [&str; 8] = [
+    "cli_support",
+    "blocking",
+    "lock",
+    "client",
+    "engine",
+    "store",
+    "op",
+    "model",
 ];
 
 /// The permitted dependencies on a higher layer, each with its reason.

@@ -6,4 +6,4 @@ mod release;
 
 pub(super) use listing::{on_reentry, raise_ttl};
 pub(crate) use passes::Recovery;
-pub(crate) use release::release_unlisted;
+pub(super) use release::release_unlisted;

@@ -5,7 +5,6 @@ use crate::engine::send::replaced::is_replaced;
 use crate::engine::send::{custody, dispatch};
 use crate::engine::spec::hold::HoldSpec;
 use crate::engine::spec::kind::Kind;
-use crate::engine::state::Engine;
 use crate::error::Result;
 use crate::model::{HoldId, LeaseTerm, LockKind, Name, Ttl};
 use crate::op::custody::Custodian;
@@ -15,8 +14,8 @@ use crate::store::{Purpose, RequestOptions};
 
 /// Releases a hold that no file lists, and that expires within `ttl`. The caller has its own proof
 /// that the holder is dead.
-pub(crate) async fn release_unlisted(
-    engine: &Engine,
+pub(in crate::engine) async fn release_unlisted(
+    shared: &Shared,
     name: &Name,
     kind: LockKind,
     id: &HoldId,
@@ -32,7 +31,7 @@ pub(crate) async fn release_unlisted(
     };
     for &kind in candidates {
         let spec = HoldSpec::new(kind, name, id.clone(), LeaseTerm::Fixed(ttl));
-        if release(&engine.shared, &spec).await? {
+        if release(shared, &spec).await? {
             return Ok(true);
         }
     }
