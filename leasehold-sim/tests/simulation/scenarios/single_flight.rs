@@ -248,15 +248,20 @@ fn waiters_accept_a_stale_result_that_follows_a_reconnect() {
         let server = Server::start("").await;
         let app = App::connect(Client::builder(), &server.url()).await;
         let mutex = app.client.value_mutex("v");
-        let guard = mutex.lock().await.unwrap();
-        let refresh = async |_, _| Err(());
-        let waiter = app
-            .host
-            .spawn(async move { mutex.get_or_refresh(|_| false, refresh).await });
-        sleep(secs(1)).await;
-        let _: u32 = server.query(&["CLIENT", "KILL", "TYPE", "normal"]).await;
-        sleep(secs(3)).await;
-        guard.commit(vec![1]).await.unwrap();
+        let compute = async |_| {
+            sleep(secs(2)).await;
+            let _: u32 = server.query(&["CLIENT", "KILL", "TYPE", "normal"]).await;
+            sleep(secs(3)).await;
+            Ok::<_, ()>(vec![1])
+        };
+        let waiting = mutex.clone();
+        let waiter = app.host.spawn(async move {
+            sleep(secs(1)).await;
+            waiting
+                .get_or_refresh(|_| false, async |_, _| Err(()))
+                .await
+        });
+        mutex.get_or_compute(compute).await.unwrap().unwrap();
         assert_eq!(waiter.await.unwrap().unwrap(), Ok(vec![1]));
     });
 }
