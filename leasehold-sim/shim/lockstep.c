@@ -10,6 +10,7 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <poll.h>
+#include <stdbool.h>
 #include <stdint.h>
 #include <sys/epoll.h>
 #include <sys/socket.h>
@@ -77,10 +78,18 @@ int poll(struct pollfd *fds, nfds_t count, int timeout_ms) {
     }
 }
 
-// With `key-load-delay`, a server sleeps after each key that it loads.
+static bool is_listening;
+
+int listen(int fd, int backlog) {
+    is_listening = true;
+    return syscall(SYS_listen, fd, backlog);
+}
+
+// With `key-load-delay`, a server sleeps after each key that it loads. Earlier sleeps take no time,
+// because the simulator connects after the first step. Valkey sleeps to calibrate its clock.
 int usleep(useconds_t microseconds) {
     uint64_t deadline = now() + microseconds * MICROSECOND;
-    while (now() < deadline) {
+    while (is_listening && now() < deadline) {
         yield_until(deadline);
     }
     return 0;
