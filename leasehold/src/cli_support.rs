@@ -1,10 +1,12 @@
 //! Calls for `leasehold-cli` of the same version. They are not public API, and may change in any
 //! release.
 
+use std::convert::Infallible;
 use std::time::Duration;
 
 use crate::client::Client;
 use crate::error::Result;
+use crate::lock::{ActiveRun, Job, JobOutcome, MutexGuard};
 use crate::model::{HoldId, LockKind, Ttl};
 
 /// Makes one attempt to release the hold of a dead process, which expires within `ttl`. Returns
@@ -33,4 +35,18 @@ pub fn is_recovering(client: &Client, name: &str) -> bool {
         (Some(recovery), Ok(name)) => recovery.is_pending(&name),
         _ => false,
     }
+}
+
+/// Like [`Job::try_start_for`], but calls `retry` if the mutex is still busy after `wait`. While
+/// that returns a delay, this sleeps and asks for the same period again.
+///
+/// # Errors
+///
+/// Returns the same errors as [`Job::try_start_for`].
+pub async fn try_start_job(
+    job: &Job,
+    wait: Duration,
+    retry: impl FnMut() -> Option<Duration> + Send + Sync,
+) -> Result<Result<(ActiveRun, MutexGuard), JobOutcome<Infallible>>> {
+    job.start_with_retry(wait, retry).await
 }

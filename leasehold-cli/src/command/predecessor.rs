@@ -11,16 +11,14 @@ use std::os::unix::net::UnixDatagram;
 use std::time::Duration;
 
 use leasehold::{Client, cli_support};
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 
 use crate::config::{Run, StoreConfig};
 use crate::platform::platform;
 
 /// How many holders of one lock can be visible on a host.
 const SLOTS: u8 = 8;
-const POLL_INTERVAL: Duration = Duration::from_millis(20);
-/// The time for a recovering process to connect and release.
-const RELEASE_TIME: Duration = Duration::from_secs(3);
+const RETRY_DELAY: Duration = Duration::from_millis(50);
 
 /// The sockets of a holder.
 #[derive(Debug)]
@@ -57,7 +55,39 @@ fn slots(store: &StoreConfig, task: &Run) -> impl Iterator<Item = [String; 2]> {
     })
 }
 
-pub(super) fn is_being_recovered(clients: &[Client], store: &StoreConfig, task: &Run) -> bool {
+/// Tells whether the task's locks may have been busy only because of a dead holder.
+pub(super) struct Predecessor<'a> {
+    clients: &'a [Client],
+    store: &'a StoreConfig,
+    task: &'a Run,
+    /// When the locks expire, if they were being recovered before the last attempt.
+    expiry: Option<Instant>,
+}
+
+impl<'a> Predecessor<'a> {
+    /// Must be called before the first attempt, during which the recovery can end.
+    pub(super) fn find(clients: &'a [Client], store: &'a StoreConfig, task: &'a Run) -> Self {
+        let expiry = || Instant::now() + task.lease.length();
+        Self {
+            clients,
+            store,
+            task,
+            expiry: is_being_recovered(clients, store, task).then(expiry),
+        }
+    }
+
+    /// Returns the delay before the next attempt, or `None` if the last one's busy result is final.
+    pub(super) fn retry_delay(&mut self) -> Option<Duration> {
+        if Instant::now() < self.expiry? && is_being_recovered(self.clients, self.store, self.task)
+        {
+            return Some(RETRY_DELAY);
+        }
+        self.expiry = None;
+        Some(Duration::ZERO)
+    }
+}
+
+fn is_being_recovered(clients: &[Client], store: &StoreConfig, task: &Run) -> bool {
     let is_listed = |client| {
         let mut names = task.locks.names.iter();
         names.any(|name| cli_support::is_recovering(client, name))
@@ -65,22 +95,9 @@ pub(super) fn is_being_recovered(clients: &[Client], store: &StoreConfig, task: 
     let has_only_helpers = |[holder, helpers]: [String; 2]| {
         platform().is_name_bound(&helpers) && !platform().is_name_bound(&holder)
     };
-    // The helpers keep the recovery file locked, so check them first.
+    // The library sees a recovery file only once the helpers have exited. In the other order, an
+    // exit between the two checks would hide the recovery from both.
     store.recovery_delay.is_some()
         && !store.is_local()
         && (slots(store, task).any(has_only_helpers) || clients.iter().any(is_listed))
-}
-
-/// Returns how long the recovery can take if the predecessor had the same settings.
-pub(super) fn expected_time(store: &StoreConfig, task: &Run) -> Duration {
-    let delay = store.recovery_delay.unwrap_or_default();
-    (task.grace + delay + RELEASE_TIME).min(task.lease.length())
-}
-
-/// Waits until the recovery has ended, or the locks have expired.
-pub(super) async fn wait(clients: &[Client], store: &StoreConfig, task: &Run) {
-    let start = Instant::now();
-    while is_being_recovered(clients, store, task) && start.elapsed() < task.lease.length() {
-        sleep(POLL_INTERVAL).await;
-    }
 }

@@ -6,7 +6,7 @@ use leasehold::{Client, Error, RunOutcome};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout};
 
-use super::attempt::{attempt, attempt_after_recovery, locks};
+use super::attempt::{attempt, locks};
 use super::client::dry_run_client;
 use super::execution::{execute, report_setup_failure, warn_unless_recorded};
 use super::hints::{self, Expected};
@@ -87,9 +87,7 @@ async fn validate(store: &StoreConfig, task: &Run) -> Result<(), Error> {
     let result = match &task.mode {
         Mode::Exact | Mode::Flock { .. } => locks.acquire(WaitLimit::NoWait).await.map(drop),
         Mode::Job(spec) => scheduled_run::validate(&clients[0], task, spec).await,
-        Mode::Elect(_) => attempt(&clients, store, task, &locks, task.wait_limit)
-            .await
-            .map(drop),
+        Mode::Elect(_) => attempt(&clients, store, task, &locks).await.map(drop),
     };
     close(clients).await;
     result
@@ -119,7 +117,7 @@ async fn run_under_lock(
     loop {
         cleanup.hurries_after_signal = matches!(task.mode, Mode::Job(_) | Mode::Elect(_));
         let start = Instant::now();
-        let attempt = attempt_after_recovery(clients, store, task, acquisition.locks);
+        let attempt = attempt(clients, store, task, acquisition.locks);
         let guard = match acquisition.run(attempt, signals, cleanup).await? {
             Ok(guard) => guard,
             Err(Exit::Signal(number)) => return Ok(canceled(task, number)),

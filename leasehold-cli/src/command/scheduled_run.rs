@@ -3,12 +3,13 @@
 use std::ffi::OsString;
 use std::time::{Duration, SystemTime};
 
-use leasehold::{ActiveRun, Client, Error, Job, JobOutcome, RunOutcome};
+use leasehold::{ActiveRun, Client, Error, Job, JobOutcome, RunOutcome, cli_support};
 use tokio::time::{Instant, sleep};
 
 use super::job::{claiming_run, run_text};
 use super::locks::AnyGuard;
 use super::notice;
+use super::predecessor::Predecessor;
 use super::session::Attempt;
 use super::warnings::warn;
 use crate::config::{JobSpec, Periods, Run, WaitLimit};
@@ -57,7 +58,7 @@ pub(super) async fn claim(
     client: &Client,
     task: &Run,
     spec: &JobSpec,
-    wait_limit: WaitLimit,
+    mut predecessor: Predecessor<'_>,
 ) -> Result<Attempt, Error> {
     if spec.is_approximate {
         warn(
@@ -65,13 +66,14 @@ pub(super) async fn claim(
              --once-per and --offset a whole number of months, or use --cron",
         );
     }
-    let wait = match wait_limit {
+    let wait = match task.wait_limit {
         WaitLimit::Timeout(wait) => wait,
         WaitLimit::NoWait | WaitLimit::Unbounded => Duration::ZERO,
     };
     let job = job(client, task, spec, &spec.periods);
     let name = job.name();
-    Ok(match job.try_start_for(wait).await? {
+    let started = cli_support::try_start_job(&job, wait, || predecessor.retry_delay()).await?;
+    Ok(match started {
         Ok((run, guard)) => {
             let (period, now) = (run.period(), run.started());
             warn_near_start(

@@ -557,11 +557,19 @@ impl Job {
     }
 
     /// Claims the current period, or returns the reason why it must be skipped.
-    pub(crate) async fn start_now<T>(
+    pub(crate) fn start_now<T>(
         &self,
         wait: Duration,
+    ) -> impl Future<Output = Result<Result<(ActiveRun, MutexGuard), JobOutcome<T>>>> {
+        self.start_with_retry(wait, || None)
+    }
+
+    pub(crate) async fn start_with_retry<T>(
+        &self,
+        wait: Duration,
+        mut retry: impl FnMut() -> Option<Duration> + Send + Sync,
     ) -> Result<Result<(ActiveRun, MutexGuard), JobOutcome<T>>> {
-        let started = shallow(self.validate()?.try_start(wait)).await?;
+        let started = shallow(self.validate()?.try_start(wait, &mut retry)).await?;
         let activate = |started| ActiveRun::new(&self.options.engine, started);
         Ok(started.map(activate).map_err(JobOutcome::of_skipped))
     }

@@ -155,6 +155,38 @@ fn a_restarted_run_waits_for_the_recovery() {
 }
 
 #[test]
+fn a_restarted_run_outlasts_a_recovery_with_other_settings() {
+    let restart = |options: &str| {
+        let fixture = &Fixture::redis();
+        let arguments = format!("run --grace 0s {options} job");
+        let holder = Holder::start(fixture, &format!("{arguments} --recovery-delay 6s"), JOB);
+        holder.kill(&[0]);
+        let output = fixture.exec(&Vec::from_iter(arguments.split(' ').chain(["--", "true"])));
+        assert_eq!(output.code, 0, "{options}: {output:?}");
+    };
+    std::thread::scope(|scope| {
+        for options in [
+            "-n --kind fair",
+            "--wait 4s",
+            "--wait 1s --permits 1",
+            "--once-per 36000d --attempts 2",
+            "--once-per 36000d --attempts 2 --wait 1s",
+        ] {
+            scope.spawn(move || restart(options));
+        }
+    });
+}
+
+#[test]
+fn a_restarted_run_does_not_wait_for_a_live_holder() {
+    let fixture = &Fixture::redis();
+    let _reader = Holder::start(fixture, "run -s job", JOB);
+    let killed = Holder::start(fixture, "run -s job", JOB);
+    killed.kill(&[0]);
+    assert_eq!(fixture.run(&["-n", "-x"], "true").wait().code, 75);
+}
+
+#[test]
 fn a_recovery_does_not_delay_a_run_that_needs_none() {
     for (options, code) in [("-s", 0), ("--permits 2", 0), ("--once-per 36000d", 75)] {
         let fixture = &Fixture::redis();

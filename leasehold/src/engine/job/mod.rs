@@ -58,6 +58,9 @@ fn limit_of(wait: Duration) -> WaitLimit {
     }
 }
 
+/// Decides whether a call whose wait is over asks for a busy mutex again, and after which delay.
+type BusyRetry<'a> = &'a mut (dyn FnMut() -> Option<Duration> + Send + Sync);
+
 /// The validated settings of a job.
 pub(crate) struct Job<'a> {
     pub(crate) engine: &'a Arc<Engine>,
@@ -80,6 +83,7 @@ pub(crate) struct Skipped {
     pub(crate) plan: Plan,
     /// The plan for the current period alone, whatever the caller does about an earlier run.
     first_run: Plan,
+    period: Period,
     pub(crate) next: Period,
     pub(crate) starts_in: Duration,
 }
@@ -100,15 +104,26 @@ impl Skipped {
         Self {
             plan,
             first_run: planner.plan_first_run(),
+            period: planner.period,
             next,
             starts_in,
         }
+    }
+
+    /// Returns `true` if only the mutex's holder keeps the caller from its `wanted` period.
+    fn is_busy(&self, wanted: Option<Period>) -> bool {
+        matches!(self.plan, Plan::Run | Plan::Repeat(_) | Plan::StandBy)
+            && wanted.is_none_or(|wanted| wanted == self.period)
     }
 }
 
 impl Job<'_> {
     /// Claims the current period. Waits up to `wait` for the store and the mutex.
-    pub(crate) async fn try_start(&self, wait: Duration) -> Result<Result<Started, Skipped>> {
+    pub(crate) async fn try_start(
+        &self,
+        wait: Duration,
+        retry: BusyRetry<'_>,
+    ) -> Result<Result<Started, Skipped>> {
         self.engine.shared.telemetry.job_scheduled(&self.mutex.name);
         let clock = self.engine.shared.clock;
         let deadline = clock.now().after(wait);
@@ -119,7 +134,7 @@ impl Job<'_> {
             let limit = || limit_of(deadline.since(clock.now()));
             let due = async {
                 let planner = self.choose_period(&mut wanted, limit()).await?;
-                let wanted = if may_wait { wanted } else { None };
+                wanted = wanted.filter(|_| may_wait);
                 self.acquire_if_due(&planner, limit(), wanted).await
             };
             let first_limit = limit();
@@ -134,6 +149,12 @@ impl Job<'_> {
                     continue;
                 }
                 Ok(Err(skipped)) => {
+                    if skipped.is_busy(wanted)
+                        && let Some(delay) = retry()
+                    {
+                        self.sleep(delay).await?;
+                        continue;
+                    }
                     self.report().skip(skipped.first_run, skipped.starts_in);
                     return Ok(Err(skipped));
                 }
