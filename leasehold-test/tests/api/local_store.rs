@@ -378,6 +378,9 @@ async fn a_store_with_a_live_holder_of_another_boot_id_is_refused() {
         assert!(error.to_string().contains("another boot ID"), "{error}");
     }
     assert!(matches!(b.list("*").await, Err(Error::Config(_))));
+    let is_reported =
+        async || format!("{:?}", b.examine().await.unwrap()).contains("another boot ID");
+    assert!(is_reported().await);
 
     // Without a hold file, nothing disproves a reboot. The new boot's own holders do not.
     let _hold = live.forget();
@@ -385,6 +388,7 @@ async fn a_store_with_a_live_holder_of_another_boot_id_is_refused() {
     for name in names {
         guards.push(b.mutex(name).try_lock().await.unwrap().unwrap());
     }
+    assert!(!is_reported().await);
 }
 
 #[tokio::test]

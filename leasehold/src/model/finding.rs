@@ -39,8 +39,9 @@ impl fmt::Display for Severity {
 pub enum Topic {
     /// Connectivity: a server is unreachable, or the store is limited to one host or process.
     ///
-    /// This is an error for a Sentinel or Cluster master. It is a note for a limited store, and for
-    /// a replica that the client would never use. Otherwise it is a warning.
+    /// This is an error for a Sentinel or Cluster master, and for a local store that is in use under
+    /// another boot ID. It is a note for a limited store, and for a replica that the client would
+    /// never use. Otherwise it is a warning.
     #[doc(alias = "connectivity")]
     Reach,
     /// The URL leads to no master or to several, or treats a cluster node as a standalone server.

@@ -296,6 +296,7 @@ impl Store {
 
     /// Checks whether the store is safe for locks whose names start with `prefix`.
     pub(crate) async fn examine(&self, prefix: &str) -> Result<Vec<Examined>> {
+        let mut findings = vec![];
         let (scope, description, impact) = match self {
             Self::Memory(store) => {
                 store.failures().ping()?;
@@ -305,11 +306,14 @@ impl Store {
                     "in-memory locks are not shared with other processes",
                 )
             }
-            Self::Local(store) => (
-                "this machine",
-                store.directory().display().to_string(),
-                "local locks are not shared with other hosts or users",
-            ),
+            Self::Local(store) => {
+                findings.extend(store.examine()?);
+                (
+                    "this machine",
+                    store.directory().display().to_string(),
+                    "local locks are not shared with other hosts or users",
+                )
+            }
             Self::Redis(store) => return store.get()?.examine(prefix).await,
         };
         let finding = Finding::new(
@@ -319,11 +323,8 @@ impl Store {
             impact,
         )
         .with_fix("use a redis:// URL to share locks through a server");
-        Ok(vec![Examined::new(
-            scope.to_owned(),
-            description,
-            vec![finding],
-        )])
+        findings.push(finding);
+        Ok(vec![Examined::new(scope.to_owned(), description, findings)])
     }
 
     /// Closes the connections to a server and stops reconnecting. Later requests are rejected.

@@ -10,7 +10,7 @@ use futures_util::future::BoxFuture;
 
 use super::{Cursor, EventHandler, KeyPage, Outcome, RequestOptions, SharedClientInfo};
 use crate::error::{Error, Result};
-use crate::model::{HoldId, LeaseTerm, Name};
+use crate::model::{Finding, HoldId, LeaseTerm, Name};
 use crate::op::Operation;
 
 #[derive(Debug)]
@@ -29,6 +29,10 @@ impl LocalStore {
     }
 
     pub(crate) fn directory(&self) -> &Path {
+        match *self {}
+    }
+
+    pub(crate) fn examine(&self) -> Result<Option<Finding>> {
         match *self {}
     }
 

@@ -52,7 +52,7 @@ use super::{
     SharedClientInfo,
 };
 use crate::error::{Error, Result};
-use crate::model::{HoldId, LeaseTerm, Name, Timestamp};
+use crate::model::{Finding, HoldId, LeaseTerm, Name, Timestamp};
 use crate::op::{Keyspace, Operation};
 use crate::telemetry::log;
 
@@ -105,6 +105,11 @@ impl LocalStore {
     /// Returns the path of the lock directory.
     pub(crate) fn directory(&self) -> &Path {
         self.shared.dir.path()
+    }
+
+    /// Returns a finding if processes with different boot IDs use the directory.
+    pub(crate) fn examine(&self) -> Result<Option<Finding>> {
+        reboot::examine(self.directory(), &self.shared.boot_id)
     }
 
     /// Returns an ID that is equal for stores with the same directory.

@@ -12,6 +12,7 @@ use super::hold::{HoldFiles, lock_file_in};
 use super::reserve;
 use super::sys::io_error;
 use crate::error::{Error, Result};
+use crate::model::{Finding, Severity, Topic};
 
 /// Fails if a process of the boot that wrote `record` still holds a lock of the store in `dir`.
 pub(super) fn check_has_ended(record: &Record, dir: &Path) -> Result<()> {
@@ -21,10 +22,7 @@ pub(super) fn check_has_ended(record: &Record, dir: &Path) -> Result<()> {
             "a running process with another boot ID holds a lock in {dir:?}; containers with their \
              own boot IDs cannot share a local store, so use a Redis URL"
         ))),
-        Err(error) => Err(io_error(
-            "cannot check if a holder with another boot ID is alive",
-            error,
-        )),
+        Err(error) => Err(check_failed(error)),
     }
 }
 
@@ -36,6 +34,25 @@ fn has_live_holder(record: &Record, dir: &Path) -> io::Result<bool> {
         }
     }
     // The record's holds may have no files, as with `min_hold`, so look at the other locks too.
+    has_holder_of_boot(dir, |boot_id| boot_id == record.boot_id)
+}
+
+/// Returns a finding if a process whose boot ID is not `own` holds a lock of the store in `dir`.
+pub(super) fn examine(dir: &Path, own: &str) -> Result<Option<Finding>> {
+    let is_shared = has_holder_of_boot(dir, |boot_id| boot_id != own).map_err(check_failed)?;
+    Ok(is_shared.then(|| {
+        Finding::new(
+            Severity::Error,
+            Topic::Reach,
+            "a running process with another boot ID holds a lock",
+            "containers with their own boot IDs cannot share a local store",
+        )
+        .with_fix("use a redis:// URL in all of them")
+    }))
+}
+
+fn has_holder_of_boot(dir: &Path, is_wanted: impl Fn(&str) -> bool) -> io::Result<bool> {
+    let holds = HoldFiles::new(holds_dir(dir));
     let paths = match holds.files() {
         Err(error) if error.kind() == io::ErrorKind::NotFound => vec![],
         paths => paths?,
@@ -46,7 +63,14 @@ fn has_live_holder(record: &Record, dir: &Path) -> io::Result<bool> {
         // A holder creates its file before it replaces a record from an earlier boot.
         let mut listed = other.state.names().flat_map(|key| other.state.holds(key));
         let hold = listed.find(|hold| path.ends_with(hold.as_str()))?;
-        Some(other.boot_id == record.boot_id && holds.is_alive(&hold).ok()?)
+        Some(is_wanted(&other.boot_id) && holds.is_alive(&hold).ok()?)
     };
     Ok(paths.iter().any(|path| is_evidence(path) == Some(true)))
+}
+
+fn check_failed(error: io::Error) -> Error {
+    io_error(
+        "cannot check if a holder with another boot ID is alive",
+        error,
+    )
 }
