@@ -1,6 +1,7 @@
-//! Canceled calls and notifications do not accumulate in a client.
+//! Canceled calls, notifications and large writes do not accumulate in a client.
 
 use futures_util::FutureExt;
+use futures_util::future::join_all;
 use leasehold_sim::Client;
 use leasehold_sim::sim::time::sleep;
 use tokio::task::yield_now;
@@ -56,5 +57,22 @@ fn a_flood_of_notifications_needs_no_more_memory_than_its_bytes() {
         assert!(growth < 6_000_000, "{growth} bytes");
         drop(guard);
         assert!(waiter.await.unwrap().is_ok());
+    });
+}
+
+#[test]
+fn a_burst_of_large_writes_leaves_no_large_buffer() {
+    simulate(async {
+        let server = Server::start("").await;
+        let app = App::connect(Client::builder(), &server.url()).await;
+        let before = heap::reset_peak();
+        let commit = async |number| {
+            let mutex = app.client.value_mutex(&format!("lock:{number}"));
+            let guard = mutex.lock().await.unwrap();
+            guard.commit(vec![b'x'; 500_000]).await.unwrap();
+        };
+        join_all((0..8).map(commit)).await;
+        let growth = heap::reset_peak().saturating_sub(before);
+        assert!(growth < 500_000, "{growth} bytes");
     });
 }
