@@ -10,6 +10,7 @@ use crate::queue::{Queue, Ticket};
 use crate::sync::Mutex;
 
 pub(crate) const MAX_IN_FLIGHT: usize = 2;
+const MAX_BATCH: usize = 3;
 
 #[derive(Clone)]
 pub(crate) struct Echo {
@@ -42,9 +43,17 @@ impl Echo {
 
     /// Uses the queue as the real task does. Closes it instead of replying to the request `last`.
     pub(crate) fn task(self, last: usize) -> impl Future<Output = ()> {
+        let mut seen = 0;
         poll_fn(move |context| {
+            let ready = self.queue.ready(MAX_IN_FLIGHT, context);
+            if seen < ready && ready < MAX_BATCH {
+                seen = ready;
+                self.queue.gather(MAX_BATCH - ready);
+                return Poll::Pending;
+            }
+            seen = 0;
             let mut batch = vec![];
-            if self.queue.ready(MAX_IN_FLIGHT, context) > 0 {
+            if ready > 0 {
                 self.queue.take(MAX_IN_FLIGHT, &mut batch);
             }
             self.written

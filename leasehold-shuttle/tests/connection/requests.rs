@@ -77,9 +77,7 @@ fn a_hand_off_is_written_whether_or_not_another_request_wakes_the_task() {
         let other = echo.clone();
         let other = spawn(async move { other.round_trip(1).await });
         let ticket = echo.queue.push(2, Priority::High, false);
-        if let Some(task) = echo.queue.sleeping_task() {
-            task.wake();
-        }
+        echo.queue.wake_task_later();
         assert_eq!(echo.receive(ticket).await, Some(2));
         other.await.unwrap();
         echo.submit(LAST);

@@ -1,12 +1,10 @@
 //! Submits requests to one connection, and waits for their replies.
 
 use std::future::poll_fn;
-use std::pin::pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
 use smallvec::SmallVec;
-use tokio::task::yield_now;
 
 use super::codec::{Pushes, Queue, Reply, Request};
 use super::dialect::{self, Dialect, Withheld};
@@ -86,17 +84,12 @@ impl Handle {
     /// Waits for a reply. The renewal thread gets it even if the connection's runtime is blocked.
     pub(crate) async fn receive(&self, pending: &mut PendingReply) -> IoResult<Reply> {
         let _standby = is_renewal_thread().then(|| self.driver.stand_by());
-        let mut other_tasks = pin!(yield_now());
         poll_fn(|context| {
             let reply = pending.poll(context);
-            if reply.is_pending()
-                && pending.is_hand_off
-                && let Some(task) = self.queue.sleeping_task()
-            {
-                // The acquire may never come, so yield on the task's behalf. Waking it right beside
-                // the waiter would move one of the two to another thread.
-                other_tasks.set(yield_now());
-                let _ = other_tasks.as_mut().poll(&mut Context::from_waker(&task));
+            if reply.is_pending() && pending.is_hand_off {
+                // The acquire may never come. Waking the task right beside the waiter would move
+                // one of the two to another thread.
+                self.queue.wake_task_later();
             }
             reply
         })

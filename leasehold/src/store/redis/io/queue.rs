@@ -1,10 +1,12 @@
 //! Passes requests from the callers to a connection's task, and replies back.
 
 use std::io;
+use std::pin::pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 
 use slab::Slab;
+use tokio::task::yield_now;
 
 use super::lanes::{Lanes, MAX_IDLE_CAPACITY, Position, Priority};
 use crate::sync::{Mutex, MutexGuard};
@@ -27,11 +29,30 @@ pub(super) struct Queue<T, R>(Mutex<State<T, R>>);
 struct State<T, R> {
     lanes: Lanes<Queued<T>>,
     slots: Slab<Slot<R>>,
-    task: Option<Waker>,
+    task: TaskState,
     in_flight: usize,
     /// The number of replies that must arrive until the connection is no longer overdue.
     overdue: usize,
     closed: Option<Arc<io::Error>>,
+}
+
+/// What the connection's task needs in order to see a new request.
+enum TaskState {
+    /// It will look at the queue again.
+    Woken,
+    Sleeping(Waker),
+    /// It has yielded to its runtime, and its batch has room for this many more requests.
+    Gathering(Waker, usize),
+}
+
+impl TaskState {
+    /// Returns the waker that the caller must use.
+    fn take(&mut self) -> Option<Waker> {
+        match std::mem::replace(self, Self::Woken) {
+            Self::Woken => None,
+            Self::Sleeping(task) | Self::Gathering(task, _) => Some(task),
+        }
+    }
 }
 
 enum Slot<R> {
@@ -50,14 +71,14 @@ impl<T, R> Queue<T, R> {
         Self(Mutex::new(State {
             lanes: Lanes::default(),
             slots: Slab::new(),
-            task: None,
+            task: TaskState::Woken,
             in_flight: 0,
             overdue: 0,
             closed: None,
         }))
     }
 
-    /// Adds a request. Unless this `wakes_task`, the caller must wake [`Queue::sleeping_task`].
+    /// Adds a request. Unless this `wakes_task`, the caller must call [`Queue::wake_task_later`].
     pub(super) fn push(&self, request: T, priority: Priority, wakes_task: bool) -> Ticket {
         let mut state = self.0.lock();
         let ticket = Some(state.slots.vacant_key());
@@ -67,7 +88,7 @@ impl<T, R> Queue<T, R> {
             caller: None,
         });
         if wakes_task {
-            wake_task(state);
+            wake_task(state, priority);
         }
         ticket
     }
@@ -82,12 +103,14 @@ impl<T, R> Queue<T, R> {
                 request,
             },
         );
-        wake_task(state);
+        wake_task(state, priority);
     }
 
-    /// Returns the task's waker, unless a request has woken it.
-    pub(super) fn sleeping_task(&self) -> Option<Waker> {
-        self.0.lock().task.clone()
+    /// Wakes the task after the other ready tasks of this thread, unless a request does so first.
+    pub(super) fn wake_task_later(&self) {
+        if let TaskState::Sleeping(task) | TaskState::Gathering(task, _) = &self.0.lock().task {
+            wake_later(task);
+        }
     }
 
     /// Returns a ticket for a reply that needs no request.
@@ -149,8 +172,22 @@ impl<T, R> Queue<T, R> {
     /// Returns how many requests [`Queue::take`] would find. Wakes the task when that grows.
     pub(super) fn ready(&self, room: usize, context: &Context<'_>) -> usize {
         let mut state = self.0.lock();
-        register(&mut state.task, context);
+        let known = state
+            .task
+            .take()
+            .filter(|task| task.will_wake(context.waker()));
+        state.task = TaskState::Sleeping(known.unwrap_or_else(|| context.waker().clone()));
         state.lanes.ready(room)
+    }
+
+    /// Wakes the task after `missing` further requests or an urgent one. If those do not come, it
+    /// wakes the task after the other ready tasks of this thread, or of any that adds a request.
+    pub(super) fn gather(&self, missing: usize) {
+        let mut state = self.0.lock();
+        if let Some(task) = state.task.take() {
+            wake_later(&task);
+            state.task = TaskState::Gathering(task, missing);
+        }
     }
 
     /// Moves the urgent requests to `batch`, and then others until it has `room` of them. They can
@@ -214,12 +251,23 @@ impl<T, R> State<T, R> {
     }
 }
 
-fn wake_task<T, R>(mut state: MutexGuard<'_, State<T, R>>) {
-    if let Some(task) = state.task.take() {
+fn wake_task<T, R>(mut state: MutexGuard<'_, State<T, R>>, priority: Priority) {
+    if let TaskState::Gathering(task, missing @ 2..) = &mut state.task
+        && priority != Priority::Urgent
+    {
+        *missing -= 1;
+        // The thread on which the task has yielded may be in a long poll.
+        wake_later(task);
+    } else if let Some(task) = state.task.take() {
         // The task may start at once on another thread.
         drop(state);
         task.wake();
     }
+}
+
+/// Yields on behalf of `task`. Outside a runtime's worker, tokio wakes it at once.
+fn wake_later(task: &Waker) {
+    let _ = pin!(yield_now()).poll(&mut Context::from_waker(task));
 }
 
 fn register(slot: &mut Option<Waker>, context: &Context<'_>) {

@@ -1,7 +1,7 @@
 //! The task that writes a connection's requests and reads their replies.
 //!
 //! Requests that are submitted at about the same time share one write, which costs one system call
-//! here and one in the server. Tokio usually runs this task right after each submission, so while
+//! here and one in the server. Tokio usually runs this task right after a submission, so while
 //! the connection has concurrent callers, the task lets them run until the batch is full or stops
 //! growing. A lone request is written at once.
 
@@ -17,7 +17,6 @@ use std::time::Duration;
 use bytes::{Buf, BytesMut};
 use futures_util::pending;
 use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::task::yield_now;
 
 use super::codec::{Codec, Pushes, Queue, Request};
 use super::queue::Queued;
@@ -105,8 +104,8 @@ impl Task {
             let has_other_callers = last_write > 1 || !self.batches.is_empty();
             if has_other_callers && seen < ready && ready < MAX_BATCH {
                 seen = ready;
-                // Resumes at the next submission, or after the other ready tasks have run.
-                yield_now().await;
+                self.queue.gather(MAX_BATCH - ready);
+                pending!();
                 continue;
             }
             seen = 0;
