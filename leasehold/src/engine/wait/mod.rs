@@ -6,5 +6,6 @@ pub(super) mod queue;
 pub(super) mod quorum_lock;
 pub(super) mod rotation;
 pub(super) mod slow_poll;
+mod sparse;
 pub(super) mod subscriptions;
 pub(super) mod turns;

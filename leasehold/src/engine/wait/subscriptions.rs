@@ -12,7 +12,6 @@
 //! | Another waiter's poll or a heartbeat has found a change | `Poll` |
 //! | The waiter's own [`Alarm`], such as the holder's TTL or a deadline | the alarm's |
 
-use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -20,6 +19,7 @@ use tokio::sync::watch;
 
 use super::invalidations::Invalidations;
 use super::slow_poll::{Observation, PollTimer};
+use super::sparse::SparseMap;
 use super::turns::MAX_SILENCE;
 use crate::engine::context::shared::Shared;
 use crate::model::{Name, Timestamp};
@@ -63,7 +63,7 @@ pub(crate) enum Poller {
 /// The channels that a client's waiters have subscribed to.
 #[derive(Debug, Default)]
 pub(crate) struct Subscriptions {
-    channels: Mutex<HashMap<String, Channel>>,
+    channels: SparseMap<String, Channel>,
     /// Orders calls to the store. Without it, the last subscriber could remove a channel, a new one
     /// could subscribe, and only then would the first one's unsubscribe reach the store. It is not
     /// the lock on `channels`, because the store may report an event during the call.
@@ -182,10 +182,7 @@ impl Subscriptions {
         channel: impl FnOnce() -> String,
         now: Timestamp,
     ) -> Option<OwnRelease> {
-        let mut channels = self.channels.lock();
-        if channels.is_empty() {
-            return None;
-        }
+        let mut channels = self.channels.lock_if_used()?;
         let Channel {
             state,
             silent_until,

@@ -11,13 +11,12 @@
 //!
 //! None of this affects mutual exclusion, and the store keeps no state for it.
 
-use std::collections::HashMap;
 use std::time::Duration;
 
+use super::sparse::SparseMap;
 use crate::engine::send::dispatch::Permits;
 use crate::engine::spec::kind::Kind;
 use crate::model::{Name, Timestamp};
-use crate::sync::Mutex;
 
 /// The normal length of a turn, and the unit in which a client counts the turns of the others.
 const TURN: Duration = Duration::from_millis(50);
@@ -46,7 +45,7 @@ const ENTRY_TTL: Duration = Duration::from_secs(10);
 
 /// The locks for which other clients were waiting at this client's last release.
 #[derive(Debug, Default)]
-pub(crate) struct Turns(Mutex<HashMap<Name, Turn>>);
+pub(crate) struct Turns(SparseMap<Name, Turn>);
 
 /// What a call did before the request that acquired the lock.
 #[derive(Clone, Copy, Debug, Default)]
@@ -160,8 +159,8 @@ impl Turn {
 impl Turns {
     /// Records that a release is about to be sent. Returns `false` if this client's turn is over.
     pub(crate) fn on_release(&self, name: &Name, now: Timestamp) -> bool {
-        let mut turns = self.0.lock();
-        let Some(turn) = turns.get_mut(name) else {
+        let mut turns = self.0.lock_if_used();
+        let Some(turn) = turns.as_mut().and_then(|turns| turns.get_mut(name)) else {
             return true;
         };
         let margin = JITTER_MARGIN.saturating_sub(now.since(turn.last_used));
@@ -187,13 +186,13 @@ impl Turns {
         sent_at: Timestamp,
         now: impl FnOnce() -> Timestamp,
     ) {
-        let mut turns = self.0.lock();
         if other_clients == 0 {
-            if !turns.is_empty() {
+            if let Some(mut turns) = self.0.lock_if_used() {
                 turns.remove(name);
             }
             return;
         }
+        let mut turns = self.0.lock();
         let now = now();
         if turns.len() == turns.capacity() {
             turns.retain(|_, turn| now.since(turn.last_used) < ENTRY_TTL);
@@ -224,8 +223,8 @@ impl Turns {
     /// That ends an unfinished yield only if the caller has paused for this lock. A `try_lock`, or
     /// a multi-lock that waited for another member, gave the other clients no chance.
     pub(crate) fn on_grant(&self, name: &Name, sent_at: Timestamp, history: WaitHistory) {
-        let mut turns = self.0.lock();
-        let Some(turn) = turns.get_mut(name) else {
+        let mut turns = self.0.lock_if_used();
+        let Some(turn) = turns.as_mut().and_then(|turns| turns.get_mut(name)) else {
             return;
         };
         let unused = sent_at.since(turn.last_used);
@@ -303,13 +302,18 @@ impl Turns {
     }
 
     pub(crate) fn is_yielding(&self, name: &Name) -> bool {
-        self.0.lock().get(name).is_some_and(Turn::is_yielding)
+        self.has_turn_that(name, Turn::is_yielding)
     }
 
     /// Returns `true` if other clients were recently waiting for the lock.
     pub(crate) fn is_contended(&self, name: &Name, now: impl FnOnce() -> Timestamp) -> bool {
         let is_recent = |turn: &Turn| now().since(turn.last_used) < CONTENTION_TTL;
-        self.0.lock().get(name).is_some_and(is_recent)
+        self.has_turn_that(name, is_recent)
+    }
+
+    fn has_turn_that(&self, name: &Name, condition: impl FnOnce(&Turn) -> bool) -> bool {
+        let turns = self.0.lock_if_used();
+        turns.is_some_and(|turns| turns.get(name).is_some_and(condition))
     }
 }
 
