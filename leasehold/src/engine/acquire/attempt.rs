@@ -169,7 +169,7 @@ pub(super) fn accept(
     let own = |spec: &HoldSpec| {
         let hold = Hold::new(&engine.shared, spec.clone(), lease.clone(), token, now);
         if spec.kind.has_lease() {
-            engine.watchdog.watch(&hold, now);
+            engine.watchdog.watch(&hold);
         }
         OwnedHold::new(engine, hold)
     };

@@ -5,6 +5,7 @@ pub(super) mod disconnect;
 mod granted;
 pub(super) mod holder_records;
 pub(super) mod lease_set;
+mod new_holds;
 pub(super) mod pending;
 pub(super) mod reentrancy;
 mod schedule;

@@ -1,4 +1,10 @@
 //! The watchdog's schedule: when each hold must be renewed, or checked for a loss.
+//!
+//! A new hold is sorted only when something reads the schedule. Invariants:
+//!
+//! - A watched hold is either new or sorted.
+//! - The alarm fires before a new hold needs a renewal, a check or an entry in the client record.
+//! - Other modules get a [`Schedule`] only when it has no new holds.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
@@ -7,8 +13,10 @@ use std::time::Duration;
 
 use super::client_record::{ActivePeriod, HoldSummary};
 use super::granted::Hold;
+use super::new_holds::NewHolds;
 use crate::model::{Name, Timestamp, Ttl};
 use crate::op::record::MAX_AGES;
+use crate::sync::{Mutex, MutexGuard};
 
 /// A hold is renewed at most this much too early in order to join a batch.
 pub(super) const MAX_EARLY_RENEWAL: Duration = Duration::from_secs(5);
@@ -17,11 +25,46 @@ pub(super) const MAX_EARLY_RENEWAL: Duration = Duration::from_secs(5);
 const TRACKING_AGE: Duration = Duration::from_millis(900);
 /// A first check is made at most this much too early in order to join a batch.
 const MAX_EARLY_TRACKING: Duration = Duration::from_millis(100);
+/// The earliest age for a first check. The client record ignores younger holds too.
+const MIN_TRACKING_AGE: Duration = TRACKING_AGE.saturating_sub(MAX_EARLY_TRACKING);
+
+/// The schedule, as the callers and the watchdog's task share it.
+pub(super) struct SharedSchedule(Mutex<Schedule>);
+
+impl SharedSchedule {
+    pub(super) fn new(key_tracking: bool) -> Self {
+        Self(Mutex::new(Schedule::new(key_tracking)))
+    }
+
+    /// Adds a hold that was just granted. Returns `true` if that has advanced the alarm.
+    pub(super) fn insert_new(&self, hold: &Arc<Hold>) -> bool {
+        let needed_at = hold.due().min(hold.created_at.after(MIN_TRACKING_AGE));
+        let mut schedule = self.0.lock();
+        schedule.on_change(hold.created_at);
+        if let Some(displaced) = schedule.new_holds.insert(hold) {
+            schedule.sort(&displaced);
+        }
+        schedule.advance_alarm(needed_at)
+    }
+
+    pub(super) fn remove(&self, hold: &Hold) {
+        self.0.lock().remove(hold);
+    }
+
+    pub(super) fn lock(&self) -> MutexGuard<'_, Schedule> {
+        let mut schedule = self.0.lock();
+        for hold in schedule.new_holds.take_all() {
+            schedule.sort(&hold);
+        }
+        schedule
+    }
+}
 
 /// The watched holds, ordered by their due time.
 pub(super) struct Schedule {
+    new_holds: NewHolds,
     by_due_time: BTreeMap<(Timestamp, Key), Arc<Hold>>,
-    /// Every watched hold with its due time. A hold has none while its renewal is in flight.
+    /// Every sorted hold with its due time. A hold has none while its renewal is in flight.
     watched: BTreeMap<Key, (Arc<Hold>, Option<Timestamp>)>,
     key_tracking: bool,
     /// The holds that were created until this time have had their first check.
@@ -31,7 +74,7 @@ pub(super) struct Schedule {
     /// `None` while no hold is watched.
     pub(super) active: Option<ActivePeriod>,
     /// When the watchdog's task wakes up next.
-    pub(super) alarm: Timestamp,
+    alarm: Timestamp,
 }
 
 /// The creation time and number of a hold. Its ID is not unique: a Java thread uses one ID for all
@@ -46,9 +89,10 @@ fn key(hold: &Hold) -> Key {
 }
 
 impl Schedule {
-    pub(super) fn new(key_tracking: bool) -> Self {
+    fn new(key_tracking: bool) -> Self {
         Self {
             key_tracking,
+            new_holds: NewHolds::new(),
             by_due_time: BTreeMap::new(),
             watched: BTreeMap::new(),
             tracked_until: None,
@@ -63,12 +107,21 @@ impl Schedule {
     }
 
     pub(super) fn insert(&mut self, hold: &Arc<Hold>, now: Timestamp) {
-        let key = key(hold);
-        let due = hold.due();
+        self.on_change(now);
+        self.sort(hold);
+    }
+
+    fn on_change(&mut self, now: Timestamp) {
         self.active = Some(ActivePeriod {
             since: self.active.map_or(now, |active| active.since),
             changed_at: now,
         });
+    }
+
+    /// Puts `hold` at the place for its current due time.
+    fn sort(&mut self, hold: &Arc<Hold>) {
+        let key = key(hold);
+        let due = hold.due();
         if let Some((_, Some(old))) = self.watched.insert(key, (Arc::clone(hold), Some(due))) {
             self.by_due_time.remove(&(old, key));
         }
@@ -87,14 +140,20 @@ impl Schedule {
     }
 
     pub(super) fn remove(&mut self, hold: &Hold) {
+        if !self.new_holds.remove(hold) {
+            self.remove_sorted(hold);
+        }
+        if self.watched.is_empty() && self.new_holds.is_empty() {
+            self.active = None;
+        }
+    }
+
+    fn remove_sorted(&mut self, hold: &Hold) {
         if let Some((_, Some(due))) = self.watched.remove(&key(hold)) {
             self.by_due_time.remove(&(due, key(hold)));
         }
         if self.is_tracked(hold) {
             self.tracked.remove(&(hold.name().clone(), key(hold)));
-        }
-        if self.watched.is_empty() {
-            self.active = None;
         }
     }
 
@@ -129,11 +188,21 @@ impl Schedule {
         first.map_or(Timestamp::NEVER, |(due, _)| *due)
     }
 
+    /// Sets the alarm to `time` and returns `true`, unless it fires by then anyway.
+    pub(super) fn advance_alarm(&mut self, time: Timestamp) -> bool {
+        let is_earlier = time < self.alarm;
+        if is_earlier {
+            self.alarm = time;
+        }
+        is_earlier
+    }
+
     /// Sets the alarm to the next due time, or to `latest` if that is earlier.
     ///
     /// An earlier alarm stays set even if its hold is gone. Otherwise each short hold would have to
     /// set it again, which wakes the task.
     pub(super) fn set_alarm(&mut self, now: Timestamp, latest: Timestamp) -> Timestamp {
+        debug_assert!(self.new_holds.is_empty());
         let next = self.next_due().min(latest);
         if self.alarm <= now || next < self.alarm {
             self.alarm = next;
@@ -203,7 +272,7 @@ impl Schedule {
             return Timestamp::NEVER;
         }
         let age = match self.tracked_until {
-            None => TRACKING_AGE.saturating_sub(MAX_EARLY_TRACKING),
+            None => MIN_TRACKING_AGE,
             Some(_) => TRACKING_AGE,
         };
         let oldest = self.untracked().next();

@@ -18,7 +18,7 @@ use tokio::sync::watch;
 use super::client_record::RecordRefresher;
 use super::granted::Hold;
 use super::holder_records;
-use super::schedule::{MAX_EARLY_RENEWAL, Schedule};
+use super::schedule::{MAX_EARLY_RENEWAL, Schedule, SharedSchedule};
 use crate::engine::context::shared::Shared;
 use crate::engine::context::shutdown::ShutdownReason;
 use crate::engine::send::overdue::{Failure, LeaseRequest};
@@ -46,7 +46,7 @@ const MAX_RETRY_DELAY: Duration = Duration::from_millis(500);
 pub(crate) struct Watchdog {
     shared: Arc<Shared>,
     record: Arc<RecordRefresher>,
-    schedule: Mutex<Schedule>,
+    schedule: SharedSchedule,
     alarm_advanced: tokio::sync::Notify,
     outage_reported_at: Mutex<Option<Timestamp>>,
 }
@@ -61,7 +61,7 @@ impl Watchdog {
         let watchdog = Arc::new(Self {
             shared: Arc::clone(shared),
             record: Arc::clone(record),
-            schedule: Mutex::new(Schedule::new(shared.key_tracking)),
+            schedule: SharedSchedule::new(shared.key_tracking),
             alarm_advanced: tokio::sync::Notify::new(),
             outage_reported_at: Mutex::default(),
         });
@@ -72,10 +72,10 @@ impl Watchdog {
     }
 
     /// Renews `hold` until [`Watchdog::unwatch`] or its loss.
-    pub(crate) fn watch(&self, hold: &Arc<Hold>, now: Timestamp) {
-        let mut schedule = self.schedule.lock();
-        schedule.insert(hold, now);
-        self.advance_alarm(schedule, now);
+    pub(crate) fn watch(&self, hold: &Arc<Hold>) {
+        if self.schedule.insert_new(hold) {
+            self.alarm_advanced.notify_one();
+        }
     }
 
     /// Watches an adopted hold. Returns `false` if a hold with that name and ID is already watched.
@@ -101,7 +101,7 @@ impl Watchdog {
 
     /// Stops renewing `hold`. A batch in flight may still contain it.
     pub(crate) fn unwatch(&self, hold: &Hold) {
-        self.schedule.lock().remove(hold);
+        self.schedule.remove(hold);
     }
 
     pub(crate) fn holds(&self) -> Vec<Arc<Hold>> {
@@ -117,8 +117,7 @@ impl Watchdog {
     fn advance_alarm(&self, mut schedule: MutexGuard<'_, Schedule>, now: Timestamp) {
         let next = schedule.next_due();
         let next = next.min(self.record.due(schedule.active, now));
-        if next < schedule.alarm {
-            schedule.alarm = next;
+        if schedule.advance_alarm(next) {
             drop(schedule);
             self.alarm_advanced.notify_one();
         }
