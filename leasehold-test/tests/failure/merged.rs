@@ -95,6 +95,83 @@ async fn a_busy_lock_needs_no_second_request_but_other_data_is_not_busy() {
     assert!(matches!(tried, [Ok(None), Ok(None), Ok(None)]), "{tried:?}");
 }
 
+async fn try_all_fenced<const N: usize>(
+    client: &Client,
+    names: [&str; N],
+    wire: Wire,
+) -> [Tried; N] {
+    let calls = names.map(async |name| client.mutex(name).wire(wire).fenced().try_lock().await);
+    join_all(calls).await.try_into().unwrap()
+}
+
+fn counter(name: &str) -> String {
+    format!("redisson_lock_token:{{{name}}}")
+}
+
+#[tokio::test]
+async fn fenced_callers_get_the_tokens_of_their_own_counters_after_a_lost_reply_too() {
+    const AHEAD: u64 = (1 << 62) + 1;
+    for wire in WIRES {
+        for loses_reply in [false, true] {
+            let server = Server::start().await;
+            let proxy = Proxy::start(server.port()).await;
+            let client = connect(&proxy.url()).await;
+            server
+                .query::<()>(&["SET", &counter("x2"), &AHEAD.to_string()])
+                .await;
+            server
+                .query::<()>(&["SET", &counter("x3"), "damaged"])
+                .await;
+            let all = Trigger::matching(|words| words[0] == "EVALSHA" && words[2] == "8");
+            let fault =
+                loses_reply.then(|| proxy.inject(all, Point::AfterExecution, Action::Disconnect));
+            let tried = try_all_fenced(&client, ["x1", "x1", "x3", "x2"], wire).await;
+            let [
+                Ok(Some(new)),
+                Ok(None),
+                Err(Error::Protocol(_)),
+                Ok(Some(ahead)),
+            ] = &tried
+            else {
+                panic!("{wire:?}: {tried:?}");
+            };
+            assert!(fault.is_none_or(|fault| fault.has_fired()));
+            let stored: u64 = server.query(&["GET", &counter("x1")]).await;
+            assert_eq!(new.token().unwrap().get(), stored);
+            assert_eq!(ahead.token().unwrap().get(), AHEAD + 1);
+            assert_eq!(locks(&server).await, 2);
+        }
+    }
+}
+
+#[tokio::test]
+async fn each_fenced_caller_sets_the_ttl_of_its_own_counter() {
+    for wire in WIRES {
+        let server = Server::start().await;
+        let client = connect(&server.url()).await;
+        let cases = [
+            ("x1", None),
+            ("x2", Some(LONG * 2)),
+            ("x3", Some(LONG * 8)),
+            ("x4", None),
+        ];
+        let check = async |(name, ttl): (&str, Option<_>)| {
+            let mut mutex = client.mutex(name).wire(wire).fenced();
+            if let Some(ttl) = ttl {
+                mutex = mutex.token_ttl(ttl);
+            }
+            let _guard = mutex.lock().await.unwrap();
+            let stored: i64 = server.query(&["TTL", &counter(name)]).await;
+            let wanted = ttl.map_or(-1, |ttl| ttl.as_secs().cast_signed());
+            assert!(
+                (stored - wanted).abs() <= wanted.abs() / 2,
+                "{name}: {stored}"
+            );
+        };
+        join_all(cases.map(check)).await;
+    }
+}
+
 #[tokio::test]
 async fn a_release_spares_another_holder_and_publishes_for_the_rest() {
     let server = Server::start().await;
@@ -117,7 +194,7 @@ async fn a_denied_key_or_command_fails_as_it_would_alone() {
     let user = async |rule| {
         server
             .query::<()>(&[
-                "ACL", "SETUSER", "u", "on", ">p", "~x*", "&*", "+@all", rule,
+                "ACL", "SETUSER", "u", "on", ">p", "~*x*", "&*", "+@all", rule,
             ])
             .await;
         connect(&format!("redis://u:p@127.0.0.1:{}", server.port())).await
@@ -125,6 +202,11 @@ async fn a_denied_key_or_command_fails_as_it_would_alone() {
     let is_denied = |tried: &Tried| matches!(tried, Err(Error::Refused(Refusal::Permission(_))));
     let tried = try_all(&user("-pexpire").await, NAMES, Wire::Redisson).await;
     assert!(tried.iter().all(is_denied), "{tried:?}");
+    for rule in ["-pexpire", "-time", "-incr", "-set", "-get"] {
+        let tried = try_all_fenced(&user(rule).await, NAMES, Wire::Redisson).await;
+        assert!(tried.iter().all(is_denied), "{rule}: {tried:?}");
+    }
+    cycle(&user("-exists").await, NAMES, Wire::Redisson).await;
     assert_eq!(locks(&server).await, 0);
     let tried = try_all(&user("+pexpire").await, ["x1", "y", "x2"], Wire::Redisson).await;
     assert!(

@@ -303,6 +303,11 @@ async fn a_missing_permission_is_not_busy_and_leaves_no_lock() {
     for (script, commands, args) in [
         (
             "mutex_acquire",
+            &hash[..3],
+            &["free", HOLD, "1", "30000"][..],
+        ),
+        (
+            "mutex_acquire",
             hash,
             &["free", "token", HOLD, "1", "30000"][..],
         ),

@@ -1,4 +1,4 @@
-//! Fencing token counters, and the in-memory specification of `fencing_token.lua`.
+//! Fencing token counters, and the in-memory specification of the scripts' `fencing_token`.
 
 use super::check::{Expected, integer, parse_token};
 use super::keyspace::Value;

@@ -62,10 +62,15 @@ impl Operation for Acquire {
     }
 
     fn merge(&self, is_hand_off: bool) -> Option<Merge> {
-        if is_hand_off && self.count == 1 {
-            return Some(Merge::TakeOver(Wire::Redisson));
+        if self.count != 1 {
+            None
+        } else if is_hand_off {
+            Some(Merge::TakeOver(Wire::Redisson))
+        } else if self.token_key.is_some() {
+            Some(Merge::AcquireFenced(Wire::Redisson))
+        } else {
+            Some(Merge::AcquireMutex)
         }
-        (self.count == 1 && self.token_key.is_none()).then_some(Merge::AcquireMutex)
     }
 
     fn apply(&self, state: &mut Keyspace, now: Now) -> Result<Acquired> {

@@ -81,6 +81,8 @@ impl Native<'_> {
 pub(crate) enum Merge {
     /// Acquires a free mutex without a token, or finds it busy.
     AcquireMutex,
+    /// Acquires a mutex with a token, or finds it busy.
+    AcquireFenced(Wire),
     /// Releases a held plain lock and publishes.
     ReleasePlain,
     /// Adds a new reader, who has no write hold, to the same lock as its neighbors.
@@ -97,6 +99,8 @@ impl Merge {
     pub(crate) fn script(self) -> Script {
         match self {
             Self::AcquireMutex => scripts::ACQUIRE_MUTEXES,
+            Self::AcquireFenced(Wire::Redisson) => scripts::ACQUIRE_FENCED_MUTEXES,
+            Self::AcquireFenced(Wire::Plain) => scripts::ACQUIRE_FENCED_PLAIN_LOCKS,
             Self::ReleasePlain => scripts::RELEASE_PLAIN_LOCKS,
             Self::AcquireReaders => scripts::ACQUIRE_READERS,
             Self::ReleaseReaders => scripts::RELEASE_READERS,

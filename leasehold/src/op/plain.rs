@@ -43,7 +43,11 @@ impl Operation for Acquire {
     }
 
     fn merge(&self, is_hand_off: bool) -> Option<Merge> {
-        is_hand_off.then_some(Merge::TakeOver(Wire::Plain))
+        if is_hand_off {
+            return Some(Merge::TakeOver(Wire::Plain));
+        }
+        let is_fenced = self.0.token_key.is_some();
+        is_fenced.then_some(Merge::AcquireFenced(Wire::Plain))
     }
 
     fn apply(&self, state: &mut Keyspace, now: Now) -> Result<Acquired> {

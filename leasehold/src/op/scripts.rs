@@ -29,16 +29,21 @@ macro_rules! function {
 
 /// Joins fragments. A name without a rule of its own is a file in `fragments/`.
 macro_rules! fragments {
-    // The helpers are nested, so that an acquire without fencing does not define them.
+    // The helpers are nested and come late, so that most acquires do not define them.
     (fencing_token) => {
-        function!(
-            "fencing_token(key, is_held, ttl)",
-            fragments!(blame, integer, token_expiry, read_time),
-            lua!("fragments", fencing_token)
+        concat!(
+            fragments!(token_floor),
+            function!(
+                "fencing_token(key, is_held, ttl)",
+                fragments!(read_time, token_mint, blame, integer, token_expiry, token_check)
+            )
         )
     };
     (time) => { fragments!(read_time, to_millis) };
-    (acquire_mutex) => { function!("acquire_mutex(KEYS, ARGV)", lua!("lua", mutex_acquire)) };
+    (acquire_mutex) => {
+        function!("acquire_mutex(KEYS, ARGV)", fragments!(free_mutex), lua!("lua", mutex_acquire))
+    };
+    (acquire_plain) => { function!("acquire_mutex(KEYS, ARGV)", lua!("lua", plain_acquire)) };
     (release_mutex) => { function!("release_mutex(KEYS, ARGV)", lua!("lua", mutex_release)) };
     (force_unlock_mutex) => {
         function!("force_unlock_mutex(KEYS, ARGV)", lua!("lua", mutex_force_unlock))
@@ -111,7 +116,9 @@ macro_rules! own_script {
 
 scripts! {
     ANY_INSPECT = any_inspect: [errors, probe_hash, time, format, permit_count, permit_alias];
-    MUTEX_ACQUIRE = mutex_acquire: [damaged, probe_hash, hold_count, hold, fencing_token];
+    MUTEX_ACQUIRE = mutex_acquire: [
+        free_mutex, damaged, probe_hash, hold_count, hold, fencing_token
+    ];
     MUTEX_RELEASE = mutex_release: [damaged, hold_count];
     MUTEX_MIN_HOLD = mutex_min_hold: [errors, damaged, probe_hash, hold_count, publish];
     MUTEX_FORCE_UNLOCK = mutex_force_unlock: [
@@ -204,6 +211,12 @@ scripts! {
 
     @merged
     ACQUIRE_MUTEXES = acquire_mutex for mutex_acquire: [fragments!(probe_hash, hold_count, hold)];
+    ACQUIRE_FENCED_MUTEXES = acquire_fenced for mutex_acquire: [
+        fragments!(damaged, probe_hash, hold_count, hold, fencing_token, acquire_mutex)
+    ];
+    ACQUIRE_FENCED_PLAIN_LOCKS = acquire_fenced for plain_acquire: [
+        fragments!(damaged, fencing_token, acquire_plain)
+    ];
     RELEASE_PLAIN_LOCKS = release_plain for plain_release: [];
     ACQUIRE_READERS = acquire_readers for rw_read: [
         fragments!(undeclared_keys, rw_hint), own_script!(rw_read)

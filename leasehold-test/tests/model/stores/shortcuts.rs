@@ -39,8 +39,15 @@ async fn assert_merged(redis: Backend, scripts: &[&str]) {
     }
 }
 
-fn mutex_acquire(random: &mut Random, wire: Wire, name: String, hold: HoldId) -> Call {
-    let (ttl, fenced) = (random_ttl(random), random.between(0, 5) == 0);
+fn mutex_acquire(
+    random: &mut Random,
+    wire: Wire,
+    is_usually_fenced: bool,
+    name: String,
+    hold: HoldId,
+) -> Call {
+    let ttl = random_ttl(random);
+    let fenced = is_usually_fenced != (random.between(0, 8) == 0);
     match wire {
         Wire::Redisson if fenced => Call::AcquireFenced {
             name,
@@ -76,6 +83,8 @@ fn mutex_step(random: &mut Random, names: &Names, mut wire: Wire) -> Step {
     }
     let name = |random: &mut Random| random.one_of(&names.same_slot).clone();
     let holds = distinct_holds(random, HOLDS[..3].iter().map(|&id| id.into()).collect());
+    // Only neighbors of the same form are merged.
+    let fenced = *random.one_of(&[false, true]);
     let (lock, holds) = (name(random), holds.into_iter());
     match random.between(0, 20) {
         0 => Foreign::age(random).into(),
@@ -83,7 +92,7 @@ fn mutex_step(random: &mut Random, names: &Names, mut wire: Wire) -> Step {
         2..8 => {
             let mut acquire = |hold| {
                 let name = name(random);
-                mutex_acquire(random, wire, name, hold)
+                mutex_acquire(random, wire, fenced, name, hold)
             };
             Step::Together(holds.map(&mut acquire).collect())
         }
@@ -95,7 +104,7 @@ fn mutex_step(random: &mut Random, names: &Names, mut wire: Wire) -> Step {
             let first = inputs::index(random, 3);
             let [old, new] = [first, (first + 1) % 3].map(|index| HOLDS[index].parse().unwrap());
             let release = mutex_release(wire, lock.clone(), old);
-            Step::HandOff([release, mutex_acquire(random, wire, lock, new)])
+            Step::HandOff([release, mutex_acquire(random, wire, fenced, lock, new)])
         }
     }
 }

@@ -1,4 +1,5 @@
 -- Raises the hold count of a mutex or write lock. Idempotent.
+-- Follows the fragment `free_mutex`, which defines `lock` and `lock_ttl`.
 -- The first write of a successful acquire is one that a server at maxmemory rejects.
 -- KEYS[1]  the lock
 -- KEYS[2]  the fencing token counter, if fenced
@@ -9,11 +10,10 @@
 -- ARGV[5]  the counter's TTL in ms, if it expires
 -- reply    nil: acquired | a string: acquired, with this token | -3: the hold is lost
 --          | else the holder's TTL in ms, or -1
-local lock, token_key = KEYS[1], KEYS[2]
+local token_key = KEYS[2]
 local hold, target, ttl, mode = ARGV[1], ARGV[2], ARGV[3], ARGV[4]
 
 -- This fails before the first write if the ACL denies PTTL. Otherwise the lock would never expire.
-local lock_ttl = redis.pcall('pttl', lock)
 if type(lock_ttl) == 'table' then
     return lock_ttl
 end

@@ -3,13 +3,18 @@
 -- ARGV     for each entry, the first three arguments of mutex_acquire: hold ID, 1, TTL in ms
 -- reply    an array, for each entry: -1: acquired | 0: skipped | else the holder's TTL in ms
 local try, results = redis.pcall, {}
-for i, lock in ipairs(KEYS) do
-    local hold, result = ARGV[3 * i - 2], 0
-    local ttl = try('pttl', lock)
+local locks, args = KEYS, ARGV
+local were_all_free = try('exists', unpack(locks)) == 0
+-- Two entries can name the same lock, which is then no longer free for the second.
+local seen = {}
+for i = 1, #locks do
+    local lock, hold, result = locks[i], args[3 * i - 2], 0
+    local ttl = were_all_free and not seen[lock] and -2 or try('pttl', lock)
+    seen[lock] = true
     -- Kvrocks keeps reporting the TTL of a hash after its last field has been deleted.
     local size = ttl == -2 and 0 or (type(ttl) == 'number' and try('hlen', lock))
-    if size == 0 and type(try('hset', lock, hold, '1')) == 'number' then
-        if try('pexpire', lock, ARGV[3 * i]) == 1 then
+    if size == 0 and try('hset', lock, hold, '1') == 1 then
+        if try('pexpire', lock, args[3 * i]) == 1 then
             result = -1
         -- The ACL denied PEXPIRE. Roll back with whichever command it allows.
         elseif try('hdel', lock, hold) ~= 1 then

@@ -45,8 +45,10 @@ impl<'a> Entry<'a> {
     pub(super) fn merges_with(self, next: Self) -> bool {
         let is_same_script = next.call.script == self.call.script;
         match self.call.script {
-            Merge::AcquireMutex | Merge::ReleasePlain => {
-                is_same_script && next.call.slot == self.call.slot
+            Merge::AcquireMutex | Merge::AcquireFenced(_) | Merge::ReleasePlain => {
+                // The TTL of a token counter is an optional argument.
+                let has_same_form = next.call.args.count == self.call.args.count;
+                is_same_script && has_same_form && next.call.slot == self.call.slot
             }
             Merge::AcquireReaders | Merge::ReleaseReaders => {
                 is_same_script && next.lock() == self.lock()
