@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use super::locks::AnyGuard;
 use super::predecessor::Presence;
-use crate::config::{Kind, Run, StoreConfig};
+use crate::config::{Kind, Mode, Run, StoreConfig};
 use crate::error::CommandError;
 use crate::platform::sys::SharedMemory;
 use crate::supervise::Recovery;
@@ -30,7 +30,8 @@ pub(super) struct ReleaserInput<Store> {
 #[derive(Clone, Deserialize, Serialize)]
 pub(super) struct Lock {
     pub(super) name: String,
-    pub(super) kind: LockKind,
+    /// The hold is of one of these kinds.
+    pub(super) kinds: Vec<LockKind>,
     pub(super) ttl: Duration,
     /// A RedLock has another ID on each server.
     pub(super) holds: Vec<HoldId>,
@@ -113,10 +114,15 @@ impl Recovery for HeldLocks<'_> {
             Kind::Read | Kind::Write => LockKind::ReadWrite,
             Kind::Permit(_) => LockKind::Permits,
         };
+        let mut kinds = vec![kind];
+        // With -x, `run` takes the write lock instead of a mutex if the name has one.
+        if let (LockKind::Mutex, Mode::Flock { explicit: true }) = (kind, &self.task.mode) {
+            kinds.push(LockKind::ReadWrite);
+        }
         let names = self.task.locks.sorted_names().into_iter().enumerate();
         let locks = names.map(|(index, name)| Lock {
             name,
-            kind,
+            kinds: kinds.clone(),
             ttl: self.task.lease.length(),
             holds: self.holds_of(index),
         });

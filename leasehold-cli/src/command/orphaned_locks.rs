@@ -3,7 +3,7 @@
 use std::io;
 
 use leasehold::cli_support::recover_hold;
-use leasehold::{Client, Error, LockKind};
+use leasehold::{Client, Error};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
@@ -96,12 +96,10 @@ async fn release_until(client: &Client, lock: &Lock, deadline: Instant) -> Resul
 /// Returns `false` if the server has none of the lock's holds.
 async fn release(client: &Client, lock: &Lock) -> Result<bool, Error> {
     for hold in &lock.holds {
-        let release = |kind| recover_hold(client, &lock.name, kind, hold, lock.ttl);
-        // With -x, `run` takes the write lock instead of a mutex if the name has one.
-        if release(lock.kind).await?
-            || (lock.kind == LockKind::Mutex && release(LockKind::ReadWrite).await?)
-        {
-            return Ok(true);
+        for &kind in &lock.kinds {
+            if recover_hold(client, &lock.name, kind, hold, lock.ttl).await? {
+                return Ok(true);
+            }
         }
     }
     Ok(false)
