@@ -39,7 +39,6 @@ const SETTINGS: &[(&str, &str)] = &[
 const ADVICE: &[(&str, &str)] = &[
     ("`prefix` or --prefix", "--prefix"),
     ("a mutex with `Wire::Plain`", "--plain"),
-    ("`Wire::Plain`", "--plain"),
     ("a reset clears", "`leasehold job NAME reset` clears"),
     ("; in Rust, pass outside text through `escape_name`", ""),
     ("`Calendar::started_by_cron`", "--cron"),

@@ -130,7 +130,8 @@ pub(super) async fn execute(
 /// No signal ends this wait, because a service manager sends TERM right after an OOM kill.
 async fn wait_after_kill(exit: Exit, task: &Run, store: &StoreConfig, lease: &Lease) {
     let was_killed = i32::from(exit.code()) == 128 + libc::SIGKILL;
-    let Some(delay) = store.delay_after_kill.filter(|_| was_killed) else {
+    let applies = |delay: &Duration| was_killed && !delay.is_zero() && lease.is_held();
+    let Some(delay) = store.delay_after_kill.filter(applies) else {
         return;
     };
     let delay = delay.min(task.lease.length());

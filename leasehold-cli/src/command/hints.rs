@@ -46,7 +46,7 @@ pub(super) async fn add_hints<T>(
     for name in names {
         hints.extend(hint(client, name, expected).await);
     }
-    // The library has not read the key, so its advice is only a guess.
+    // The hints replace the library's general advice.
     let finding = match message.rsplit_once(". If it is ") {
         Some((finding, _)) if hints.is_empty() => {
             format!("{finding}: it stores application data or another kind of lock")

@@ -131,6 +131,19 @@ fn a_foreign_plain_lock_and_ours_exclude_each_other() {
 }
 
 #[test]
+fn a_busy_lock_with_a_numeric_value_causes_no_warning() {
+    let fixture = Fixture::redis();
+    fixture.server().command("SET job 1 EX 600");
+    for _ in 0..8 {
+        let busy = fixture.run(&["--plain", "-w", "20ms"], "true").wait();
+        assert!(
+            busy.code == 75 && !busy.stderr.contains("warning"),
+            "{busy:?}"
+        );
+    }
+}
+
+#[test]
 fn a_plain_run_waits_for_a_foreign_release() {
     let fixture = Fixture::redis();
     assert_eq!(fixture.server().command(FOREIGN_ACQUIRE), "+OK\r\n");

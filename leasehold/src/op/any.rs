@@ -84,7 +84,7 @@ impl Snapshot {
             (Some(text), _) => (
                 LockKind::Plain,
                 1,
-                vec![HolderEntry::of_field(text, "1").ok_or_else(not_a_lock)?],
+                vec![HolderEntry::of_field(text, "1").ok_or_else(|| check::unknown_string(key))?],
             ),
             (None, Some("read" | "write")) => {
                 let holds = self.fields.iter().filter(|(field, _)| field != "mode");

@@ -34,13 +34,6 @@ impl Expected {
             Self::PermitCount => "a permit count",
             Self::RequestResult => "a deduplication record",
         };
-        if let Self::Lock = self {
-            return Error::protocol(format!(
-                "the key {key:?} does not contain {expected}{}. If it is another library's `SET NX` \
-                 lock, use a mutex with `Wire::Plain`",
-                collision(key)
-            ));
-        }
         Error::protocol(format!(
             "the key {key:?} does not contain {expected}: repair the key or use another name{}",
             collision(key)
@@ -48,7 +41,16 @@ impl Expected {
     }
 }
 
-/// Returns the error for a key of the wrong Redis type.
+/// Returns the error for a string that is neither a number nor a hold ID.
+pub(super) fn unknown_string(key: &str) -> Error {
+    Error::protocol(format!(
+        "the key {key:?} does not contain a known kind of lock{}. If it is another library's \
+         `SET NX` lock, use a mutex with `Wire::Plain`",
+        collision(key)
+    ))
+}
+
+/// Returns the error for a key of the wrong Redis type. The CLI replaces the advice from "If it is".
 pub(crate) fn wrong_type(key: &str) -> Error {
     Error::protocol(format!(
         "the key {key:?} has the wrong type{}. If it is a `SET NX` lock, use a mutex with \

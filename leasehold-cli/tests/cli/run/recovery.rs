@@ -158,7 +158,7 @@ fn a_restarted_run_waits_for_the_recovery() {
 fn a_restarted_run_outlasts_a_recovery_with_other_settings() {
     let restart = |options: &str| {
         let fixture = &Fixture::redis();
-        let arguments = format!("run --grace 0s {options} job");
+        let arguments = format!("run --grace 100ms {options} job");
         let holder = Holder::start(fixture, &format!("{arguments} --recovery-delay 6s"), JOB);
         holder.kill(&[0]);
         let output = fixture.exec(&Vec::from_iter(arguments.split(' ').chain(["--", "true"])));

@@ -369,7 +369,7 @@ const SCRIPT_CACHE: Requirement = Requirement {
     ..SCRIPTING
 };
 
-const REQUIREMENTS: [Requirement; 16] = [
+const REQUIREMENTS: [Requirement; 17] = [
     Requirement {
         severity: Severity::Error,
         feature: "acquiring, renewing and releasing most kinds of lock",
@@ -454,6 +454,12 @@ const REQUIREMENTS: [Requirement; 16] = [
         severity: Severity::Warning,
         feature: "semaphores, latches and counters",
         commands: "get, getex, set, incrby",
+        patterns: |name| vec![format!("~{}:*", name.prefixed("leasehold_once"))],
+    },
+    Requirement {
+        severity: Severity::Warning,
+        feature: "protecting adopted holds from crash recovery",
+        commands: "get, getex, set",
         patterns: |name| vec![format!("~{}:*", name.prefixed("leasehold_once"))],
     },
     Requirement {
