@@ -260,11 +260,6 @@ impl Engine {
         })
     }
 
-    /// Returns `true` if a loop that runs until it is told to stop must outlast `error`.
-    pub(super) fn may_recover_from(&self, error: &Error) -> bool {
-        self.shared.store.may_recover_from(error)
-    }
-
     /// Releases a hold whose process the caller knows to be dead, unless it has been adopted.
     pub(crate) async fn recover_hold(
         &self,

@@ -85,7 +85,7 @@ impl ClientId {
     /// Returns `true` if `key` is the key of a client record.
     pub(crate) fn is_record(key: &str) -> bool {
         let client = key.strip_prefix(RECORD_PREFIX);
-        client.is_some_and(|client| uuid::Uuid::try_parse(client).is_ok())
+        client.is_some_and(|client| Self::parse(client.as_bytes()).is_some())
     }
 }
 
@@ -167,7 +167,8 @@ impl HoldId {
             return false;
         };
         let digits = serial.strip_prefix('-').unwrap_or(serial);
-        let hyphenated = client.len() == ClientId::LENGTH && uuid::Uuid::try_parse(client).is_ok();
+        let hyphenated =
+            client.len() == ClientId::LENGTH && ClientId::parse(client.as_bytes()).is_some();
         hyphenated && !digits.is_empty() && digits.bytes().all(|b| b.is_ascii_digit())
     }
 }

@@ -3,6 +3,7 @@
 pub(super) mod connection_gauge;
 pub(super) mod delayed;
 pub(super) mod exit;
+pub(super) mod prune;
 pub(super) mod reaper;
 pub(super) mod repeats;
 pub(super) mod retry;

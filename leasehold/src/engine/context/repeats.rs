@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use tokio::sync::watch;
 
+use super::prune::prune_if_full;
 use crate::model::Timestamp;
 use crate::store::Clock;
 use crate::sync::Mutex;
@@ -41,10 +42,8 @@ impl Repeats {
         let State { seen, reconnects } = &mut *self.state.lock();
         if reconnects.borrow_and_update().has_changed() {
             seen.clear();
-        } else if seen.len() == seen.capacity() {
-            seen.retain(|_, at| is_recent(*at));
-            seen.reserve(seen.len());
         }
+        prune_if_full(seen, |at| is_recent(*at));
         let key = seen.hasher().hash_one(condition);
         !seen.insert(key, now).is_some_and(is_recent)
     }

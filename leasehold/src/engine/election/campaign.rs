@@ -90,7 +90,7 @@ pub(crate) async fn campaign_through_outages(
     let mut retry = Retry::default();
     loop {
         match campaign(engine, terms, request, value, limit).await {
-            Err(error) if engine.may_recover_from(&error) => {
+            Err(error) if engine.shared.store.may_recover_from(&error) => {
                 let lock = request.name.as_str();
                 warn_once!(
                     engine.shared,

@@ -106,7 +106,7 @@ impl Observer {
                         expires_at: remaining.map_or(Timestamp::NEVER, expiry),
                     });
                 }
-                Err(error) if self.engine.may_recover_from(&error) => {
+                Err(error) if self.engine.shared.store.may_recover_from(&error) => {
                     let lock = self.name.as_str();
                     warn_once!(
                         self.engine.shared,

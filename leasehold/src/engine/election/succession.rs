@@ -7,6 +7,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use crate::engine::context::prune::prune_if_full;
 use crate::engine::context::shared::Shared;
 use crate::engine::hold::Hold;
 use crate::engine::state::Engine;
@@ -56,9 +57,7 @@ impl Drop for TermEnd {
         let reason = self.hold.loss().map_or(self.reason, |_| EndReason::Yielded);
         let mut terms = self.terms.0.lock();
         let now = self.shared.clock.now();
-        if terms.len() == terms.capacity() {
-            terms.retain(|_, term| term.paused_until > now);
-        }
+        prune_if_full(&mut terms, |term| term.paused_until > now);
         let hold = self.hold.id().clone();
         let paused_until = now.after(PAUSE);
         terms.insert(

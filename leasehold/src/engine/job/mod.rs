@@ -395,7 +395,7 @@ impl Job<'_> {
 
     /// Logs `error` and sleeps, or returns it if a later attempt cannot succeed.
     async fn back_off(&self, error: Error) -> Result<()> {
-        if !self.engine.may_recover_from(&error) && !matches!(error, Error::Lost(_)) {
+        if !self.engine.shared.store.may_recover_from(&error) && !matches!(error, Error::Lost(_)) {
             return Err(error);
         }
         let lock = self.mutex.name.as_str();

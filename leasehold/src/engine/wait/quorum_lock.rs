@@ -8,6 +8,7 @@ use tokio::sync::watch;
 use super::queue::WaitQueues;
 use super::rotation::Rotation;
 use super::subscriptions::Subscription;
+use crate::engine::context::prune::prune_if_full;
 use crate::engine::spec::kind::Kind;
 use crate::model::{ClientId, Name, Timestamp};
 use crate::store::Clock;
@@ -27,15 +28,10 @@ impl QuorumLocks {
     pub(crate) fn get(&self, key: QuorumKey, clock: Clock) -> Arc<QuorumLock> {
         let now = clock.now();
         let mut locks = self.0.lock();
-        if locks.len() == locks.capacity() {
-            // A program may create a handle for each call, and must still keep its place.
-            locks.retain(|_, lock| {
-                Arc::strong_count(lock) > 1 || lock.rotation.lock().is_contended(now)
-            });
-            // Leave room for as many new entries as this scan kept, which amortizes the next one.
-            let kept = locks.len();
-            locks.reserve(kept + 1);
-        }
+        // A program may create a handle for each call, and must still keep its place.
+        prune_if_full(&mut locks, |lock| {
+            Arc::strong_count(lock) > 1 || lock.rotation.lock().is_contended(now)
+        });
         let create = || QuorumLock {
             clock,
             queues: WaitQueues::default(),

@@ -14,6 +14,7 @@
 use std::time::Duration;
 
 use super::sparse::SparseMap;
+use crate::engine::context::prune::prune_if_full;
 use crate::engine::send::dispatch::Permits;
 use crate::engine::spec::kind::Kind;
 use crate::model::{Name, Timestamp};
@@ -194,12 +195,7 @@ impl Turns {
         }
         let mut turns = self.0.lock();
         let now = now();
-        if turns.len() == turns.capacity() {
-            turns.retain(|_, turn| now.since(turn.last_used) < ENTRY_TTL);
-            // Leave room for as many new entries as this scan kept, which amortizes the next one.
-            let kept = turns.len();
-            turns.reserve(kept + 1);
-        }
+        prune_if_full(&mut turns, |turn| now.since(turn.last_used) < ENTRY_TTL);
         let turn = turns.entry(name.clone()).or_insert_with(|| Turn {
             started: sent_at,
             length: TURN,

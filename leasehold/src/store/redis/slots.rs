@@ -120,15 +120,6 @@ fn node_ids(text: &str) -> NodeIds {
     members.map(|node| node.id.to_owned()).collect()
 }
 
-/// Returns `true` if two sets of nodes describe one cluster.
-///
-/// A node keeps its ID if it joins another cluster after a soft reset, so one common ID suffices
-/// only if a set has no more than a master and its replica.
-fn is_same_cluster(one: &NodeIds, other: &NodeIds) -> bool {
-    let required = if one.len().min(other.len()) > 2 { 2 } else { 1 };
-    one.intersection(other).count() >= required
-}
-
 /// What a node does in its cluster.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Role {
@@ -280,8 +271,14 @@ impl Slots {
         (*first <= slot).then_some(address)
     }
 
+    /// Returns `true` if both maps describe one cluster.
+    ///
+    /// A node keeps its ID if it joins another cluster after a soft reset, so one common ID suffices
+    /// only if a map has no more than a master and its replica.
     pub(crate) fn is_same_cluster(&self, other: &Self) -> bool {
-        is_same_cluster(&self.node_ids, &other.node_ids)
+        let fewest = self.node_ids.len().min(other.node_ids.len());
+        let required = if fewest > 2 { 2 } else { 1 };
+        self.node_ids.intersection(&other.node_ids).count() >= required
     }
 
     /// Returns `true` if no slot has a master.
