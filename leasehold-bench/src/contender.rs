@@ -15,6 +15,12 @@ use crate::run::BoxError;
 pub(crate) enum Contender {
     /// A client, the name of a mutex and its key format. Each op creates a new handle.
     Mutex(Client, String, Wire),
+    /// Like `Mutex`, with a fencing token.
+    #[cfg(feature = "rivals")]
+    Fenced(Client, String, Wire),
+    /// Like `Mutex`, but drops the guard, which releases the lock in the background.
+    #[cfg(feature = "rivals")]
+    Dropped(Client, String, Wire),
     Fair(FairMutex),
     /// A read-write lock in read mode.
     Read(RwLock),
@@ -49,6 +55,15 @@ impl Contender {
         }
         match self {
             Self::Mutex(client, name, wire) => hold!(client.mutex(name).wire(*wire).lock())?,
+            #[cfg(feature = "rivals")]
+            Self::Fenced(client, name, wire) => {
+                hold!(client.mutex(name).wire(*wire).fenced().lock())?;
+            }
+            #[cfg(feature = "rivals")]
+            Self::Dropped(client, name, wire) => {
+                let _guard = client.mutex(name).wire(*wire).lock().await?;
+                work().await;
+            }
             Self::Fair(mutex) => hold!(mutex.lock())?,
             Self::Read(lock) => hold!(lock.read())?,
             Self::Write(lock) => hold!(lock.write())?,
@@ -64,18 +79,35 @@ impl Contender {
         Ok(())
     }
 
+    /// Runs one op each time that `proceed` returns `true`.
+    pub(crate) async fn run_while(self, mut proceed: impl FnMut() -> bool) -> Result<(), BoxError> {
+        while proceed() {
+            self.hold(async || ()).await?;
+        }
+        Ok(())
+    }
+
     /// Runs ops until `end`. Returns each op's latency in µs.
     async fn run(self, end: Instant) -> Result<Vec<f64>, BoxError> {
         let mut latencies = vec![];
-        let mut before = Instant::now();
-        while before < end {
-            self.hold(async || ()).await?;
-            let after = Instant::now();
-            latencies.push((after - before).as_secs_f64() * 1e6);
-            before = after;
-        }
+        let mut last_start = None;
+        let record = || {
+            let now = Instant::now();
+            if let Some(start) = last_start.replace(now) {
+                latencies.push((now - start).as_secs_f64() * 1e6);
+            }
+            now < end
+        };
+        self.run_while(record).await?;
         Ok(latencies)
     }
+}
+
+/// Returns a row label such as "64 tasks, rslock".
+#[cfg(feature = "rivals")]
+pub(crate) fn label_with_tasks(tasks: usize, lock: &str) -> String {
+    let noun = if tasks == 1 { "task" } else { "tasks" };
+    format!("{tasks} {noun}, {lock}")
 }
 
 /// Runs ops for `duration`, in one spawned task per contender.

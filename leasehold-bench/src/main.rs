@@ -3,6 +3,8 @@
 mod beside;
 mod chart;
 mod contender;
+#[cfg(feature = "rivals")]
+mod counts;
 mod figures;
 mod hand_over;
 #[cfg(feature = "masters")]
@@ -49,7 +51,7 @@ struct Cli {
 
 #[derive(Debug, Subcommand)]
 enum What {
-    /// Run renewals, contention, throughput, permits, values and scaling, and check all targets.
+    /// Run renewals, contention, throughput, allocations, permits, values and scaling.
     #[cfg(feature = "rivals")]
     Targets {
         /// Replace the "Targets" section of this Markdown file with the results.
@@ -61,9 +63,24 @@ enum What {
         /// Measure only the table rows that contain this text, such as "mutex".
         filter: Option<String>,
     },
-    /// Compare uncontended throughput, CPU time and allocations with rslock and a minimal client.
+    /// Compare uncontended throughput and CPU time with rslock and a minimal client.
     #[cfg(feature = "rivals")]
     Throughput,
+    /// Count the instructions and atomic operations per op. Needs Valgrind.
+    #[cfg(feature = "rivals")]
+    Counts {
+        /// Measure only the table rows that contain this text, such as "64 tasks, mutex, hash".
+        filter: Option<String>,
+        /// Keep the profiles of each row in this directory, for `callgrind_annotate`.
+        #[arg(long, value_name = "DIR")]
+        keep: Option<PathBuf>,
+        /// Replace the "Instruction counts" section of this Markdown file with the results.
+        #[arg(long, conflicts_with = "filter")]
+        page: Option<PathBuf>,
+    },
+    /// Count the heap allocations per op. Needs Valgrind.
+    #[cfg(feature = "rivals")]
+    Allocations,
     /// Measure 200 tasks acquiring free permits over a slow network.
     Permits,
     /// Measure the round trips of a read-modify-write.
@@ -150,6 +167,15 @@ enum What {
     /// Child process of `beside`: the driver for Leasehold and rslock.
     #[command(hide = true)]
     Drive,
+    /// Child process of `counts` and `allocations`.
+    #[cfg(feature = "rivals")]
+    #[command(hide = true)]
+    Workload {
+        /// The server's address.
+        address: std::net::SocketAddr,
+        /// The workload as JSON.
+        workload: String,
+    },
     /// Child process of `hand-over`.
     #[command(hide = true)]
     Contend {
@@ -171,6 +197,10 @@ async fn main() -> ExitCode {
     };
     let done = match (cli.what, cli.url) {
         (What::Contend { by }, Some(url)) => hand_over::contend_and_print(&url, by, duration).await,
+        #[cfg(feature = "rivals")]
+        (What::Workload { address, workload }, _) => {
+            counts::workload::run(address, &workload).await
+        }
         (What::Drive, _) => beside::drive().await,
         (What::Read { apart }, Some(url)) => readers::read(&url, apart, duration).await,
         (what, url) => measure(what, url, cli.rounds, duration).await,
@@ -193,6 +223,8 @@ async fn measure(
     let (page, section) = match &what {
         #[cfg(feature = "rivals")]
         What::Targets { page } => (page, "Targets"),
+        #[cfg(feature = "rivals")]
+        What::Counts { page, .. } => (page, "Instruction counts"),
         What::Command { page, .. } => (page, "Command line"),
         What::All { page } => (page, "Single server"),
         What::Beside { page, .. } => (page, "Other libraries"),
@@ -231,6 +263,13 @@ async fn run_scenarios(what: &What, run: &Run, report: &mut Report) -> Result<()
         }
         #[cfg(feature = "rivals")]
         What::Throughput => targets::throughput::measure(run, report).await,
+        #[cfg(feature = "rivals")]
+        What::Counts { filter, keep, .. } => {
+            let filter = filter.as_deref().unwrap_or("");
+            counts::instructions::measure(report, filter, keep.as_deref()).await
+        }
+        #[cfg(feature = "rivals")]
+        What::Allocations => counts::allocations::measure(report).await,
         What::Values => targets::values::measure(run, report).await,
         What::Permits => targets::permits::measure(run, report).await,
         What::Scaling { filter } => {
@@ -264,6 +303,8 @@ async fn run_scenarios(what: &What, run: &Run, report: &mut Report) -> Result<()
         What::Masters { .. } => masters::measure(run, report).await,
         #[cfg(feature = "masters")]
         What::Majority { .. } => majority::measure(run, report).await,
+        #[cfg(feature = "rivals")]
+        What::Workload { .. } => unreachable!("a child process has no report"),
         What::Drive | What::Read { .. } | What::Contend { .. } => {
             Err("this subcommand requires --url".into())
         }

@@ -30,6 +30,29 @@ fn memory(process: &str, label: &str) -> Result<f64, BoxError> {
     Ok(kib.trim().parse::<f64>()? * 1024.0)
 }
 
+/// Returns `true` if no thread of a process is running, ready to run, or waiting for a disk.
+#[cfg(feature = "rivals")]
+pub(crate) fn is_idle(pid: u32) -> Result<bool, BoxError> {
+    for thread in threads(pid)? {
+        // The thread may have exited.
+        let stat =
+            std::fs::read_to_string(format!("/proc/{pid}/task/{thread}/stat")).unwrap_or_default();
+        let state = stat.rsplit_once(") ").map_or("", |(_, state)| state);
+        if state.starts_with(['R', 'D']) {
+            return Ok(false);
+        }
+    }
+    Ok(true)
+}
+
+/// Returns the thread IDs of a process.
+#[cfg(feature = "rivals")]
+pub(crate) fn threads(pid: u32) -> Result<Vec<i32>, BoxError> {
+    std::fs::read_dir(format!("/proc/{pid}/task"))?
+        .map(|entry| Ok(entry?.file_name().to_string_lossy().parse()?))
+        .collect()
+}
+
 /// Raises the soft limit on file descriptors to the hard limit.
 pub(crate) fn raise_descriptor_limit() -> Result<(), BoxError> {
     let Rlimit { maximum, .. } = getrlimit(Resource::Nofile);

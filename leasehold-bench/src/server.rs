@@ -1,5 +1,6 @@
 //! The Redis server used by a run.
 
+use std::ffi::OsString;
 use std::net::{Ipv4Addr, TcpListener};
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
@@ -30,28 +31,27 @@ impl Server {
         })
     }
 
-    /// Starts `LEASEHOLD_REDIS_SERVER` or redis-server on a free port of the loopback interface.
+    /// Starts [`program`] on a free port of the loopback interface.
     pub(crate) async fn start() -> Result<Self, BoxError> {
-        Self::start_with(&["--appendonly", "no"]).await
+        Self::start_with(Command::new(program())).await
     }
 
     /// Starts a server that persists every write, so that `RedLock` counts it immediately.
     pub(crate) async fn start_durable() -> Result<Self, BoxError> {
-        Self::start_with(&["--appendonly", "yes", "--appendfsync", "always"]).await
+        let mut command = Command::new(program());
+        command.args(["--appendonly", "yes", "--appendfsync", "always"]);
+        Self::start_with(command).await
     }
 
-    async fn start_with(args: &[&str]) -> Result<Self, BoxError> {
+    /// Starts a server with `command`, to which it adds the address and the data directory.
+    pub(crate) async fn start_with(mut command: Command) -> Result<Self, BoxError> {
         // Prefer tmpfs, to exclude disk latency.
         let directory = tempfile::tempdir_in("/dev/shm").or_else(|_| tempfile::tempdir())?;
-        let port = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?
-            .local_addr()?
-            .port();
-        let program = std::env::var_os("LEASEHOLD_REDIS_SERVER");
-        let program = program.unwrap_or_else(|| "redis-server".into());
-        let mut child = Command::new(&program)
+        let port = free_port()?;
+        let program = command.get_program().to_owned();
+        let mut child = command
             .args(["--port", &port.to_string(), "--bind", "127.0.0.1"])
             .args(["--save", ""])
-            .args(args)
             .arg("--dir")
             .arg(directory.path())
             .stdout(Stdio::null())
@@ -76,6 +76,12 @@ impl Server {
         &self.url
     }
 
+    /// Returns the process ID, if the benchmark started the server.
+    #[cfg(feature = "rivals")]
+    pub(crate) fn pid(&self) -> Option<u32> {
+        self.child.as_ref().map(|(child, _)| child.id())
+    }
+
     /// Returns the connection used for statistics.
     pub(crate) fn connection(&self) -> MultiplexedConnection {
         self.connection.clone()
@@ -85,6 +91,14 @@ impl Server {
         Ok(redis::cmd("PING")
             .query_async(&mut self.connection())
             .await?)
+    }
+
+    /// Runs a command and discards its reply.
+    #[cfg(feature = "rivals")]
+    pub(crate) async fn execute(&self, args: &[&str]) -> Result<(), BoxError> {
+        let mut command = redis::Cmd::new();
+        command.arg(args);
+        Ok(command.exec_async(&mut self.connection()).await?)
     }
 
     /// Returns one section of `INFO`.
@@ -105,6 +119,16 @@ impl Server {
         let seconds = system.zip(user).map(|(system, user)| system + user);
         Ok(seconds.ok_or("INFO cpu lacks used_cpu_sys or used_cpu_user")? * 1e6)
     }
+}
+
+/// Returns `LEASEHOLD_REDIS_SERVER`, or redis-server.
+pub(crate) fn program() -> OsString {
+    std::env::var_os("LEASEHOLD_REDIS_SERVER").unwrap_or_else(|| "redis-server".into())
+}
+
+pub(crate) fn free_port() -> std::io::Result<u16> {
+    let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?;
+    Ok(listener.local_addr()?.port())
 }
 
 async fn connect(url: &str) -> Result<MultiplexedConnection, BoxError> {

@@ -1,7 +1,5 @@
 //! The scenarios that have performance targets.
 
-#[cfg(feature = "rivals")]
-mod allocations;
 pub(crate) mod command;
 pub(crate) mod contention;
 #[cfg(feature = "rivals")]
@@ -16,6 +14,7 @@ pub(crate) mod values;
 
 #[cfg(feature = "rivals")]
 use crate::{
+    counts::{allocations, valgrind},
     report::Report,
     run::{BoxError, Run},
 };
@@ -23,11 +22,13 @@ use crate::{
 /// Runs every scenario of the library that has a target.
 #[cfg(feature = "rivals")]
 pub(crate) async fn measure(run: &Run, report: &mut Report) -> Result<(), BoxError> {
+    valgrind::require()?;
     // Must run first: reusing memory freed by other scenarios would hide the growth in RSS.
     renewals::measure(run, report).await?;
     report.move_to_end();
     contention::measure(run, report, "").await?;
     throughput::measure(run, report).await?;
+    allocations::measure(report).await?;
     permits::measure(run, report).await?;
     values::measure(run, report).await?;
     scaling::measure(run, report, "").await

@@ -1,20 +1,19 @@
-//! Uncontended throughput, CPU time and allocations, compared with rslock and a minimal client.
+//! Uncontended throughput and CPU time, compared with rslock and a minimal client.
 
 use leasehold::{Client, RedLock, Wire};
 use rslock::LockManager;
 
-use super::{allocations, cores};
-use crate::contender::{Contender, run_tasks};
-use crate::figures::{Timing, column, median_cell, ratios, spread_cell};
+use super::cores;
+use crate::contender::{Contender, label_with_tasks, run_tasks};
+use crate::figures::{Timing, column, median_cell, ratios};
 use crate::minimal::Minimal;
 use crate::report::{Report, Target};
-use crate::run::{BoxError, Run, interleave};
+use crate::run::{BoxError, Run};
 use crate::server::Server;
 
 const FORMATS: [(&str, Wire); 2] = [("hash", Wire::Redisson), ("plain", Wire::Plain)];
 const TASKS: usize = 64;
 const REDLOCK_SERVERS: usize = 5;
-const MAX_ALLOCATION_ROUNDS: u32 = 3;
 
 /// A lock implementation, with one contender per task.
 struct Variant {
@@ -24,9 +23,8 @@ struct Variant {
 
 impl Variant {
     fn new(run: &Run, label: &str, tasks: usize, lock: impl Fn(String) -> Contender) -> Self {
-        let noun = if tasks == 1 { "task" } else { "tasks" };
         Self {
-            label: format!("{tasks} {noun}, {label}"),
+            label: label_with_tasks(tasks, label),
             tasks: (0..tasks).map(|_| lock(run.unique_name())).collect(),
         }
     }
@@ -114,7 +112,6 @@ impl Comparison {
 
 /// Measures `Mutex` in both key formats, and `RedLock`.
 pub(crate) async fn measure(run: &Run, report: &mut Report) -> Result<(), BoxError> {
-    let client = Client::connect(run.server.url()).await?;
     let [many, one] = compare_mutexes(run, &run.server).await?;
     let redlock = compare_redlock(run).await?;
     let mut separate = cores::separate(async |server| compare_mutexes(run, server).await).await?;
@@ -139,10 +136,6 @@ pub(crate) async fn measure(run: &Run, report: &mut Report) -> Result<(), BoxErr
     many.add_targets(report, Metric::ClientCpu, &[0.5, 0.5]);
     many.add_targets(report, Metric::ServerCpu, &[1.3, 1.0]);
     redlock.add_targets(report, Metric::Throughput, &[1.4]);
-
-    let mut variants = mutexes(run, &run.server, &client, TASKS).await?;
-    compare_allocations(run, report, &mut variants).await?;
-    client.close().await;
     Ok(())
 }
 
@@ -204,30 +197,6 @@ async fn compare_redlock(run: &Run) -> Result<Comparison, BoxError> {
         client.close().await;
     }
     comparison
-}
-
-async fn compare_allocations(
-    run: &Run,
-    report: &mut Report,
-    variants: &mut [Variant],
-) -> Result<(), BoxError> {
-    let count =
-        async |variant: &mut Variant| allocations::count(&variant.tasks, run.duration).await;
-    let results = interleave(run.rounds.min(MAX_ALLOCATION_ROUNDS), variants, count).await?;
-    let caption = "Heap allocations on all threads. A reallocation counts with its new size.";
-    let columns = ["Allocations per op", "Bytes per op"];
-    report.table("Allocations", caption, "Lock", &columns);
-    for (Variant { label, tasks }, rounds) in variants.iter().zip(&results) {
-        let counts = column(rounds, |round| round.count);
-        let bytes = column(rounds, |round| round.bytes);
-        report.row(label, &[spread_cell(&counts), spread_cell(&bytes)]);
-        if matches!(tasks[0], Contender::Mutex(..)) {
-            let metric = |name| format!("{label}: {name} per op");
-            report.target(&metric("allocations"), Target::AtMost(10.0), &counts);
-            report.target(&metric("bytes allocated"), Target::AtMost(2_500.0), &bytes);
-        }
-    }
-    Ok(())
 }
 
 async fn cpu_time(servers: &[Server]) -> Result<f64, BoxError> {

@@ -1,0 +1,184 @@
+//! Counts the instructions and atomic operations per op with Callgrind.
+
+use std::path::Path;
+use std::time::Duration;
+
+use tokio::time::{sleep, timeout};
+
+use super::lockstep::Lockstep;
+use super::valgrind::{self, Profile};
+use super::workload::{CLIENT_MARKER, Lock, SERVER_MARKER, Workload};
+use crate::figures::figure;
+use crate::report::{Report, Target};
+use crate::run::{BoxError, select};
+use crate::server::{self, Server};
+
+const CLUSTER_TIMEOUT: Duration = Duration::from_secs(30);
+
+const MANY_TASKS: Workload = Workload::many_tasks(Lock::Hash);
+const ONE_TASK: Workload = Workload::one_task(Lock::Hash);
+
+/// Upper bounds, relative to rslock.
+const TARGETS: [(Workload, Metric, f64); 4] = [
+    (MANY_TASKS, Metric::ClientInstructions, 0.7),
+    (MANY_TASKS, Metric::Atomics, 0.9),
+    (MANY_TASKS, Metric::ServerInstructions, 1.0),
+    (ONE_TASK, Metric::ServerInstructions, 1.4),
+];
+
+/// The counts per op.
+struct Counts {
+    client_instructions: f64,
+    atomics: f64,
+    server_instructions: f64,
+}
+
+#[derive(Clone, Copy)]
+enum Metric {
+    ClientInstructions,
+    Atomics,
+    ServerInstructions,
+}
+
+impl Metric {
+    const ALL: [Self; 3] = [
+        Self::ClientInstructions,
+        Self::Atomics,
+        Self::ServerInstructions,
+    ];
+
+    fn name(self) -> &'static str {
+        match self {
+            Self::ClientInstructions => "Client instructions",
+            Self::Atomics => "Atomic operations",
+            Self::ServerInstructions => "Server instructions",
+        }
+    }
+
+    fn of(self, counts: &Counts) -> f64 {
+        match self {
+            Self::ClientInstructions => counts.client_instructions,
+            Self::Atomics => counts.atomics,
+            Self::ServerInstructions => counts.server_instructions,
+        }
+    }
+}
+
+/// Measures the rows that contain `filter`. Copies their profiles to the directory `keep`.
+pub(crate) async fn measure(
+    report: &mut Report,
+    filter: &str,
+    keep: Option<&Path>,
+) -> Result<(), BoxError> {
+    valgrind::require()?;
+    if let Some(keep) = keep {
+        std::fs::create_dir_all(keep)
+            .map_err(|error| format!("cannot create {keep:?}: {error}"))?;
+    }
+    let mut rows = vec![];
+    for workload in select_workloads(filter)? {
+        eprintln!("counting: {}", workload.label());
+        rows.push((workload, count(workload, keep).await?));
+    }
+
+    let caption = "Counted per op by Callgrind, in user space. The client has one worker thread,\n\
+                   and the atomic operations are the client's. Each task has its own lock name.";
+    let columns = Metric::ALL.map(Metric::name);
+    report.table("Instructions per op", caption, "Lock", &columns);
+    for (workload, counts) in &rows {
+        let cells = Metric::ALL.map(|metric| figure(metric.of(counts)));
+        report.row(&workload.label(), &cells);
+    }
+    let row = |wanted| rows.iter().find(|(workload, _)| *workload == wanted);
+    for (workload, metric, bound) in TARGETS {
+        if let (Some((_, ours)), Some((_, rslock))) = (row(workload), row(baseline(workload))) {
+            let name = metric.name().to_lowercase();
+            let label = format!("{}: {name} / rslock", workload.label());
+            let ratio = metric.of(ours) / metric.of(rslock);
+            report.target(&label, Target::AtMost(bound), &[ratio]);
+        }
+    }
+    Ok(())
+}
+
+/// Returns the workloads that match `filter`, and the baselines of their targets.
+fn select_workloads(filter: &str) -> Result<Vec<Workload>, BoxError> {
+    let many = Lock::ALL.map(Workload::many_tasks);
+    let all = many.into_iter().chain(Lock::ALL.map(Workload::one_task));
+    let labeled = all.map(|workload| (workload.label(), workload));
+    let matches = select(labeled, |(label, _)| label, filter)?;
+    let mut selected: Vec<_> = matches.into_iter().map(|(_, workload)| workload).collect();
+    for (workload, ..) in TARGETS {
+        if selected.contains(&workload) && !selected.contains(&baseline(workload)) {
+            selected.push(baseline(workload));
+        }
+    }
+    Ok(selected)
+}
+
+fn baseline(workload: Workload) -> Workload {
+    Workload {
+        lock: Lock::Rslock,
+        ..workload
+    }
+}
+
+/// Runs a workload with a new client and a new server, so that no row affects another.
+async fn count(workload: Workload, keep: Option<&Path>) -> Result<Counts, BoxError> {
+    let directory = tempfile::tempdir()?;
+    let client = Profile {
+        output: directory.path().join("client"),
+        marker: CLIENT_MARKER,
+    };
+    let server = Profile {
+        output: directory.path().join("server"),
+        marker: SERVER_MARKER,
+    };
+    let (_server, relay) = start_server(&server, workload.lock == Lock::Cluster).await?;
+    workload.run_in(client.command(std::env::current_exe()?), &relay)?;
+
+    if let Some(keep) = keep {
+        let label = workload.label().to_lowercase();
+        let path = keep.join(label.replace(['`', ','], "").replace(' ', "-"));
+        client.save(&path.with_extension("client"))?;
+        server.save(&path.with_extension("server"))?;
+    }
+    let (client, server) = (client.events()?, server.events()?);
+    Ok(Counts {
+        client_instructions: client.instructions / workload.ops(),
+        atomics: client.atomics / workload.ops(),
+        server_instructions: server.instructions / workload.ops(),
+    })
+}
+
+async fn start_server(profile: &Profile, is_cluster: bool) -> Result<(Server, Lockstep), BoxError> {
+    let mut command = profile.command(server::program());
+    // Periodic work and the slow log would grow with the elapsed time.
+    command.args(["--hz", "1", "--slowlog-log-slower-than", "-1"]);
+    if is_cluster {
+        // The default port of the cluster bus may be in use or out of range.
+        let bus_port = server::free_port()?.to_string();
+        command.args(["--cluster-enabled", "yes", "--cluster-port", &bus_port]);
+        command.args(["--cluster-announce-ip", "127.0.0.1"]);
+    }
+    let server = Server::start_with(command).await?;
+    let relay = Lockstep::bind(&server)?;
+    if is_cluster {
+        let formed = timeout(CLUSTER_TIMEOUT, form_cluster(&server, &relay)).await;
+        formed.map_err(|_| format!("the cluster was not ready within {CLUSTER_TIMEOUT:?}"))??;
+    }
+    Ok((server, relay))
+}
+
+/// Assigns all slots to `server`, and makes it direct its clients to `relay`.
+async fn form_cluster(server: &Server, relay: &Lockstep) -> Result<(), BoxError> {
+    let port = relay.address()?.port().to_string();
+    let announce = ["CONFIG", "SET", "cluster-announce-port", &port];
+    server.execute(&announce).await?;
+    let assign = ["CLUSTER", "ADDSLOTSRANGE", "0", "16383"];
+    server.execute(&assign).await?;
+    while server.execute(&["EXISTS", "key"]).await.is_err() {
+        sleep(Duration::from_millis(50)).await;
+    }
+    Ok(())
+}

@@ -1,0 +1,7 @@
+//! Counts the work per op under Valgrind. Unlike times, counts do not depend on the machine's load.
+
+pub(crate) mod allocations;
+pub(crate) mod instructions;
+mod lockstep;
+pub(crate) mod valgrind;
+pub(crate) mod workload;

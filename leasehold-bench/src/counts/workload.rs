@@ -1,0 +1,187 @@
+//! The workloads that are counted, and the child process that runs one under Valgrind.
+
+use std::net::SocketAddr;
+use std::process::Command;
+
+use leasehold::{Client, Wire};
+use rslock::LockManager;
+use serde::{Deserialize, Serialize};
+
+use super::lockstep::Lockstep;
+use crate::contender::{Contender, join_all, label_with_tasks};
+use crate::minimal::Minimal;
+use crate::run::BoxError;
+use crate::server::Server;
+
+/// The function that the client calls before and after the counted ops. It is in the C library,
+/// because release builds have no symbols.
+pub(super) const CLIENT_MARKER: &str = "getppid";
+/// The function that the server calls before and after the counted ops.
+pub(super) const SERVER_MARKER: &str = "echoCommand";
+
+const WARM_UP_OPS_PER_TASK: usize = 20;
+
+#[derive(Clone, Copy, Debug, PartialEq, Deserialize, Serialize)]
+pub(super) enum Lock {
+    Hash,
+    Plain,
+    FencedHash,
+    FencedPlain,
+    Dropped,
+    Cluster,
+    MinimalHash,
+    MinimalPlain,
+    Rslock,
+}
+
+impl Lock {
+    pub(super) const ALL: [Self; 9] = [
+        Self::Hash,
+        Self::Plain,
+        Self::FencedHash,
+        Self::FencedPlain,
+        Self::Dropped,
+        Self::Cluster,
+        Self::MinimalHash,
+        Self::MinimalPlain,
+        Self::Rslock,
+    ];
+
+    fn label(self) -> &'static str {
+        match self {
+            Self::Hash => "`Mutex`, hash format",
+            Self::Plain => "`Mutex`, plain format",
+            Self::FencedHash => "fenced `Mutex`, hash format",
+            Self::FencedPlain => "fenced `Mutex`, plain format",
+            Self::Dropped => "`Mutex`, dropped guard",
+            Self::Cluster => "`Mutex`, Cluster",
+            Self::MinimalHash => "minimal client, hash format",
+            Self::MinimalPlain => "minimal client, plain format",
+            Self::Rslock => "rslock",
+        }
+    }
+
+    fn wire(self) -> Wire {
+        match self {
+            Self::Plain | Self::FencedPlain | Self::MinimalPlain => Wire::Plain,
+            _ => Wire::Redisson,
+        }
+    }
+}
+
+/// Tasks that share one client. Each has its own lock name.
+#[derive(Clone, Copy, Debug, PartialEq, Deserialize, Serialize)]
+pub(super) struct Workload {
+    pub(super) lock: Lock,
+    pub(super) tasks: usize,
+    /// Excludes the warm-up.
+    pub(super) ops_per_task: usize,
+}
+
+impl Workload {
+    pub(super) const fn one_task(lock: Lock) -> Self {
+        Self {
+            lock,
+            tasks: 1,
+            ops_per_task: 500,
+        }
+    }
+
+    pub(super) const fn many_tasks(lock: Lock) -> Self {
+        Self {
+            lock,
+            tasks: 64,
+            ops_per_task: 50,
+        }
+    }
+
+    pub(super) fn label(self) -> String {
+        label_with_tasks(self.tasks, self.lock.label())
+    }
+
+    pub(super) fn ops(self) -> f64 {
+        (self.tasks * self.ops_per_task) as f64
+    }
+
+    /// Runs the workload in a child process. `command` must start this program.
+    pub(super) fn run_in(self, mut command: Command, relay: &Lockstep) -> Result<(), BoxError> {
+        command
+            .env("TOKIO_WORKER_THREADS", "1")
+            .arg("workload")
+            .arg(relay.address()?.to_string())
+            .arg(serde_json::to_string(&self)?);
+        relay.run(&mut command)
+    }
+
+    async fn run(self, address: SocketAddr) -> Result<(), BoxError> {
+        let server = Server::at(format!("redis://{address}/")).await?;
+        let contenders = self.connect(&server).await?;
+        run_ops(&contenders, WARM_UP_OPS_PER_TASK).await?;
+        call_server_marker(&server).await?;
+        call_client_marker();
+        run_ops(&contenders, self.ops_per_task).await?;
+        call_client_marker();
+        call_server_marker(&server).await
+    }
+
+    /// Returns one contender per task.
+    async fn connect(self, server: &Server) -> Result<Vec<Contender>, BoxError> {
+        let (url, wire) = (server.url(), self.lock.wire());
+        Ok(match self.lock {
+            Lock::Hash | Lock::Plain => {
+                let client = Client::connect(url).await?;
+                self.contenders(|name| Contender::Mutex(client.clone(), name, wire))
+            }
+            Lock::FencedHash | Lock::FencedPlain => {
+                let client = Client::connect(url).await?;
+                self.contenders(|name| Contender::Fenced(client.clone(), name, wire))
+            }
+            Lock::Dropped => {
+                let client = Client::connect(url).await?;
+                self.contenders(|name| Contender::Dropped(client.clone(), name, wire))
+            }
+            Lock::Cluster => {
+                let client = Client::connect(&url.replace("redis:", "redis-cluster:")).await?;
+                self.contenders(|name| Contender::Mutex(client.clone(), name, wire))
+            }
+            Lock::MinimalHash | Lock::MinimalPlain => {
+                let client = Minimal::connect(server, wire).await?;
+                self.contenders(|name| Contender::Minimal(client.clone(), name))
+            }
+            Lock::Rslock => {
+                let manager = LockManager::new(vec![url]);
+                self.contenders(|name| Contender::Rslock(manager.clone(), name))
+            }
+        })
+    }
+
+    /// Gives each task a lock name of 16 bytes.
+    fn contenders(self, lock: impl Fn(String) -> Contender) -> Vec<Contender> {
+        let names = (0..self.tasks).map(|task| format!("lock:count:{task:05}"));
+        names.map(lock).collect()
+    }
+}
+
+/// Runs a workload, given as JSON, as the child process.
+pub(crate) async fn run(address: SocketAddr, workload: &str) -> Result<(), BoxError> {
+    let workload: Workload = serde_json::from_str(workload)?;
+    // If the main thread spawned the tasks, it would race with the worker.
+    tokio::spawn(workload.run(address)).await?
+}
+
+async fn run_ops(contenders: &[Contender], ops_per_task: usize) -> Result<(), BoxError> {
+    let spawn = |contender: &Contender| {
+        let mut ops = 0..ops_per_task;
+        contender.clone().run_while(move || ops.next().is_some())
+    };
+    join_all(contenders.iter().map(spawn).collect()).await?;
+    Ok(())
+}
+
+fn call_client_marker() {
+    std::hint::black_box(std::os::unix::process::parent_id());
+}
+
+async fn call_server_marker(server: &Server) -> Result<(), BoxError> {
+    server.execute(&["ECHO", "marker"]).await
+}
