@@ -10,6 +10,10 @@ use crate::model::job_status::RunOutcome;
 use crate::model::period::Period;
 
 /// A run that has claimed its period. See the async [`ActiveRun`](crate::ActiveRun).
+///
+/// # Panics
+///
+/// Methods that access the store panic if called from an async context.
 #[must_use = "the run is recorded as abandoned unless you call `finish`"]
 pub struct ActiveRun {
     inner: crate::ActiveRun,
@@ -45,10 +49,6 @@ impl ActiveRun {
     /// # Errors
     ///
     /// Returns the same errors as the async [`finish`](crate::ActiveRun::finish).
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
     #[track_caller]
     pub fn finish(self, outcome: RunOutcome) -> Result<()> {
         self.driver.call(self.inner.finish(outcome))

@@ -70,10 +70,6 @@ impl Client {
     ///
     /// Returns the same errors as the async method, and [`Unavailable`](crate::Error::Unavailable)
     /// if the background thread cannot be started.
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
     #[doc(alias = "open")]
     #[track_caller]
     pub fn connect(url: &str) -> Result<Self> {
@@ -85,10 +81,6 @@ impl Client {
     /// # Errors
     ///
     /// Returns the same errors as [`connect`](Self::connect).
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
     #[track_caller]
     pub fn connect_to(url: &StoreUrl) -> Result<Self> {
         Self::builder().connect_to(url)
@@ -289,10 +281,6 @@ impl Client {
     /// # Errors
     ///
     /// Returns the same errors as the async method.
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
     #[doc(alias = "isExists")]
     #[doc(alias = "inspect")]
     #[track_caller]
@@ -308,10 +296,6 @@ impl Client {
     /// # Errors
     ///
     /// Returns the same errors as the async method.
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
     #[doc(alias = "forceUnlock")]
     #[doc(alias = "delete")]
     #[doc(alias = "unlink")]
@@ -327,10 +311,6 @@ impl Client {
     /// # Errors
     ///
     /// Returns the same errors as the async method.
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
     #[track_caller]
     pub fn force_unlock_hold(&self, name: &str, hold: &HoldId) -> Result<bool> {
         self.driver
@@ -344,10 +324,6 @@ impl Client {
     /// # Errors
     ///
     /// Returns the same errors as the async method.
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
     #[track_caller]
     pub fn wait_until_free(&self, name: &str, wait: Duration) -> Result<bool> {
         self.driver
@@ -361,10 +337,6 @@ impl Client {
     /// # Errors
     ///
     /// Returns the same errors as the async method.
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
     #[track_caller]
     pub fn list(&self, pattern: &str) -> Result<Vec<Status>> {
         self.driver.call(self.driver.client.list(pattern))
@@ -375,10 +347,6 @@ impl Client {
     /// # Errors
     ///
     /// Returns the same errors as the async [`list_jobs`](crate::Client::list_jobs).
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
     #[track_caller]
     pub fn list_jobs(&self, pattern: &str) -> Result<Vec<String>> {
         self.driver.call(self.driver.client.list_jobs(pattern))
@@ -398,10 +366,6 @@ impl Client {
     /// # Errors
     ///
     /// Returns the same errors as the async method.
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
     #[doc(alias = "ping")]
     #[doc(alias = "health_check")]
     #[track_caller]
@@ -416,10 +380,6 @@ impl Client {
     /// # Errors
     ///
     /// Returns the same errors as the async method.
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
     #[doc(alias = "doctor")]
     #[doc(alias = "diagnose")]
     #[track_caller]
@@ -432,10 +392,6 @@ impl Client {
     /// Waiting and later calls on all clones fail with [`Closed`](crate::Error::Closed). Locks that
     /// still have a guard are not released; see the async [`close`](crate::Client::close). Closing
     /// another clone returns the same report.
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
     #[doc(alias = "shutdown")]
     #[track_caller]
     pub fn close(self) -> CloseReport {
@@ -445,10 +401,6 @@ impl Client {
     /// Closes the client and releases all of its locks, including those that still have a guard.
     ///
     /// See the async [`close_and_release`](crate::Client::close_and_release).
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
     #[track_caller]
     pub fn close_and_release(self) -> CloseReport {
         self.driver.close(true)
@@ -467,6 +419,10 @@ thread_local! {
 }
 
 /// A builder for a blocking [`Client`] with custom settings, created by [`Client::builder`].
+///
+/// # Panics
+///
+/// Methods that connect to a store panic if called from an async context.
 #[derive(Clone, Debug, Default)]
 pub struct ClientBuilder {
     pub(super) inner: crate::ClientBuilder,
@@ -630,10 +586,6 @@ impl ClientBuilder {
     ///
     /// Returns the same errors as the async [`connect`](crate::ClientBuilder::connect), and
     /// [`Unavailable`](crate::Error::Unavailable) if the background thread cannot be started.
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
     #[track_caller]
     pub fn connect(self, url: &str) -> Result<Client> {
         self.connect_to(&url.parse()?)
@@ -644,10 +596,6 @@ impl ClientBuilder {
     /// # Errors
     ///
     /// Returns the same errors as [`connect`](Self::connect).
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
     #[track_caller]
     pub fn connect_to(self, url: &StoreUrl) -> Result<Client> {
         let thread = RuntimeThread::start()?;
@@ -663,10 +611,6 @@ impl ClientBuilder {
     /// # Errors
     ///
     /// Returns the same errors as the async method.
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
     #[doc(alias = "doctor")]
     #[doc(alias = "diagnose")]
     #[track_caller]

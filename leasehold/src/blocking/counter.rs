@@ -51,10 +51,6 @@ impl Counter {
     /// # Errors
     ///
     /// See the async [`Counter::load`](crate::Counter::load).
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
     #[track_caller]
     pub fn load(&self) -> Result<i64> {
         self.driver.call(self.inner.load())
@@ -65,10 +61,6 @@ impl Counter {
     /// # Errors
     ///
     /// See the async [`Counter::store`](crate::Counter::store).
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
     #[track_caller]
     pub fn store(&self, number: i64) -> Result<()> {
         self.driver.call(self.inner.store(number))
@@ -79,10 +71,6 @@ impl Counter {
     /// # Errors
     ///
     /// See the async [`Counter::swap`](crate::Counter::swap).
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
     #[track_caller]
     pub fn swap(&self, number: i64) -> Result<i64> {
         self.driver.call(self.inner.swap(number))
@@ -93,10 +81,6 @@ impl Counter {
     /// # Errors
     ///
     /// See the async [`Counter::fetch_add`](crate::Counter::fetch_add).
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
     #[track_caller]
     pub fn fetch_add(&self, number: i64) -> Result<i64> {
         self.driver.call(self.inner.fetch_add(number))
@@ -107,10 +91,6 @@ impl Counter {
     /// # Errors
     ///
     /// See the async [`Counter::fetch_sub`](crate::Counter::fetch_sub).
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
     #[track_caller]
     pub fn fetch_sub(&self, number: i64) -> Result<i64> {
         self.driver.call(self.inner.fetch_sub(number))
@@ -121,10 +101,6 @@ impl Counter {
     /// # Errors
     ///
     /// See the async [`Counter::fetch_max`](crate::Counter::fetch_max).
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
     #[track_caller]
     pub fn fetch_max(&self, number: i64) -> Result<i64> {
         self.driver.call(self.inner.fetch_max(number))
@@ -135,10 +111,6 @@ impl Counter {
     /// # Errors
     ///
     /// See the async [`Counter::fetch_min`](crate::Counter::fetch_min).
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
     #[track_caller]
     pub fn fetch_min(&self, number: i64) -> Result<i64> {
         self.driver.call(self.inner.fetch_min(number))
@@ -151,10 +123,6 @@ impl Counter {
     /// # Errors
     ///
     /// See the async [`Counter::compare_exchange`](crate::Counter::compare_exchange).
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
     #[track_caller]
     pub fn compare_exchange(&self, current: i64, new: i64) -> Result<Result<i64, i64>> {
         self.driver.call(self.inner.compare_exchange(current, new))
@@ -165,10 +133,6 @@ impl Counter {
     /// # Errors
     ///
     /// See the async [`Counter::store_if`](crate::Counter::store_if).
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
     #[track_caller]
     pub fn store_if(&self, range: impl RangeBounds<i64>, new: i64) -> Result<bool> {
         self.driver.call(self.inner.store_if(range, new))
@@ -179,10 +143,6 @@ impl Counter {
     /// # Errors
     ///
     /// See the async [`Counter::take`](crate::Counter::take).
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
     #[track_caller]
     pub fn take(&self) -> Result<i64> {
         self.driver.call(self.inner.take())
@@ -195,10 +155,6 @@ impl Counter {
     /// # Errors
     ///
     /// See the async [`Counter::delete_if`](crate::Counter::delete_if).
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
     #[track_caller]
     pub fn delete_if(&self, range: impl RangeBounds<i64>) -> Result<bool> {
         self.driver.call(self.inner.delete_if(range))
@@ -255,10 +211,6 @@ impl FloatCounter {
     /// # Errors
     ///
     /// See the async [`FloatCounter::load`](crate::FloatCounter::load).
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
     #[track_caller]
     pub fn load(&self) -> Result<f64> {
         self.driver.call(self.inner.load())
@@ -269,10 +221,6 @@ impl FloatCounter {
     /// # Errors
     ///
     /// See the async [`FloatCounter::store`](crate::FloatCounter::store).
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
     #[track_caller]
     pub fn store(&self, number: f64) -> Result<()> {
         self.driver.call(self.inner.store(number))
@@ -283,10 +231,6 @@ impl FloatCounter {
     /// # Errors
     ///
     /// See the async [`FloatCounter::swap`](crate::FloatCounter::swap).
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
     #[track_caller]
     pub fn swap(&self, number: f64) -> Result<f64> {
         self.driver.call(self.inner.swap(number))
@@ -297,10 +241,6 @@ impl FloatCounter {
     /// # Errors
     ///
     /// See the async [`FloatCounter::fetch_add`](crate::FloatCounter::fetch_add).
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
     #[track_caller]
     pub fn fetch_add(&self, number: f64) -> Result<f64> {
         self.driver.call(self.inner.fetch_add(number))
@@ -311,10 +251,6 @@ impl FloatCounter {
     /// # Errors
     ///
     /// See the async [`FloatCounter::fetch_sub`](crate::FloatCounter::fetch_sub).
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
     #[track_caller]
     pub fn fetch_sub(&self, number: f64) -> Result<f64> {
         self.driver.call(self.inner.fetch_sub(number))
@@ -325,10 +261,6 @@ impl FloatCounter {
     /// # Errors
     ///
     /// See the async [`FloatCounter::fetch_max`](crate::FloatCounter::fetch_max).
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
     #[track_caller]
     pub fn fetch_max(&self, number: f64) -> Result<f64> {
         self.driver.call(self.inner.fetch_max(number))
@@ -339,10 +271,6 @@ impl FloatCounter {
     /// # Errors
     ///
     /// See the async [`FloatCounter::fetch_min`](crate::FloatCounter::fetch_min).
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
     #[track_caller]
     pub fn fetch_min(&self, number: f64) -> Result<f64> {
         self.driver.call(self.inner.fetch_min(number))
@@ -355,10 +283,6 @@ impl FloatCounter {
     /// # Errors
     ///
     /// See the async [`FloatCounter::compare_exchange`](crate::FloatCounter::compare_exchange).
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
     #[track_caller]
     pub fn compare_exchange(&self, current: f64, new: f64) -> Result<Result<f64, f64>> {
         self.driver.call(self.inner.compare_exchange(current, new))
@@ -369,10 +293,6 @@ impl FloatCounter {
     /// # Errors
     ///
     /// See the async [`FloatCounter::store_if`](crate::FloatCounter::store_if).
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
     #[track_caller]
     pub fn store_if(&self, range: impl RangeBounds<f64>, new: f64) -> Result<bool> {
         self.driver.call(self.inner.store_if(range, new))
@@ -383,10 +303,6 @@ impl FloatCounter {
     /// # Errors
     ///
     /// See the async [`FloatCounter::take`](crate::FloatCounter::take).
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
     #[track_caller]
     pub fn take(&self) -> Result<f64> {
         self.driver.call(self.inner.take())
@@ -399,10 +315,6 @@ impl FloatCounter {
     /// # Errors
     ///
     /// See the async [`FloatCounter::delete_if`](crate::FloatCounter::delete_if).
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
     #[track_caller]
     pub fn delete_if(&self, range: impl RangeBounds<f64>) -> Result<bool> {
         self.driver.call(self.inner.delete_if(range))

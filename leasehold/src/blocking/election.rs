@@ -54,10 +54,6 @@ impl Election {
     /// # Errors
     ///
     /// Returns the same errors as the async method.
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
     #[track_caller]
     pub fn run_until<R: WorkResult>(
         &self,
@@ -89,10 +85,6 @@ impl Election {
     /// # Errors
     ///
     /// Returns the same errors as the async method.
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
     #[doc(alias = "while_leader", alias = "takeLeadership")]
     #[track_caller]
     pub fn run<T>(&self, value: &str, work: impl FnMut(&LeaderGuard) -> T) -> Result<T> {
@@ -104,10 +96,6 @@ impl Election {
     /// # Errors
     ///
     /// Returns the same errors as the async [`campaign`](crate::Election::campaign).
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
     #[track_caller]
     pub fn campaign(&self, value: &str) -> Result<LeaderGuard> {
         let guard = self.driver.call(self.inner.campaign(value))?;
@@ -119,10 +107,6 @@ impl Election {
     /// # Errors
     ///
     /// Returns the same errors as the async [`try_campaign`](crate::Election::try_campaign).
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
     #[track_caller]
     pub fn try_campaign(&self, value: &str) -> Result<Option<LeaderGuard>> {
         let guard = self.driver.call(self.inner.try_campaign(value))?;
@@ -135,10 +119,6 @@ impl Election {
     ///
     /// Returns the same errors as the async
     /// [`try_campaign_for`](crate::Election::try_campaign_for).
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
     #[track_caller]
     pub fn try_campaign_for(&self, value: &str, wait: Duration) -> Result<Option<LeaderGuard>> {
         let guard = self.driver.call(self.inner.try_campaign_for(value, wait))?;
@@ -150,10 +130,6 @@ impl Election {
     /// # Errors
     ///
     /// Returns the same errors as the async [`leader`](crate::Election::leader).
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
     #[doc(alias = "getLeader")]
     #[track_caller]
     pub fn leader(&self) -> Result<Option<Leader>> {
@@ -208,10 +184,6 @@ impl Election {
     ///
     /// Returns [`Interrupted`](Error::Interrupted), without being the leader, if the wait is
     /// interrupted. Other errors are the same as for [`campaign`](Self::campaign).
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
     #[track_caller]
     pub fn campaign_interruptibly(
         &self,
@@ -232,10 +204,6 @@ impl Election {
     ///
     /// Returns [`Interrupted`](Error::Interrupted) if a campaign is interrupted. Other
     /// errors are the same as for [`run`](Self::run).
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
     #[track_caller]
     pub fn run_interruptibly<T>(
         &self,
@@ -259,10 +227,6 @@ impl Election {
     /// # Errors
     ///
     /// Returns the same errors as [`Mutex::status`](crate::Mutex::status).
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
     #[track_caller]
     pub fn status(&self) -> Result<Option<Status>> {
         self.driver.call(self.inner.status())
@@ -274,10 +238,6 @@ impl Election {
     /// # Errors
     ///
     /// Returns the same errors as [`Mutex::force_unlock`](crate::Mutex::force_unlock).
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
     #[track_caller]
     pub fn force_unlock(&self) -> Result<bool> {
         self.driver.call(self.inner.force_unlock())

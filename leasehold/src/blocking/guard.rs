@@ -86,20 +86,12 @@ impl<S: Side> Guard<S> {
     ///
     /// To monitor the lock from another thread, give that thread the [`lease`](Self::lease) and
     /// call [`Lease::lost`], which also returns when the lock is released.
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
     #[track_caller]
     pub fn lost(&self) {
         self.lease().lost();
     }
 
     /// Blocks for up to `wait` until the lock is lost, and returns `true` if it was lost.
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
     #[track_caller]
     #[must_use]
     pub fn lost_for(&self, wait: Duration) -> bool {
@@ -157,10 +149,6 @@ impl<S: Side> Guard<S> {
     /// # Errors
     ///
     /// Returns the same errors as the async method.
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
     #[doc(alias = "renew")]
     #[doc(alias = "refresh")]
     #[doc(alias = "updateLeaseTime")]
@@ -178,8 +166,7 @@ impl<S: Side> Guard<S> {
     ///
     /// # Panics
     ///
-    /// Panics if called from an async context. If `work` panics, the lock is released and the panic
-    /// propagates.
+    /// If `work` panics, the lock is released and the panic propagates.
     #[track_caller]
     pub fn run<T>(self, work: impl FnOnce(Lease) -> T) -> WorkOutcome<T> {
         self.scope(work).outcome
@@ -233,10 +220,6 @@ impl<S: Side> Guard<S> {
     /// # Errors
     ///
     /// Returns the same errors as the async method.
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
     #[doc(alias = "transfer")]
     #[track_caller]
     pub fn hand_over(self) -> Result<bool> {
@@ -253,10 +236,6 @@ impl ReadGuard {
     /// # Errors
     ///
     /// Returns the same errors as the async method.
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
     #[doc(alias = "upgrade")]
     #[track_caller]
     pub fn try_upgrade(&self) -> Result<Option<WriteGuard>> {

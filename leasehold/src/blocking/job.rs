@@ -22,6 +22,10 @@ type Started = (crate::ActiveRun, crate::MutexGuard);
 /// See the async [`Job`](crate::Job). The work runs on the calling thread. It cannot be canceled if
 /// the job's mutex is lost, so it must check its [`Lease`].
 ///
+/// # Panics
+///
+/// Methods that access the store or block panic if called from an async context.
+///
 /// # Examples
 ///
 /// ```
@@ -57,10 +61,6 @@ impl Job {
     /// # Errors
     ///
     /// Returns the same errors as the async [`run_until`](crate::Job::run_until).
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
     #[track_caller]
     pub fn run_until<R: WorkResult>(
         &self,
@@ -81,8 +81,7 @@ impl Job {
     ///
     /// # Panics
     ///
-    /// Panics if called from an async context. If `work` panics, the mutex is released and the
-    /// panic propagates.
+    /// If `work` panics, the mutex is released and the panic propagates.
     #[track_caller]
     pub fn try_run<T>(&self, work: impl FnOnce(Period, Lease) -> T) -> Result<JobOutcome<T>> {
         match self.driver.call(self.inner.start_now(Duration::ZERO))? {
@@ -178,10 +177,6 @@ impl Job {
     /// # Errors
     ///
     /// Returns the same errors as the async [`try_start`](crate::Job::try_start).
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
     #[track_caller]
     pub fn try_start(&self) -> Result<Result<(ActiveRun, MutexGuard), JobOutcome<Infallible>>> {
         self.try_start_for(Duration::ZERO)
@@ -192,10 +187,6 @@ impl Job {
     /// # Errors
     ///
     /// Returns the same errors as the async [`try_start_for`](crate::Job::try_start_for).
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
     #[track_caller]
     pub fn try_start_for(
         &self,
@@ -214,10 +205,6 @@ impl Job {
     /// # Errors
     ///
     /// Returns the same errors as the async [`try_claim`](crate::Job::try_claim).
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
     #[track_caller]
     pub fn try_claim(&self) -> Result<Result<(Period, MutexGuard), JobOutcome<Infallible>>> {
         let claim = self.driver.call(self.inner.try_claim())?;
@@ -232,8 +219,7 @@ impl Job {
     ///
     /// # Panics
     ///
-    /// Panics if called from an async context. If `work` panics, the mutex is released and the
-    /// panic propagates.
+    /// If `work` panics, the mutex is released and the panic propagates.
     #[track_caller]
     pub fn run_next<T>(&self, work: impl FnOnce(Period, Lease) -> T) -> Result<T> {
         self.run(self.driver.call(self.inner.start_next())?, work)
@@ -248,8 +234,7 @@ impl Job {
     ///
     /// # Panics
     ///
-    /// Panics if called from an async context. If `work` panics, the mutex is released and the
-    /// panic propagates.
+    /// If `work` panics, the mutex is released and the panic propagates.
     #[track_caller]
     pub fn run_next_interruptibly<T>(
         &self,
@@ -267,10 +252,6 @@ impl Job {
     /// # Errors
     ///
     /// Returns the same errors as the async [`run_forever`](crate::Job::run_forever).
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
     #[track_caller]
     pub fn run_forever(&self, mut work: impl FnMut(Period, Lease)) -> Result<Infallible> {
         loop {
@@ -289,10 +270,6 @@ impl Job {
     /// # Errors
     ///
     /// Returns the same errors as the async [`status`](crate::Job::status).
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
     #[track_caller]
     pub fn status(&self) -> Result<JobStatus> {
         self.driver.call(self.inner.status())
@@ -303,10 +280,6 @@ impl Job {
     /// # Errors
     ///
     /// Returns the same errors as the async [`claimed_until`](crate::Job::claimed_until).
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
     #[track_caller]
     pub fn claimed_until(&self) -> Result<Option<SystemTime>> {
         self.driver.call(self.inner.claimed_until())
@@ -317,10 +290,6 @@ impl Job {
     /// # Errors
     ///
     /// Returns the same errors as the async [`reset`](crate::Job::reset).
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
     #[track_caller]
     pub fn reset(&self) -> Result<bool> {
         self.driver.call(self.inner.reset())
@@ -333,10 +302,6 @@ impl Job {
     /// # Errors
     ///
     /// Returns the same errors as [`Mutex::force_unlock`](crate::Mutex::force_unlock).
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
     #[track_caller]
     pub fn force_unlock(&self) -> Result<bool> {
         self.driver.call(self.inner.force_unlock())

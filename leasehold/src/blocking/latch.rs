@@ -50,10 +50,6 @@ impl Latch {
     /// # Errors
     ///
     /// See the async [`Latch::try_set`](crate::Latch::try_set).
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
     #[track_caller]
     pub fn try_set(&self, count: u64) -> Result<bool> {
         self.driver.call(self.inner.try_set(count))
@@ -67,10 +63,6 @@ impl Latch {
     /// # Errors
     ///
     /// See the async [`Latch::count_down`](crate::Latch::count_down).
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
     #[track_caller]
     pub fn count_down(&self) -> Result<()> {
         self.driver.call(self.inner.count_down())
@@ -81,10 +73,6 @@ impl Latch {
     /// # Errors
     ///
     /// See the async [`Latch::wait`](crate::Latch::wait).
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
     #[track_caller]
     pub fn wait(&self) -> Result<()> {
         self.driver.call(self.inner.wait())
@@ -97,10 +85,6 @@ impl Latch {
     /// # Errors
     ///
     /// See the async [`Latch::try_wait_for`](crate::Latch::try_wait_for).
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
     #[track_caller]
     pub fn try_wait_for(&self, wait: Duration) -> Result<bool> {
         self.driver.call(self.inner.try_wait_for(wait))
@@ -128,10 +112,6 @@ impl Latch {
     /// # Errors
     ///
     /// See the async [`Latch::count`](crate::Latch::count).
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
     #[track_caller]
     pub fn count(&self) -> Result<u64> {
         self.driver.call(self.inner.count())
@@ -142,10 +122,6 @@ impl Latch {
     /// # Errors
     ///
     /// See the async [`Latch::delete`](crate::Latch::delete).
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
     #[track_caller]
     pub fn delete(&self) -> Result<bool> {
         self.driver.call(self.inner.delete())
@@ -157,10 +133,6 @@ impl Latch {
     ///
     /// Returns [`Error::Interrupted`](crate::Error::Interrupted) if interrupted. See
     /// [`wait`](Self::wait) for other errors.
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
     #[track_caller]
     pub fn wait_interruptibly(&self, interrupt: &Interrupt) -> Result<()> {
         self.driver.call(interrupt.run(self.inner.wait()))

@@ -46,10 +46,6 @@ impl LeaderGuard {
     /// # Errors
     ///
     /// Returns the same errors as the async [`set_value`](crate::LeaderGuard::set_value).
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
     #[doc(alias = "proclaim")]
     #[track_caller]
     pub fn set_value(&self, value: &str) -> Result<()> {
@@ -90,20 +86,12 @@ impl LeaderGuard {
     }
 
     /// Blocks until the leadership is lost, returning immediately if it already is.
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
     #[track_caller]
     pub fn lost(&self) {
         self.lease().lost();
     }
 
     /// Blocks for up to `wait` until the leadership is lost, and returns `true` if it was lost.
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
     #[track_caller]
     #[must_use]
     pub fn lost_for(&self, wait: Duration) -> bool {
@@ -112,10 +100,6 @@ impl LeaderGuard {
 
     /// Calls `work` once, and then resigns. A loss does not stop `work`, which must check the
     /// lease.
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
     #[track_caller]
     pub fn run<T>(self, work: impl FnOnce(Lease) -> T) -> WorkOutcome<T> {
         let lease = self.lease();

@@ -57,10 +57,6 @@ impl LeaderObserver {
     ///
     /// An item is an error in the same cases as for the async
     /// [`next`](crate::LeaderObserver::next). Later calls then return that error too.
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
     #[doc(alias = "recv_timeout")]
     #[track_caller]
     pub fn next_for(&mut self, wait: Duration) -> Option<Result<Option<Leader>>> {
@@ -76,10 +72,6 @@ impl LeaderObserver {
     /// Returns [`Interrupted`](crate::Error::Interrupted) if the wait is interrupted, after which
     /// the observer is still usable. Other errors are the same as for the async
     /// [`next`](crate::LeaderObserver::next).
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
     #[track_caller]
     pub fn next_interruptibly(&mut self, interrupt: &Interrupt) -> Result<Option<Leader>> {
         self.driver.call(interrupt.run(self.inner.next()))

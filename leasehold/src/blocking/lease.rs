@@ -114,10 +114,6 @@ impl Lease {
 
     /// Blocks until [`is_shutdown_requested`](Self::is_shutdown_requested) is `true`, the lock is
     /// lost or released, or the client is closed.
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
     #[track_caller]
     pub fn shutdown_requested(&self) {
         let _ = self
@@ -136,10 +132,6 @@ impl Lease {
     ///
     /// Unlike the async [`lost`](crate::Lease::lost), this also returns on release, because the
     /// thread would otherwise block forever.
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
     #[track_caller]
     pub fn lost(&self) -> bool {
         self.wait_for_end(Duration::MAX);
@@ -148,10 +140,6 @@ impl Lease {
 
     /// Blocks for up to `wait` until the lock is lost or released, and returns `true` if it was
     /// lost.
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
     #[track_caller]
     pub fn lost_for(&self, wait: Duration) -> bool {
         self.wait_for_end(wait);
@@ -161,10 +149,6 @@ impl Lease {
     /// Blocks until at most `margin` of the lease remains, or the lock is lost or released.
     ///
     /// See the async [`ends_within`](crate::Lease::ends_within).
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
     #[doc(alias = "expires_within")]
     #[track_caller]
     pub fn ends_within(&self, margin: Duration) {

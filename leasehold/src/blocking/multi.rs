@@ -110,10 +110,6 @@ impl MultiLock {
     /// # Errors
     ///
     /// See the async [`MultiLock::lock`](crate::MultiLock::lock).
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
     #[track_caller]
     pub fn lock(&self) -> Result<MultiGuard> {
         let guard = self.call(self.inner.lock())?;
@@ -127,10 +123,6 @@ impl MultiLock {
     /// # Errors
     ///
     /// See the async [`MultiLock::try_lock`](crate::MultiLock::try_lock).
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
     #[track_caller]
     pub fn try_lock(&self) -> Result<Option<MultiGuard>> {
         let guard = self.call(self.inner.try_lock())?;
@@ -142,10 +134,6 @@ impl MultiLock {
     /// # Errors
     ///
     /// See the async [`MultiLock::try_lock_for`](crate::MultiLock::try_lock_for).
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
     #[track_caller]
     pub fn try_lock_for(&self, wait: Duration) -> Result<Option<MultiGuard>> {
         let guard = self.call(self.inner.try_lock_for(wait))?;
@@ -164,8 +152,7 @@ impl MultiLock {
     ///
     /// # Panics
     ///
-    /// Panics if called from an async context. If `work` panics, the locks are released and the
-    /// panic propagates.
+    /// If `work` panics, the locks are released and the panic propagates.
     #[track_caller]
     pub fn with<T>(&self, work: impl FnOnce(Lease) -> T) -> Result<T> {
         self.lock()?.run_and_release(work)
@@ -223,10 +210,6 @@ impl MultiLock {
     ///
     /// Returns [`Error::Interrupted`] if interrupted, in which case no locks are held. See
     /// [`lock`](Self::lock) for other errors.
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
     #[doc(alias = "lockInterruptibly")]
     #[track_caller]
     pub fn lock_interruptibly(&self, interrupt: &Interrupt) -> Result<MultiGuard> {
@@ -242,10 +225,6 @@ impl MultiLock {
     ///
     /// Returns [`Error::Interrupted`] if interrupted, in which case no locks are held. See
     /// [`try_lock_for`](Self::try_lock_for) for other errors.
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
     #[track_caller]
     pub fn try_lock_for_interruptibly(
         &self,
@@ -282,6 +261,10 @@ impl fmt::Debug for MultiLock {
 ///
 /// This is the blocking version of [`leasehold::MultiGuard`](crate::MultiGuard), which documents
 /// the guarantees and limitations.
+///
+/// # Panics
+///
+/// Methods that access the store or block panic if called from an async context.
 #[must_use = "the locks are released when the guard is dropped"]
 #[clippy::has_significant_drop]
 pub struct MultiGuard {
@@ -311,10 +294,6 @@ impl MultiGuard {
     /// # Errors
     ///
     /// Returns the same errors as [`MutexGuard::extend`](crate::MutexGuard::extend).
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
     #[track_caller]
     pub fn extend(&self, lease: Duration) -> Result<()> {
         self.drivers[0].call(self.inner.extend(lease))
@@ -326,8 +305,7 @@ impl MultiGuard {
     ///
     /// # Panics
     ///
-    /// Panics if called from an async context. If `work` panics, the locks are released and the
-    /// panic propagates.
+    /// If `work` panics, the locks are released and the panic propagates.
     #[track_caller]
     pub fn run<T>(self, work: impl FnOnce(Lease) -> T) -> WorkOutcome<T> {
         self.scope(work).outcome
@@ -345,20 +323,12 @@ impl MultiGuard {
     }
 
     /// Waits until any of the locks is lost. Returns immediately if one is already lost.
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
     #[track_caller]
     pub fn lost(&self) {
         self.lease().lost();
     }
 
     /// Blocks for up to `wait` until the lock is lost, and returns `true` if it was lost.
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
     #[track_caller]
     #[must_use]
     pub fn lost_for(&self, wait: Duration) -> bool {
@@ -410,10 +380,6 @@ impl MultiGuard {
     /// # Errors
     ///
     /// See the async [`MultiGuard::hand_over`](crate::MultiGuard::hand_over).
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
     #[track_caller]
     pub fn hand_over(self) -> Result<bool> {
         self.drivers[0].call(self.inner.hand_over())

@@ -79,10 +79,6 @@ impl<O: Order> Mutex<O> {
     /// # Errors
     ///
     /// Returns the same errors as the async [`lock`](crate::Mutex::lock).
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
     #[doc(alias = "acquire")]
     #[track_caller]
     pub fn lock(&self) -> Result<MutexGuard> {
@@ -97,10 +93,6 @@ impl<O: Order> Mutex<O> {
     /// # Errors
     ///
     /// Returns the same errors as the async [`try_lock`](crate::Mutex::try_lock).
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
     #[doc(alias = "tryLock")]
     #[doc(alias = "try_acquire")]
     #[track_caller]
@@ -114,10 +106,6 @@ impl<O: Order> Mutex<O> {
     /// # Errors
     ///
     /// Returns the same errors as the async [`try_lock_for`](crate::Mutex::try_lock_for).
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
     #[doc(alias = "tryLock")]
     #[doc(alias = "lock_timeout")]
     #[doc(alias = "waitTime")]
@@ -139,8 +127,7 @@ impl<O: Order> Mutex<O> {
     ///
     /// # Panics
     ///
-    /// Panics if called from an async context. If `work` panics, the lock is released and the panic
-    /// propagates.
+    /// If `work` panics, the lock is released and the panic propagates.
     #[doc(alias = "with_lock")]
     #[track_caller]
     pub fn with<T>(&self, work: impl FnOnce(Lease) -> T) -> Result<T> {
@@ -229,10 +216,6 @@ impl<O: Order> Mutex<O> {
     ///
     /// Returns [`Interrupted`](crate::Error::Interrupted), without holding the lock, if the wait is
     /// interrupted. Other errors are the same as for [`lock`](Self::lock).
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
     #[doc(alias = "lockInterruptibly")]
     #[track_caller]
     pub fn lock_interruptibly(&self, interrupt: &Interrupt) -> Result<MutexGuard> {
@@ -248,10 +231,6 @@ impl<O: Order> Mutex<O> {
     ///
     /// Returns [`Interrupted`](crate::Error::Interrupted), without holding the lock, if the wait is
     /// interrupted. Other errors are the same as for [`try_lock_for`](Self::try_lock_for).
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
     #[track_caller]
     pub fn try_lock_for_interruptibly(
         &self,
@@ -270,10 +249,6 @@ impl<O: Order> Mutex<O> {
     /// # Errors
     ///
     /// Returns the same errors as the async method.
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
     #[doc(alias = "forceUnlock")]
     #[track_caller]
     pub fn force_unlock(&self) -> Result<bool> {
@@ -285,10 +260,6 @@ impl<O: Order> Mutex<O> {
     /// # Errors
     ///
     /// Returns the same errors as the async [`is_locked`](crate::Mutex::is_locked).
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
     #[doc(alias = "isLocked")]
     #[track_caller]
     pub fn is_locked(&self) -> Result<bool> {
@@ -300,10 +271,6 @@ impl<O: Order> Mutex<O> {
     /// # Errors
     ///
     /// Returns the same errors as the async [`is_held_by`](crate::Mutex::is_held_by).
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
     #[doc(alias = "isHeldByCurrentThread")]
     #[doc(alias = "isHeldByThread")]
     #[track_caller]
@@ -318,10 +285,6 @@ impl<O: Order> Mutex<O> {
     /// # Errors
     ///
     /// Returns the same errors as the async method.
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
     #[doc(alias = "take_over")]
     #[track_caller]
     pub fn adopt(&self, hold: HoldId) -> Result<MutexGuard> {
@@ -334,10 +297,6 @@ impl<O: Order> Mutex<O> {
     /// # Errors
     ///
     /// Returns the same errors as the async [`holders`](crate::Mutex::holders).
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
     #[track_caller]
     pub fn holders(&self) -> Result<Vec<Holder>> {
         self.driver.call(self.inner.holders())
@@ -350,10 +309,6 @@ impl<O: Order> Mutex<O> {
     /// # Errors
     ///
     /// Returns the same errors as the async method.
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
     #[doc(alias = "getHoldCount")]
     #[track_caller]
     pub fn hold_count(&self, who: &impl Identity) -> Result<u64> {
@@ -365,10 +320,6 @@ impl<O: Order> Mutex<O> {
     /// # Errors
     ///
     /// Returns the same errors as the async [`remaining`](crate::Mutex::remaining).
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
     #[doc(alias = "remainTimeToLive")]
     #[doc(alias = "PTTL")]
     #[track_caller]
@@ -383,10 +334,6 @@ impl<O: Order> Mutex<O> {
     /// # Errors
     ///
     /// Returns the same errors as the async method.
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
     #[track_caller]
     pub fn status(&self) -> Result<Option<Status>> {
         self.driver.call(self.inner.status())

@@ -65,10 +65,6 @@ impl PermitSemaphore {
     /// # Errors
     ///
     /// See the async [`PermitSemaphore::acquire`](crate::PermitSemaphore::acquire).
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
     #[track_caller]
     pub fn acquire(&self) -> Result<Permit> {
         let permit = self.driver.call(self.inner.acquire())?;
@@ -82,10 +78,6 @@ impl PermitSemaphore {
     /// # Errors
     ///
     /// See the async [`PermitSemaphore::try_acquire`](crate::PermitSemaphore::try_acquire).
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
     #[track_caller]
     pub fn try_acquire(&self) -> Result<Option<Permit>> {
         let permit = self.driver.call(self.inner.try_acquire())?;
@@ -97,10 +89,6 @@ impl PermitSemaphore {
     /// # Errors
     ///
     /// See the async [`PermitSemaphore::try_acquire_for`](crate::PermitSemaphore::try_acquire_for).
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
     #[track_caller]
     pub fn try_acquire_for(&self, wait: Duration) -> Result<Option<Permit>> {
         let permit = self.driver.call(self.inner.try_acquire_for(wait))?;
@@ -119,8 +107,7 @@ impl PermitSemaphore {
     ///
     /// # Panics
     ///
-    /// Panics if called from an async context. If `work` panics, the permit is released and the
-    /// panic propagates.
+    /// If `work` panics, the permit is released and the panic propagates.
     #[track_caller]
     pub fn with<T>(&self, work: impl FnOnce(Lease) -> T) -> Result<T> {
         self.acquire()?.run_and_release(work)
@@ -177,10 +164,6 @@ impl PermitSemaphore {
     ///
     /// Returns [`Error::Interrupted`] if interrupted, in which case no permit is held. See
     /// [`acquire`](Self::acquire) for other errors.
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
     #[track_caller]
     pub fn acquire_interruptibly(&self, interrupt: &Interrupt) -> Result<Permit> {
         let permit = self.driver.call(interrupt.run(self.inner.acquire()))?;
@@ -192,10 +175,6 @@ impl PermitSemaphore {
     /// # Errors
     ///
     /// Also returns [`Interrupted`](crate::Error::Interrupted), without having acquired anything.
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
     #[track_caller]
     pub fn try_acquire_for_interruptibly(
         &self,
@@ -213,10 +192,6 @@ impl PermitSemaphore {
     /// # Errors
     ///
     /// See the async [`PermitSemaphore::acquire_many`](crate::PermitSemaphore::acquire_many).
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
     #[track_caller]
     pub fn acquire_many(&self, permits: u16) -> Result<Permit> {
         let permit = self.driver.call(self.inner.acquire_many(permits))?;
@@ -231,10 +206,6 @@ impl PermitSemaphore {
     ///
     /// See the async
     /// [`PermitSemaphore::try_acquire_many`](crate::PermitSemaphore::try_acquire_many).
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
     #[track_caller]
     pub fn try_acquire_many(&self, permits: u16) -> Result<Option<Permit>> {
         let permit = self.driver.call(self.inner.try_acquire_many(permits))?;
@@ -249,10 +220,6 @@ impl PermitSemaphore {
     ///
     /// See the async
     /// [`PermitSemaphore::try_acquire_many_for`](crate::PermitSemaphore::try_acquire_many_for).
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
     #[track_caller]
     pub fn try_acquire_many_for(&self, permits: u16, wait: Duration) -> Result<Option<Permit>> {
         let permit = self
@@ -266,10 +233,6 @@ impl PermitSemaphore {
     /// # Errors
     ///
     /// See the async [`PermitSemaphore::adopt`](crate::PermitSemaphore::adopt).
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
     #[track_caller]
     pub fn adopt(&self, hold: HoldId) -> Result<Permit> {
         let permit = self.driver.call(self.inner.adopt(hold))?;
@@ -283,10 +246,6 @@ impl PermitSemaphore {
     /// # Errors
     ///
     /// See the async [`PermitSemaphore::try_set_permits`](crate::PermitSemaphore::try_set_permits).
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
     #[track_caller]
     pub fn try_set_permits(&self, permits: u64) -> Result<bool> {
         self.driver.call(self.inner.try_set_permits(permits))
@@ -297,10 +256,6 @@ impl PermitSemaphore {
     /// # Errors
     ///
     /// See the async [`PermitSemaphore::set_permits`](crate::PermitSemaphore::set_permits).
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
     #[track_caller]
     pub fn set_permits(&self, permits: u64) -> Result<()> {
         self.driver.call(self.inner.set_permits(permits))
@@ -313,10 +268,6 @@ impl PermitSemaphore {
     /// # Errors
     ///
     /// See the async [`PermitSemaphore::add_permits`](crate::PermitSemaphore::add_permits).
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
     #[track_caller]
     pub fn add_permits(&self, permits: i64) -> Result<()> {
         self.driver.call(self.inner.add_permits(permits))
@@ -328,10 +279,6 @@ impl PermitSemaphore {
     ///
     /// See the async
     /// [`PermitSemaphore::available_permits`](crate::PermitSemaphore::available_permits).
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
     #[track_caller]
     pub fn available_permits(&self) -> Result<i64> {
         self.driver.call(self.inner.available_permits())
@@ -343,10 +290,6 @@ impl PermitSemaphore {
     ///
     /// See the async
     /// [`PermitSemaphore::acquired_permits`](crate::PermitSemaphore::acquired_permits).
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
     #[track_caller]
     pub fn acquired_permits(&self) -> Result<u64> {
         self.driver.call(self.inner.acquired_permits())
@@ -357,10 +300,6 @@ impl PermitSemaphore {
     /// # Errors
     ///
     /// See the async [`PermitSemaphore::permits`](crate::PermitSemaphore::permits).
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
     #[track_caller]
     pub fn permits(&self) -> Result<i64> {
         self.driver.call(self.inner.permits())
@@ -371,10 +310,6 @@ impl PermitSemaphore {
     /// # Errors
     ///
     /// See the async [`PermitSemaphore::holders`](crate::PermitSemaphore::holders).
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
     #[track_caller]
     pub fn holders(&self) -> Result<Vec<Holder>> {
         self.driver.call(self.inner.holders())
@@ -385,10 +320,6 @@ impl PermitSemaphore {
     /// # Errors
     ///
     /// Returns the same errors as [`Mutex::status`](crate::Mutex::status).
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
     #[track_caller]
     pub fn status(&self) -> Result<Option<Status>> {
         self.driver.call(self.inner.status())
@@ -400,10 +331,6 @@ impl PermitSemaphore {
     /// # Errors
     ///
     /// Returns the same errors as [`Client::force_unlock`](crate::Client::force_unlock).
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
     #[track_caller]
     pub fn force_unlock(&self) -> Result<bool> {
         self.driver.call(self.inner.force_unlock())
@@ -414,10 +341,6 @@ impl PermitSemaphore {
     /// # Errors
     ///
     /// See the async [`PermitSemaphore::delete`](crate::PermitSemaphore::delete).
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
     #[track_caller]
     pub fn delete(&self) -> Result<bool> {
         self.driver.call(self.inner.delete())

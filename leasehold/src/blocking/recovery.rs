@@ -37,10 +37,6 @@ impl Client {
     /// # Errors
     ///
     /// Returns the same errors as the async method.
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
     #[track_caller]
     pub fn recover(&self) -> Result<u64> {
         self.driver.call(self.driver.client.recover())

@@ -58,10 +58,6 @@ impl RedLock {
     /// # Errors
     ///
     /// See the async [`RedLock::lock`](crate::RedLock::lock).
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
     #[track_caller]
     pub fn lock(&self) -> Result<RedLockGuard> {
         let guard = self.call(self.inner.lock())?;
@@ -75,10 +71,6 @@ impl RedLock {
     /// # Errors
     ///
     /// See the async [`RedLock::try_lock`](crate::RedLock::try_lock).
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
     #[track_caller]
     pub fn try_lock(&self) -> Result<Option<RedLockGuard>> {
         let guard = self.call(self.inner.try_lock())?;
@@ -90,10 +82,6 @@ impl RedLock {
     /// # Errors
     ///
     /// See the async [`RedLock::try_lock_for`](crate::RedLock::try_lock_for).
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
     #[track_caller]
     pub fn try_lock_for(&self, wait: Duration) -> Result<Option<RedLockGuard>> {
         let guard = self.call(self.inner.try_lock_for(wait))?;
@@ -112,8 +100,7 @@ impl RedLock {
     ///
     /// # Panics
     ///
-    /// Panics if called from an async context. If `work` panics, the lock is released and the panic
-    /// propagates.
+    /// If `work` panics, the lock is released and the panic propagates.
     #[track_caller]
     pub fn with<T>(&self, work: impl FnOnce(Lease) -> T) -> Result<T> {
         self.lock()?.run_and_release(work)
@@ -225,10 +212,6 @@ impl RedLock {
     ///
     /// Returns [`Error::Interrupted`] if interrupted, in which case the lock is not held. See
     /// [`lock`](Self::lock) for other errors.
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
     #[doc(alias = "lockInterruptibly")]
     #[track_caller]
     pub fn lock_interruptibly(&self, interrupt: &Interrupt) -> Result<RedLockGuard> {
@@ -241,10 +224,6 @@ impl RedLock {
     /// # Errors
     ///
     /// Also returns [`Interrupted`](crate::Error::Interrupted), without having acquired anything.
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
     #[track_caller]
     pub fn try_lock_for_interruptibly(
         &self,
@@ -260,10 +239,6 @@ impl RedLock {
     /// # Errors
     ///
     /// See the async [`RedLock::is_locked`](crate::RedLock::is_locked).
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
     #[track_caller]
     pub fn is_locked(&self) -> Result<bool> {
         self.call(self.inner.is_locked())
@@ -274,10 +249,6 @@ impl RedLock {
     /// # Errors
     ///
     /// See the async [`RedLock::status_by_server`](crate::RedLock::status_by_server).
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
     #[track_caller]
     pub fn status_by_server(&self) -> Result<Vec<(Answer, Option<Status>)>> {
         self.call(self.inner.status_by_server())
@@ -290,10 +261,6 @@ impl RedLock {
     /// # Errors
     ///
     /// See the async [`RedLock::force_unlock`](crate::RedLock::force_unlock).
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
     #[track_caller]
     pub fn force_unlock(&self) -> Result<bool> {
         self.call(self.inner.force_unlock())
@@ -324,6 +291,10 @@ impl fmt::Debug for RedLock {
 ///
 /// This is the blocking version of [`leasehold::RedLockGuard`](crate::RedLockGuard), which
 /// documents the guarantees and limitations.
+///
+/// # Panics
+///
+/// Methods that access the store or block panic if called from an async context.
 #[must_use = "the lock is released when the guard is dropped"]
 #[clippy::has_significant_drop]
 pub struct RedLockGuard {
@@ -338,10 +309,6 @@ impl RedLockGuard {
     /// # Errors
     ///
     /// See the async [`RedLockGuard::release`](crate::RedLockGuard::release).
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
     #[track_caller]
     pub fn release(self) -> Result<()> {
         self.drivers[0].call(self.inner.release())
@@ -353,8 +320,7 @@ impl RedLockGuard {
     ///
     /// # Panics
     ///
-    /// Panics if called from an async context. If `work` panics, the lock is released and the panic
-    /// propagates.
+    /// If `work` panics, the lock is released and the panic propagates.
     #[track_caller]
     pub fn run<T>(self, work: impl FnOnce(Lease) -> T) -> WorkOutcome<T> {
         self.scope(work).outcome
@@ -376,30 +342,18 @@ impl RedLockGuard {
     /// # Errors
     ///
     /// See the async [`RedLockGuard::extend`](crate::RedLockGuard::extend).
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
     #[track_caller]
     pub fn extend(&self, lease: Duration) -> Result<()> {
         self.drivers[0].call(self.inner.extend(lease))
     }
 
     /// Waits until the lock is lost. Returns immediately if it is already lost.
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
     #[track_caller]
     pub fn lost(&self) {
         self.lease().lost();
     }
 
     /// Blocks for up to `wait` until the lock is lost, and returns `true` if it was lost.
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
     #[track_caller]
     #[must_use]
     pub fn lost_for(&self, wait: Duration) -> bool {

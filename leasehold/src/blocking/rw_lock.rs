@@ -59,10 +59,6 @@ impl RwLock {
     /// # Errors
     ///
     /// Returns the same errors as the async [`read`](crate::RwLock::read).
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
     #[doc(alias = "readLock")]
     #[track_caller]
     pub fn read(&self) -> Result<ReadGuard> {
@@ -78,10 +74,6 @@ impl RwLock {
     /// # Errors
     ///
     /// Returns the same errors as the async [`write`](crate::RwLock::write).
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
     #[doc(alias = "writeLock")]
     #[track_caller]
     pub fn write(&self) -> Result<WriteGuard> {
@@ -96,10 +88,6 @@ impl RwLock {
     /// # Errors
     ///
     /// Returns the same errors as the async [`try_read`](crate::RwLock::try_read).
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
     #[doc(alias = "tryLock")]
     #[track_caller]
     pub fn try_read(&self) -> Result<Option<ReadGuard>> {
@@ -115,10 +103,6 @@ impl RwLock {
     /// # Errors
     ///
     /// Returns the same errors as the async [`try_write`](crate::RwLock::try_write).
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
     #[doc(alias = "tryLock")]
     #[track_caller]
     pub fn try_write(&self) -> Result<Option<WriteGuard>> {
@@ -131,10 +115,6 @@ impl RwLock {
     /// # Errors
     ///
     /// Returns the same errors as the async [`try_read_for`](crate::RwLock::try_read_for).
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
     #[track_caller]
     pub fn try_read_for(&self, wait: Duration) -> Result<Option<ReadGuard>> {
         let guard = self.driver.call(self.inner.try_read_for(wait))?;
@@ -146,10 +126,6 @@ impl RwLock {
     /// # Errors
     ///
     /// Returns the same errors as the async [`try_write_for`](crate::RwLock::try_write_for).
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
     #[track_caller]
     pub fn try_write_for(&self, wait: Duration) -> Result<Option<WriteGuard>> {
         let guard = self.driver.call(self.inner.try_write_for(wait))?;
@@ -168,8 +144,7 @@ impl RwLock {
     ///
     /// # Panics
     ///
-    /// Panics if called from an async context. If `work` panics, the lock is released and the panic
-    /// propagates.
+    /// If `work` panics, the lock is released and the panic propagates.
     #[track_caller]
     pub fn with_read<T>(&self, work: impl FnOnce(Lease) -> T) -> Result<T> {
         self.read()?.run_and_release(work)
@@ -193,8 +168,7 @@ impl RwLock {
     ///
     /// # Panics
     ///
-    /// Panics if called from an async context. If `work` panics, the lock is released and the panic
-    /// propagates.
+    /// If `work` panics, the lock is released and the panic propagates.
     #[track_caller]
     pub fn with_write<T>(&self, work: impl FnOnce(Lease) -> T) -> Result<T> {
         self.write()?.run_and_release(work)
@@ -275,10 +249,6 @@ impl RwLock {
     ///
     /// Returns [`Interrupted`](crate::Error::Interrupted), without holding the lock, if the wait is
     /// interrupted. Other errors are the same as for [`read`](Self::read).
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
     #[doc(alias = "lockInterruptibly")]
     #[track_caller]
     pub fn read_interruptibly(&self, interrupt: &Interrupt) -> Result<ReadGuard> {
@@ -291,10 +261,6 @@ impl RwLock {
     /// # Errors
     ///
     /// Also returns [`Interrupted`](crate::Error::Interrupted), without having acquired anything.
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
     #[track_caller]
     pub fn try_read_for_interruptibly(
         &self,
@@ -313,10 +279,6 @@ impl RwLock {
     ///
     /// Returns [`Interrupted`](crate::Error::Interrupted), without holding the lock, if the wait is
     /// interrupted. Other errors are the same as for [`write`](Self::write).
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
     #[doc(alias = "lockInterruptibly")]
     #[track_caller]
     pub fn write_interruptibly(&self, interrupt: &Interrupt) -> Result<WriteGuard> {
@@ -329,10 +291,6 @@ impl RwLock {
     /// # Errors
     ///
     /// Also returns [`Interrupted`](crate::Error::Interrupted), without having acquired anything.
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
     #[track_caller]
     pub fn try_write_for_interruptibly(
         &self,
@@ -352,10 +310,6 @@ impl RwLock {
     /// # Errors
     ///
     /// Returns the same errors as the async method.
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
     #[doc(alias = "forceUnlock")]
     #[track_caller]
     pub fn force_unlock(&self) -> Result<bool> {
@@ -367,10 +321,6 @@ impl RwLock {
     /// # Errors
     ///
     /// Returns the same errors as the async [`is_read_locked`](crate::RwLock::is_read_locked).
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
     #[doc(alias = "isLocked")]
     #[track_caller]
     pub fn is_read_locked(&self) -> Result<bool> {
@@ -382,10 +332,6 @@ impl RwLock {
     /// # Errors
     ///
     /// Returns the same errors as the async [`is_write_locked`](crate::RwLock::is_write_locked).
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
     #[doc(alias = "isLocked")]
     #[track_caller]
     pub fn is_write_locked(&self) -> Result<bool> {
@@ -397,10 +343,6 @@ impl RwLock {
     /// # Errors
     ///
     /// Returns the same errors as the async [`read_hold_count`](crate::RwLock::read_hold_count).
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
     #[doc(alias = "getHoldCount")]
     #[track_caller]
     pub fn read_hold_count(&self, who: &impl Identity) -> Result<u64> {
@@ -412,10 +354,6 @@ impl RwLock {
     /// # Errors
     ///
     /// Returns the same errors as the async [`write_hold_count`](crate::RwLock::write_hold_count).
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
     #[doc(alias = "getHoldCount")]
     #[track_caller]
     pub fn write_hold_count(&self, who: &impl Identity) -> Result<u64> {
@@ -427,10 +365,6 @@ impl RwLock {
     /// # Errors
     ///
     /// Returns the same errors as the async [`remaining`](crate::RwLock::remaining).
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
     #[doc(alias = "remainTimeToLive")]
     #[track_caller]
     pub fn remaining(&self) -> Result<Option<Duration>> {
@@ -444,10 +378,6 @@ impl RwLock {
     /// # Errors
     ///
     /// Returns the same errors as the async method.
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
     #[track_caller]
     pub fn status(&self) -> Result<Option<Status>> {
         self.driver.call(self.inner.status())
@@ -458,10 +388,6 @@ impl RwLock {
     /// # Errors
     ///
     /// Returns the same errors as the async [`holders`](crate::RwLock::holders).
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
     #[track_caller]
     pub fn holders(&self) -> Result<Vec<Holder>> {
         self.driver.call(self.inner.holders())
@@ -472,10 +398,6 @@ impl RwLock {
     /// # Errors
     ///
     /// Returns the same errors as the async [`adopt_read`](crate::RwLock::adopt_read).
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
     #[track_caller]
     pub fn adopt_read(&self, hold: HoldId) -> Result<ReadGuard> {
         let guard = self.driver.call(self.inner.adopt_read(hold))?;
@@ -488,10 +410,6 @@ impl RwLock {
     /// # Errors
     ///
     /// Returns the same errors as the async [`adopt_write`](crate::RwLock::adopt_write).
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
     #[track_caller]
     pub fn adopt_write(&self, hold: HoldId) -> Result<WriteGuard> {
         let guard = self.driver.call(self.inner.adopt_write(hold))?;

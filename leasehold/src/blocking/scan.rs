@@ -11,6 +11,10 @@ use crate::lock::Status;
 /// [`Client::scan`](super::Client::scan).
 ///
 /// See the async [`Scan`](crate::Scan).
+///
+/// # Panics
+///
+/// Methods that access the store panic if called from an async context.
 #[must_use = "a scan does nothing until `next_page` is called"]
 pub struct Scan {
     inner: crate::Scan,
@@ -30,10 +34,6 @@ impl Scan {
     /// # Errors
     ///
     /// Returns the same errors as the async method.
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
     #[track_caller]
     pub fn next_page(&mut self) -> Result<Option<Vec<Status>>> {
         self.driver.call(self.inner.next_page())

@@ -51,10 +51,6 @@ impl Semaphore {
     /// # Errors
     ///
     /// See the async [`Semaphore::try_set_permits`](crate::Semaphore::try_set_permits).
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
     #[track_caller]
     pub fn try_set_permits(&self, permits: u32) -> Result<bool> {
         self.driver.call(self.inner.try_set_permits(permits))
@@ -65,10 +61,6 @@ impl Semaphore {
     /// # Errors
     ///
     /// See the async [`Semaphore::acquire`](crate::Semaphore::acquire).
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
     #[track_caller]
     pub fn acquire(&self) -> Result<()> {
         self.driver.call(self.inner.acquire())
@@ -79,10 +71,6 @@ impl Semaphore {
     /// # Errors
     ///
     /// See the async [`Semaphore::try_acquire`](crate::Semaphore::try_acquire).
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
     #[track_caller]
     pub fn try_acquire(&self) -> Result<bool> {
         self.driver.call(self.inner.try_acquire())
@@ -93,10 +81,6 @@ impl Semaphore {
     /// # Errors
     ///
     /// See the async [`Semaphore::try_acquire_for`](crate::Semaphore::try_acquire_for).
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
     #[track_caller]
     pub fn try_acquire_for(&self, wait: Duration) -> Result<bool> {
         self.driver.call(self.inner.try_acquire_for(wait))
@@ -107,10 +91,6 @@ impl Semaphore {
     /// # Errors
     ///
     /// See the async [`Semaphore::release`](crate::Semaphore::release).
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
     #[track_caller]
     pub fn release(&self) -> Result<()> {
         self.driver.call(self.inner.release())
@@ -142,10 +122,6 @@ impl Semaphore {
     /// # Errors
     ///
     /// See the async [`Semaphore::acquire_many`](crate::Semaphore::acquire_many).
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
     #[track_caller]
     pub fn acquire_many(&self, permits: u32) -> Result<()> {
         self.driver.call(self.inner.acquire_many(permits))
@@ -158,10 +134,6 @@ impl Semaphore {
     /// # Errors
     ///
     /// See the async [`Semaphore::try_acquire_many`](crate::Semaphore::try_acquire_many).
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
     #[track_caller]
     pub fn try_acquire_many(&self, permits: u32) -> Result<bool> {
         self.driver.call(self.inner.try_acquire_many(permits))
@@ -174,10 +146,6 @@ impl Semaphore {
     /// # Errors
     ///
     /// See the async [`Semaphore::try_acquire_many_for`](crate::Semaphore::try_acquire_many_for).
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
     #[track_caller]
     pub fn try_acquire_many_for(&self, permits: u32, wait: Duration) -> Result<bool> {
         self.driver
@@ -189,10 +157,6 @@ impl Semaphore {
     /// # Errors
     ///
     /// See the async [`Semaphore::release_many`](crate::Semaphore::release_many).
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
     #[track_caller]
     pub fn release_many(&self, permits: u32) -> Result<()> {
         self.driver.call(self.inner.release_many(permits))
@@ -205,10 +169,6 @@ impl Semaphore {
     /// # Errors
     ///
     /// See the async [`Semaphore::release_if_exists`](crate::Semaphore::release_if_exists).
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
     #[track_caller]
     pub fn release_if_exists(&self, permits: u32) -> Result<bool> {
         self.driver.call(self.inner.release_if_exists(permits))
@@ -222,10 +182,6 @@ impl Semaphore {
     /// # Errors
     ///
     /// See the async [`Semaphore::add_permits`](crate::Semaphore::add_permits).
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
     #[track_caller]
     pub fn add_permits(&self, permits: i32) -> Result<()> {
         self.driver.call(self.inner.add_permits(permits))
@@ -241,10 +197,6 @@ impl Semaphore {
     ///
     /// See the async
     /// [`Semaphore::try_set_permits_with_ttl`](crate::Semaphore::try_set_permits_with_ttl).
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
     #[track_caller]
     pub fn try_set_permits_with_ttl(&self, permits: u32, ttl: Duration) -> Result<bool> {
         self.driver
@@ -258,10 +210,6 @@ impl Semaphore {
     /// # Errors
     ///
     /// See the async [`Semaphore::drain_permits`](crate::Semaphore::drain_permits).
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
     #[track_caller]
     pub fn drain_permits(&self) -> Result<i64> {
         self.driver.call(self.inner.drain_permits())
@@ -272,10 +220,6 @@ impl Semaphore {
     /// # Errors
     ///
     /// See the async [`Semaphore::available_permits`](crate::Semaphore::available_permits).
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
     #[track_caller]
     pub fn available_permits(&self) -> Result<i64> {
         self.driver.call(self.inner.available_permits())
@@ -286,10 +230,6 @@ impl Semaphore {
     /// # Errors
     ///
     /// See the async [`Semaphore::delete`](crate::Semaphore::delete).
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
     #[track_caller]
     pub fn delete(&self) -> Result<bool> {
         self.driver.call(self.inner.delete())
@@ -302,10 +242,6 @@ impl Semaphore {
     ///
     /// Returns [`Error::Interrupted`](crate::Error::Interrupted) if interrupted, in which case no
     /// permits are acquired. See [`acquire_many`](Self::acquire_many) for other errors.
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
     #[track_caller]
     pub fn acquire_interruptibly(&self, permits: u32, interrupt: &Interrupt) -> Result<()> {
         let wait = interrupt.run(self.inner.acquire_many(permits));

@@ -37,8 +37,7 @@ macro_rules! try_with {
         ///
         /// # Panics
         ///
-        /// Panics if called from an async context. If `work` panics, the lock is released and the
-        /// panic propagates.
+        /// If `work` panics, the lock is released and the panic propagates.
         #[track_caller]
         pub fn $name<T>(
             &self,

@@ -12,6 +12,10 @@ use crate::model::lease::LeaseState;
 use crate::model::{HoldId, Token};
 
 /// The blocking version of [`crate::ValueGuard`].
+///
+/// # Panics
+///
+/// Methods that access the store or block panic if called from an async context.
 #[must_use = "the lock is released when the guard is dropped"]
 #[clippy::has_significant_drop]
 pub struct ValueGuard<T = Vec<u8>> {
@@ -44,10 +48,6 @@ impl<T> ValueGuard<T> {
     /// # Errors
     ///
     /// Returns the same errors as the async [`store`](crate::ValueGuard::store).
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
     #[track_caller]
     pub fn store(&mut self, value: T) -> Result<()> {
         self.driver.call(self.inner.store(value))
@@ -58,10 +58,6 @@ impl<T> ValueGuard<T> {
     /// # Errors
     ///
     /// Returns the same errors as the async [`clear`](crate::ValueGuard::clear).
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
     #[track_caller]
     pub fn clear(&mut self) -> Result<()> {
         self.driver.call(self.inner.clear())
@@ -72,10 +68,6 @@ impl<T> ValueGuard<T> {
     /// # Errors
     ///
     /// Returns the same errors as the async [`commit`](crate::ValueGuard::commit).
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
     #[track_caller]
     pub fn commit(self, value: T) -> Result<()> {
         self.driver.call(self.inner.commit(value))
@@ -86,10 +78,6 @@ impl<T> ValueGuard<T> {
     /// # Errors
     ///
     /// Returns the same errors as the async [`release`](crate::ValueGuard::release).
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
     #[track_caller]
     pub fn release(self) -> Result<()> {
         self.driver.call(self.inner.release())
@@ -98,10 +86,6 @@ impl<T> ValueGuard<T> {
     /// Runs `work`, and then releases the lock without changing the value.
     ///
     /// See [`MutexGuard::run`](super::MutexGuard::run).
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
     #[track_caller]
     pub fn run<R>(self, work: impl FnOnce(Lease) -> R) -> WorkOutcome<R> {
         let lease = self.lease();
@@ -116,10 +100,6 @@ impl<T> ValueGuard<T> {
     /// # Errors
     ///
     /// Returns the same errors as the async [`extend`](crate::ValueGuard::extend).
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
     #[track_caller]
     pub fn extend(&self, lease: Duration) -> Result<()> {
         self.driver.call(self.inner.extend(lease))
@@ -144,20 +124,12 @@ impl<T> ValueGuard<T> {
     }
 
     /// Blocks until the lock is lost.
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
     #[track_caller]
     pub fn lost(&self) {
         self.lease().lost();
     }
 
     /// Blocks for up to `wait` until the lock is lost, and returns `true` if it was lost.
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
     #[track_caller]
     #[must_use]
     pub fn lost_for(&self, wait: Duration) -> bool {

@@ -14,6 +14,10 @@ use crate::lock::{LockOptions, setters};
 use crate::model::HoldId;
 
 /// The blocking version of [`crate::ValueMutex`]: a mutex whose holder alone can write its value.
+///
+/// # Panics
+///
+/// Methods that access the store panic if called from an async context.
 pub struct ValueMutex<T = Vec<u8>> {
     inner: crate::ValueMutex<T>,
     driver: Arc<Driver>,
@@ -42,10 +46,6 @@ impl<T> ValueMutex<T> {
     /// # Errors
     ///
     /// Returns the same errors as the async [`get_or_compute`](crate::ValueMutex::get_or_compute).
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
     #[track_caller]
     pub fn get_or_compute<E>(
         &self,
@@ -63,7 +63,7 @@ impl<T> ValueMutex<T> {
     ///
     /// # Panics
     ///
-    /// Panics if called from an async context, or if `is_fresh` makes a blocking call to a client.
+    /// Panics if `is_fresh` makes a blocking call to a client.
     #[track_caller]
     pub fn get_or_refresh<E>(
         &self,
@@ -78,10 +78,6 @@ impl<T> ValueMutex<T> {
     /// # Errors
     ///
     /// Returns the same errors as the async [`get`](crate::ValueMutex::get).
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
     #[track_caller]
     pub fn get(&self) -> Result<Option<T>> {
         self.driver.call(self.inner.get())
@@ -92,10 +88,6 @@ impl<T> ValueMutex<T> {
     /// # Errors
     ///
     /// Returns the same errors as the async [`lock`](crate::ValueMutex::lock).
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
     #[track_caller]
     pub fn lock(&self) -> Result<ValueGuard<T>> {
         let guard = self.driver.call(self.inner.lock())?;
@@ -109,10 +101,6 @@ impl<T> ValueMutex<T> {
     /// # Errors
     ///
     /// Returns the same errors as the async [`try_lock`](crate::ValueMutex::try_lock).
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
     #[track_caller]
     pub fn try_lock(&self) -> Result<Option<ValueGuard<T>>> {
         let guard = self.driver.call(self.inner.try_lock())?;
@@ -124,10 +112,6 @@ impl<T> ValueMutex<T> {
     /// # Errors
     ///
     /// Returns the same errors as the async [`try_lock_for`](crate::ValueMutex::try_lock_for).
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
     #[track_caller]
     pub fn try_lock_for(&self, wait: Duration) -> Result<Option<ValueGuard<T>>> {
         let guard = self.driver.call(self.inner.try_lock_for(wait))?;
@@ -183,10 +167,6 @@ impl<T> ValueMutex<T> {
     /// # Errors
     ///
     /// Returns the same errors as the async [`lock`](crate::ValueMutex::lock).
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
     #[track_caller]
     pub fn lock_interruptibly(&self, interrupt: &Interrupt) -> Result<ValueGuard<T>> {
         let guard = self.driver.call(interrupt.run(self.inner.lock()))?;
@@ -198,10 +178,6 @@ impl<T> ValueMutex<T> {
     /// # Errors
     ///
     /// Returns the same errors as the async [`try_lock_for`](crate::ValueMutex::try_lock_for).
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
     #[track_caller]
     pub fn try_lock_for_interruptibly(
         &self,
@@ -219,10 +195,6 @@ impl<T> ValueMutex<T> {
     /// # Errors
     ///
     /// Returns the same errors as the async [`get_or_compute`](crate::ValueMutex::get_or_compute).
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
     #[track_caller]
     pub fn get_or_compute_interruptibly<E>(
         &self,
@@ -241,7 +213,7 @@ impl<T> ValueMutex<T> {
     ///
     /// # Panics
     ///
-    /// Panics if called from an async context, or if `is_fresh` makes a blocking call to a client.
+    /// Panics if `is_fresh` makes a blocking call to a client.
     #[track_caller]
     pub fn get_or_refresh_interruptibly<E>(
         &self,
@@ -279,10 +251,6 @@ impl<T> ValueMutex<T> {
     /// # Errors
     ///
     /// Returns the same errors as the async [`clear_as`](crate::ValueMutex::clear_as).
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
     #[track_caller]
     pub fn clear_as(&self, hold: &HoldId) -> Result<()> {
         self.driver.call(self.inner.clear_as(hold))
@@ -293,10 +261,6 @@ impl<T> ValueMutex<T> {
     /// # Errors
     ///
     /// Returns the same errors as the async [`store_as`](crate::ValueMutex::store_as).
-    ///
-    /// # Panics
-    ///
-    /// Panics if called from an async context.
     #[track_caller]
     pub fn store_as(&self, hold: &HoldId, value: T) -> Result<()> {
         self.driver.call(self.inner.store_as(hold, value))
