@@ -10,8 +10,8 @@ use super::driver::Driver;
 #[cfg(doc)]
 use crate::error::Error;
 use crate::error::Result;
+use crate::lock::WorkOutcome;
 use crate::lock::guard::{self, Exclusive, Leased, Reading, Side, Writing};
-use crate::lock::{Scoped, WorkOutcome};
 use crate::model::lease::LeaseState;
 use crate::model::{HoldId, Token};
 
@@ -169,18 +169,12 @@ impl<S: Side> Guard<S> {
     /// If `work` panics, the lock is released and the panic propagates.
     #[track_caller]
     pub fn run<T>(self, work: impl FnOnce(Lease) -> T) -> WorkOutcome<T> {
-        self.scope(work).outcome
+        self.lease().run(work, self.inner.release()).outcome
     }
 
     #[track_caller]
     pub(super) fn run_and_release<T>(self, work: impl FnOnce(Lease) -> T) -> Result<T> {
-        self.scope(work).into_result()
-    }
-
-    #[track_caller]
-    fn scope<T>(self, work: impl FnOnce(Lease) -> T) -> Scoped<T> {
-        let lease = self.lease();
-        lease.run(work).after_release(self.release(), lease.loss())
+        self.lease().run(work, self.inner.release()).into_result()
     }
 
     /// Returns another guard for the same acquisition.

@@ -102,11 +102,7 @@ impl LeaderGuard {
     /// lease.
     #[track_caller]
     pub fn run<T>(self, work: impl FnOnce(Lease) -> T) -> WorkOutcome<T> {
-        let lease = self.lease();
-        lease
-            .run(work)
-            .after_release(self.resign(), lease.loss())
-            .outcome
+        self.lease().run(work, self.inner.resign()).outcome
     }
 
     /// Returns the [`Lease`], which lets other code monitor the leadership without the guard.

@@ -161,13 +161,22 @@ impl Lease {
         }
     }
 
-    /// Calls `work` unless the lease has ended.
+    /// Calls `work` unless the lease has ended, and then runs `release`.
     ///
-    /// The lease is checked again afterward, because the release does not report a loss if the
+    /// `release` must own the guard, so that a panic in `work` also releases the lock.
+    ///
+    /// The lease is checked again after the work, because the release does not report a loss if the
     /// client is closed or another guard shares the hold.
-    pub(super) fn run<T>(&self, work: impl FnOnce(Self) -> T) -> Scoped<T> {
+    #[track_caller]
+    pub(super) fn run<T>(
+        &self,
+        work: impl FnOnce(Self) -> T,
+        release: impl Future<Output = Result<(), Error>>,
+    ) -> Scoped<T> {
         let output = self.is_held().then(|| self.scope(|| work(self.clone())));
-        Scoped::new(output, self.inner.end())
+        let scoped = Scoped::new(output, self.inner.end());
+        let released = self.driver.call(release);
+        scoped.after_release(released, self.loss())
     }
 
     /// Calls `work`, within which a wait for this lock cannot succeed.

@@ -9,7 +9,7 @@ use super::driver::Driver;
 use super::try_with::try_with;
 use super::{FairMutex, Interrupt, Lease, Mutex, RwLock};
 use crate::error::{Error, Result};
-use crate::lock::{LockOptions, MultiHold, Scoped, WorkOutcome, setters};
+use crate::lock::{LockOptions, MultiHold, WorkOutcome, setters};
 use crate::model::lease::LeaseState;
 
 /// A group of locks that are acquired together: the caller gets all of them or none.
@@ -308,18 +308,12 @@ impl MultiGuard {
     /// If `work` panics, the locks are released and the panic propagates.
     #[track_caller]
     pub fn run<T>(self, work: impl FnOnce(Lease) -> T) -> WorkOutcome<T> {
-        self.scope(work).outcome
+        self.lease().run(work, self.inner.release()).outcome
     }
 
     #[track_caller]
     fn run_and_release<T>(self, work: impl FnOnce(Lease) -> T) -> Result<T> {
-        self.scope(work).into_result()
-    }
-
-    #[track_caller]
-    fn scope<T>(self, work: impl FnOnce(Lease) -> T) -> Scoped<T> {
-        let lease = self.lease();
-        lease.run(work).after_release(self.release(), lease.loss())
+        self.lease().run(work, self.inner.release()).into_result()
     }
 
     /// Waits until any of the locks is lost. Returns immediately if one is already lost.

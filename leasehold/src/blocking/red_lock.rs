@@ -9,7 +9,7 @@ use super::driver::Driver;
 use super::try_with::try_with;
 use super::{Client, Interrupt, Lease};
 use crate::error::{Answer, Error, Result};
-use crate::lock::{LockOptions, Scoped, Status, WorkOutcome, setters};
+use crate::lock::{LockOptions, Status, WorkOutcome, setters};
 use crate::model::lease::LeaseState;
 use crate::model::{HoldId, Token, Wire};
 
@@ -323,18 +323,12 @@ impl RedLockGuard {
     /// If `work` panics, the lock is released and the panic propagates.
     #[track_caller]
     pub fn run<T>(self, work: impl FnOnce(Lease) -> T) -> WorkOutcome<T> {
-        self.scope(work).outcome
+        self.lease().run(work, self.inner.release()).outcome
     }
 
     #[track_caller]
     fn run_and_release<T>(self, work: impl FnOnce(Lease) -> T) -> Result<T> {
-        self.scope(work).into_result()
-    }
-
-    #[track_caller]
-    fn scope<T>(self, work: impl FnOnce(Lease) -> T) -> Scoped<T> {
-        let lease = self.lease();
-        lease.run(work).after_release(self.release(), lease.loss())
+        self.lease().run(work, self.inner.release()).into_result()
     }
 
     /// Extends a fixed lease to `lease` from now, on every server on which the lock is held.

@@ -88,11 +88,7 @@ impl<T> ValueGuard<T> {
     /// See [`MutexGuard::run`](super::MutexGuard::run).
     #[track_caller]
     pub fn run<R>(self, work: impl FnOnce(Lease) -> R) -> WorkOutcome<R> {
-        let lease = self.lease();
-        lease
-            .run(work)
-            .after_release(self.release(), lease.loss())
-            .outcome
+        self.lease().run(work, self.inner.release()).outcome
     }
 
     /// Makes the lease last for at least `lease` from now.
