@@ -141,6 +141,14 @@ fn extracts_the_setters_that_a_macro_call_lists() {
 }
 
 #[test]
+fn extracts_the_methods_that_a_macro_in_the_same_file_defines() {
+    let code = "macro_rules! shared {\n    () => {\n        pub fn a() {}\n    };\n}\n\
+                impl M {\n    shared!();\n}\nimpl N {\n    pub fn b() {}\n}\n";
+    assert_eq!(public_methods(code, "M"), ["a".to_owned()].into());
+    assert_eq!(public_methods(code, "N"), ["b".to_owned()].into());
+}
+
+#[test]
 fn detects_forbidden_words() {
     let one = ["see issue ", "#12"].concat();
     assert_eq!(forbidden_words(&one).len(), 1);

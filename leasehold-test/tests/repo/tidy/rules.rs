@@ -340,7 +340,9 @@ pub(crate) fn public_methods(code: &str, of: &str) -> BTreeSet<String> {
             continue;
         }
         let body = &code[at..block_end(code, at + 4 + head.len())];
-        for line in body.lines().map(str::trim) {
+        let macros = body.lines().filter_map(|line| called_macro(code, line));
+        let lines = body.lines().chain(macros.flat_map(str::lines));
+        for line in lines.map(str::trim) {
             let Some(rest) = line.strip_prefix("pub ") else {
                 continue;
             };
@@ -351,6 +353,13 @@ pub(crate) fn public_methods(code: &str, of: &str) -> BTreeSet<String> {
         }
     }
     methods
+}
+
+/// Returns the definition of the macro that `line` calls, if `code` defines it.
+fn called_macro<'a>(code: &'a str, line: &str) -> Option<&'a str> {
+    let (name, _) = line.trim().split_once('!')?;
+    let start = code.find(&format!("macro_rules! {name} "))?;
+    Some(&code[start..block_end(code, start)])
 }
 
 /// Finds issue references, machine paths and markers of unfinished work.
