@@ -3,8 +3,8 @@
 use std::path::Path;
 
 use syn::{
-    FnArg, ImplItem, Item, PathArguments, PathSegment, ReturnType, Signature, Type, TypeParamBound,
-    Visibility,
+    FnArg, ImplItem, Item, ItemImpl, PathArguments, PathSegment, ReturnType, Signature, Type,
+    TypeParamBound, Visibility,
 };
 
 pub(crate) struct Method {
@@ -23,7 +23,8 @@ pub(crate) fn all() -> Vec<Method> {
     let mut methods = vec![];
     for file in ["client", "lock"].into_iter().flat_map(list).flatten() {
         let source = std::fs::read_to_string(file.path()).expect("it is a source file");
-        for item in syn::parse_file(&source).expect("the source is valid").items {
+        let items = syn::parse_file(&source).expect("the source is valid").items;
+        for item in &items {
             if let Item::Impl(block) = item
                 && let Type::Path(receiver) = &*block.self_ty
             {
@@ -33,7 +34,10 @@ pub(crate) fn all() -> Vec<Method> {
                     "ValueGuard" => "ValueGuard<String>",
                     other => other,
                 };
-                let calls = block.items.iter().flat_map(|item| calls(item, receiver));
+                let calls = block
+                    .items
+                    .iter()
+                    .flat_map(|item| calls(item, receiver, &items));
                 methods.extend(calls.map(|call| Method {
                     receiver: receiver.to_owned(),
                     call,
@@ -44,7 +48,7 @@ pub(crate) fn all() -> Vec<Method> {
     methods
 }
 
-fn calls(item: &ImplItem, receiver: &str) -> Vec<String> {
+fn calls(item: &ImplItem, receiver: &str, file: &[Item]) -> Vec<String> {
     match item {
         ImplItem::Fn(method)
             if matches!(method.vis, Visibility::Public(_)) && is_async(&method.sig) =>
@@ -65,8 +69,31 @@ fn calls(item: &ImplItem, receiver: &str) -> Vec<String> {
             let call = |(name, wait)| format!("it.{name}({wait}async |_| work!(()))");
             names.zip(["", "any(), "]).map(call).collect()
         }
+        ImplItem::Macro(shared) if shared.mac.path.is_ident("counter_methods") => {
+            let methods = counter_methods(file);
+            methods
+                .iter()
+                .flat_map(|method| calls(method, receiver, file))
+                .collect()
+        }
         _ => vec![],
     }
+}
+
+/// Parses the methods in the definition of `counter_methods!`.
+fn counter_methods(file: &[Item]) -> Vec<ImplItem> {
+    let rule = file.iter().find_map(|item| match item {
+        Item::Macro(item) if item.ident.as_ref()? == "counter_methods" => {
+            Some(item.mac.tokens.to_string())
+        }
+        _ => None,
+    });
+    let rule = rule.expect("the file defines the macro");
+    let (_, body) = rule.split_once("=>").expect("the macro has a rule");
+    // Without its `$`, the macro's parameter parses as a type.
+    let body = body.trim_end_matches(';').replace('$', "");
+    let block = syn::parse_str::<ItemImpl>(&format!("impl Counter {body}"));
+    block.expect("the rule defines methods").items
 }
 
 fn is_async(signature: &Signature) -> bool {

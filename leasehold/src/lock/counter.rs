@@ -10,6 +10,124 @@ use crate::error::{Error, Result};
 use crate::op::count::Read;
 use crate::op::counter::{Add, AddFloat, Replace, read_float, read_integer, write_float};
 
+/// Defines the methods that are the same for both counters. `$number` must implement [`Number`].
+macro_rules! counter_methods {
+    ($number:ty) => {
+        /// Returns the current value.
+        ///
+        /// # Errors
+        ///
+        /// See the [type documentation](Self#errors).
+        #[doc(alias = "get")]
+        pub async fn load(&self) -> Result<$number> {
+            let float = <$number>::IS_FLOAT;
+            <$number>::decode(self.options.execute(|name| Read { name, float }).await?)
+        }
+
+        /// Sets the value to `number`.
+        ///
+        /// # Errors
+        ///
+        /// See the [type documentation](Self#errors).
+        #[doc(alias = "set")]
+        pub async fn store(&self, number: $number) -> Result<()> {
+            self.swap(number).await.map(drop)
+        }
+
+        /// Sets the value to `number` and returns the previous value.
+        ///
+        /// # Errors
+        ///
+        /// See the [type documentation](Self#errors).
+        #[doc(alias = "getAndSet")]
+        pub async fn swap(&self, number: $number) -> Result<$number> {
+            replace(&self.options, .., Some(number)).await
+        }
+
+        /// Stores the maximum of the current value and `number`, and returns the previous value.
+        ///
+        /// # Errors
+        ///
+        /// See the [type documentation](Self#errors).
+        pub async fn fetch_max(&self, number: $number) -> Result<$number> {
+            replace(&self.options, ..number, Some(number)).await
+        }
+
+        /// Stores the minimum of the current value and `number`, and returns the previous value.
+        ///
+        /// # Errors
+        ///
+        /// See the [type documentation](Self#errors).
+        pub async fn fetch_min(&self, number: $number) -> Result<$number> {
+            let greater = (Bound::Excluded(number), Bound::Unbounded);
+            replace(&self.options, greater, Some(number)).await
+        }
+
+        /// Sets the value to `new` if it equals `current`.
+        ///
+        /// The inner result contains the previous value: `Ok` if it was replaced and `Err`
+        /// otherwise.
+        ///
+        /// # Errors
+        ///
+        /// See the [type documentation](Self#errors).
+        #[doc(alias("compareAndSet", "compare_and_swap"))]
+        pub async fn compare_exchange(
+            &self,
+            current: $number,
+            new: $number,
+        ) -> Result<Result<$number, $number>> {
+            let previous = replace(&self.options, current..=current, Some(new)).await?;
+            Ok(if previous == current {
+                Ok(previous)
+            } else {
+                Err(previous)
+            })
+        }
+
+        /// Sets the value to `new` if the current value is in `range`. Returns `true` if it was
+        /// set.
+        ///
+        /// # Errors
+        ///
+        /// See the [type documentation](Self#errors).
+        #[doc(alias("setIfLess", "setIfGreater"))]
+        pub async fn store_if(
+            &self,
+            range: impl RangeBounds<$number>,
+            new: $number,
+        ) -> Result<bool> {
+            let range = (range.start_bound().cloned(), range.end_bound().cloned());
+            let previous = replace(&self.options, range, Some(new)).await?;
+            Ok(range.contains(&previous))
+        }
+
+        /// Deletes the counter and returns its previous value. A deleted counter reads as 0.
+        ///
+        /// # Errors
+        ///
+        /// See the [type documentation](Self#errors).
+        #[doc(alias = "getAndDelete")]
+        pub async fn take(&self) -> Result<$number> {
+            replace(&self.options, .., None).await
+        }
+
+        /// Deletes the counter if it exists and its value is in `range`.
+        ///
+        /// Returns `true` if it was deleted.
+        ///
+        /// # Errors
+        ///
+        /// See the [type documentation](Self#errors).
+        #[doc(alias = "compareAndDelete")]
+        pub async fn delete_if(&self, range: impl RangeBounds<$number>) -> Result<bool> {
+            let range = (range.start_bound().cloned(), range.end_bound().cloned());
+            let previous = replace_raw::<$number>(&self.options, range, None).await?;
+            Ok(previous.is_some() && range.contains(&<$number>::decode(previous)?))
+        }
+    };
+}
+
 /// An atomic `i64` shared across processes and hosts.
 ///
 /// A counter that does not exist reads as 0. Method names follow
@@ -72,36 +190,6 @@ impl Counter {
         &self.options.name
     }
 
-    /// Returns the current value.
-    ///
-    /// # Errors
-    ///
-    /// See the [type documentation](Self#errors).
-    #[doc(alias = "get")]
-    pub async fn load(&self) -> Result<i64> {
-        load(&self.options).await
-    }
-
-    /// Sets the value to `number`.
-    ///
-    /// # Errors
-    ///
-    /// See the [type documentation](Self#errors).
-    #[doc(alias = "set")]
-    pub async fn store(&self, number: i64) -> Result<()> {
-        self.swap(number).await.map(drop)
-    }
-
-    /// Sets the value to `number` and returns the previous value.
-    ///
-    /// # Errors
-    ///
-    /// See the [type documentation](Self#errors).
-    #[doc(alias = "getAndSet")]
-    pub async fn swap(&self, number: i64) -> Result<i64> {
-        replace(&self.options, .., Some(number)).await
-    }
-
     /// Adds `number` and returns the previous value.
     ///
     /// # Errors
@@ -129,68 +217,7 @@ impl Counter {
         self.fetch_add(number).await
     }
 
-    /// Stores the maximum of the current value and `number`, and returns the previous value.
-    ///
-    /// # Errors
-    ///
-    /// See the [type documentation](Self#errors).
-    pub async fn fetch_max(&self, number: i64) -> Result<i64> {
-        replace(&self.options, ..number, Some(number)).await
-    }
-
-    /// Stores the minimum of the current value and `number`, and returns the previous value.
-    ///
-    /// # Errors
-    ///
-    /// See the [type documentation](Self#errors).
-    pub async fn fetch_min(&self, number: i64) -> Result<i64> {
-        let greater = (Bound::Excluded(number), Bound::Unbounded);
-        replace(&self.options, greater, Some(number)).await
-    }
-
-    /// Sets the value to `new` if it equals `current`.
-    ///
-    /// The inner result contains the previous value: `Ok` if it was replaced and `Err` otherwise.
-    ///
-    /// # Errors
-    ///
-    /// See the [type documentation](Self#errors).
-    #[doc(alias("compareAndSet", "compare_and_swap"))]
-    pub async fn compare_exchange(&self, current: i64, new: i64) -> Result<Result<i64, i64>> {
-        compare_exchange(&self.options, current, new).await
-    }
-
-    /// Sets the value to `new` if the current value is in `range`. Returns `true` if it was set.
-    ///
-    /// # Errors
-    ///
-    /// See the [type documentation](Self#errors).
-    #[doc(alias("setIfLess", "setIfGreater"))]
-    pub async fn store_if(&self, range: impl RangeBounds<i64>, new: i64) -> Result<bool> {
-        store_if(&self.options, range, new).await
-    }
-
-    /// Deletes the counter and returns its previous value. A deleted counter reads as 0.
-    ///
-    /// # Errors
-    ///
-    /// See the [type documentation](Self#errors).
-    #[doc(alias = "getAndDelete")]
-    pub async fn take(&self) -> Result<i64> {
-        replace(&self.options, .., None).await
-    }
-
-    /// Deletes the counter if it exists and its value is in `range`.
-    ///
-    /// Returns `true` if it was deleted.
-    ///
-    /// # Errors
-    ///
-    /// See the [type documentation](Self#errors).
-    #[doc(alias = "compareAndDelete")]
-    pub async fn delete_if(&self, range: impl RangeBounds<i64>) -> Result<bool> {
-        delete_if(&self.options, range).await
-    }
+    counter_methods!(i64);
 }
 
 impl fmt::Debug for Counter {
@@ -252,36 +279,6 @@ impl FloatCounter {
         &self.options.name
     }
 
-    /// Returns the current value.
-    ///
-    /// # Errors
-    ///
-    /// See the [type documentation](Self#errors).
-    #[doc(alias = "get")]
-    pub async fn load(&self) -> Result<f64> {
-        load(&self.options).await
-    }
-
-    /// Sets the value to `number`.
-    ///
-    /// # Errors
-    ///
-    /// See the [type documentation](Self#errors).
-    #[doc(alias = "set")]
-    pub async fn store(&self, number: f64) -> Result<()> {
-        self.swap(number).await.map(drop)
-    }
-
-    /// Sets the value to `number` and returns the previous value.
-    ///
-    /// # Errors
-    ///
-    /// See the [type documentation](Self#errors).
-    #[doc(alias = "getAndSet")]
-    pub async fn swap(&self, number: f64) -> Result<f64> {
-        replace(&self.options, .., Some(number)).await
-    }
-
     /// Adds `number` and returns the previous value.
     ///
     /// # Errors
@@ -307,68 +304,7 @@ impl FloatCounter {
         self.fetch_add(-number).await
     }
 
-    /// Stores the maximum of the current value and `number`, and returns the previous value.
-    ///
-    /// # Errors
-    ///
-    /// See the [type documentation](Self#errors).
-    pub async fn fetch_max(&self, number: f64) -> Result<f64> {
-        replace(&self.options, ..number, Some(number)).await
-    }
-
-    /// Stores the minimum of the current value and `number`, and returns the previous value.
-    ///
-    /// # Errors
-    ///
-    /// See the [type documentation](Self#errors).
-    pub async fn fetch_min(&self, number: f64) -> Result<f64> {
-        let greater = (Bound::Excluded(number), Bound::Unbounded);
-        replace(&self.options, greater, Some(number)).await
-    }
-
-    /// Sets the value to `new` if it equals `current`.
-    ///
-    /// The inner result contains the previous value: `Ok` if it was replaced and `Err` otherwise.
-    ///
-    /// # Errors
-    ///
-    /// See the [type documentation](Self#errors).
-    #[doc(alias("compareAndSet", "compare_and_swap"))]
-    pub async fn compare_exchange(&self, current: f64, new: f64) -> Result<Result<f64, f64>> {
-        compare_exchange(&self.options, current, new).await
-    }
-
-    /// Sets the value to `new` if the current value is in `range`. Returns `true` if it was set.
-    ///
-    /// # Errors
-    ///
-    /// See the [type documentation](Self#errors).
-    #[doc(alias("setIfLess", "setIfGreater"))]
-    pub async fn store_if(&self, range: impl RangeBounds<f64>, new: f64) -> Result<bool> {
-        store_if(&self.options, range, new).await
-    }
-
-    /// Deletes the counter and returns its previous value. A deleted counter reads as 0.
-    ///
-    /// # Errors
-    ///
-    /// See the [type documentation](Self#errors).
-    #[doc(alias = "getAndDelete")]
-    pub async fn take(&self) -> Result<f64> {
-        replace(&self.options, .., None).await
-    }
-
-    /// Deletes the counter if it exists and its value is in `range`.
-    ///
-    /// Returns `true` if it was deleted.
-    ///
-    /// # Errors
-    ///
-    /// See the [type documentation](Self#errors).
-    #[doc(alias = "compareAndDelete")]
-    pub async fn delete_if(&self, range: impl RangeBounds<f64>) -> Result<bool> {
-        delete_if(&self.options, range).await
-    }
+    counter_methods!(f64);
 }
 
 impl fmt::Debug for FloatCounter {
@@ -460,40 +396,6 @@ fn finite(number: f64) -> Result<f64> {
             "float counter value must be finite, got {number}"
         )))
     }
-}
-
-async fn load<N: Number>(options: &LockOptions) -> Result<N> {
-    let float = N::IS_FLOAT;
-    N::decode(options.execute(|name| Read { name, float }).await?)
-}
-
-async fn compare_exchange<N: Number>(
-    options: &LockOptions,
-    current: N,
-    new: N,
-) -> Result<Result<N, N>> {
-    let previous = replace(options, current..=current, Some(new)).await?;
-    Ok(if previous == current {
-        Ok(previous)
-    } else {
-        Err(previous)
-    })
-}
-
-async fn store_if<N: Number>(
-    options: &LockOptions,
-    range: impl RangeBounds<N>,
-    new: N,
-) -> Result<bool> {
-    let range = (range.start_bound().cloned(), range.end_bound().cloned());
-    let previous = replace(options, range, Some(new)).await?;
-    Ok(range.contains(&previous))
-}
-
-async fn delete_if<N: Number>(options: &LockOptions, range: impl RangeBounds<N>) -> Result<bool> {
-    let range = (range.start_bound().cloned(), range.end_bound().cloned());
-    let previous = replace_raw::<N>(options, range, None).await?;
-    Ok(previous.is_some() && range.contains(&N::decode(previous)?))
 }
 
 /// Replaces a value within `range` with `new`, or deletes it if `new` is `None`. Returns the
