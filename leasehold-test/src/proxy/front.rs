@@ -13,8 +13,6 @@ use tokio::task::JoinSet;
 use super::resp;
 use crate::Port;
 
-type Rule = dyn Fn(&Request) -> Handling + Send + Sync;
-
 /// A request from a client: the command name, followed by its arguments.
 #[derive(Debug)]
 pub struct Request(pub Vec<String>);
@@ -100,7 +98,23 @@ impl Front {
         target: u16,
         rule: impl Fn(&Request) -> Handling + Send + Sync + 'static,
     ) -> Self {
-        let rule: Arc<Rule> = Arc::new(rule);
+        Self::start_async(target, move |request| std::future::ready(rule(&request))).await
+    }
+
+    /// Starts a front whose rule can wait. Meanwhile, that connection forwards nothing in either
+    /// direction.
+    ///
+    /// # Panics
+    ///
+    /// If no port can be bound.
+    pub async fn start_async<F>(
+        target: u16,
+        rule: impl Fn(Request) -> F + Send + Sync + 'static,
+    ) -> Self
+    where
+        F: Future<Output = Handling> + Send + 'static,
+    {
+        let rule = Arc::new(rule);
         Self::start_with(move |client| serve(client.stream, target, Arc::clone(&rule))).await
     }
 
@@ -133,6 +147,12 @@ impl Front {
     #[must_use]
     pub fn port(&self) -> u16 {
         self.port.number()
+    }
+
+    /// Returns the URL that clients connect to.
+    #[must_use]
+    pub fn url(&self) -> String {
+        format!("redis://127.0.0.1:{}/", self.port())
     }
 }
 
@@ -208,7 +228,11 @@ impl Connection {
 }
 
 /// Serves one client until either side closes its connection.
-async fn serve(mut client: TcpStream, target: u16, rule: Arc<Rule>) -> io::Result<()> {
+async fn serve<F: Future<Output = Handling>>(
+    mut client: TcpStream,
+    target: u16,
+    rule: Arc<impl Fn(Request) -> F>,
+) -> io::Result<()> {
     let mut server = TcpStream::connect(("127.0.0.1", target)).await?;
     server.set_nodelay(true)?;
     let (mut requests, mut replies) = (Vec::new(), Vec::new());
@@ -222,7 +246,7 @@ async fn serve(mut client: TcpStream, target: u16, rule: Arc<Rule>) -> io::Resul
             return Ok(());
         }
         while let Some(frame) = take_frame(&mut requests) {
-            exchange.on_request(frame, &*rule);
+            exchange.on_request(frame, &*rule).await;
         }
         while let Some(frame) = take_frame(&mut replies) {
             exchange.on_reply(&frame);
@@ -255,9 +279,14 @@ enum Pending {
 }
 
 impl Exchange {
-    fn on_request(&mut self, frame: Vec<u8>, rule: &Rule) {
+    async fn on_request<F: Future<Output = Handling>>(
+        &mut self,
+        frame: Vec<u8>,
+        rule: &impl Fn(Request) -> F,
+    ) {
         let request = Request(resp::args(&frame));
-        let frame = match rule(&request) {
+        let replies = request.replies();
+        let frame = match rule(request).await {
             Handling::Forward => frame,
             Handling::Rewrite(args) => redis::Cmd::new().arg(args).get_packed_command(),
             Handling::Reply(reply) => {
@@ -266,8 +295,7 @@ impl Exchange {
             }
         };
         self.to_server.extend(frame);
-        let forwarded = Pending::Forwarded(request.replies());
-        self.pending.push_back(forwarded);
+        self.pending.push_back(Pending::Forwarded(replies));
     }
 
     fn on_reply(&mut self, frame: &[u8]) {
@@ -294,15 +322,16 @@ impl Exchange {
 mod tests {
     use super::*;
 
-    #[test]
-    fn a_refusal_follows_the_replies_to_earlier_requests() {
-        let rule = |request: &Request| match request.name() {
+    #[tokio::test]
+    async fn a_refusal_follows_the_replies_to_earlier_requests() {
+        let rule = async |request: Request| match request.name() {
             "ROLE" => Handling::refuse("ERR no"),
             _ => Handling::Forward,
         };
         let mut exchange = Exchange::default();
         for args in [&["SUBSCRIBE", "a", "b"][..], &["ROLE"], &["PING"]] {
-            exchange.on_request(redis::Cmd::new().arg(args).get_packed_command(), &rule);
+            let frame = redis::Cmd::new().arg(args).get_packed_command();
+            exchange.on_request(frame, &rule).await;
         }
         let confirmation = "*3\r\n$9\r\nsubscribe\r\n$1\r\na\r\n:1\r\n";
         let message = "*3\r\n$7\r\nmessage\r\n$1\r\na\r\n$1\r\n0\r\n";

@@ -3,9 +3,10 @@
 use std::sync::{Arc, Mutex};
 
 use leasehold::{Client, Severity, Topic};
+use leasehold_test::proxy::front::{Front, Handling};
 use leasehold_test::{DURABLE, Server, WAIT};
 
-use super::front::{Front, calls, error, reply};
+use super::front::{self, calls, error, reply};
 use super::{assert_fix, examine, only, topics};
 
 async fn all_keys(server: &Server) -> Vec<String> {
@@ -17,7 +18,7 @@ async fn the_live_check_uses_only_scratch_names_under_the_prefix() {
     let server = Server::start_with(&DURABLE).await;
     let batches = Arc::new(Mutex::new(vec![]));
     let seen = Arc::clone(&batches);
-    let front = Front::start(&server, move |args| {
+    let front = front::start(&server, move |args| {
         if calls(args, "renew") {
             let keys = args[3..][..args[2].parse().unwrap()].iter();
             let keys: Vec<_> = keys.map(|key| (*key).to_owned()).collect();
@@ -29,7 +30,7 @@ async fn the_live_check_uses_only_scratch_names_under_the_prefix() {
     let holder = Client::connect(&server.url()).await.unwrap();
     let guard = holder.mutex("app:orders").lock().await.unwrap();
     let client = Client::builder().prefix("app:").key_tracking(false);
-    let client = client.connect(&front.url).await.unwrap();
+    let client = client.connect(&front.url()).await.unwrap();
     assert_eq!(client.examine().await.unwrap()[0].findings, []);
     assert_eq!(server.keys().await, ["app:orders"]);
     guard.release().await.unwrap();
@@ -52,7 +53,7 @@ async fn a_rejected_step_is_reported_with_the_reason_and_leaves_no_key() {
     for (step, matches) in steps {
         let server = Server::start_with(&DURABLE).await;
         let reject = move |args: &[&str]| matches(args).then(|| error("ERR bad lua script"));
-        let all = examine(&Front::start(&server, reject).await.url).await;
+        let all = examine(&front::start(&server, reject).await.url()).await;
         let finding = only(&all, Topic::Locking);
         assert_eq!(finding.severity, Severity::Error);
         assert!(finding.seen.starts_with(step), "{finding:?}");
@@ -77,11 +78,11 @@ async fn a_user_who_may_not_release_leaves_no_lock() {
 #[tokio::test]
 async fn a_rejected_batch_is_a_note_if_single_renewals_work() {
     let server = Server::start_with(&DURABLE).await;
-    let front = Front::start(&server, |args| {
+    let front = front::start(&server, |args| {
         (calls(args, "renew") && args[2] != "1").then(|| error("ERR keys must be in one slot"))
     })
     .await;
-    let all = examine(&front.url).await;
+    let all = examine(&front.url()).await;
     assert_eq!(topics(&all), [(Severity::Note, Topic::Locking)]);
     let finding = only(&all, Topic::Locking);
     assert!(finding.seen.contains("in one slot"), "{finding:?}");
@@ -97,7 +98,7 @@ async fn a_missing_notification_is_a_warning() {
     let check = async |(command, replacement, expected): (&'static str, Vec<String>, &str)| {
         let server = Server::start_with(&DURABLE).await;
         let rewrite = move |args: &[&str]| (args[0] == command).then(|| replacement.clone());
-        let all = examine(&Front::start(&server, rewrite).await.url).await;
+        let all = examine(&front::start(&server, rewrite).await.url()).await;
         assert_eq!(all[0].worst(), Some(Severity::Warning), "{all:#?}");
         let finding = only(&all, Topic::Announcements);
         assert_eq!(finding.severity, Severity::Warning);
@@ -112,22 +113,23 @@ async fn a_missing_notification_is_a_warning() {
 async fn a_server_that_grants_a_held_lock_is_an_error() {
     let server = Server::start_with(&DURABLE).await;
     let grant = |args: &[&str]| calls(args, "mutex_acquire").then(|| reply("nil"));
-    let all = examine(&Front::start(&server, grant).await.url).await;
+    let all = examine(&front::start(&server, grant).await.url()).await;
     assert_eq!(only(&all, Topic::Exclusion).severity, Severity::Error);
 }
 
 #[tokio::test]
 async fn a_server_that_never_replies_to_an_acquire_ends_the_check() {
     let server = Server::start_with(&DURABLE).await;
-    let front = Front::start_async(&server, async |request| {
-        let args: Vec<_> = request.iter().map(String::as_str).collect();
+    let front = Front::start_async(server.port(), async |request| {
+        let args: Vec<_> = request.0.iter().map(String::as_str).collect();
         if calls(&args, "mutex_acquire") {
             std::future::pending::<()>().await;
         }
-        request
+        Handling::Forward
     })
     .await;
-    let examine = Client::builder().call_timeout(WAIT).examine(&front.url);
+    let url = front.url();
+    let examine = Client::builder().call_timeout(WAIT).examine(&url);
     let all = leasehold_test::step("the check", examine).await.unwrap();
     let finding = only(&all, Topic::Locking);
     assert!(finding.seen.starts_with("acquiring"), "{finding:?}");
@@ -157,12 +159,12 @@ async fn a_failed_connection_attempt_leaves_no_client_record() {
 #[tokio::test]
 async fn a_server_that_refuses_time_only_in_scripts_is_explained() {
     let server = Server::start_with(&["--rename-command", "TIME", ""]).await;
-    let front = Front::start(&server, |args| match args[0] {
+    let front = front::start(&server, |args| match args[0] {
         "TIME" => Some(reply("{'1900000000', '0'}")),
         _ => None,
     })
     .await;
-    let client = Client::connect(&front.url).await.unwrap();
+    let client = Client::connect(&front.url()).await.unwrap();
     let report = format!("{:?}", client.examine().await.unwrap());
     assert!(report.contains("does not support TIME"), "{report}");
     for error in [

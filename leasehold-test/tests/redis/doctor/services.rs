@@ -1,10 +1,11 @@
 //! Reports on imitations of managed services, proxies and servers that cannot exclude.
 
 use leasehold::{Severity, Topic};
+use leasehold_test::proxy::front::{Front, Handling};
 use leasehold_test::{DURABLE, Server, step};
 use tokio::sync::watch;
 
-use super::front::{Front, Request, error, info_with, reply};
+use super::front::{self, Request, error, info_with, reply};
 use super::{assert_fix, examine, only, topics};
 
 const RACE: &str = include_str!("../../../../leasehold/src/store/redis/doctor/race.lua");
@@ -20,9 +21,9 @@ async fn without_config_the_fix_names_the_providers_console() {
     let mut fronts = vec![];
     for config in [error("FORBIDDEN ask your provider"), reply("{}")] {
         let rewrite = move |args: &[&str]| (args[0] == "CONFIG").then(|| config.clone());
-        fronts.push(Front::start(&server, rewrite).await);
+        fronts.push(front::start(&server, rewrite).await);
     }
-    for url in [&renamed.url(), &fronts[0].url, &fronts[1].url] {
+    for url in [&renamed.url(), &fronts[0].url(), &fronts[1].url()] {
         let all = examine(url).await;
         let expected = [
             (Severity::Error, Topic::Eviction),
@@ -45,10 +46,10 @@ async fn the_fix_says_how_to_keep_a_setting_across_restarts() {
         ("/etc/redis.conf", "then update /etc/redis.conf"),
     ] {
         let info = info_with(&format!("config_file:{file}\r\n"));
-        let front = Front::start(&server, move |args| {
+        let front = front::start(&server, move |args| {
             (args == ["INFO"]).then(|| info.clone())
         });
-        let all = examine(&front.await.url).await;
+        let all = examine(&front.await.url()).await;
         assert_fix(only(&all, Topic::Eviction), expected);
         assert!(!format!("{all:?}").contains("REWRITE"), "{all:#?}");
     }
@@ -57,12 +58,12 @@ async fn the_fix_says_how_to_keep_a_setting_across_restarts() {
 #[tokio::test]
 async fn an_eviction_policy_with_an_unknown_limit_is_a_warning() {
     let server = Server::start_with(&DURABLE).await;
-    let front = Front::start(&server, |args| match args[0] {
+    let front = front::start(&server, |args| match args[0] {
         "INFO" => Some(reply("'maxmemory_policy:volatile-lru'")),
         "CONFIG" => Some(reply("{}")),
         _ => None,
     });
-    let all = examine(&front.await.url).await;
+    let all = examine(&front.await.url()).await;
     assert_eq!(only(&all, Topic::Eviction).severity, Severity::Warning);
 }
 
@@ -72,12 +73,12 @@ async fn without_role_and_config_the_replicas_are_read_from_info() {
     let replica = Server::start_with(&DURABLE).await;
     let entry = format!("ip=127.0.0.1,port={},state=online,lag=0", replica.port());
     let info = info_with(&format!("slave0:{entry}\r\n"));
-    let front = Front::start(&server, move |args| match args {
+    let front = front::start(&server, move |args| match args {
         ["INFO"] => Some(info.clone()),
         ["ROLE" | "CONFIG", ..] => Some(error("ERR unknown command")),
         _ => None,
     });
-    let all = examine(&front.await.url).await;
+    let all = examine(&front.await.url()).await;
     assert!(all[1].name.ends_with(&replica.port().to_string()));
     let finding = only(&all, Topic::Failover);
     assert_eq!(finding.severity, Severity::Warning);
@@ -88,11 +89,11 @@ async fn without_role_and_config_the_replicas_are_read_from_info() {
 async fn optional_commands_may_be_rejected_in_any_words() {
     let server = Server::start_with(&DURABLE).await;
     for message in ["ERR Command is not available", "UNSUPPORTED sorry"] {
-        let front = Front::start(&server, move |args| {
+        let front = front::start(&server, move |args| {
             let optional = ["INFO", "CONFIG", "ACL", "CLIENT", "SCAN"];
             optional.contains(&args[0]).then(|| error(message))
         });
-        let all = examine(&front.await.url).await;
+        let all = examine(&front.await.url()).await;
         let notes = [Topic::Commands, Topic::Unseen].map(|topic| (Severity::Note, topic));
         assert_eq!(topics(&all), notes);
         let seen = &only(&all, Topic::Commands).seen;
@@ -106,13 +107,13 @@ async fn optional_commands_may_be_rejected_in_any_words() {
 #[tokio::test]
 async fn a_proxy_that_rejects_all_other_commands_gets_a_useful_report() {
     let server = Server::start_with(&DURABLE).await;
-    let front = Front::start(&server, |args| {
+    let front = front::start(&server, |args| {
         let scripts = ["HELLO", "PING", "SCRIPT", "EVAL", "EVALSHA"];
         let pubsub = ["PUBLISH", "SUBSCRIBE", "UNSUBSCRIBE"];
         let is_supported = scripts.contains(&args[0]) || pubsub.contains(&args[0]);
         (!is_supported).then(|| error("ERR unknown command"))
     });
-    let all = examine(&front.await.url).await;
+    let all = examine(&front.await.url()).await;
     assert_eq!(all[0].what, "unknown role");
     assert_eq!(topics(&all), [(Severity::Note, Topic::Unseen)]);
     assert_fix(&all[0].findings[0], "maxmemory-policy is noeviction");
@@ -132,10 +133,10 @@ async fn a_missing_script_cache_is_a_note_if_eval_works() {
 #[tokio::test]
 async fn a_command_that_only_scripts_may_call_is_not_an_error() {
     let server = Server::start_with(&DURABLE).await;
-    let front = Front::start(&server, |args| {
+    let front = front::start(&server, |args| {
         (args[0] == "HGETALL").then(|| error("ERR no"))
     });
-    let all = examine(&front.await.url).await;
+    let all = examine(&front.await.url()).await;
     assert_eq!(topics(&all), [(Severity::Warning, Topic::Commands)]);
 }
 
@@ -156,7 +157,7 @@ async fn servers_with_several_writers_are_warnings() {
     ];
     for (request, replacement, expected) in cases {
         let rewrite = move |args: &[&str]| (args == request).then(|| replacement.clone());
-        let all = examine(&Front::start(&server, rewrite).await.url).await;
+        let all = examine(&front::start(&server, rewrite).await.url()).await;
         let finding = only(&all, Topic::Exclusion);
         assert_eq!(finding.severity, Severity::Warning);
         assert!(finding.seen.contains(expected), "{finding:?}");
@@ -166,20 +167,20 @@ async fn servers_with_several_writers_are_warnings() {
 #[tokio::test]
 async fn an_active_replica_without_role_is_recognized_from_info() {
     let server = Server::start_with(&DURABLE).await;
-    let front = Front::start(&server, |args| match args {
+    let front = front::start(&server, |args| match args {
         ["ROLE"] => Some(error("ERR unknown command")),
         ["INFO"] => Some(info_with("role:active-replica\r\n")),
         _ => None,
     });
-    let all = examine(&front.await.url).await;
+    let all = examine(&front.await.url()).await;
     assert!(all[0].what.starts_with("active replica"), "{all:#?}");
     assert_eq!(only(&all, Topic::Exclusion).severity, Severity::Warning);
 }
 
 /// Makes the first racing script wait for one on another connection, and then read its value.
-async fn interleave(request: Request, writers: watch::Sender<Vec<String>>) -> Request {
+async fn interleave(request: Request, writers: watch::Sender<Vec<String>>) -> Handling {
     if request[0] != "EVALSHA" || request[1] != redis::Script::new(RACE).get_hash() {
-        return request;
+        return Handling::Forward;
     }
     writers.send_modify(|writers| writers.push(request[4].clone()));
     let mut writers = writers.subscribe();
@@ -190,15 +191,17 @@ async fn interleave(request: Request, writers: watch::Sender<Vec<String>>) -> Re
          local redis = {{call = real.call, pcall = function() return '{latest}' end}}
          {RACE}"
     );
-    [&["EVAL".to_owned(), script], &request[2..]].concat()
+    Handling::Rewrite([&["EVAL".to_owned(), script], &request[2..]].concat())
 }
 
 #[tokio::test]
 async fn scripts_that_are_not_atomic_are_an_error() {
     let server = Server::start_with(&DURABLE).await;
     let writers = watch::Sender::new(vec![]);
-    let front = Front::start_async(&server, move |request| interleave(request, writers.clone()));
-    let all = examine(&front.await.url).await;
+    let front = Front::start_async(server.port(), move |request| {
+        interleave(request.0, writers.clone())
+    });
+    let all = examine(&front.await.url()).await;
     assert_eq!(topics(&all), [(Severity::Error, Topic::Exclusion)]);
     assert_eq!(server.keys().await, [""; 0]);
 }
@@ -207,10 +210,10 @@ async fn scripts_that_are_not_atomic_are_an_error() {
 async fn garnet_gets_a_note_even_if_no_scripts_overlap() {
     let server = Server::start_with(&DURABLE).await;
     let info = info_with("garnet_version:1.0.50\r\n");
-    let front = Front::start(&server, move |args| {
+    let front = front::start(&server, move |args| {
         (args == ["INFO"]).then(|| info.clone())
     });
-    let all = examine(&front.await.url).await;
+    let all = examine(&front.await.url()).await;
     assert_eq!(all[0].what, "master, Garnet 1.0.50");
     assert_eq!(topics(&all), [(Severity::Note, Topic::Exclusion)]);
     assert_fix(&all[0].findings[0], "--lua-transaction-mode");

@@ -3,7 +3,7 @@
 use leasehold::{Examined, Severity, Topic};
 use leasehold_test::{DURABLE, Server};
 
-use super::front::{Front, Request, error, info_with, reply};
+use super::front::{self, Request, error, info_with, reply};
 use super::{examine, only, topics};
 
 const RACE: &str = include_str!("../../../../leasehold/src/store/redis/doctor/race.lua");
@@ -22,13 +22,13 @@ async fn examine_with(
     role: Option<Request>,
     settings: &'static [&str],
 ) -> Vec<Examined> {
-    let front = Front::start(server, move |args| match args {
+    let front = front::start(server, move |args| match args {
         ["INFO"] => Some(info.clone()),
         ["ROLE"] => role.clone(),
         ["CONFIG", "GET", name] if settings.contains(name) => Some(reply("{}")),
         _ => None,
     });
-    examine(&front.await.url).await
+    examine(&front.await.url()).await
 }
 
 #[track_caller]
@@ -130,12 +130,12 @@ async fn a_rejected_quorum_check_is_reported_as_unknown() {
     let port = master.port().to_string();
     let monitor = ["SENTINEL", "MONITOR", "locks", "127.0.0.1", &port, "1"];
     sentinel.query::<()>(&monitor).await;
-    let front = Front::start(&sentinel, |args| {
+    let front = front::start(&sentinel, |args| {
         let is_check = args.starts_with(&["SENTINEL", "CKQUORUM"]);
         is_check.then(|| vec!["UNKNOWN".to_owned()])
     })
     .await;
-    let url = front.url.replace("redis:", "redis-sentinel:") + "locks";
+    let url = front.url().replace("redis:", "redis-sentinel:") + "locks";
     assert_unknown(&examine(&url).await, "quorum");
 }
 
@@ -143,8 +143,8 @@ async fn a_rejected_quorum_check_is_reported_as_unknown() {
 #[tokio::test]
 async fn atomicity_is_checked_even_if_loading_a_script_has_no_effect() {
     let server = Server::start_with(&DURABLE).await;
-    let front = Front::start(&server, |args| {
+    let front = front::start(&server, |args| {
         (args == ["SCRIPT", "LOAD", RACE]).then(|| reply("'loaded'"))
     });
-    assert_eq!(topics(&examine(&front.await.url).await), []);
+    assert_eq!(topics(&examine(&front.await.url()).await), []);
 }
