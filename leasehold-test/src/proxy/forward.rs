@@ -5,6 +5,7 @@ use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use bytes::BytesMut;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::sync::watch;
@@ -85,7 +86,7 @@ struct Pipe<R, W> {
     to: W,
     flow: watch::Receiver<Flow>,
     /// Received bytes that do not form a complete frame yet.
-    buffer: Vec<u8>,
+    buffer: BytesMut,
 }
 
 impl<R: AsyncRead + Unpin, W: AsyncWrite + Unpin> Pipe<R, W> {
@@ -94,7 +95,7 @@ impl<R: AsyncRead + Unpin, W: AsyncWrite + Unpin> Pipe<R, W> {
             from,
             to,
             flow,
-            buffer: Vec::new(),
+            buffer: BytesMut::new(),
         }
     }
 
@@ -170,13 +171,8 @@ impl<R: AsyncRead + Unpin, W: AsyncWrite + Unpin> Pipe<R, W> {
             return Ok(None);
         }
         self.wait(read).await;
-        let (mut frames, mut begin) = (Vec::new(), 0);
-        while let Some(length) = resp::frame(&self.buffer[begin..]) {
-            frames.push(self.buffer[begin..begin + length].to_vec());
-            begin += length;
-        }
-        self.buffer.drain(..begin);
-        Ok(Some(frames))
+        let frames = std::iter::from_fn(|| resp::take_frame(&mut self.buffer));
+        Ok(Some(frames.collect()))
     }
 
     /// Waits for as long as the current setting delays `bytes` bytes.

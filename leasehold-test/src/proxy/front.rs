@@ -6,6 +6,7 @@ use std::collections::VecDeque;
 use std::io;
 use std::sync::Arc;
 
+use bytes::BytesMut;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinSet;
@@ -160,13 +161,13 @@ impl Front {
 #[derive(Debug)]
 pub struct Connection {
     stream: TcpStream,
-    received: Vec<u8>,
+    received: BytesMut,
 }
 
 impl Connection {
     fn new(stream: TcpStream) -> Self {
         let _ = stream.set_nodelay(true);
-        let received = Vec::new();
+        let received = BytesMut::new();
         Self { stream, received }
     }
 
@@ -217,7 +218,7 @@ impl Connection {
 
     async fn next_frame(&mut self) -> io::Result<Vec<u8>> {
         loop {
-            if let Some(frame) = take_frame(&mut self.received) {
+            if let Some(frame) = resp::take_frame(&mut self.received) {
                 return Ok(frame);
             }
             if self.stream.read_buf(&mut self.received).await? == 0 {
@@ -235,7 +236,7 @@ async fn serve<F: Future<Output = Handling>>(
 ) -> io::Result<()> {
     let mut server = TcpStream::connect(("127.0.0.1", target)).await?;
     server.set_nodelay(true)?;
-    let (mut requests, mut replies) = (Vec::new(), Vec::new());
+    let (mut requests, mut replies) = (BytesMut::new(), BytesMut::new());
     let mut exchange = Exchange::default();
     loop {
         let read = tokio::select! {
@@ -245,21 +246,16 @@ async fn serve<F: Future<Output = Handling>>(
         if read == 0 {
             return Ok(());
         }
-        while let Some(frame) = take_frame(&mut requests) {
+        while let Some(frame) = resp::take_frame(&mut requests) {
             exchange.on_request(frame, &*rule).await;
         }
-        while let Some(frame) = take_frame(&mut replies) {
+        while let Some(frame) = resp::take_frame(&mut replies) {
             exchange.on_reply(&frame);
         }
         let (to_server, to_client) = (&mut exchange.to_server, &mut exchange.to_client);
         server.write_all(&std::mem::take(to_server)).await?;
         client.write_all(&std::mem::take(to_client)).await?;
     }
-}
-
-fn take_frame(buffer: &mut Vec<u8>) -> Option<Vec<u8>> {
-    let length = resp::frame(buffer)?;
-    Some(buffer.drain(..length).collect())
 }
 
 /// The state of one connection. It keeps the front's own replies in order with the server's.

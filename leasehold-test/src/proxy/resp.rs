@@ -1,45 +1,38 @@
-//! Minimal RESP parsing: frame boundaries, and the arguments of requests.
+//! Splits a stream into RESP frames, which keep their original bytes, and inspects them.
 
-/// Returns the length of the first frame, or `None` if it is incomplete.
-pub(super) fn frame(bytes: &[u8]) -> Option<usize> {
-    let mut end = 0;
-    let mut open = 1_usize;
-    while open > 0 {
-        let rest = bytes.get(end..)?;
-        let line = rest.windows(2).position(|pair| pair == b"\r\n")?;
-        let (kind, length) = (rest.first()?, number(&rest[1..line]));
-        end += line + 2;
-        open -= 1;
-        match kind {
-            // RESP2 encodes null as a length of -1.
-            b'$' | b'=' | b'!' => end += length.map_or(0, |length| length + 2),
-            b'*' | b'~' | b'>' => open += length.unwrap_or(0),
-            b'%' => open += 2 * length.unwrap_or(0),
-            // An attribute precedes the value that it describes.
-            b'|' => open += 2 * length.unwrap_or(0) + 1,
-            _ => {}
-        }
+use bytes::{Buf, Bytes, BytesMut};
+use resp_rs::ParseError;
+use resp_rs::resp3::{Frame, parse_frame};
+
+/// Removes the first frame from `buffer`, or returns `None` if it is incomplete.
+pub(super) fn take_frame(buffer: &mut BytesMut) -> Option<Vec<u8>> {
+    let input = std::mem::take(buffer).freeze();
+    let length = frame_length(&input);
+    // Nothing else refers to the input, so this copies nothing.
+    *buffer = input.into();
+    let frame = buffer[..length?].to_vec();
+    buffer.advance(frame.len());
+    Some(frame)
+}
+
+fn frame_length(input: &Bytes) -> Option<usize> {
+    match parse_frame(input.clone()) {
+        // An attribute precedes the value that it describes.
+        Ok((Frame::Attribute(_), rest)) => Some(input.len() - rest.len() + frame_length(&rest)?),
+        Ok((_, rest)) => Some(input.len() - rest.len()),
+        Err(ParseError::Incomplete) => None,
+        // Anything else, such as an inline command, is forwarded line by line.
+        Err(_) => Some(input.windows(2).position(|pair| pair == b"\r\n")? + 2),
     }
-    (end <= bytes.len()).then_some(end)
 }
 
 /// Returns the arguments of a request, which is an array of bulk strings.
 pub(super) fn args(request: &[u8]) -> Vec<String> {
-    let mut args = Vec::new();
-    let mut rest = request;
-    while let Some(line) = rest.windows(2).position(|pair| pair == b"\r\n") {
-        let length = match rest.first() {
-            Some(b'$') => number(&rest[1..line]).unwrap_or(0),
-            _ => {
-                rest = &rest[line + 2..];
-                continue;
-            }
-        };
-        let arg = &rest[line + 2..][..length];
-        args.push(String::from_utf8_lossy(arg).into_owned());
-        rest = &rest[line + 2 + length + 2..];
-    }
-    args
+    elements(request)
+        .iter()
+        .filter_map(Frame::as_bytes)
+        .map(|arg| String::from_utf8_lossy(arg).into_owned())
+        .collect()
 }
 
 /// Returns `true` if a frame from the server is a pub/sub message or an invalidation, not a reply.
@@ -53,14 +46,18 @@ pub(super) fn is_resp2_message(frame: &[u8]) -> bool {
 }
 
 fn starts_with_message_kind(frame: &[u8]) -> bool {
-    let kinds: [&[u8]; 4] = [b"message", b"pmessage", b"smessage", b"invalidate"];
-    let kind = frame.split(|byte| *byte == b'\n').nth(2);
-    let kind = kind.and_then(|line| line.strip_suffix(b"\r"));
-    kind.is_some_and(|kind| kinds.contains(&kind))
+    matches!(
+        elements(frame).first().and_then(Frame::as_str),
+        Some("message" | "pmessage" | "smessage" | "invalidate")
+    )
 }
 
-fn number(digits: &[u8]) -> Option<usize> {
-    std::str::from_utf8(digits).ok()?.parse().ok()
+/// Returns the elements of an array or a push. Other frames have none.
+fn elements(frame: &[u8]) -> Vec<Frame> {
+    match parse_frame(Bytes::copy_from_slice(frame)) {
+        Ok((Frame::Array(Some(elements)) | Frame::Push(elements), _)) => elements,
+        _ => Vec::new(),
+    }
 }
 
 #[cfg(test)]
@@ -82,16 +79,20 @@ mod tests {
             "|1\r\n+a\r\n:1\r\n+OK\r\n",
             ">3\r\n$9\r\nsubscribe\r\n$1\r\nx\r\n:1\r\n",
             "=7\r\ntxt:abc\r\n",
+            "PING\r\n",
         ] {
-            for end in 0..complete.len() {
-                assert_eq!(
-                    frame(&complete.as_bytes()[..end]),
-                    None,
-                    "{complete:?} to {end}"
-                );
+            let mut buffer = BytesMut::new();
+            for byte in complete.bytes() {
+                assert_eq!(take_frame(&mut buffer), None, "{buffer:?} of {complete:?}");
+                buffer.extend([byte]);
             }
-            let more = format!("{complete}+next\r\n");
-            assert_eq!(frame(more.as_bytes()), Some(complete.len()), "{complete:?}");
+            buffer.extend(b"+next\r\n");
+            assert_eq!(
+                take_frame(&mut buffer),
+                Some(complete.into()),
+                "{complete:?}"
+            );
+            assert_eq!(buffer, "+next\r\n");
         }
     }
 
