@@ -107,6 +107,7 @@ fn the_json_of_each_lock_kind_is_unchanged() {
         });
         if kind == "plain" {
             assert_json(&fixture, &format!("status {name} --plain"), &status);
+            assert_json(&fixture, "ls --plain", &json!([status]));
         } else {
             assert_json(&fixture, &format!("status {name}"), &status);
             assert_json(&fixture, "ls", &json!([status]));

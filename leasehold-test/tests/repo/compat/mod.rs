@@ -1,6 +1,7 @@
 //! Compatibility with the releases. See `docs/compatibility.md`.
 
 mod api;
+mod custody_keys;
 mod escaped_names;
 mod fixture;
 mod holder_records;

@@ -1,5 +1,5 @@
 //! Checks that new values, holder records and run records have the keys and fields that 0.1.1
-//! and 0.1.2 wrote, in the local store and on a server.
+//! to 0.1.3 wrote, in the local store and on a server.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, UNIX_EPOCH};
@@ -111,6 +111,25 @@ async fn a_new_value_has_the_released_format() {
             assert_ne!(removed.text("request"), expiring.text("request"));
             assert!(removed.has_ttl, "{key}");
         }
+    }
+}
+
+#[tokio::test]
+async fn only_a_manual_write_has_a_leading_zero_in_its_request() {
+    for store in RawStore::both().await {
+        let mutex = store.connect().await.value_mutex("value");
+        let has_leading_zero = async || {
+            let record = store.hash("{value}:leasehold_value").await;
+            let (_, number) = record.text("request").split_once(':').unwrap();
+            number.len() > 1 && number.starts_with('0')
+        };
+        let computed = mutex.get_or_compute(async |_| Ok::<_, ()>(vec![1])).await;
+        assert_eq!(computed.unwrap(), Ok(vec![1]));
+        assert!(!has_leading_zero().await);
+
+        mutex.lock().await.unwrap().commit(vec![2]).await.unwrap();
+        assert!(has_leading_zero().await);
+        assert_eq!(mutex.get().await.unwrap(), Some(vec![2]));
     }
 }
 
