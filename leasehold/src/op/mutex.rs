@@ -48,8 +48,10 @@ impl Operation for Acquire {
     type Reply = Acquired;
 
     fn keys(&self) -> KeyList<'_> {
-        let token_key = self.token_key.as_ref().map(TokenKey::as_str);
-        [self.name.as_str()].into_iter().chain(token_key).collect()
+        match &self.token_key {
+            Some(counter) => KeyList::from_slice(&[self.name.as_str(), counter.as_str()]),
+            None => KeyList::from_slice(&[self.name.as_str()]),
+        }
     }
 
     fn args(&self, out: &mut Args<'_>) {

@@ -15,8 +15,15 @@ impl<T> Closable<T> {
 
     /// Returns the store, or [`Error::Closed`].
     pub(super) fn get(&self) -> Result<Arc<T>> {
-        let slot = self.0.read().unwrap_or_else(PoisonError::into_inner);
-        slot.clone().ok_or(Error::Closed("`close` was called"))
+        self.with(Arc::clone)
+    }
+
+    /// Lends the store to `call`, which must neither block nor use `self`.
+    pub(super) fn with<R>(&self, call: impl FnOnce(&Arc<T>) -> R) -> Result<R> {
+        match &*self.0.read().unwrap_or_else(PoisonError::into_inner) {
+            Some(store) => Ok(call(store)),
+            None => Err(Error::Closed("`close` was called")),
+        }
     }
 
     /// Drops the store as soon as the requests that are using it have finished.

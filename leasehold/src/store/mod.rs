@@ -68,8 +68,8 @@ impl Store {
         let outcome = match self {
             Self::Memory(store) => store.submit(op, options),
             Self::Local(store) => store.submit(op, options),
-            Self::Redis(store) => match store.get() {
-                Ok(store) => store.submit(op, options),
+            Self::Redis(store) => match store.with(|store| store.submit(op, options)) {
+                Ok(outcome) => outcome,
                 Err(closed) => std::future::ready(Outcome::NotExecuted(closed)).boxed(),
             },
         };

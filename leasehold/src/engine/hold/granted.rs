@@ -369,7 +369,7 @@ impl Hold {
 
 impl Drop for Hold {
     fn drop(&mut self) {
-        if self.state.lock().counted {
+        if self.state.get_mut().counted {
             self.report_end();
         }
     }

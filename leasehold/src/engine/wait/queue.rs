@@ -256,12 +256,13 @@ impl Membership<'_> {
         if self.queue.get().is_some() {
             return false;
         }
-        if let Some(table) = self.table
-            && let hash_map::Entry::Occupied(entry) = table.0.lock().entry(self.key.clone())
-            && entry.get().queue.is_none()
-        {
-            entry.remove();
-            self.table = None;
+        if let Some(table) = self.table {
+            let mut queues = table.0.lock();
+            // The entry API would need a clone of the key.
+            match queues.remove_entry(&self.key) {
+                Some((key, entry)) if entry.queue.is_some() => drop(queues.insert(key, entry)),
+                _ => self.table = None,
+            }
         }
         self.table.is_none()
     }

@@ -12,7 +12,7 @@ use super::merge::{Entry, Mergeable, Merger};
 use super::queue::{self, Queued, Ticket};
 use crate::model::Timestamp;
 use crate::store::redis::reply::string;
-use crate::store::redis::resp::Value;
+use crate::store::redis::resp::{Commands, Value};
 use crate::store::{Event, EventHandler};
 
 pub(super) type Queue = queue::Queue<Request, Reply>;
@@ -26,6 +26,15 @@ pub(super) struct Request {
 }
 
 impl Request {
+    #[inline]
+    pub(super) fn new(commands: &Commands, merge: Option<Mergeable>) -> Self {
+        Self {
+            bytes: SmallVec::from_slice(commands.as_bytes()),
+            commands: commands.count(),
+            merge,
+        }
+    }
+
     pub(super) fn is_hand_off(&self) -> bool {
         self.merge.as_ref().is_some_and(Mergeable::is_hand_off)
     }

@@ -1,10 +1,9 @@
 //! Submits requests to one connection, and waits for their replies.
 
+use std::borrow::Cow;
 use std::future::poll_fn;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
-
-use smallvec::SmallVec;
 
 use super::codec::{Pushes, Queue, Reply, Request};
 use super::dialect::{self, Dialect, Withheld};
@@ -57,13 +56,14 @@ impl Handle {
         priority: Priority,
         merge: Option<Mergeable>,
     ) -> PendingReply {
-        let (request, withheld) = self.request(commands, merge);
-        let is_hand_off = request.is_hand_off();
-        let ticket = if request.commands == 0 {
+        let (commands, withheld) = self.supported(commands);
+        let is_hand_off = merge.as_ref().is_some_and(Mergeable::is_hand_off);
+        let ticket = if commands.count() == 0 {
             self.queue.push_reply(Reply::default())
         } else {
             // The acquire of a hand-off wakes the task, so that the two are written together.
-            self.queue.push(request, priority, !is_hand_off)
+            self.queue
+                .push(Request::new(&commands, merge), priority, !is_hand_off)
         };
         PendingReply {
             queue: Arc::clone(&self.queue),
@@ -75,9 +75,10 @@ impl Handle {
 
     /// Queues a request that cannot be canceled, and whose reply is discarded.
     pub(crate) fn submit_detached(&self, commands: &Commands, priority: Priority) {
-        let (request, _) = self.request(commands, None);
-        if request.commands > 0 {
-            self.queue.push_detached(request, priority);
+        let (commands, _) = self.supported(commands);
+        if commands.count() > 0 {
+            self.queue
+                .push_detached(Request::new(&commands, None), priority);
         }
     }
 
@@ -139,17 +140,12 @@ impl Handle {
     }
 
     /// Leaves out the commands that the server must not receive.
-    fn request(&self, commands: &Commands, merge: Option<Mergeable>) -> (Request, Withheld) {
-        let request = |commands: &Commands| Request {
-            bytes: SmallVec::from_slice(commands.as_bytes()),
-            commands: commands.count(),
-            merge,
-        };
+    fn supported<'a>(&self, commands: &'a Commands) -> (Cow<'a, Commands>, Withheld) {
         if self.dialect != Dialect::Minimal {
-            return (request(commands), Withheld::default());
+            return (Cow::Borrowed(commands), Withheld::default());
         }
         let (supported, withheld) = dialect::keep_minimal(commands);
-        (request(&supported), withheld)
+        (Cow::Owned(supported), withheld)
     }
 }
 

@@ -143,6 +143,7 @@ impl Commands {
         self.bytes.extend_from_slice(b"\r\n");
     }
 
+    #[inline]
     fn write_length(&mut self, marker: u8, length: usize) {
         // Copies of a constant size need no function call.
         let digit = |place: usize| DIGITS[length / place % 10];
@@ -153,13 +154,16 @@ impl Commands {
             10..100 => self
                 .bytes
                 .extend_from_slice(&[marker, digit(10), digit(1), b'\r', b'\n']),
-            _ => {
-                self.bytes.push(marker);
-                self.bytes
-                    .extend_from_slice(itoa::Buffer::new().format(length).as_bytes());
-                self.bytes.extend_from_slice(b"\r\n");
-            }
+            _ => self.write_long_length(marker, length),
         }
+    }
+
+    #[cold]
+    fn write_long_length(&mut self, marker: u8, length: usize) {
+        self.bytes.push(marker);
+        self.bytes
+            .extend_from_slice(itoa::Buffer::new().format(length).as_bytes());
+        self.bytes.extend_from_slice(b"\r\n");
     }
 }
 

@@ -73,14 +73,17 @@ impl Decoder {
     fn decode(&mut self, receive: &mut impl FnMut(Value) -> io::Result<()>) -> io::Result<()> {
         let is_large = self.buffer.capacity() > MAX_IDLE_BYTES;
         let mut input = std::mem::take(&mut self.buffer).freeze();
-        while !input.is_empty() {
-            let (frame, rest) = match parse_frame(input.clone()) {
+        // The parser consumes its argument, even if the frame is incomplete.
+        let mut unparsed = Some(input.clone());
+        while let Some(bytes) = unparsed.take().filter(|bytes| !bytes.is_empty()) {
+            let (frame, rest) = match parse_frame(bytes) {
                 Ok(parsed) => parsed,
                 Err(ParseError::Incomplete) if input.len() < MAX_REPLY_BYTES => break,
                 Err(ParseError::Incomplete) => return Err(invalid("it is larger than 64 MiB")),
                 Err(error) => return Err(invalid(error)),
             };
             input.advance(input.len() - rest.len());
+            unparsed = Some(rest);
             // An attribute only describes the value that follows it.
             if !matches!(frame, Frame::Attribute(_)) {
                 receive(value(frame)?)?;
