@@ -80,8 +80,8 @@ pub(crate) async fn interleave<T, F>(
 ) -> Result<Vec<Vec<F>>, BoxError> {
     let mut figures: Vec<_> = contenders.iter().map(|_| vec![]).collect();
     for round in 0..=rounds {
-        for (at, contender) in contenders.iter_mut().enumerate() {
-            let figure = measure(contender).await?;
+        for at in rotation(round, contenders.len()) {
+            let figure = measure(&mut contenders[at]).await?;
             // Discard the warm-up round.
             if round > 0 {
                 figures[at].push(figure);
@@ -89,6 +89,11 @@ pub(crate) async fn interleave<T, F>(
         }
     }
     Ok(figures)
+}
+
+/// Returns the order of the variants in a round. Each round starts with the next variant.
+pub(crate) fn rotation(round: u32, variants: usize) -> impl Iterator<Item = usize> {
+    (0..variants).map(move |position| (position + round as usize) % variants)
 }
 
 /// Returns the variants whose label contains `filter`, ignoring case.
@@ -104,4 +109,21 @@ pub(crate) fn select<T>(
         return Err(format!("no table row contains {filter:?}").into());
     }
     Ok(selected)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::interleave;
+
+    #[tokio::test]
+    async fn the_order_rotates_and_results_stay_with_their_variant() {
+        let mut order = String::new();
+        let measure = async |variant: &mut char| {
+            order.push(*variant);
+            Ok(*variant)
+        };
+        let results = interleave(2, &mut ['a', 'b', 'c'], measure).await.unwrap();
+        assert_eq!(order, "abcbcacab");
+        assert_eq!(results, [['a', 'a'], ['b', 'b'], ['c', 'c']]);
+    }
 }

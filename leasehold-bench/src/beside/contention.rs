@@ -8,7 +8,7 @@ use super::library::LEASEHOLD;
 use super::peer::{Bench, Peer};
 use crate::figures::{Spread, column, ratios, smallest_share, spread_cell};
 use crate::report::{Report, Target};
-use crate::run::BoxError;
+use crate::run::{BoxError, rotation};
 
 pub(super) const PROCESSES: usize = 3;
 /// Threads or tasks per process.
@@ -84,12 +84,12 @@ pub(super) async fn measure(
     report: &mut Report,
 ) -> Result<Vec<Vec<Contention>>, BoxError> {
     let mut results = column(peers, |_| vec![]);
-    for _ in 0..bench.run.rounds.min(MAX_ROUNDS) {
-        for (peer, rounds) in peers.iter_mut().zip(&mut results) {
+    for round in 0..bench.run.rounds.min(MAX_ROUNDS) {
+        for index in rotation(round, peers.len()) {
             let contend = async |peer: &mut Peer, bench: &Bench<'_>, name: &str| {
                 peer.contend(bench, name, kind).await
             };
-            rounds.push(peer.turn(bench, contend).await?);
+            results[index].push(peers[index].turn(bench, contend).await?);
         }
     }
     let caption = format!(

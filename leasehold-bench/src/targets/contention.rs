@@ -13,7 +13,7 @@ use super::proxy::Proxy;
 use crate::contender::{Contender, join_all};
 use crate::figures::{column, median_cell, smallest_share, spread_cell};
 use crate::report::{Report, Target};
-use crate::run::{BoxError, Run, select};
+use crate::run::{BoxError, Run, rotation, select};
 use crate::server::Server;
 
 /// The delay added to each client's round trips, in milliseconds.
@@ -75,8 +75,9 @@ pub(crate) async fn measure(run: &Run, report: &mut Report, filter: &str) -> Res
         quorum.push(Server::start_durable().await?);
     }
     let mut results: Vec<_> = locks.iter().map(|_| vec![]).collect();
-    for _ in 0..run.rounds.min(MAX_ROUNDS) {
-        for ((_, lock, delays), rounds) in locks.iter().zip(&mut results) {
+    for round in 0..run.rounds.min(MAX_ROUNDS) {
+        for index in rotation(round, locks.len()) {
+            let ((_, lock, delays), rounds) = (&locks[index], &mut results[index]);
             let servers = match lock {
                 Lock::Quorum => &quorum,
                 _ => std::slice::from_ref(&run.server),
