@@ -122,6 +122,26 @@ pub(crate) async fn run_tasks(
     Ok(Timing::of(latencies.concat(), elapsed, cpu))
 }
 
+/// Like [`run_tasks`], but only counts the ops, for a caller that times the whole call.
+pub(crate) async fn count_ops(
+    contenders: &[Contender],
+    duration: Duration,
+) -> Result<usize, BoxError> {
+    let end = Instant::now() + duration;
+    let run = |contender: Contender| async move {
+        let mut ops = 0;
+        let count = || {
+            let proceeds = Instant::now() < end;
+            ops += usize::from(proceeds);
+            proceeds
+        };
+        contender.run_while(count).await?;
+        Ok::<_, BoxError>(ops)
+    };
+    let ops = join_all(contenders.iter().cloned().map(run).collect()).await?;
+    Ok(ops.iter().sum())
+}
+
 /// Returns the results of all tasks in completion order, or the first error.
 pub(crate) async fn join_all<T: 'static, E: Into<BoxError> + 'static>(
     mut tasks: JoinSet<Result<T, E>>,

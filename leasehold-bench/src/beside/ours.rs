@@ -16,7 +16,7 @@ use tokio::time::{Instant, sleep};
 
 use super::contention::Kind;
 use super::driver::Answer;
-use crate::contender::{Contender, join_all, run_tasks};
+use crate::contender::{Contender, count_ops, join_all};
 use crate::run::BoxError;
 
 #[derive(Debug, Deserialize)]
@@ -125,7 +125,7 @@ impl Driver {
                     .map(one)
                     .collect::<Result<Vec<_>, _>>()?;
                 let duration = Duration::try_from_secs_f64(request.seconds)?;
-                let pairs = run_tasks(&crowd, duration).await?.ops;
+                let pairs = count_ops(&crowd, duration).await?;
                 return Ok(Done::Value(json!({ "pairs": pairs })));
             }
             "keep" => return self.keep(request).await,
