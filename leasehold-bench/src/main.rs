@@ -240,7 +240,12 @@ async fn measure(
         report::page_with_section(page, section, "")?;
     }
     let run = Run::begin(url, rounds, duration).await?;
-    let mut report = Report::begin(&run).await?;
+    let is_timed = match what {
+        #[cfg(feature = "rivals")]
+        What::Counts { .. } | What::Allocations => false,
+        _ => true,
+    };
+    let mut report = Report::begin(&run, is_timed).await?;
     run_scenarios(&what, &run, &mut report).await?;
     report.print();
     // These sections are for users, whereas the targets are for contributors.

@@ -42,8 +42,9 @@ pub(crate) struct Report {
 }
 
 impl Report {
-    /// Creates a report that records the hardware, server version and load average.
-    pub(crate) async fn begin(run: &Run) -> Result<Self, BoxError> {
+    /// Creates a report that records the hardware and the server version. If the scenario
+    /// `is_timed`, it also records the options and the load average.
+    pub(crate) async fn begin(run: &Run, is_timed: bool) -> Result<Self, BoxError> {
         let info = run.server.info("server").await?;
         let version = |name: &str| {
             let mut lines = info.lines();
@@ -55,13 +56,13 @@ impl Report {
         };
         let cores = std::thread::available_parallelism()?;
         let (rounds, duration) = (run.rounds, run.duration.as_secs_f64());
-        let environment = format!(
-            "Measured on {cores} vCPUs ({}) with {server}, \
-             `--rounds {rounds} --seconds {duration}`.\n\
-             Load average at the start: {}.\n",
-            processor(),
-            load(),
-        );
+        let processor = processor(&std::fs::read_to_string("/proc/cpuinfo").unwrap_or_default());
+        let mut environment = format!("Measured on {cores} vCPUs ({processor}) with {server}");
+        if is_timed {
+            write!(environment, ", `--rounds {rounds} --seconds {duration}`.")?;
+            write!(environment, "\nLoad average at the start: {}", load())?;
+        }
+        environment.push_str(".\n");
         Ok(Self {
             tables: String::new(),
             last_tables: String::new(),
@@ -172,11 +173,17 @@ fn replace(page: &str, section: &str, text: &str) -> Option<String> {
     Some(format!("{before}{heading}\n{text}{after}"))
 }
 
-fn processor() -> String {
-    let info = std::fs::read_to_string("/proc/cpuinfo").unwrap_or_default();
-    let mut lines = info.lines();
-    let model = lines.find_map(|line| line.strip_prefix("model name")?.split_once(": "));
-    model.map_or("unknown CPU", |(_, model)| model).to_owned()
+/// Describes the first processor in `/proc/cpuinfo`. A virtual machine often has a generic name.
+fn processor(info: &str) -> String {
+    let field = |name: &str| {
+        let mut fields = info.lines().filter_map(|line| line.split_once(':'));
+        fields.find_map(|(key, value)| (key.trim() == name).then_some(value.trim()))
+    };
+    let name = field("model name").unwrap_or("unknown CPU");
+    match (field("cpu family"), field("model")) {
+        (Some(family), Some(model)) => format!("{name}, family {family}, model {model}"),
+        _ => name.to_owned(),
+    }
 }
 
 fn load() -> String {
@@ -189,7 +196,14 @@ fn load() -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::replace;
+    use super::{processor, replace};
+
+    #[test]
+    fn a_processor_has_its_family_and_model() {
+        let info = "cpu family\t: 25\nmodel name\t: AMD EPYC\nmodel\t\t: 1\n";
+        assert_eq!(processor(info), "AMD EPYC, family 25, model 1");
+        assert_eq!(processor(""), "unknown CPU");
+    }
 
     #[test]
     fn a_section_is_replaced_and_no_other() {
