@@ -4,6 +4,8 @@ mod beside;
 mod chart;
 mod contender;
 #[cfg(feature = "rivals")]
+mod cores;
+#[cfg(feature = "rivals")]
 mod counts;
 mod figures;
 mod hand_over;

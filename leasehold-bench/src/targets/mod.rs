@@ -2,8 +2,6 @@
 
 pub(crate) mod command;
 pub(crate) mod contention;
-#[cfg(feature = "rivals")]
-mod cores;
 pub(crate) mod permits;
 mod proxy;
 pub(crate) mod renewals;

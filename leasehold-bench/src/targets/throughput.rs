@@ -3,8 +3,8 @@
 use leasehold::{Client, RedLock, Wire};
 use rslock::LockManager;
 
-use super::cores;
 use crate::contender::{Contender, label_with_tasks, run_tasks};
+use crate::cores;
 use crate::figures::{Timing, column, median_cell, ratios};
 use crate::minimal::Minimal;
 use crate::report::{Report, Target};

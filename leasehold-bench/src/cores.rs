@@ -11,7 +11,7 @@ use crate::server::Server;
 const THIS_THREAD: Pid = Pid::from_raw(0);
 
 /// Starts a server on the first core, and runs `clients` on the last, with one worker thread.
-pub(super) async fn separate<T>(
+pub(crate) async fn separate<T>(
     clients: impl AsyncFnOnce(&Server) -> Result<T, BoxError>,
 ) -> Result<T, BoxError> {
     let allowed = sched_getaffinity(THIS_THREAD)?;
