@@ -11,6 +11,7 @@ use crate::server::Server;
 const THIS_THREAD: Pid = Pid::from_raw(0);
 
 /// Starts a server on the first core, and runs `clients` on the last, with one worker thread.
+/// The processes that `clients` starts also run on the last core.
 pub(crate) async fn separate<T>(
     clients: impl AsyncFnOnce(&Server) -> Result<T, BoxError>,
 ) -> Result<T, BoxError> {

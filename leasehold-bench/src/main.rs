@@ -3,7 +3,6 @@
 mod beside;
 mod chart;
 mod contender;
-#[cfg(feature = "rivals")]
 mod cores;
 #[cfg(feature = "rivals")]
 mod counts;

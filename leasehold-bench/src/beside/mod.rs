@@ -11,6 +11,7 @@ mod renewal;
 use std::path::Path;
 
 use crate::chart::{self, Panel};
+use crate::cores;
 use crate::figures::{Latency, Spread, column, median_cell, pooled_cells, spread_cell};
 use crate::report::Report;
 use crate::run::{BoxError, Run};
@@ -25,13 +26,10 @@ const MANY: u32 = 64;
 
 /// Runs the same workloads on every library. `folder` contains the non-Rust drivers.
 pub(crate) async fn measure(run: &Run, report: &mut Report, folder: &Path) -> Result<(), BoxError> {
-    let bench = Bench { run, folder };
+    let alone = one_worker(run, report, folder).await?;
+
+    let bench = Bench::new(run, folder);
     let mut peers = start_peers(&bench).await?;
-
-    let alone = loads(&bench, &mut peers, 1).await?;
-    let caption = "One thread or spawned task. The drivers count ops but report no percentiles.";
-    add_loads(report, "One worker", caption, &peers, &alone);
-
     let many = loads(&bench, &mut peers, MANY).await?;
     let caption = "64 threads or spawned tasks share one client. Each has its own lock.";
     add_loads(report, "64 workers", caption, &peers, &many);
@@ -64,12 +62,37 @@ pub(crate) async fn measure_targets(
     report: &mut Report,
     folder: &Path,
 ) -> Result<(), BoxError> {
-    let bench = Bench { run, folder };
+    let bench = Bench::new(run, folder);
     let mut peers = start_peers(&bench).await?;
     contention::measure(&bench, &mut peers, Kind::Mutex, report).await?;
     renewal::measure(&bench, &mut peers[..=REDISSON], report).await?;
     add_retries(report, &peers);
     Ok(())
+}
+
+/// Measures one worker on a fixed core, because its rate depends more on whether it shares the
+/// server's core than on the library.
+async fn one_worker(
+    run: &Run,
+    report: &mut Report,
+    folder: &Path,
+) -> Result<Vec<Vec<Load>>, BoxError> {
+    cores::separate(async |server| {
+        // The drivers start on their core, so that each runtime sizes its thread pools for it.
+        let bench = Bench {
+            run,
+            server,
+            processes: 1,
+            folder,
+        };
+        let mut peers = start_peers(&bench).await?;
+        let caption = "One thread or spawned task. The client and the server have one core each.";
+        let alone = loads(&bench, &mut peers, 1).await?;
+        add_loads(report, "One worker", caption, &peers, &alone);
+        add_retries(report, &peers);
+        Ok(alone)
+    })
+    .await
 }
 
 async fn start_peers(bench: &Bench<'_>) -> Result<Vec<Peer>, BoxError> {

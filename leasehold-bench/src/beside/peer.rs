@@ -10,6 +10,7 @@ use super::contention::{self, Contention, Kind};
 use super::driver::Driver;
 use super::library::Library;
 use crate::run::{BoxError, Run};
+use crate::server::Server;
 
 /// The maximum number of attempts at a measurement that fails or times out.
 const ATTEMPTS: u32 = 3;
@@ -21,6 +22,9 @@ const TTL: Duration = Duration::from_secs(6);
 /// Settings shared by all libraries.
 pub(crate) struct Bench<'a> {
     pub(crate) run: &'a Run,
+    pub(crate) server: &'a Server,
+    /// The number of driver processes per library.
+    pub(crate) processes: usize,
     /// The directory that contains the drivers.
     pub(crate) folder: &'a Path,
 }
@@ -30,7 +34,7 @@ pub(crate) struct Peer {
     pub(crate) library: &'static Library,
     /// The errors that caused retries.
     pub(crate) troubles: Vec<String>,
-    drivers: [Driver; contention::PROCESSES],
+    drivers: Vec<Driver>,
     /// The number of measurements so far. Part of the lock names, because a failed measurement may
     /// leave locks held.
     turns: u32,
@@ -89,14 +93,14 @@ impl Peer {
         name: &str,
         threads: u32,
     ) -> Result<Load, BoxError> {
-        let [driver, ..] = &mut self.drivers;
+        let driver = &mut self.drivers[0];
         let turn = bench.run.duration;
-        let server = bench.run.server.cpu_time().await?;
+        let server = bench.server.cpu_time().await?;
         let client = driver.cpu_time()?;
         driver.send(load(name, threads, turn, true))?;
         let answer = driver.answer(turn).await?;
         let client = driver.cpu_time()? - client;
-        let server = bench.run.server.cpu_time().await? - server;
+        let server = bench.server.cpu_time().await? - server;
         let pairs = answer.value["pairs"].as_f64().filter(|pairs| *pairs > 0.0);
         let pairs = pairs.ok_or("no op completed; increase --seconds")?;
         Ok(Load {
@@ -113,7 +117,9 @@ impl Peer {
         name: &str,
     ) -> Result<Vec<f64>, BoxError> {
         let ask = |verb| json!({ "do": verb, "name": name });
-        let [holder, waiter, ..] = &mut self.drivers;
+        let [holder, waiter, ..] = &mut self.drivers[..] else {
+            return Err("a hand-off needs two driver processes".into());
+        };
         let (mut holder, mut waiter) = (holder, waiter);
         let mut times = vec![];
         holder.ask(ask("lock")).await?;
@@ -164,8 +170,8 @@ impl Peer {
         name: &str,
         key_tracking: bool,
     ) -> Result<Load, BoxError> {
-        let [driver, ..] = &mut self.drivers;
-        let server = &bench.run.server;
+        let driver = &mut self.drivers[0];
+        let server = bench.server;
         let ttl = u64::try_from(TTL.as_millis())?;
         let mut connect = json!({ "do": "connect", "client": 1, "url": server.url(), "ttl": ttl });
         if !key_tracking {
@@ -206,7 +212,16 @@ impl Peer {
     }
 }
 
-impl Bench<'_> {
+impl<'a> Bench<'a> {
+    pub(crate) fn new(run: &'a Run, folder: &'a Path) -> Self {
+        Self {
+            run,
+            server: &run.server,
+            processes: contention::PROCESSES,
+            folder,
+        }
+    }
+
     /// Waits until all locks of the renewal scenario exist.
     async fn all_held(&self, name: &str) -> Result<(), BoxError> {
         let mut exists = redis::cmd("EXISTS");
@@ -215,7 +230,7 @@ impl Bench<'_> {
         }
         let begun = Instant::now();
         while exists
-            .query_async::<u32>(&mut self.run.server.connection())
+            .query_async::<u32>(&mut self.server.connection())
             .await?
             < KEPT
         {
@@ -229,13 +244,12 @@ impl Bench<'_> {
 }
 
 /// Starts the drivers and warms them up.
-async fn start(
-    bench: &Bench<'_>,
-    library: &'static Library,
-) -> Result<[Driver; contention::PROCESSES], BoxError> {
-    let url = bench.run.server.url();
-    let begin = || Driver::start(library, bench.folder, url);
-    let mut drivers = [begin().await?, begin().await?, begin().await?];
+async fn start(bench: &Bench<'_>, library: &'static Library) -> Result<Vec<Driver>, BoxError> {
+    let url = bench.server.url();
+    let mut drivers = vec![];
+    for _ in 0..bench.processes {
+        drivers.push(Driver::start(library, bench.folder, url).await?);
+    }
     let name = format!("leasehold-bench:{}:warm-up", library.word);
     // Warm up the uncontended path, then the contended one.
     for (apart, share) in [(true, 0.8), (false, 0.2)] {
