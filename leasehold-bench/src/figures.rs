@@ -154,6 +154,14 @@ pub(crate) fn figure(number: f64) -> String {
     }
 }
 
+/// The heading for a [`ratio_cell`] of throughputs.
+pub(crate) const RELATIVE_THROUGHPUT: &str = "ops/s relative to Leasehold";
+
+/// Formats the median and range of a value, relative to `baseline` in the same round.
+pub(crate) fn ratio_cell<T>(rounds: &[T], baseline: &[T], value: impl Fn(&T) -> f64) -> String {
+    spread_cell(&ratios(&column(rounds, &value), &column(baseline, &value)))
+}
+
 /// Divides each value in `above` by the value from the same round in `below`.
 pub(crate) fn ratios(above: &[f64], below: &[f64]) -> Vec<f64> {
     let pairs = above.iter().zip(below);

@@ -6,7 +6,9 @@ use serde::{Deserialize, Serialize};
 
 use super::library::LEASEHOLD;
 use super::peer::{Bench, Peer};
-use crate::figures::{Spread, column, ratios, smallest_share, spread_cell};
+use crate::figures::{
+    RELATIVE_THROUGHPUT, Spread, column, ratio_cell, ratios, smallest_share, spread_cell,
+};
 use crate::report::{Report, Target};
 use crate::run::{BoxError, rotation};
 
@@ -98,7 +100,11 @@ pub(super) async fn measure(
          to an equal share.",
         bench.run.duration * DURATION_FACTOR
     );
-    let columns = ["ops/s (min–max)", "Smallest share (min–max)"];
+    let columns = [
+        "ops/s (min–max)",
+        "Smallest share (min–max)",
+        RELATIVE_THROUGHPUT,
+    ];
     let title = match kind {
         Kind::Mutex => "One contended lock",
         Kind::Fair => "One contended fair lock",
@@ -109,6 +115,7 @@ pub(super) async fn measure(
         let cells = [
             spread_cell(&column(rounds, |round| round.ops_per_second)),
             spread_cell(&column(rounds, |round| round.smallest_share)),
+            ratio_cell(rounds, &results[LEASEHOLD], |round| round.ops_per_second),
         ];
         report.row(&peer.library.title(), &cells);
     }

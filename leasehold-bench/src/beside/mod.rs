@@ -12,11 +12,14 @@ use std::path::Path;
 
 use crate::chart::{self, Panel};
 use crate::cores;
-use crate::figures::{Latency, Spread, column, median_cell, pooled_cells, spread_cell};
+use crate::figures::{
+    Latency, RELATIVE_THROUGHPUT, Spread, column, median_cell, pooled_cells, ratio_cell,
+    spread_cell,
+};
 use crate::report::Report;
 use crate::run::{BoxError, Run};
 use contention::{Contention, Kind};
-use library::{LIBRARIES, REDISSON};
+use library::{LEASEHOLD, LIBRARIES, REDISSON};
 use peer::{Bench, Load, Peer};
 
 pub(crate) use ours::drive;
@@ -117,6 +120,7 @@ fn add_loads(report: &mut Report, title: &str, caption: &str, peers: &[Peer], lo
         "ops/s (min–max)",
         "Client CPU (µs/op)",
         "Server CPU (µs/op)",
+        RELATIVE_THROUGHPUT,
     ];
     report.table(title, caption, "Library", &columns);
     for (peer, rounds) in peers.iter().zip(loads) {
@@ -125,6 +129,7 @@ fn add_loads(report: &mut Report, title: &str, caption: &str, peers: &[Peer], lo
             spread_cell(&throughputs),
             median_cell(rounds.iter().map(|load| load.client)),
             median_cell(rounds.iter().map(|load| load.server)),
+            ratio_cell(rounds, &loads[LEASEHOLD], |load| 1e6 / load.time),
         ];
         report.row(&peer.library.title(), &cells);
     }

@@ -2,7 +2,7 @@
 
 use super::library::{LEASEHOLD, REDISSON};
 use super::peer::{Bench, Peer};
-use crate::figures::{column, median_cell, ratios};
+use crate::figures::{column, median_cell, ratio_cell, ratios};
 use crate::report::{Report, Target};
 use crate::run::{BoxError, interleave};
 
@@ -27,7 +27,11 @@ pub(super) async fn measure(
     let results = interleave(bench.run.rounds.min(MAX_ROUNDS), &mut variants, turn).await?;
 
     let caption = "1,000 locks held with a 6 s TTL, for the libraries that renew automatically.";
-    let columns = ["Client CPU (ms/s)", "Server CPU (ms/s)"];
+    let columns = [
+        "Client CPU (ms/s)",
+        "Server CPU (ms/s)",
+        "Server CPU relative to Leasehold",
+    ];
     report.table("Renewal CPU time", caption, "Library", &columns);
     let redisson = column(&results[REDISSON], |load| load.server);
     for (&(index, key_tracking), rounds) in variants.iter().zip(&results) {
@@ -37,7 +41,11 @@ pub(super) async fn measure(
         };
         let client = median_cell(rounds.iter().map(|load| load.client / 1e3));
         let server = median_cell(rounds.iter().map(|load| load.server / 1e3));
-        report.row(&(peers[index].library.title() + setting), &[client, server]);
+        let relative = ratio_cell(rounds, &results[LEASEHOLD], |load| load.server);
+        report.row(
+            &(peers[index].library.title() + setting),
+            &[client, server, relative],
+        );
         if index == LEASEHOLD {
             report.target(
                 &format!("Renewal{setting}: server CPU / Redisson"),

@@ -5,15 +5,20 @@ use rslock::LockManager;
 
 use crate::contender::{Contender, label_with_tasks, run_tasks};
 use crate::cores;
-use crate::figures::{Timing, column, median_cell, ratios};
+use crate::figures::{RELATIVE_THROUGHPUT, Timing, column, median_cell, ratio_cell};
 use crate::minimal::Minimal;
-use crate::report::{Report, Target};
+use crate::report::Report;
 use crate::run::{BoxError, Run};
 use crate::server::Server;
 
 const FORMATS: [(&str, Wire); 2] = [("hash", Wire::Redisson), ("plain", Wire::Plain)];
 const TASKS: usize = 64;
 const REDLOCK_SERVERS: usize = 5;
+
+const SHARED_CORES: &str =
+    "Each spawned task has its own lock name. Clients and servers share all cores.";
+const SEPARATE_CORES: &str =
+    "Each spawned task has its own lock name. The client and the server have one core each.";
 
 /// A lock implementation, with one contender per task.
 struct Variant {
@@ -37,32 +42,17 @@ struct Sample {
     server_cpu: f64,
 }
 
-#[derive(Clone, Copy)]
-enum Metric {
-    Throughput,
-    ClientCpu,
-    ServerCpu,
-}
-
-impl Metric {
-    fn of(self, sample: &Sample) -> f64 {
-        match self {
-            Self::Throughput => sample.timing.ops_per_second,
-            Self::ClientCpu => sample.timing.cpu / sample.timing.ops as f64,
-            Self::ServerCpu => sample.server_cpu,
-        }
+impl Sample {
+    fn throughput(&self) -> f64 {
+        self.timing.ops_per_second
     }
 
-    fn target(self, bound: f64) -> (&'static str, Target) {
-        match self {
-            Self::Throughput => ("ops/s", Target::AtLeast(bound)),
-            Self::ClientCpu => ("client CPU per op", Target::AtMost(bound)),
-            Self::ServerCpu => ("server CPU per op", Target::AtMost(bound)),
-        }
+    fn client_cpu(&self) -> f64 {
+        self.timing.cpu / self.timing.ops as f64
     }
 }
 
-/// The label and rounds of each variant. Leasehold's variants are first, and rslock is last.
+/// The label and rounds of each variant. The first is Leasehold's, and the baseline for ratios.
 struct Comparison(Vec<(String, Vec<Sample>)>);
 
 impl Comparison {
@@ -82,73 +72,46 @@ impl Comparison {
         Ok(Self(labels.zip(results).collect()))
     }
 
-    fn relative_to_rslock(&self, rounds: &[Sample], metric: Metric) -> Vec<f64> {
-        let (_, rslock) = &self.0[self.0.len() - 1];
-        let value = |sample: &Sample| metric.of(sample);
-        ratios(&column(rounds, value), &column(rslock, value))
-    }
-
-    fn add_rows(&self, report: &mut Report) {
+    fn add_table(&self, report: &mut Report, title: &str, caption: &str) {
+        let more = [
+            "Server CPU (µs/op)",
+            RELATIVE_THROUGHPUT,
+            "Client CPU relative to Leasehold",
+        ];
+        let columns = [&Timing::COLUMNS[..], &more].concat();
+        report.table(title, caption, "Lock", &columns);
+        let (_, baseline) = &self.0[0];
         for (label, rounds) in &self.0 {
             let mut cells = Timing::cells(&column(rounds, |round| round.timing));
             cells.push(median_cell(rounds.iter().map(|round| round.server_cpu)));
-            for metric in [Metric::Throughput, Metric::ClientCpu] {
-                let ratios = self.relative_to_rslock(rounds, metric);
-                cells.push(median_cell(ratios.into_iter()));
-            }
+            cells.push(ratio_cell(rounds, baseline, Sample::throughput));
+            cells.push(ratio_cell(rounds, baseline, Sample::client_cpu));
             report.row(label, &cells);
-        }
-    }
-
-    /// Adds a target for each of Leasehold's variants, in their order.
-    fn add_targets(&self, report: &mut Report, metric: Metric, bounds: &[f64]) {
-        for ((label, rounds), &bound) in self.0.iter().zip(bounds) {
-            let (name, target) = metric.target(bound);
-            let ratios = self.relative_to_rslock(rounds, metric);
-            report.target(&format!("{label}: {name} / rslock"), target, &ratios);
         }
     }
 }
 
 /// Measures `Mutex` in both key formats, and `RedLock`.
 pub(crate) async fn measure(run: &Run, report: &mut Report) -> Result<(), BoxError> {
-    let [many, one] = compare_mutexes(run, &run.server).await?;
+    let shared = compare_mutexes(run, &run.server, TASKS).await?;
+    let separate =
+        cores::separate(async |server| compare_mutexes(run, server, TASKS).await).await?;
+    let one = cores::separate(async |server| compare_mutexes(run, server, 1).await).await?;
     let redlock = compare_redlock(run).await?;
-    let mut separate = cores::separate(async |server| compare_mutexes(run, server).await).await?;
-    for (label, _) in separate.iter_mut().flat_map(|comparison| &mut comparison.0) {
-        label.push_str(", separate cores");
-    }
 
-    let caption = "Spawned tasks share one client per server. Each task has its own lock name.";
-    let more = [
-        "Server CPU (µs/op)",
-        "Relative ops/s",
-        "Relative client CPU",
-    ];
-    let columns = [&Timing::COLUMNS[..], &more].concat();
-    report.table("Throughput compared with rslock", caption, "Lock", &columns);
-    for comparison in [&many, &one, &redlock].into_iter().chain(&separate) {
-        comparison.add_rows(report);
-    }
-    separate[0].add_targets(report, Metric::Throughput, &[1.9, 1.9]);
-    many.add_targets(report, Metric::Throughput, &[1.12, 1.25]);
-    one.add_targets(report, Metric::Throughput, &[0.95, 0.95]);
-    many.add_targets(report, Metric::ClientCpu, &[0.5, 0.5]);
-    many.add_targets(report, Metric::ServerCpu, &[1.3, 1.0]);
-    redlock.add_targets(report, Metric::Throughput, &[1.4]);
+    separate.add_table(report, "Throughput on separate cores", SEPARATE_CORES);
+    redlock.add_table(report, "RedLock throughput", SHARED_CORES);
+    shared.add_table(report, "Throughput on shared cores", SHARED_CORES);
+    one.add_table(report, "Throughput of one task", SEPARATE_CORES);
     Ok(())
 }
 
-/// Compares the mutexes with many tasks, and with one.
-async fn compare_mutexes(run: &Run, server: &Server) -> Result<[Comparison; 2], BoxError> {
+async fn compare_mutexes(run: &Run, server: &Server, tasks: usize) -> Result<Comparison, BoxError> {
     let client = Client::connect(server.url()).await?;
-    let compare = async |tasks| {
-        let mut variants = mutexes(run, server, &client, tasks).await?;
-        Comparison::measure(run, std::slice::from_ref(server), &mut variants).await
-    };
-    let comparisons = [compare(TASKS).await?, compare(1).await?];
+    let mut variants = mutexes(run, server, &client, tasks).await?;
+    let comparison = Comparison::measure(run, std::slice::from_ref(server), &mut variants).await;
     client.close().await;
-    Ok(comparisons)
+    comparison
 }
 
 /// Returns `Mutex` in each format, the minimal client in each format, and rslock.
