@@ -16,7 +16,6 @@ pub(crate) enum Contender {
     /// A client, the name of a mutex and its key format. Each op creates a new handle.
     Mutex(Client, String, Wire),
     /// Like `Mutex`, with a fencing token.
-    #[cfg(feature = "rivals")]
     Fenced(Client, String, Wire),
     /// Like `Mutex`, but drops the guard, which releases the lock in the background.
     #[cfg(feature = "rivals")]
@@ -55,7 +54,6 @@ impl Contender {
         }
         match self {
             Self::Mutex(client, name, wire) => hold!(client.mutex(name).wire(*wire).lock())?,
-            #[cfg(feature = "rivals")]
             Self::Fenced(client, name, wire) => {
                 hold!(client.mutex(name).wire(*wire).fenced().lock())?;
             }

@@ -117,6 +117,13 @@ pub(crate) const LIBRARIES: [Library; 9] = [
     },
 ];
 
+/// Leasehold with fencing tokens, which only the throughput tables include.
+pub(crate) const FENCED: Library = Library {
+    word: "fenced",
+    name: "Leasehold with fencing",
+    ..LIBRARIES[LEASEHOLD]
+};
+
 impl Library {
     pub(crate) fn is_built(&self) -> bool {
         self.word != "rslock" || cfg!(feature = "rivals")

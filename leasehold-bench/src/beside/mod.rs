@@ -19,7 +19,7 @@ use crate::figures::{
 use crate::report::Report;
 use crate::run::{BoxError, Run};
 use contention::{Contention, Kind};
-use library::{LEASEHOLD, LIBRARIES, REDISSON};
+use library::{FENCED, LEASEHOLD, LIBRARIES, REDISSON};
 use peer::{Bench, Load, Peer};
 
 pub(crate) use ours::drive;
@@ -33,9 +33,8 @@ pub(crate) async fn measure(run: &Run, report: &mut Report, folder: &Path) -> Re
 
     let bench = Bench::new(run, folder);
     let mut peers = start_peers(&bench).await?;
-    let many = loads(&bench, &mut peers, MANY).await?;
     let caption = "64 threads or spawned tasks share one client. Each has its own lock.";
-    add_loads(report, "64 workers", caption, &peers, &many);
+    let many = loads(&bench, &mut peers, MANY, report, "64 workers", caption).await?;
 
     let turn = async |peer: &mut Peer| peer.turn(&bench, Peer::hand_over).await;
     let hand_overs = run.interleave(&mut peers, turn).await?;
@@ -90,8 +89,7 @@ async fn one_worker(
         };
         let mut peers = start_peers(&bench).await?;
         let caption = "One thread or spawned task. The client and the server have one core each.";
-        let alone = loads(&bench, &mut peers, 1).await?;
-        add_loads(report, "One worker", caption, &peers, &alone);
+        let alone = loads(&bench, &mut peers, 1, report, "One worker", caption).await?;
         add_retries(report, &peers);
         Ok(alone)
     })
@@ -135,11 +133,15 @@ fn add_loads(report: &mut Report, title: &str, caption: &str, peers: &[Peer], lo
     }
 }
 
-/// Measures each library with `threads` threads or tasks, each with its own lock.
+/// Measures each library and [`FENCED`] with `threads` threads or tasks, each with its own lock,
+/// and adds the table. Returns the results of `peers`.
 async fn loads(
     bench: &Bench<'_>,
-    peers: &mut [Peer],
+    peers: &mut Vec<Peer>,
     threads: u32,
+    report: &mut Report,
+    title: &str,
+    caption: &str,
 ) -> Result<Vec<Vec<Load>>, BoxError> {
     let turn = async |peer: &mut Peer| {
         let load = async |peer: &mut Peer, bench: &Bench<'_>, name: &str| {
@@ -147,7 +149,13 @@ async fn loads(
         };
         peer.turn(bench, load).await
     };
-    bench.run.interleave(peers, turn).await
+    let libraries = peers.len();
+    peers.push(Peer::start(bench, &FENCED).await?);
+    let mut results = bench.run.interleave(peers, turn).await?;
+    add_loads(report, title, caption, peers, &results);
+    add_retries(report, &peers.split_off(libraries));
+    results.truncate(libraries);
+    Ok(results)
 }
 
 /// Adds a chart of the medians. `loads` has the results for one worker and for [`MANY`].

@@ -6,7 +6,7 @@
 use std::collections::HashMap;
 use std::time::Duration;
 
-use leasehold::{Client, Error};
+use leasehold::{Client, Error, Wire};
 use rustix::time::{ClockId, clock_gettime};
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -138,6 +138,9 @@ impl Driver {
         let connection = self.connections.get(&request.client);
         Ok(match connection.ok_or("not connected")? {
             Connection::Leasehold(client, _) => match request.kind {
+                Kind::Mutex if request.library == "fenced" => {
+                    Contender::Fenced(client.clone(), name.to_owned(), Wire::Redisson)
+                }
                 Kind::Mutex => Contender::mutex(client, name),
                 Kind::Fair => Contender::Fair(client.fair_mutex(name)),
                 Kind::Read => Contender::Read(client.rw_lock(name)),
@@ -220,7 +223,7 @@ impl Driver {
 impl Connection {
     async fn new(request: &Request) -> Result<Self, BoxError> {
         match request.library.as_str() {
-            "leasehold" => {
+            "leasehold" | "fenced" => {
                 let mut builder =
                     Client::builder().key_tracking(request.key_tracking.unwrap_or(true));
                 if let Some(dir) = &request.recovery_dir {

@@ -114,7 +114,7 @@ async fn compare_mutexes(run: &Run, server: &Server, tasks: usize) -> Result<Com
     comparison
 }
 
-/// Returns `Mutex` in each format, the minimal client in each format, and rslock.
+/// Returns `Mutex`, a fenced `Mutex` and the minimal client in each format, and rslock.
 async fn mutexes(
     run: &Run,
     server: &Server,
@@ -125,6 +125,11 @@ async fn mutexes(
     for (format, wire) in FORMATS {
         let label = format!("`Mutex`, {format} format");
         let lock = |name| Contender::Mutex(client.clone(), name, wire);
+        variants.push(Variant::new(run, &label, tasks, lock));
+    }
+    for (format, wire) in FORMATS {
+        let label = format!("fenced `Mutex`, {format} format");
+        let lock = |name| Contender::Fenced(client.clone(), name, wire);
         variants.push(Variant::new(run, &label, tasks, lock));
     }
     for (format, wire) in FORMATS {
