@@ -55,7 +55,8 @@ enum What {
     /// Run renewals, contention, throughput, allocations, permits, values and scaling.
     #[cfg(feature = "rivals")]
     Targets {
-        /// Replace the "Targets" section of this Markdown file with the results.
+        /// Replace the "Fairness, throughput and scaling" section of this Markdown file with the
+        /// results.
         #[arg(long)]
         page: Option<PathBuf>,
     },
@@ -223,7 +224,7 @@ async fn measure(
 ) -> Result<(), BoxError> {
     let (page, section) = match &what {
         #[cfg(feature = "rivals")]
-        What::Targets { page } => (page, "Targets"),
+        What::Targets { page } => (page, "Fairness, throughput and scaling"),
         #[cfg(feature = "rivals")]
         What::Counts { page, .. } => (page, "Instruction counts"),
         What::Command { page, .. } => (page, "Command line"),
@@ -249,13 +250,6 @@ async fn measure(
     let mut report = Report::begin(&run, is_timed).await?;
     run_scenarios(&what, &run, &mut report).await?;
     report.print();
-    // These sections are for users, whereas the targets are for contributors.
-    if matches!(
-        what,
-        What::All { .. } | What::Beside { .. } | What::Crash { .. }
-    ) {
-        report.remove_targets();
-    }
     page.as_ref()
         .map_or(Ok(()), |page| report.write_section(page, section))
 }

@@ -34,6 +34,8 @@ impl Target {
 pub(crate) struct Report {
     tables: String,
     last_tables: String,
+    /// The tables that are printed, but not written to the page.
+    terminal_tables: String,
     environment: String,
     targets: String,
     last_targets: String,
@@ -66,6 +68,7 @@ impl Report {
         Ok(Self {
             tables: String::new(),
             last_tables: String::new(),
+            terminal_tables: String::new(),
             environment,
             targets: String::new(),
             last_targets: String::new(),
@@ -116,21 +119,23 @@ impl Report {
         );
     }
 
-    /// Leaves only the measurements.
-    pub(crate) fn remove_targets(&mut self) {
-        self.targets.clear();
-        self.last_targets.clear();
+    /// Keeps the tables that `add` adds off the page.
+    #[cfg(feature = "rivals")]
+    pub(crate) fn terminal_only(&mut self, add: impl FnOnce(&mut Self)) {
+        let start = self.tables.len();
+        add(self);
+        self.terminal_tables += &self.tables.split_off(start);
     }
 
-    /// Prints the results.
+    /// Prints the targets and the measurements.
     #[expect(clippy::print_stdout, reason = "the report is the program's output")]
     pub(crate) fn print(&self) {
-        print!("{}", self.results());
+        print!("{}", self.for_terminal());
     }
 
-    /// Replaces a section of a Markdown file with the results. Writes the chart next to it.
+    /// Replaces a section of a Markdown file with the measurements. Writes the chart next to it.
     pub(crate) fn write_section(&self, page: &Path, section: &str) -> Result<(), BoxError> {
-        let mut body = self.results();
+        let mut body = self.for_page();
         if let Some((description, svg)) = &self.chart {
             let path = page.with_extension("svg");
             std::fs::write(&path, svg)?;
@@ -141,14 +146,23 @@ impl Report {
         Ok(std::fs::write(page, replaced)?)
     }
 
-    fn results(&self) -> String {
+    fn for_page(&self) -> String {
+        let tables = format!("{}{}", self.tables, self.last_tables);
+        format!("{}\n{}", tables.trim_start(), self.environment)
+    }
+
+    fn for_terminal(&self) -> String {
         let mut text = format!("{}{}", self.targets, self.last_targets);
         if !text.is_empty() {
             let header = "| Metric | Median (min–max) | Target | Result | Rounds that met it |\n\
                           |---|---:|---:|---|---:|\n";
             text.insert_str(0, header);
         }
-        text.extend([self.tables.as_str(), &self.last_tables]);
+        text.extend([
+            self.tables.as_str(),
+            &self.last_tables,
+            &self.terminal_tables,
+        ]);
         format!("{}\n{}", text.trim_start(), self.environment)
     }
 }

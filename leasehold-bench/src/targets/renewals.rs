@@ -40,6 +40,8 @@ pub(crate) async fn measure(run: &Run, report: &mut Report) -> Result<(), BoxErr
     let per_second = |cpu: f64| figure(cpu / 1e3 / duration.as_secs_f64());
     report.row("Client CPU (ms/s)", &[per_second(client_cpu)]);
     report.row("Server CPU (ms/s)", &[per_second(server_cpu)]);
+    report.row("Memory per hold (bytes)", &[figure(bytes)]);
+    report.row("Holds lost", &[figure(lost)]);
     let metric = |name| format!("{holds} holds renewed for three TTLs: {name}");
     report.target(&metric("holds lost"), Target::AtMost(0.0), &[lost]);
     report.target(&metric("bytes per hold"), Target::AtMost(2048.0), &[bytes]);

@@ -101,8 +101,11 @@ pub(crate) async fn measure(run: &Run, report: &mut Report) -> Result<(), BoxErr
 
     separate.add_table(report, "Throughput on separate cores", SEPARATE_CORES);
     redlock.add_table(report, "RedLock throughput", SHARED_CORES);
-    shared.add_table(report, "Throughput on shared cores", SHARED_CORES);
-    one.add_table(report, "Throughput of one task", SEPARATE_CORES);
+    // The page has these two comparisons from `beside`.
+    report.terminal_only(|report| {
+        shared.add_table(report, "Throughput on shared cores", SHARED_CORES);
+        one.add_table(report, "Throughput of one task", SEPARATE_CORES);
+    });
     Ok(())
 }
 
