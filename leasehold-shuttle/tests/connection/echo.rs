@@ -43,15 +43,15 @@ impl Echo {
 
     /// Uses the queue as the real task does. Closes it instead of replying to the request `last`.
     pub(crate) fn task(self, last: usize) -> impl Future<Output = ()> {
-        let mut seen = 0;
+        let mut has_gathered = false;
         poll_fn(move |context| {
             let ready = self.queue.ready(MAX_IN_FLIGHT, context);
-            if seen < ready && ready < MAX_BATCH {
-                seen = ready;
+            if !has_gathered && (1..MAX_BATCH).contains(&ready) {
+                has_gathered = true;
                 self.queue.gather(MAX_BATCH - ready);
                 return Poll::Pending;
             }
-            seen = 0;
+            has_gathered = false;
             let mut batch = vec![];
             if ready > 0 {
                 self.queue.take(MAX_IN_FLIGHT, &mut batch);

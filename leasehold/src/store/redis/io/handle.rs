@@ -248,7 +248,6 @@ mod tests {
         let _second = link.submit("B");
         assert_eq!(link.written().await, [""; 0]);
         let _third = link.submit("C");
-        assert_eq!(link.written().await, [""; 0]);
         assert_eq!(link.written().await, ["B", "C"]);
     }
 

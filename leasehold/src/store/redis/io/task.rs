@@ -2,8 +2,8 @@
 //!
 //! Requests that are submitted at about the same time share one write, which costs one system call
 //! here and one in the server. Tokio usually runs this task right after a submission, so while
-//! the connection has concurrent callers, the task lets them run until the batch is full or stops
-//! growing. A lone request is written at once.
+//! the connection has concurrent callers, the task first lets those run that are ready, unless they
+//! fill the batch. A lone request is written at once.
 
 use std::collections::VecDeque;
 use std::convert::Infallible;
@@ -95,20 +95,16 @@ impl Task {
     }
 
     async fn serve(&mut self) -> io::Result<Infallible> {
-        // The number of requests that were ready before the task last yielded.
-        let mut seen = 0;
         let mut last_write = 0;
         loop {
             let room = self.window.room();
-            let ready = with_context(|context| self.queue.ready(room, context)).await;
+            let mut ready = with_context(|context| self.queue.ready(room, context)).await;
             let has_other_callers = last_write > 1 || !self.batches.is_empty();
-            if has_other_callers && seen < ready && ready < MAX_BATCH {
-                seen = ready;
+            if has_other_callers && (1..MAX_BATCH).contains(&ready) {
                 self.queue.gather(MAX_BATCH - ready);
                 pending!();
-                continue;
+                ready = with_context(|context| self.queue.ready(room, context)).await;
             }
-            seen = 0;
             if ready > 0 {
                 last_write = self.take_requests();
             }
