@@ -59,10 +59,14 @@ impl Name {
 
     /// Returns `prefix:{name}`, or `prefix:name` if the name has a hash tag.
     pub(crate) fn prefixed(&self, prefix: &str) -> String {
+        self.prefixed_parts(prefix).concat()
+    }
+
+    fn prefixed_parts<'a>(&'a self, prefix: &'a str) -> [&'a str; 4] {
         if self.0.contains('{') {
-            [prefix, ":", &self.0].concat()
+            [prefix, ":", &self.0, ""]
         } else {
-            [prefix, ":{", &self.0, "}"].concat()
+            [prefix, ":{", &self.0, "}"]
         }
     }
 
@@ -77,7 +81,12 @@ impl Name {
 
     /// Returns the channel on which the release of a mutex is published.
     pub(crate) fn mutex_channel(&self) -> String {
-        self.prefixed("redisson_lock__channel")
+        self.mutex_channel_parts().concat()
+    }
+
+    /// Returns that channel without an allocation.
+    pub(crate) fn mutex_channel_parts(&self) -> [&str; 4] {
+        self.prefixed_parts("redisson_lock__channel")
     }
 
     /// Returns the channel on which the release of a plain lock is published.

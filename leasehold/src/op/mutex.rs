@@ -121,9 +121,8 @@ impl Operation for Release {
 
     fn native(&self) -> Option<Native<'_>> {
         (self.target == 0).then(|| Native::DeleteField {
-            key: self.name.as_str(),
+            name: &self.name,
             field: self.hold.as_str(),
-            channel: self.name.mutex_channel(),
         })
     }
 

@@ -61,11 +61,7 @@ pub(crate) enum Native<'a> {
         ttl: Ttl,
     },
     /// Releases a mutex and publishes. Only the hold's own field is deleted, and the key with it.
-    DeleteField {
-        key: &'a str,
-        field: &'a str,
-        channel: String,
-    },
+    DeleteField { name: &'a Name, field: &'a str },
     /// Releases a plain lock and publishes.
     DeleteIfEqual { name: &'a Name, value: &'a str },
 }

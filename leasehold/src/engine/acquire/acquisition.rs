@@ -30,7 +30,7 @@ use super::owner_call::OwnerCall;
 use super::position::Position;
 use super::sender::Sender;
 use super::trace::AcquireTrace;
-use crate::engine::context::reaper::InFlightGuard;
+use crate::engine::context::reaper::{InFlightGuard, Reaper};
 use crate::engine::hold::scope::is_in_scope;
 use crate::engine::send::budget::Budget;
 use crate::engine::send::own_releases::OwnReleases;
@@ -123,7 +123,7 @@ pub(super) struct Acquisition<'a> {
     pub(super) engine: &'a Arc<Engine>,
     pub(super) request: &'a AcquireRequest,
     pub(super) sender: Sender<'a>,
-    pub(super) may_need_rollback: Option<InFlightGuard>,
+    pub(super) may_need_rollback: Option<InFlightGuard<&'a Reaper>>,
     pub(super) position: Position<'a>,
     pub(super) budget: Budget,
     pub(super) own_releases: OwnReleases,

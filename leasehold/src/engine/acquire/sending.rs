@@ -9,6 +9,7 @@ use super::exchange::{Reply, SendOptions};
 use super::mistakes::warn_of_missing_semaphore;
 use super::owner_call::OwnerCall;
 use super::sender::Sender;
+use crate::engine::context::reaper::InFlightGuard;
 use crate::error::{Error, Result};
 use crate::model::Timestamp;
 use crate::model::lease::LossReason;
@@ -59,7 +60,7 @@ impl Acquisition<'_> {
         if let Some(since) = self.position.failing_since() {
             self.budget.begin_outage(since);
         }
-        self.may_need_rollback = Some(shared.reaper.in_flight());
+        self.may_need_rollback = Some(InFlightGuard::new(&shared.reaper));
         shared.shutdown.check()?;
         self.own_releases.before_request(shared, self.request);
         Ok(SendOptions {

@@ -1,6 +1,7 @@
 //! The reaper: runs the work that no caller awaits, and knows who must wait for it: `close`, the
 //! exit of the process, or the next acquire of the same lock.
 
+use std::ops::Deref;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
@@ -64,8 +65,7 @@ impl Reaper {
     /// Call this before checking for shutdown. Otherwise `close` could find nothing in flight and
     /// return between that check and the request.
     pub(crate) fn in_flight(self: &Arc<Self>) -> InFlightGuard {
-        self.in_flight.fetch_add(1, Ordering::AcqRel);
-        InFlightGuard(Arc::clone(self))
+        InFlightGuard::new(Arc::clone(self))
     }
 
     /// Counts background work on the lock `name` until the result is dropped.
@@ -110,9 +110,17 @@ impl Reaper {
 
 /// Counts a request as in flight. Drop it only after starting any release that the request needs.
 #[derive(Debug)]
-pub(crate) struct InFlightGuard(Arc<Reaper>);
+pub(crate) struct InFlightGuard<R: Deref<Target = Reaper> = Arc<Reaper>>(R);
 
-impl Drop for InFlightGuard {
+impl<R: Deref<Target = Reaper>> InFlightGuard<R> {
+    /// Like [`Reaper::in_flight`], but can borrow the reaper, whose count all threads would update.
+    pub(crate) fn new(reaper: R) -> Self {
+        reaper.in_flight.fetch_add(1, Ordering::AcqRel);
+        Self(reaper)
+    }
+}
+
+impl<R: Deref<Target = Reaper>> Drop for InFlightGuard<R> {
     fn drop(&mut self) {
         if self.0.in_flight.fetch_sub(1, Ordering::AcqRel) == 1 {
             self.0.idle.notify_waiters();

@@ -3,6 +3,8 @@
 use std::pin::pin;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use futures_util::FutureExt;
+
 use super::hand_off::HandOff;
 use crate::engine::context::retry::retry;
 use crate::engine::context::shared::Shared;
@@ -100,14 +102,18 @@ async fn send_release(engine: &Engine, hold: &Hold, in_slot: Option<&Releasing>)
     // that the first request was sent while the lease was valid.
     let may_have_freed = AtomicBool::new(false);
     let hand_off = HandOff::begin(engine, hold, now);
-    let attempt = || async {
-        let lease_deadline = Some(hold.deadline()).filter(|&end| shared.clock.is_before(end));
+    let mut started_at = Some(now);
+    let attempt = || {
+        let now = started_at.take().unwrap_or_else(|| shared.clock.now());
+        let lease_deadline = Some(hold.deadline()).filter(|&end| now < end);
         let deadline = lease_deadline.map_or(call_deadline, |end| end.min(call_deadline));
-        let outcome = submit_granted(shared, spec, hand_off.as_ref(), spec.options(deadline)).await;
-        if lease_deadline.is_some() && outcome.is_in_doubt() {
-            may_have_freed.store(true, Ordering::Relaxed);
-        }
-        outcome
+        let response = submit_granted(shared, spec, hand_off.as_ref(), spec.options(deadline));
+        let may_have_freed = &may_have_freed;
+        response.inspect(move |outcome| {
+            if lease_deadline.is_some() && outcome.is_in_doubt() {
+                may_have_freed.store(true, Ordering::Relaxed);
+            }
+        })
     };
     let reply = match retry(shared.clock, call_deadline, attempt).await {
         Err(error) if is_replaced(shared, spec, &error).await => Released::Gone,

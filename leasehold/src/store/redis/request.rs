@@ -365,36 +365,33 @@ impl Request {
         let merge = self.merge(call, capabilities);
         let target = self.mark_in_flight(session, is_asking, Clock::Boot.now())?;
         let priority = self.priority(&target);
-        let sent = Commands::with_spare(|commands| {
-            let handle = &target.session.connection.handle;
-            let is_native = self.encode_native(call, merge, &target, commands);
-            let reply = if is_native {
-                handle.submit(commands, priority)
-            } else {
-                let args = self.encode_script(call, &target, commands);
-                let merge = merge.map(|script| {
-                    let keys = call.keys();
-                    Mergeable {
-                        script,
-                        slot: self.topology.slot(keys[0]),
-                        lock: Extent::of(&keys[..1]),
-                        keys: Extent::of(&keys),
-                        args,
-                    }
-                });
-                handle.submit_mergeable(commands, priority, merge)
-            };
-            Sent {
-                target,
-                reply,
-                is_native,
-            }
-        });
-        let session = &sent.target.session;
-        if let Some(read) = self.tracking_read(call, session) {
-            session.connection.handle.submit_detached(&read, priority);
+        let handle = &target.session.connection.handle;
+        let mut commands = Commands::in_spare_buffer();
+        let is_native = self.encode_native(call, merge, &target, &mut commands);
+        let merge = if is_native {
+            None
+        } else {
+            let args = self.encode_script(call, &target, &mut commands);
+            merge.map(|script| {
+                let keys = call.keys();
+                Mergeable {
+                    script,
+                    slot: self.topology.slot(keys[0]),
+                    lock: Extent::of(&keys[..1]),
+                    keys: Extent::of(&keys),
+                    args,
+                }
+            })
+        };
+        let reply = handle.submit_mergeable(commands, priority, merge);
+        if let Some(read) = self.tracking_read(call, &target.session) {
+            handle.submit_detached(&read, priority);
         }
-        Ok(sent)
+        Ok(Sent {
+            target,
+            reply,
+            is_native,
+        })
     }
 
     /// Adds the commands that replace the script. Returns `false` if there are none.

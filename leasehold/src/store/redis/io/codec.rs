@@ -19,22 +19,11 @@ pub(super) type Queue = queue::Queue<Request, Reply>;
 
 /// Commands that no other request may separate.
 pub(super) struct Request {
-    /// An ordinary acquire or release needs no allocation.
-    pub(super) bytes: SmallVec<[u8; 256]>,
-    pub(super) commands: usize,
+    pub(super) commands: Commands,
     pub(super) merge: Option<Mergeable>,
 }
 
 impl Request {
-    #[inline]
-    pub(super) fn new(commands: &Commands, merge: Option<Mergeable>) -> Self {
-        Self {
-            bytes: SmallVec::from_slice(commands.as_bytes()),
-            commands: commands.count(),
-            merge,
-        }
-    }
-
     pub(super) fn is_hand_off(&self) -> bool {
         self.merge.as_ref().is_some_and(Mergeable::is_hand_off)
     }
@@ -42,7 +31,7 @@ impl Request {
     fn entry(&self) -> Option<Entry<'_>> {
         Some(Entry {
             call: self.merge.as_ref()?,
-            encoded: &self.bytes,
+            encoded: self.commands.as_bytes(),
         })
     }
 
@@ -151,18 +140,18 @@ impl Codec {
             .extend(batch.iter().map(|queued| queued.ticket));
         for run in batch.chunk_by(|one, next| may_merge && one.request.merges_with(&next.request)) {
             let first = &run[0].request;
-            let (encoded, commands) = match &first.merge {
+            let commands = match &first.merge {
                 Some(call) if run.len() > 1 => {
                     let entries = run.iter().filter_map(|queued| queued.request.entry());
-                    let merged = self.merger.merge(call.script, entries);
-                    (merged.as_bytes(), merged.count())
+                    self.merger.merge(call.script, entries)
                 }
-                _ => (&*first.bytes, first.commands),
+                _ => &first.commands,
             };
+            let encoded = commands.as_bytes();
             output.extend_from_slice(encoded);
             self.runs.push_back(Run {
                 requests: run.len(),
-                commands,
+                commands: commands.count(),
                 bytes: encoded.len(),
             });
         }

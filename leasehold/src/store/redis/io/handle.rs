@@ -1,6 +1,5 @@
 //! Submits requests to one connection, and waits for their replies.
 
-use std::borrow::Cow;
 use std::future::poll_fn;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
@@ -46,24 +45,24 @@ impl Handle {
 
     /// Queues commands that no other request may separate. Needs no runtime.
     pub(crate) fn submit(&self, commands: &Commands, priority: Priority) -> PendingReply {
-        self.submit_mergeable(commands, priority, None)
+        self.submit_mergeable(commands.clone(), priority, None)
     }
 
     /// Like [`Handle::submit`], but lets the task merge the request with its neighbors.
     pub(crate) fn submit_mergeable(
         &self,
-        commands: &Commands,
+        mut commands: Commands,
         priority: Priority,
         merge: Option<Mergeable>,
     ) -> PendingReply {
-        let (commands, withheld) = self.supported(commands);
+        let withheld = self.withhold(&mut commands);
         let is_hand_off = merge.as_ref().is_some_and(Mergeable::is_hand_off);
         let ticket = if commands.count() == 0 {
             self.queue.push_reply(Reply::default())
         } else {
             // The acquire of a hand-off wakes the task, so that the two are written together.
             self.queue
-                .push(Request::new(&commands, merge), priority, !is_hand_off)
+                .push(Request { commands, merge }, priority, !is_hand_off)
         };
         PendingReply {
             queue: Arc::clone(&self.queue),
@@ -75,10 +74,16 @@ impl Handle {
 
     /// Queues a request that cannot be canceled, and whose reply is discarded.
     pub(crate) fn submit_detached(&self, commands: &Commands, priority: Priority) {
-        let (commands, _) = self.supported(commands);
+        let mut commands = commands.clone();
+        self.withhold(&mut commands);
         if commands.count() > 0 {
-            self.queue
-                .push_detached(Request::new(&commands, None), priority);
+            self.queue.push_detached(
+                Request {
+                    commands,
+                    merge: None,
+                },
+                priority,
+            );
         }
     }
 
@@ -139,13 +144,14 @@ impl Handle {
         cause.is_some_and(|cause| Unresponsive::find(&cause).is_some())
     }
 
-    /// Leaves out the commands that the server must not receive.
-    fn supported<'a>(&self, commands: &'a Commands) -> (Cow<'a, Commands>, Withheld) {
+    /// Removes the commands that the server must not receive.
+    fn withhold(&self, commands: &mut Commands) -> Withheld {
         if self.dialect != Dialect::Minimal {
-            return (Cow::Borrowed(commands), Withheld::default());
+            return Withheld::default();
         }
         let (supported, withheld) = dialect::keep_minimal(commands);
-        (Cow::Owned(supported), withheld)
+        *commands = supported;
+        withheld
     }
 }
 

@@ -135,8 +135,12 @@ impl Task {
         if was_idle {
             self.restart_silence(now);
         }
-        let requests = self.taken.drain(..).map(|queued| queued.request);
-        requests.filter(|request| !request.is_hand_off()).count()
+        let mut count = 0;
+        for Queued { request, .. } in self.taken.drain(..) {
+            count += usize::from(!request.is_hand_off());
+            request.commands.recycle();
+        }
+        count
     }
 
     /// Counts the silence from when the server should have the next request that it must answer.
@@ -220,7 +224,7 @@ impl Drop for Task {
 fn load_of(requests: &[Queued<Request>]) -> usize {
     requests
         .iter()
-        .map(|queued| queued.request.commands.div_ceil(2))
+        .map(|queued| queued.request.commands.count().div_ceil(2))
         .sum()
 }
 

@@ -1,13 +1,15 @@
 //! Encodes commands.
 
-use std::cell::Cell;
+use std::cell::RefCell;
 
-/// A thread keeps no larger buffer than this for its next request.
-const MAX_SPARE_BYTES: usize = 4096;
+/// The size of a reused buffer, which has room for an ordinary acquire or release.
+const SPARE_BYTES: usize = 320;
+/// How many such buffers a thread keeps.
+const MAX_SPARES: usize = 64;
 const DIGITS: &[u8; 10] = b"0123456789";
 
 thread_local! {
-    static SPARE: Cell<Vec<u8>> = const { Cell::new(Vec::new()) };
+    static SPARES: RefCell<Vec<Vec<u8>>> = const { RefCell::new(Vec::new()) };
 }
 
 /// Any number of encoded commands. It has no `Debug`, because an argument can be a password.
@@ -47,20 +49,28 @@ pub(crate) fn cmd(words: &[&str]) -> Commands {
 }
 
 impl Commands {
-    /// Calls `call` with no commands, in a buffer that the thread reuses.
-    pub(crate) fn with_spare<T>(call: impl FnOnce(&mut Self) -> T) -> T {
+    /// Returns no commands, in a buffer that this thread has [recycled](Self::recycle) if possible.
+    pub(crate) fn in_spare_buffer() -> Self {
         // A guard can be dropped while its thread exits.
-        let bytes = SPARE.try_with(Cell::take).unwrap_or_default();
-        let mut commands = Self {
-            bytes,
+        let spare = SPARES.try_with(|spares| spares.borrow_mut().pop());
+        Self {
+            bytes: spare
+                .ok()
+                .flatten()
+                .unwrap_or_else(|| Vec::with_capacity(SPARE_BYTES)),
             ..Self::default()
-        };
-        let result = call(&mut commands);
-        if commands.bytes.capacity() <= MAX_SPARE_BYTES {
-            commands.clear();
-            let _ = SPARE.try_with(|spare| spare.set(commands.bytes));
         }
-        result
+    }
+
+    /// Keeps the buffer for a later request, unless it has grown much.
+    pub(crate) fn recycle(mut self) {
+        let _ = SPARES.try_with(|spares| {
+            let mut spares = spares.borrow_mut();
+            if spares.len() < MAX_SPARES && self.bytes.capacity() <= SPARE_BYTES * 4 {
+                self.bytes.clear();
+                spares.push(self.bytes);
+            }
+        });
     }
 
     /// Starts another command with these words.
@@ -77,6 +87,17 @@ impl Commands {
     pub(crate) fn arg(&mut self, arg: impl AsRef<[u8]>) -> &mut Self {
         self.count_args(1);
         self.write(arg.as_ref());
+        self
+    }
+
+    /// Adds one argument that consists of `parts`.
+    pub(crate) fn joined_arg(&mut self, parts: &[&str]) -> &mut Self {
+        self.count_args(1);
+        self.write_length(b'$', parts.iter().map(|part| part.len()).sum());
+        for part in parts {
+            self.bytes.extend_from_slice(part.as_bytes());
+        }
+        self.bytes.extend_from_slice(b"\r\n");
         self
     }
 
@@ -128,8 +149,12 @@ impl Commands {
     }
 
     fn count_args(&mut self, added: usize) {
-        let before = digit_count(self.args);
         self.args += added;
+        if let Some(&digit) = DIGITS.get(self.args) {
+            self.bytes[self.args_at] = digit;
+            return;
+        }
+        let before = digit_count(self.args - added);
         let digits = digit_count(self.args);
         for _ in before..digits {
             self.bytes.insert(self.args_at, 0);

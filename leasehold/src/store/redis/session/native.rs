@@ -26,13 +26,12 @@ pub(crate) fn add(
             commands.cmd(&["SET", key, value, "NX", "PX"]);
             commands.number(ttl.as_millis());
         }
-        Native::DeleteField {
-            key,
-            field,
-            channel,
-        } => {
-            commands.cmd(&["HDEL", key, field]);
-            commands.cmd(&[mode.publish(), channel, Native::PAYLOAD]);
+        Native::DeleteField { name, field } => {
+            commands.cmd(&["HDEL", name.as_str(), field]);
+            commands
+                .cmd(&[mode.publish()])
+                .joined_arg(&name.mutex_channel_parts())
+                .arg(Native::PAYLOAD);
         }
         Native::DeleteIfEqual { name, value } => {
             if let Some(delete) = probe.supported(connection) {
