@@ -173,6 +173,28 @@ async fn each_fenced_caller_sets_the_ttl_of_its_own_counter() {
 }
 
 #[tokio::test]
+async fn a_full_server_grants_no_lock_whichever_comes_first() {
+    for wire in WIRES {
+        let server = Server::start().await;
+        let client = connect(&server.url()).await;
+        let _held = lock_all(&client, ["a", "b", "c"], wire).await;
+        let _fenced = try_all_fenced(&client, ["d", "e"], wire).await;
+        server
+            .query::<()>(&["CONFIG", "SET", "maxmemory", "1"])
+            .await;
+        for names in [NAMES, ["a", "x1", "x2"]] {
+            let unfenced = try_all(&client, names, wire).await;
+            for tried in [unfenced, try_all_fenced(&client, names, wire).await] {
+                let is_refused =
+                    |tried| matches!(tried, &Err(Error::Refused(Refusal::OutOfMemory(_))));
+                assert!(tried[1..].iter().all(is_refused), "{wire:?}: {tried:?}");
+            }
+        }
+        assert_eq!(locks(&server).await, 0);
+    }
+}
+
+#[tokio::test]
 async fn a_release_spares_another_holder_and_publishes_for_the_rest() {
     let server = Server::start().await;
     let client = connect(&server.url()).await;

@@ -7,6 +7,7 @@ local locks, args = KEYS, ARGV
 local were_all_free = try('exists', unpack(locks)) == 0
 -- Two entries can name the same lock, which is then no longer free for the second.
 local seen = {}
+local busy_lock
 for i = 1, #locks do
     local lock, hold, result = locks[i], args[3 * i - 2], 0
     local ttl = were_all_free and not seen[lock] and -2 or try('pttl', lock)
@@ -20,12 +21,18 @@ for i = 1, #locks do
         elseif try('hdel', lock, hold) ~= 1 then
             try('del', lock)
         end
-    elseif size == 1 and ttl > 0 and not probe_hash(lock) then
+    elseif size == 1 and ttl > 0 then
         local fields = try('hgetall', lock)
         if fields[1] ~= hold and is_hold(fields[1], fields[2]) then
-            result = ttl
+            result, busy_lock = ttl, lock
         end
     end
     results[i] = result
+end
+-- The probe comes last, because a server at maxmemory accepts every write after a script's first.
+if busy_lock and probe_hash(busy_lock) then
+    for i = 1, #results do
+        results[i] = math.min(results[i], 0)
+    end
 end
 return results
