@@ -60,29 +60,30 @@ pub(super) struct Predecessor<'a> {
     clients: &'a [Client],
     store: &'a StoreConfig,
     task: &'a Run,
-    /// When the locks expire, if they were being recovered before the last attempt.
-    expiry: Option<Instant>,
+    /// The end of the retries, if the locks were being recovered before the last attempt.
+    deadline: Option<Instant>,
 }
 
 impl<'a> Predecessor<'a> {
     /// Must be called before the first attempt, during which the recovery can end.
     pub(super) fn find(clients: &'a [Client], store: &'a StoreConfig, task: &'a Run) -> Self {
-        let expiry = || Instant::now() + task.lease.length();
+        let deadline = || Instant::now() + task.lease.length();
         Self {
             clients,
             store,
             task,
-            expiry: is_being_recovered(clients, store, task).then(expiry),
+            deadline: is_being_recovered(clients, store, task).then(deadline),
         }
     }
 
     /// Returns the delay before the next attempt, or `None` if the last one's busy result is final.
     pub(super) fn retry_delay(&mut self) -> Option<Duration> {
-        if Instant::now() < self.expiry? && is_being_recovered(self.clients, self.store, self.task)
+        if Instant::now() < self.deadline?
+            && is_being_recovered(self.clients, self.store, self.task)
         {
             return Some(RETRY_DELAY);
         }
-        self.expiry = None;
+        self.deadline = None;
         Some(Duration::ZERO)
     }
 }

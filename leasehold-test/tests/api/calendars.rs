@@ -7,7 +7,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use jiff::civil::{Date, Weekday};
 use jiff::tz::TimeZone;
 use jiff::{Timestamp, ToSpan};
-use leasehold::{Calendar, Client, Error, Job, JobOutcome, Memory, RunOutcome};
+use leasehold::{Calendar, Client, Error, Job, JobOutcome, Memory, RunOutcome, cli_support};
 use tokio::time::{sleep, timeout};
 
 const MINUTE: Duration = Duration::from_secs(60);
@@ -355,4 +355,26 @@ async fn a_deployment_that_changes_the_schedule_resumes_the_interrupted_run() {
         JobOutcome::Ran(period)
     );
     assert!(!runs(&weekly).await);
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_retries_of_a_restarted_command_keep_their_period() {
+    for (busy_for, runs) in [(MINUTE, true), (HOUR + MINUTE, false)] {
+        let world = World::new();
+        let seconds = world
+            .now()
+            .await
+            .duration_since(UNIX_EPOCH)
+            .unwrap()
+            .as_secs();
+        world
+            .sleep_until(UNIX_EPOCH + Duration::from_secs((seconds + 1).next_multiple_of(3600)))
+            .await;
+        sleep(MINUTE).await;
+        let mutex = world.client.mutex("job").fixed_lease(busy_for);
+        let _hold = mutex.lock().await.unwrap().forget();
+        let job = world.client.job("job", HOUR);
+        let started = cli_support::try_start_job(&job, Duration::ZERO, || Some(MINUTE)).await;
+        assert_eq!(started.unwrap().is_ok(), runs, "{busy_for:?}");
+    }
 }

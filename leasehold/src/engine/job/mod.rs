@@ -129,7 +129,7 @@ impl Job<'_> {
         let deadline = clock.now().after(wait);
         let mut wanted = None;
         // A call that cannot wait serves whichever period is current when it has the mutex.
-        let may_wait = !wait.is_zero() || self.rules.schedule.is_started_by_cron();
+        let mut may_wait = !wait.is_zero() || self.rules.schedule.is_started_by_cron();
         loop {
             let limit = || limit_of(deadline.since(clock.now()));
             let due = async {
@@ -152,6 +152,8 @@ impl Job<'_> {
                     if skipped.is_busy(wanted)
                         && let Some(delay) = retry()
                     {
+                        may_wait = true;
+                        wanted = Some(skipped.period);
                         self.sleep(delay).await?;
                         continue;
                     }
