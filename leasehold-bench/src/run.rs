@@ -91,9 +91,17 @@ pub(crate) async fn interleave<T, F>(
     Ok(figures)
 }
 
-/// Returns the order of the variants in a round. Each round starts with the next variant.
+/// Returns the order of the variants in a round. Each pair of rounds starts with the next variant,
+/// and its second round runs backward, so that no variant always follows the same one.
 pub(crate) fn rotation(round: u32, variants: usize) -> impl Iterator<Item = usize> {
-    (0..variants).map(move |position| (position + round as usize) % variants)
+    (0..variants).map(move |position| {
+        let offset = if round.is_multiple_of(2) {
+            position
+        } else {
+            variants - 1 - position
+        };
+        (offset + round as usize / 2) % variants
+    })
 }
 
 /// Returns the variants whose label contains `filter`, ignoring case.
@@ -123,7 +131,7 @@ mod tests {
             Ok(*variant)
         };
         let results = interleave(2, &mut ['a', 'b', 'c'], measure).await.unwrap();
-        assert_eq!(order, "abcbcacab");
+        assert_eq!(order, "abccbabca");
         assert_eq!(results, [['a', 'a'], ['b', 'b'], ['c', 'c']]);
     }
 }

@@ -42,7 +42,8 @@ pub(crate) async fn measure(report: &mut Report) -> Result<(), BoxError> {
     for workload in LOCKS.map(Workload::many_tasks) {
         rows.push((workload, per_op(workload).await?));
     }
-    let caption = "Heap allocations on all threads. A reallocation counts with its new size.";
+    let caption =
+        "Heap allocations with one worker thread. A reallocation counts with its new size.";
     let columns = ["Allocations per op", "Bytes per op"];
     report.table("Allocations", caption, "Lock", &columns);
     for (workload, Allocations { count, bytes }) in rows {

@@ -82,7 +82,8 @@ pub(crate) async fn measure(
     }
 
     let caption = "Counted per op by Callgrind, in user space. The client has one worker thread,\n\
-                   and the atomic operations are the client's. Each task has its own lock name.";
+                   and the atomic operations are the client's. Each task has its own lock name.\n\
+                   A relay makes every batch full, which is the best case for merged scripts.";
     let columns = Metric::ALL.map(Metric::name);
     report.table("Instructions per op", caption, "Lock", &columns);
     for (workload, counts) in &rows {
