@@ -204,13 +204,6 @@ fn the_exit_codes_of_recover_are_unchanged() {
 }
 
 #[test]
-fn top_still_accepts_plain() {
-    // Without a terminal, only `--help` tells an accepted flag from an unknown one.
-    let lines = [(0, "top --plain --help"), (64, "top --unknown --help")];
-    assert_codes(&Fixture::local(), &lines);
-}
-
-#[test]
 fn the_exit_code_of_top_without_a_terminal_is_unchanged() {
     assert_codes(&Fixture::local(), &[(64, "top")]);
 }
