@@ -4,6 +4,7 @@
 //! executor, so they stay, and each of their operations is one step.
 
 pub(crate) use shuttle::sync::MutexGuard;
+pub(crate) use shuttle::sync::atomic::AtomicBool;
 pub(crate) use tokio::task_local;
 
 #[derive(Debug, Default)]

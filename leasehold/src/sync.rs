@@ -9,6 +9,7 @@ use std::task::{Context, Wake, Waker};
 use std::time::Duration;
 
 pub(crate) use std::sync::MutexGuard;
+pub(crate) use std::sync::atomic::AtomicBool;
 pub(crate) use tokio::{task, task_local, time};
 
 /// A mutex that ignores poisoning, so that guards can still release their locks during a panic.

@@ -21,7 +21,7 @@ use crate::telemetry::log;
 const MIN_TTL: Duration = Duration::from_secs(60);
 /// The time between two comparisons, and before the first. A shorter hold thus causes no refresh,
 /// so that a lock/unlock cycle stays at two requests.
-const COMPARE_INTERVAL: Duration = Duration::from_secs(1);
+pub(super) const COMPARE_INTERVAL: Duration = Duration::from_secs(1);
 /// A hold of this age causes a refresh if the record lacks it, or could expire before any hold.
 const RECORDED_AGE: Duration = Duration::from_secs(2);
 const MIN_WRITE_INTERVAL: Duration = Duration::from_secs(2);

@@ -11,7 +11,7 @@ use std::ops::Bound;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::client_record::{ActivePeriod, HoldSummary};
+use super::client_record::{ActivePeriod, COMPARE_INTERVAL, HoldSummary};
 use super::granted::Hold;
 use super::new_holds::NewHolds;
 use crate::model::{Name, Timestamp, Ttl};
@@ -27,6 +27,7 @@ const TRACKING_AGE: Duration = Duration::from_millis(900);
 const MAX_EARLY_TRACKING: Duration = Duration::from_millis(100);
 /// The earliest age for a first check. The client record ignores younger holds too.
 const MIN_TRACKING_AGE: Duration = TRACKING_AGE.saturating_sub(MAX_EARLY_TRACKING);
+const _: () = assert!(MIN_TRACKING_AGE.as_nanos() <= COMPARE_INTERVAL.as_nanos());
 
 /// The schedule, as the callers and the watchdog's task share it.
 pub(super) struct SharedSchedule(Mutex<Schedule>);

@@ -196,6 +196,8 @@ impl Drop for PendingReply {
 
 #[cfg(test)]
 mod tests {
+    use std::task::Wake;
+
     use futures_util::future::{BoxFuture, FutureExt};
     use futures_util::poll;
     use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream};
@@ -264,6 +266,57 @@ mod tests {
         link.written().await;
         let _batch = [(); MAX_BATCH].map(|()| link.submit("B"));
         assert_eq!(link.written().await, ["B"; MAX_BATCH]);
+    }
+
+    /// Makes the task gather a batch. The result receives its wakeups.
+    async fn start_gathering(link: &mut Link) -> mpsc::UnboundedReceiver<()> {
+        struct Wakeups(mpsc::UnboundedSender<()>);
+        impl Wake for Wakeups {
+            fn wake(self: Arc<Self>) {
+                let _ = self.0.send(());
+            }
+        }
+        link.handle.submit_detached(&cmd(&["A"]), Priority::Normal);
+        link.written().await;
+        link.handle.submit_detached(&cmd(&["B"]), Priority::Normal);
+        let (sender, wakeups) = mpsc::unbounded_channel();
+        let waker = Arc::new(Wakeups(sender)).into();
+        assert!(
+            link.task
+                .poll_unpin(&mut Context::from_waker(&waker))
+                .is_pending()
+        );
+        wakeups
+    }
+
+    #[tokio::test]
+    async fn only_an_urgent_request_or_a_full_batch_ends_the_gathering_at_once() {
+        for (earlier, last) in [(1, Priority::Urgent), (MAX_BATCH - 2, Priority::Normal)] {
+            let mut link = Link::new();
+            let wakeups = start_gathering(&mut link).await;
+            let _earlier = Vec::from_iter((0..earlier).map(|_| link.submit("C")));
+            assert!(wakeups.is_empty());
+            link.handle.submit_detached(&cmd(&["D"]), last);
+            assert!(!wakeups.is_empty());
+        }
+    }
+
+    #[tokio::test]
+    async fn a_request_does_not_wait_for_the_blocked_thread_on_which_the_task_has_yielded() {
+        let mut link = Link::new();
+        let wakeups = start_gathering(&mut link).await;
+        let handle = link.handle.clone();
+        let submit = async move {
+            handle.submit_detached(&cmd(&["C"]), Priority::Normal);
+            tokio::task::yield_now().await;
+        };
+        let other = tokio::runtime::Builder::new_current_thread()
+            .build()
+            .unwrap();
+        std::thread::spawn(move || other.block_on(submit))
+            .join()
+            .unwrap();
+        assert!(!wakeups.is_empty());
     }
 
     #[tokio::test]

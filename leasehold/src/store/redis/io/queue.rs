@@ -108,9 +108,11 @@ impl<T, R> Queue<T, R> {
 
     /// Wakes the task after the other ready tasks of this thread, unless a request does so first.
     pub(super) fn wake_task_later(&self) {
-        if let TaskState::Sleeping(task) | TaskState::Gathering(task, _) = &self.0.lock().task {
-            wake_later(task);
-        }
+        let task = match &self.0.lock().task {
+            TaskState::Woken => return,
+            TaskState::Sleeping(task) | TaskState::Gathering(task, _) => task.clone(),
+        };
+        wake_later(&task);
     }
 
     /// Returns a ticket for a reply that needs no request.

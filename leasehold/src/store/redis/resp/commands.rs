@@ -62,11 +62,13 @@ impl Commands {
         }
     }
 
-    /// Keeps the buffer for a later request, unless it has grown much.
+    /// Keeps the buffer for a later request, unless it is too small or has grown much.
     pub(crate) fn recycle(mut self) {
         let _ = SPARES.try_with(|spares| {
             let mut spares = spares.borrow_mut();
-            if spares.len() < MAX_SPARES && self.bytes.capacity() <= SPARE_BYTES * 4 {
+            if spares.len() < MAX_SPARES
+                && (SPARE_BYTES..=SPARE_BYTES * 4).contains(&self.bytes.capacity())
+            {
                 self.bytes.clear();
                 spares.push(self.bytes);
             }
