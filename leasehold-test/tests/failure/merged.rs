@@ -228,6 +228,10 @@ async fn a_denied_key_or_command_fails_as_it_would_alone() {
         let tried = try_all_fenced(&user(rule).await, NAMES, Wire::Redisson).await;
         assert!(tried.iter().all(is_denied), "{rule}: {tried:?}");
     }
+    let busy = ["ax", "bx", "cx"];
+    let _held = lock_all(&connect(&server.url()).await, busy, Wire::Redisson).await;
+    let tried = try_all(&user("-hdel").await, busy, Wire::Redisson).await;
+    assert!(tried.iter().all(is_denied), "{tried:?}");
     cycle(&user("-exists").await, NAMES, Wire::Redisson).await;
     assert_eq!(locks(&server).await, 0);
     let tried = try_all(&user("+pexpire").await, ["x1", "y", "x2"], Wire::Redisson).await;
