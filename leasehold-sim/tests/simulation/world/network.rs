@@ -116,6 +116,10 @@ impl Socket {
             Self::Server { stream, unwritten } if !unwritten.is_empty() => {
                 let written = stream.write(unwritten).unwrap_or(0);
                 unwritten.advance(written);
+                if unwritten.is_empty() {
+                    // The scenarios that measure the heap would count this buffer.
+                    *unwritten = BytesMut::new();
+                }
                 written > 0
             }
             _ => false,
