@@ -222,8 +222,10 @@ async fn a_denied_key_or_command_fails_as_it_would_alone() {
         connect(&format!("redis://u:p@127.0.0.1:{}", server.port())).await
     };
     let is_denied = |tried: &Tried| matches!(tried, Err(Error::Refused(Refusal::Permission(_))));
-    let tried = try_all(&user("-pexpire").await, NAMES, Wire::Redisson).await;
-    assert!(tried.iter().all(is_denied), "{tried:?}");
+    for rule in ["-pexpire", "-pttl"] {
+        let tried = try_all(&user(rule).await, NAMES, Wire::Redisson).await;
+        assert!(tried.iter().all(is_denied), "{rule}: {tried:?}");
+    }
     for rule in ["-pexpire", "-time", "-incr", "-set", "-get"] {
         let tried = try_all_fenced(&user(rule).await, NAMES, Wire::Redisson).await;
         assert!(tried.iter().all(is_denied), "{rule}: {tried:?}");

@@ -4,7 +4,8 @@
 -- reply    an array, for each entry: -1: acquired | 0: skipped | else the holder's TTL in ms
 local try, results = redis.pcall, {}
 local locks, args = KEYS, ARGV
-local were_all_free = try('exists', unpack(locks)) == 0
+-- With the PTTL, an ACL that denies it fails these entries as it fails a lone acquire.
+local were_all_free = try('pttl', locks[1]) == -2 and try('exists', unpack(locks)) == 0
 -- Two entries can name the same lock, which is then no longer free for the second.
 local seen = {}
 local busy_lock
