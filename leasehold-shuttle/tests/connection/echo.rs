@@ -3,10 +3,10 @@
 use std::future::poll_fn;
 use std::io::ErrorKind;
 use std::sync::Arc;
-use std::task::{Poll, Waker};
+use std::task::Waker;
 
 use crate::lanes::Priority;
-use crate::queue::{Queue, Ticket};
+use crate::queue::{Queue, Ticket, Wakeup};
 use crate::sync::Mutex;
 
 pub(crate) const MAX_IN_FLIGHT: usize = 2;
@@ -27,7 +27,8 @@ impl Echo {
     }
 
     pub(crate) fn submit(&self, request: usize) -> Ticket {
-        self.queue.push(request, Priority::Normal, true)
+        let wakeup = [Wakeup::UnlessGathering, Wakeup::AtOnce][request % 2];
+        self.queue.push(request, Priority::Normal, wakeup)
     }
 
     /// Returns `None` if the connection has ended.
@@ -42,18 +43,10 @@ impl Echo {
     }
 
     /// Uses the queue as the real task does. Closes it instead of replying to the request `last`.
-    pub(crate) fn task(self, last: usize) -> impl Future<Output = ()> {
-        let mut has_gathered = false;
-        poll_fn(move |context| {
-            let ready = self.queue.ready(MAX_IN_FLIGHT, context);
-            if !has_gathered && (1..MAX_BATCH).contains(&ready) {
-                has_gathered = true;
-                self.queue.gather(MAX_BATCH - ready);
-                return Poll::Pending;
-            }
-            has_gathered = false;
+    pub(crate) async fn task(self, last: usize) {
+        loop {
             let mut batch = vec![];
-            if ready > 0 {
+            if self.queue.gather(MAX_BATCH, MAX_IN_FLIGHT).await > 0 {
                 self.queue.take(MAX_IN_FLIGHT, &mut batch);
             }
             self.written
@@ -61,13 +54,13 @@ impl Echo {
                 .extend(batch.iter().map(|queued| queued.request));
             if batch.iter().any(|queued| queued.request == last) {
                 self.queue.close(ErrorKind::BrokenPipe.into());
-                return Poll::Ready(());
+                return;
             }
             let mut wakers = vec![];
             let replies = batch.iter().map(|queued| (queued.ticket, queued.request));
             self.queue.deliver(replies, MAX_IN_FLIGHT, &mut wakers);
             wakers.into_iter().for_each(Waker::wake);
-            Poll::Pending
-        })
+            futures_util::pending!();
+        }
     }
 }

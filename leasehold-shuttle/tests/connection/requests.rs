@@ -5,6 +5,7 @@ use shuttle::future::spawn;
 use crate::echo::{Echo, MAX_IN_FLIGHT};
 use crate::explore;
 use crate::lanes::Priority;
+use crate::queue::Wakeup;
 
 const LAST: usize = usize::MAX;
 
@@ -76,7 +77,7 @@ fn a_hand_off_is_written_whether_or_not_another_request_wakes_the_task() {
         let task = spawn(echo.clone().task(LAST));
         let other = echo.clone();
         let other = spawn(async move { other.round_trip(1).await });
-        let ticket = echo.queue.push(2, Priority::High, false);
+        let ticket = echo.queue.push(2, Priority::High, Wakeup::Never);
         echo.queue.wake_task_later();
         assert_eq!(echo.receive(ticket).await, Some(2));
         other.await.unwrap();

@@ -81,6 +81,9 @@ pub(crate) struct RequestOptions {
     /// This is a final release for which a local waiter is woken, or that waiter's acquire. The
     /// store may execute the two as one step, of which it notifies nobody.
     pub(crate) is_hand_off: bool,
+    /// The caller awaits the response at once. The write may then wait until its task yields, which
+    /// the task that drops a guard may not do for a long time.
+    pub(crate) is_awaited: bool,
     pub(crate) purpose: Purpose,
     /// Once connecting has failed, the request fails instead of waiting for the next attempt.
     pub(crate) fail_fast: bool,
@@ -122,6 +125,7 @@ impl RequestOptions {
             is_irrevocable: false,
             optimistic: false,
             is_hand_off: false,
+            is_awaited: false,
             purpose: Purpose::Call,
             fail_fast: false,
             track: false,

@@ -24,6 +24,7 @@ impl SendOptions {
         let is_ordered = self.is_hand_off || pending.queue().is_some();
         RequestOptions {
             is_hand_off: self.is_hand_off,
+            is_awaited: true,
             purpose: if is_ordered {
                 Purpose::Call
             } else {

@@ -107,7 +107,9 @@ async fn send_release(engine: &Engine, hold: &Hold, in_slot: Option<&Releasing>)
         let now = started_at.take().unwrap_or_else(|| shared.clock.now());
         let lease_deadline = Some(hold.deadline()).filter(|&end| now < end);
         let deadline = lease_deadline.map_or(call_deadline, |end| end.min(call_deadline));
-        let response = submit_granted(shared, spec, hand_off.as_ref(), spec.options(deadline));
+        let mut options = spec.options(deadline);
+        options.is_awaited = true;
+        let response = submit_granted(shared, spec, hand_off.as_ref(), options);
         let may_have_freed = &may_have_freed;
         response.inspect(move |outcome| {
             if lease_deadline.is_some() && outcome.is_in_doubt() {

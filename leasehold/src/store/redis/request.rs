@@ -383,7 +383,7 @@ impl Request {
                 }
             })
         };
-        let reply = handle.submit_mergeable(commands, priority, merge);
+        let reply = handle.submit_mergeable(commands, priority, merge, self.options.is_awaited);
         if let Some(read) = self.tracking_read(call, &target.session) {
             handle.submit_detached(&read, priority);
         }

@@ -9,7 +9,7 @@ use super::dialect::{self, Dialect, Withheld};
 use super::driver::IoDriver;
 use super::lanes::Priority;
 use super::merge::Mergeable;
-use super::queue::{IoResult, Ticket};
+use super::queue::{IoResult, Ticket, Wakeup};
 use super::silence::{Monitor, Silence, Unresponsive};
 use super::task::{Stream, Task};
 use crate::model::Timestamp;
@@ -45,24 +45,33 @@ impl Handle {
 
     /// Queues commands that no other request may separate. Needs no runtime.
     pub(crate) fn submit(&self, commands: &Commands, priority: Priority) -> PendingReply {
-        self.submit_mergeable(commands.clone(), priority, None)
+        self.submit_mergeable(commands.clone(), priority, None, false)
     }
 
     /// Like [`Handle::submit`], but lets the task merge the request with its neighbors.
+    /// `is_awaited` is as in [`RequestOptions`](crate::store::RequestOptions).
     pub(crate) fn submit_mergeable(
         &self,
         mut commands: Commands,
         priority: Priority,
         merge: Option<Mergeable>,
+        is_awaited: bool,
     ) -> PendingReply {
         let withheld = self.withhold(&mut commands);
         let is_hand_off = merge.as_ref().is_some_and(Mergeable::is_hand_off);
+        let wakeup = if is_hand_off {
+            // The acquire of a hand-off wakes the task, so that the two are written together.
+            Wakeup::Never
+        } else if is_awaited {
+            Wakeup::UnlessGathering
+        } else {
+            Wakeup::AtOnce
+        };
         let ticket = if commands.count() == 0 {
             self.queue.push_reply(Reply::default())
         } else {
-            // The acquire of a hand-off wakes the task, so that the two are written together.
             self.queue
-                .push(Request { commands, merge }, priority, !is_hand_off)
+                .push(Request { commands, merge }, priority, wakeup)
         };
         PendingReply {
             queue: Arc::clone(&self.queue),
@@ -232,7 +241,8 @@ mod tests {
         }
 
         fn submit(&self, name: &str) -> PendingReply {
-            self.handle.submit(&cmd(&[name]), Priority::Normal)
+            self.handle
+                .submit_mergeable(cmd(&[name]), Priority::Normal, None, true)
         }
 
         /// Polls the task once, and returns the commands that it wrote.
@@ -290,25 +300,32 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn only_an_urgent_request_or_a_full_batch_ends_the_gathering_at_once() {
-        for (earlier, last) in [(1, Priority::Urgent), (MAX_BATCH - 2, Priority::Normal)] {
-            let mut link = Link::new();
-            let wakeups = start_gathering(&mut link).await;
-            let _earlier = Vec::from_iter((0..earlier).map(|_| link.submit("C")));
-            assert!(wakeups.is_empty());
-            link.handle.submit_detached(&cmd(&["D"]), last);
-            assert!(!wakeups.is_empty());
-        }
+    async fn awaited_requests_wake_a_gathering_task_only_with_a_full_batch() {
+        let mut link = Link::new();
+        let wakeups = start_gathering(&mut link).await;
+        let _earlier = [(); MAX_BATCH - 2].map(|()| link.submit("C"));
+        assert!(wakeups.is_empty());
+        let _last = link.submit("D");
+        assert!(!wakeups.is_empty());
     }
 
     #[tokio::test]
-    async fn a_request_does_not_wait_for_the_blocked_thread_on_which_the_task_has_yielded() {
+    async fn any_other_request_wakes_the_task_without_ending_its_batch() {
         let mut link = Link::new();
         let wakeups = start_gathering(&mut link).await;
-        let handle = link.handle.clone();
+        let _release = link.handle.submit(&cmd(&["C"]), Priority::Normal);
+        assert!(!wakeups.is_empty());
+        assert_eq!(link.written().await, [""; 0]);
+        assert_eq!(link.written().await, ["B", "C"]);
+    }
+
+    #[tokio::test]
+    async fn a_request_of_another_thread_needs_neither_thread_to_yield() {
+        let mut link = Link::new();
+        let wakeups = start_gathering(&mut link).await;
         let submit = async move {
-            handle.submit_detached(&cmd(&["C"]), Priority::Normal);
-            tokio::task::yield_now().await;
+            let _pending = link.submit("C");
+            assert!(!wakeups.is_empty());
         };
         let other = tokio::runtime::Builder::new_current_thread()
             .build()
@@ -316,7 +333,6 @@ mod tests {
         std::thread::spawn(move || other.block_on(submit))
             .join()
             .unwrap();
-        assert!(!wakeups.is_empty());
     }
 
     #[tokio::test]

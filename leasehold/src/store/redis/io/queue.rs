@@ -1,9 +1,11 @@
 //! Passes requests from the callers to a connection's task, and replies back.
 
+use std::future::poll_fn;
 use std::io;
 use std::pin::pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
+use std::thread::{self, ThreadId};
 
 use slab::Slab;
 use tokio::task::yield_now;
@@ -21,6 +23,22 @@ pub(super) struct Queued<T> {
     /// Without one, the request cannot be canceled, and its reply is discarded.
     pub(super) ticket: Option<Ticket>,
     pub(super) request: T,
+}
+
+/// When a new request wakes the task.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Wakeup {
+    AtOnce,
+    /// The caller is about to return to its runtime, so a task that has yielded on the same thread
+    /// will run anyway.
+    UnlessGathering,
+    /// The caller must call [`Queue::wake_task_later`].
+    Never,
+}
+
+thread_local! {
+    /// `thread::current` would update a reference count for each request.
+    static THREAD: ThreadId = thread::current().id();
 }
 
 /// A queue of requests `T` with replies `R`.
@@ -41,8 +59,12 @@ enum TaskState {
     /// It will look at the queue again.
     Woken,
     Sleeping(Waker),
-    /// It has yielded to its runtime, and its batch has room for this many more requests.
-    Gathering(Waker, usize),
+    /// It has yielded on `thread`, and its batch has room for `missing` more requests.
+    Gathering {
+        task: Waker,
+        thread: ThreadId,
+        missing: usize,
+    },
 }
 
 impl TaskState {
@@ -50,7 +72,7 @@ impl TaskState {
     fn take(&mut self) -> Option<Waker> {
         match std::mem::replace(self, Self::Woken) {
             Self::Woken => None,
-            Self::Sleeping(task) | Self::Gathering(task, _) => Some(task),
+            Self::Sleeping(task) | Self::Gathering { task, .. } => Some(task),
         }
     }
 }
@@ -78,8 +100,7 @@ impl<T, R> Queue<T, R> {
         }))
     }
 
-    /// Adds a request. Unless this `wakes_task`, the caller must call [`Queue::wake_task_later`].
-    pub(super) fn push(&self, request: T, priority: Priority, wakes_task: bool) -> Ticket {
+    pub(super) fn push(&self, request: T, priority: Priority, wakeup: Wakeup) -> Ticket {
         let mut state = self.0.lock();
         let ticket = Some(state.slots.vacant_key());
         let position = state.lanes.push(priority, Queued { ticket, request });
@@ -87,8 +108,21 @@ impl<T, R> Queue<T, R> {
             position,
             caller: None,
         });
-        if wakes_task {
-            wake_task(state, priority);
+        match (wakeup, &mut state.task) {
+            (Wakeup::Never, _) => {}
+            (
+                Wakeup::UnlessGathering,
+                TaskState::Gathering {
+                    task,
+                    thread,
+                    missing: missing @ 2..,
+                },
+            ) if THREAD.with(|own| own == thread) => {
+                *missing -= 1;
+                // Within `block_in_place`, the earlier yield may not end, but this one ends at once.
+                wake_later(task);
+            }
+            _ => wake_task(state),
         }
         ticket
     }
@@ -103,14 +137,14 @@ impl<T, R> Queue<T, R> {
                 request,
             },
         );
-        wake_task(state, priority);
+        wake_task(state);
     }
 
     /// Wakes the task after the other ready tasks of this thread, unless a request does so first.
     pub(super) fn wake_task_later(&self) {
         let task = match &self.0.lock().task {
             TaskState::Woken => return,
-            TaskState::Sleeping(task) | TaskState::Gathering(task, _) => task.clone(),
+            TaskState::Sleeping(task) | TaskState::Gathering { task, .. } => task.clone(),
         };
         wake_later(&task);
     }
@@ -171,25 +205,35 @@ impl<T, R> Queue<T, R> {
 
 /// The task's side.
 impl<T, R> Queue<T, R> {
-    /// Returns how many requests [`Queue::take`] would find. Wakes the task when that grows.
-    pub(super) fn ready(&self, room: usize, context: &Context<'_>) -> usize {
-        let mut state = self.0.lock();
-        let known = state
-            .task
-            .take()
-            .filter(|task| task.will_wake(context.waker()));
-        state.task = TaskState::Sleeping(known.unwrap_or_else(|| context.waker().clone()));
-        state.lanes.ready(room)
-    }
-
-    /// Wakes the task after `missing` further requests or an urgent one. If those do not come, it
-    /// wakes the task after the other ready tasks of this thread, or of any that adds a request.
-    pub(super) fn gather(&self, missing: usize) {
-        let mut state = self.0.lock();
-        if let Some(task) = state.task.take() {
-            wake_later(&task);
-            state.task = TaskState::Gathering(task, missing);
-        }
+    /// Lets the other ready tasks of this thread run, unless no request or `wanted` of them are
+    /// ready. Returns how many [`Queue::take`] would find. The next request wakes the task.
+    pub(super) fn gather(&self, wanted: usize, room: usize) -> impl Future<Output = usize> {
+        // The number of requests that were ready before the task last yielded.
+        let mut seen = 0;
+        poll_fn(move |context| {
+            let mut state = self.0.lock();
+            // If a request has woken the task instead, other callers may still be ready.
+            let has_yield_ended = matches!(state.task, TaskState::Gathering { .. });
+            let known = state
+                .task
+                .take()
+                .filter(|task| task.will_wake(context.waker()));
+            let task = known.unwrap_or_else(|| context.waker().clone());
+            let ready = state.lanes.ready(room);
+            if has_yield_ended || ready <= seen || ready >= wanted {
+                state.task = TaskState::Sleeping(task);
+                return Poll::Ready(ready);
+            }
+            seen = ready;
+            state.task = TaskState::Gathering {
+                task,
+                thread: THREAD.with(|id| *id),
+                missing: wanted - ready,
+            };
+            drop(state);
+            wake_later(context.waker());
+            Poll::Pending
+        })
     }
 
     /// Moves the urgent requests to `batch`, and then others until it has `room` of them. They can
@@ -253,14 +297,8 @@ impl<T, R> State<T, R> {
     }
 }
 
-fn wake_task<T, R>(mut state: MutexGuard<'_, State<T, R>>, priority: Priority) {
-    if let TaskState::Gathering(task, missing @ 2..) = &mut state.task
-        && priority != Priority::Urgent
-    {
-        *missing -= 1;
-        // The thread on which the task has yielded may be in a long poll.
-        wake_later(task);
-    } else if let Some(task) = state.task.take() {
+fn wake_task<T, R>(mut state: MutexGuard<'_, State<T, R>>) {
+    if let Some(task) = state.task.take() {
         // The task may start at once on another thread.
         drop(state);
         task.wake();

@@ -97,18 +97,12 @@ impl Task {
     async fn serve(&mut self) -> io::Result<Infallible> {
         let mut last_write = 0;
         loop {
-            let room = self.window.room();
-            let mut ready = with_context(|context| self.queue.ready(room, context)).await;
             let has_other_callers = last_write > 1 || !self.batches.is_empty();
-            if has_other_callers && (1..MAX_BATCH).contains(&ready) {
-                self.queue.gather(MAX_BATCH - ready);
-                pending!();
-                ready = with_context(|context| self.queue.ready(room, context)).await;
-            }
-            if ready > 0 {
+            let wanted = if has_other_callers { MAX_BATCH } else { 1 };
+            if self.queue.gather(wanted, self.window.room()).await > 0 {
                 last_write = self.take_requests();
             }
-            with_context(|context| self.transfer(context)).await?;
+            poll_fn(|context| Poll::Ready(self.transfer(context))).await?;
             // The queue, the stream and the timer now have this task's waker.
             pending!();
         }
@@ -226,9 +220,4 @@ fn load_of(requests: &[Queued<Request>]) -> usize {
         .iter()
         .map(|queued| queued.request.commands.count().div_ceil(2))
         .sum()
-}
-
-/// Calls `call` once with the current task's context.
-fn with_context<T>(mut call: impl FnMut(&mut Context<'_>) -> T) -> impl Future<Output = T> {
-    poll_fn(move |context| Poll::Ready(call(context)))
 }
