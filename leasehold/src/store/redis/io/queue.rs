@@ -5,7 +5,6 @@ use std::io;
 use std::pin::pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
-use std::thread::{self, ThreadId};
 
 use slab::Slab;
 use tokio::task::yield_now;
@@ -29,16 +28,11 @@ pub(super) struct Queued<T> {
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Wakeup {
     AtOnce,
-    /// The caller is about to return to its runtime, so a task that has yielded on the same thread
-    /// will run anyway.
+    /// The caller awaits the reply, so a task that has yielded on the same thread will run unless
+    /// that thread blocks.
     UnlessGathering,
     /// The caller must call [`Queue::wake_task_later`].
     Never,
-}
-
-thread_local! {
-    /// `thread::current` would update a reference count for each request.
-    static THREAD: ThreadId = thread::current().id();
 }
 
 /// A queue of requests `T` with replies `R`.
@@ -62,7 +56,7 @@ enum TaskState {
     /// It has yielded on `thread`, and its batch has room for `missing` more requests.
     Gathering {
         task: Waker,
-        thread: ThreadId,
+        thread: usize,
         missing: usize,
     },
 }
@@ -117,7 +111,7 @@ impl<T, R> Queue<T, R> {
                     thread,
                     missing: missing @ 2..,
                 },
-            ) if THREAD.with(|own| own == thread) => {
+            ) if *thread == thread_id() => {
                 *missing -= 1;
                 // Within `block_in_place`, the earlier yield may not end, but this one ends at once.
                 wake_later(task);
@@ -206,7 +200,7 @@ impl<T, R> Queue<T, R> {
 /// The task's side.
 impl<T, R> Queue<T, R> {
     /// Lets the other ready tasks of this thread run, unless no request or `wanted` of them are
-    /// ready. Returns how many [`Queue::take`] would find. The next request wakes the task.
+    /// ready. Returns how many [`Queue::take`] would find. After that, a request wakes the task.
     pub(super) fn gather(&self, wanted: usize, room: usize) -> impl Future<Output = usize> {
         // The number of requests that were ready before the task last yielded.
         let mut seen = 0;
@@ -227,7 +221,7 @@ impl<T, R> Queue<T, R> {
             seen = ready;
             state.task = TaskState::Gathering {
                 task,
-                thread: THREAD.with(|id| *id),
+                thread: thread_id(),
                 missing: wanted - ready,
             };
             drop(state);
@@ -308,6 +302,12 @@ fn wake_task<T, R>(mut state: MutexGuard<'_, State<T, R>>) {
 /// Yields on behalf of `task`. Outside a runtime's worker, tokio wakes it at once.
 fn wake_later(task: &Waker) {
     let _ = pin!(yield_now()).poll(&mut Context::from_waker(task));
+}
+
+/// Identifies this thread. Unlike `thread::current`, it cannot panic while the thread exits.
+fn thread_id() -> usize {
+    thread_local!(static BYTE: u8 = const { 0 });
+    BYTE.with(|byte| std::ptr::from_ref(byte).addr())
 }
 
 fn register(slot: &mut Option<Waker>, context: &Context<'_>) {
