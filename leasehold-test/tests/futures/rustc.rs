@@ -13,11 +13,9 @@ static LINK_ARGUMENTS: LazyLock<Vec<String>> = LazyLock::new(|| {
             "--test=futures",
             "--message-format=json",
         ])
-        // Cargo sets these for this test, and some build scripts would run again if they changed.
+        // Some build scripts would run again if they saw these variables change.
         .env_clear()
-        .envs(std::env::vars().filter(|(name, _)| {
-            !name.starts_with("CARGO_PKG_") && !name.starts_with("CARGO_MANIFEST_")
-        }))
+        .envs(std::env::vars().filter(|(name, _)| !describes_this_package(name)))
         .output()
         .expect("cargo starts");
     assert!(
@@ -28,6 +26,11 @@ static LINK_ARGUMENTS: LazyLock<Vec<String>> = LazyLock::new(|| {
     let mut arguments = vec![];
     for line in String::from_utf8_lossy(&build.stdout).lines() {
         let message: serde_json::Value = serde_json::from_str(line).expect("cargo prints JSON");
+        assert_ne!(
+            message["fresh"], false,
+            "cargo rebuilt {}: run this suite with `./check futures`, and check its environment",
+            message["package_id"]
+        );
         if let Some(name @ ("leasehold" | "redis")) = message["target"]["name"].as_str()
             && let Some(file) = message["filenames"][0]
                 .as_str()
@@ -42,6 +45,12 @@ static LINK_ARGUMENTS: LazyLock<Vec<String>> = LazyLock::new(|| {
     }
     arguments
 });
+
+fn describes_this_package(variable: &str) -> bool {
+    variable == "OUT_DIR"
+        || variable.starts_with("CARGO_PKG_")
+        || variable.starts_with("CARGO_MANIFEST_")
+}
 
 /// Returns the compiler's errors, if `program` has any.
 pub(crate) fn check(program: &str) -> Result<(), String> {
