@@ -15,4 +15,5 @@ pub(super) mod merge;
 pub(super) mod queue;
 pub(super) mod silence;
 pub(super) mod task;
+mod timer;
 mod window;

@@ -9,10 +9,9 @@ use std::sync::{Arc, OnceLock};
 use std::task::Context;
 use std::time::Duration;
 
-use futures_util::future::{BoxFuture, FutureExt};
-use tokio::runtime;
 use tokio::sync::Notify;
 
+use super::timer::Timer;
 use crate::model::Timestamp;
 use crate::store::Clock;
 use crate::sync::Mutex;
@@ -78,30 +77,6 @@ pub(super) struct Monitor {
     since: Option<Timestamp>,
     /// It outlasts the request that started it, so that a busy connection needs few timers.
     timer: Option<Timer>,
-}
-
-struct Timer {
-    due: Timestamp,
-    runtime: runtime::Id,
-    sleep: BoxFuture<'static, ()>,
-}
-
-impl Timer {
-    fn new(due: Timestamp) -> Self {
-        Self {
-            due,
-            runtime: runtime::Handle::current().id(),
-            sleep: Clock::Boot.sleep_until(due).boxed(),
-        }
-    }
-
-    fn has_fired(&mut self, context: &mut Context<'_>) -> bool {
-        // The task has moved, perhaps because the timer's runtime is blocked or gone.
-        if self.runtime != runtime::Handle::current().id() {
-            *self = Self::new(self.due);
-        }
-        self.sleep.poll_unpin(context).is_ready()
-    }
 }
 
 impl Monitor {
