@@ -206,6 +206,7 @@ impl Drop for PendingReply {
 #[cfg(test)]
 mod tests {
     use std::task::Wake;
+    use std::time::Duration;
 
     use futures_util::future::{BoxFuture, FutureExt};
     use futures_util::poll;
@@ -333,6 +334,27 @@ mod tests {
         std::thread::spawn(move || other.block_on(submit))
             .join()
             .unwrap();
+    }
+
+    #[tokio::test]
+    async fn a_batch_is_written_although_the_thread_that_gathers_it_blocks() {
+        let other = tokio::runtime::Builder::new_current_thread()
+            .enable_time()
+            .build()
+            .unwrap();
+        let mut link = Link::new();
+        // The yield stays with this thread, while the other one runs the timers.
+        let entered = other.enter();
+        let mut wakeups = start_gathering(&mut link).await;
+        drop(entered);
+        let _pending = link.submit("C");
+        let write = async move {
+            let wakeup = tokio::time::timeout(Duration::from_secs(10), wakeups.recv());
+            wakeup.await.unwrap();
+            link.written().await
+        };
+        let written = std::thread::spawn(move || other.block_on(write)).join();
+        assert_eq!(written.unwrap(), ["B", "C"]);
     }
 
     #[tokio::test]

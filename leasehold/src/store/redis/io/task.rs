@@ -9,7 +9,7 @@ use std::collections::VecDeque;
 use std::convert::Infallible;
 use std::future::poll_fn;
 use std::io;
-use std::pin::Pin;
+use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker, ready};
 use std::time::Duration;
@@ -21,6 +21,7 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use super::codec::{Codec, Pushes, Queue, Request};
 use super::queue::Queued;
 use super::silence::Monitor;
+use super::timer::Timer;
 use super::window::{Window, Write};
 use crate::model::Timestamp;
 use crate::store::Clock;
@@ -30,6 +31,9 @@ use crate::sync::Mutex;
 /// The size of a full batch. With larger ones, the callers and the server would wait for each other
 /// instead of working in parallel.
 pub(super) const MAX_BATCH: usize = 32;
+/// Limits the wait for a batch. A yield alone does not end while the application blocks its worker,
+/// because other workers cannot steal a task that has yielded.
+const MAX_GATHER_TIME: Duration = Duration::from_millis(10);
 /// The rate in bytes per ms that an upload is assumed to reach. Socket buffers hide its progress.
 const MIN_UPLOAD_RATE: usize = 128;
 /// An empty write buffer of this size is freed.
@@ -50,6 +54,8 @@ pub(super) struct Task {
     /// The number of replies to the first of them.
     answered: usize,
     taken: Vec<Queued<Request>>,
+    /// It outlasts the batch that started it, so that a busy connection needs few timers.
+    gather_timer: Option<Timer>,
     silence: Monitor,
     /// When the server last replied with an error.
     pub(super) last_error: Arc<Mutex<Option<Timestamp>>>,
@@ -80,6 +86,7 @@ impl Task {
             batches: VecDeque::new(),
             answered: 0,
             taken: vec![],
+            gather_timer: None,
             silence,
             last_error: Arc::default(),
             unwritten: BytesMut::new(),
@@ -99,13 +106,28 @@ impl Task {
         loop {
             let has_other_callers = last_write > 1 || !self.batches.is_empty();
             let wanted = if has_other_callers { MAX_BATCH } else { 1 };
-            if self.queue.gather(wanted, self.window.room()).await > 0 {
+            if self.gather(wanted).await > 0 {
                 last_write = self.take_requests();
             }
             poll_fn(|context| Poll::Ready(self.transfer(context))).await?;
             // The queue, the stream and the timer now have this task's waker.
             pending!();
         }
+    }
+
+    /// Like [`Queue::gather`], but each yield ends within [`MAX_GATHER_TIME`].
+    async fn gather(&mut self, wanted: usize) -> usize {
+        let mut batch = pin!(self.queue.gather(wanted, self.window.room()));
+        let timer = &mut self.gather_timer;
+        poll_fn(|context| {
+            let ready = batch.as_mut().poll(context);
+            while ready.is_pending() && timer.as_mut().is_none_or(|timer| timer.has_fired(context))
+            {
+                *timer = Some(Timer::new(Clock::Boot.now().after(MAX_GATHER_TIME)));
+            }
+            ready
+        })
+        .await
     }
 
     /// Moves as many requests as may be in flight to the write buffer, and returns their number.
