@@ -4,6 +4,8 @@ use std::time::Duration;
 
 use leasehold::{Client, Error, RedLock, Refusal, Status};
 use tokio::task::JoinSet;
+use tracing::instrument::WithSubscriber;
+use tracing::subscriber::NoSubscriber;
 
 use super::client::lock_status;
 use super::red_lock::snapshot::Snapshot;
@@ -34,8 +36,10 @@ pub(super) async fn check_available(client: &Client, names: &[String]) -> Result
         let (client, name) = (client.clone(), name.clone());
         reads.spawn(async move {
             let mutex = client.mutex(&name);
+            let probe = client.wait_until_free(&name, Duration::ZERO);
             tokio::select! {
-                read = client.wait_until_free(&name, Duration::ZERO) => replied(read),
+                // Its result is not used, so a warning about that would mislead.
+                read = probe.with_subscriber(NoSubscriber::new()) => replied(read),
                 // This retries for longer, but has one key, so it works while a slot migrates.
                 Ok(()) = async { replied(mutex.is_locked().await) } => Ok(()),
             }

@@ -90,16 +90,13 @@ impl Subscriber for Printer {
 
     fn event(&self, event: &Event<'_>) {
         let (mut message, mut fields) = (String::new(), vec![]);
-        let mut is_about_probe = false;
         event.record(&mut |field: &Field, value: &dyn Debug| match field.name() {
             "message" => message = format!("{value:?}"),
-            // The CLI calls `wait_until_free` only as a probe, and reports no such lock as free.
-            "event" if format!("{value:?}") == r#""number_with_ttl""# => is_about_probe = true,
             "event" if event.metadata().target() == TARGET => {}
             name => fields.push(format!(" {name}={value:?}")),
         });
         // The CLI validates its settings on an in-memory store.
-        if is_about_probe || fields.iter().any(|field| field == " store=\"memory\"") {
+        if fields.iter().any(|field| field == " store=\"memory\"") {
             return;
         }
         let (text, metadata) = (
