@@ -24,17 +24,27 @@ pub(super) async fn attempt(
     task: &Run,
     locks: &AnyLock,
 ) -> Result<Attempt, Error> {
+    match (&task.mode, clients) {
+        // A second call could choose another period, so the library makes the retries.
+        (Mode::Job(spec), [client]) => {
+            let predecessor = Predecessor::find(clients, store, task);
+            scheduled_run::claim(client, task, spec, predecessor).await
+        }
+        (Mode::Elect(value), [client]) => elect::campaign(client, store, task, value).await.map(Ok),
+        _ => acquire_after_recovery(clients, store, task, locks).await,
+    }
+}
+
+async fn acquire_after_recovery(
+    clients: &[Client],
+    store: &StoreConfig,
+    task: &Run,
+    locks: &AnyLock,
+) -> Result<Attempt, Error> {
     let mut predecessor = Predecessor::find(clients, store, task);
     let mut wait_limit = task.wait_limit;
     loop {
         let guard = match (&task.mode, clients) {
-            // A second call could choose another period, so the library makes the retries.
-            (Mode::Job(spec), [client]) => {
-                return scheduled_run::claim(client, task, spec, predecessor).await;
-            }
-            (Mode::Elect(value), [client]) => {
-                Some(elect::campaign(client, store, task, value).await?)
-            }
             (&Mode::Flock { explicit }, [client]) => {
                 flock::acquire(client, task, explicit, wait_limit).await?
             }
