@@ -102,13 +102,11 @@ const SHORT_HOLDS: Workload = Workload {
     permits: 4,
     hold: millis(50),
     run: secs(15),
-    // The distant client gets 0.6 on average, but only about 24 holds, so seeds differ by a tenth.
-    min_share: 0.5,
+    min_share: 0.6,
 };
 const LONG_HOLDS: Workload = Workload {
     permits: 2,
     hold: millis(200),
-    min_share: 0.6,
     ..SHORT_HOLDS
 };
 
@@ -129,12 +127,7 @@ fn a_distant_client_shares_four_leased_permits() {
 
 #[test]
 fn a_distant_client_shares_four_counted_permits() {
-    // Each client needs several holds to learn that there is more than one permit.
-    Workload {
-        run: secs(45),
-        ..SHORT_HOLDS
-    }
-    .check(false);
+    SHORT_HOLDS.check(false);
 }
 
 #[test]
@@ -145,4 +138,28 @@ fn a_distant_client_shares_two_leased_permits() {
 #[test]
 fn a_distant_client_shares_two_counted_permits() {
     LONG_HOLDS.check(false);
+}
+
+#[test]
+fn a_distant_client_shares_permits_that_are_held_for_many_round_trips() {
+    Workload {
+        near_clients: 10,
+        hold: millis(500),
+        run: secs(60),
+        ..SHORT_HOLDS
+    }
+    .check(true);
+}
+
+#[test]
+fn a_distant_client_shares_permits_that_are_held_for_less_than_a_turn() {
+    Workload {
+        near_clients: 10,
+        permits: 2,
+        hold: millis(10),
+        // The others fit two holds into a turn, and the distant client only one.
+        min_share: 0.4,
+        ..SHORT_HOLDS
+    }
+    .check(true);
 }

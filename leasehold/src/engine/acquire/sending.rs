@@ -25,7 +25,7 @@ impl Acquisition<'_> {
             Ok(Reply::Granted(grant, sent_at)) => {
                 self.position.on_grant(sent_at);
                 if self.position.history.has_paused {
-                    self.update_capacity();
+                    self.read_spare_permits();
                 }
                 return Ok(ControlFlow::Break(grant));
             }

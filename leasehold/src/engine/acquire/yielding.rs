@@ -45,8 +45,8 @@ impl Acquisition<'_> {
         shared.telemetry.waiting(name, pauses).await
     }
 
-    /// Reads in the background how many clients a semaphore can serve, for the next yield.
-    pub(super) fn update_capacity(&self) {
+    /// Reads in the background how many permits of a semaphore are unused, for the next yield.
+    pub(super) fn read_spare_permits(&self) {
         let kind = self.request.kind;
         let Some(held) = kind.permits() else {
             return;
@@ -58,7 +58,8 @@ impl Acquisition<'_> {
         let turns = Arc::clone(&self.engine.turns);
         shared.reaper.spawn(async move {
             if let Ok(Some(permits)) = permits.await.into_result() {
-                turns.on_permits(&name, held, &permits);
+                let spare = permits.available.max(0) / held.max(1);
+                turns.on_spare_permits(&name, spare.try_into().unwrap_or(u32::MAX));
             }
         });
     }

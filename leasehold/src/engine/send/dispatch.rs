@@ -342,8 +342,6 @@ pub(crate) fn peek(
 /// The state of a semaphore of either kind.
 pub(crate) struct Permits {
     pub(crate) available: i64,
-    /// Only a semaphore with leases stores it.
-    pub(crate) total: Option<i64>,
     next_expiry: Option<Duration>,
 }
 
@@ -360,7 +358,6 @@ pub(crate) fn read_permits(
         return pool.and_then(|pool| {
             Ok((pool.all > 0).then_some(Permits {
                 available: pool.available,
-                total: Some(pool.all),
                 next_expiry: pool.next_expiry,
             }))
         });
@@ -370,7 +367,6 @@ pub(crate) fn read_permits(
         let available = count.and_then(|count| count.parse().ok());
         Ok(available.map(|available| Permits {
             available,
-            total: None,
             next_expiry: None,
         }))
     })

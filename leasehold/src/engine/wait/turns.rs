@@ -6,8 +6,8 @@
 //! client that yields acquires only if the lock is still free after a pause without notifications.
 //! The pause grows until distant clients get their turn.
 //!
-//! A semaphore serves several clients at once. There, each release counts as a turn, and unused permits
-//! shorten a yield.
+//! The turns on a semaphore can overlap, so their time says little. There, a yield also ends once
+//! the others have released as often as their turns would need.
 //!
 //! None of this affects mutual exclusion, and the store keeps no state for it.
 
@@ -15,7 +15,6 @@ use std::time::Duration;
 
 use super::sparse::SparseMap;
 use crate::engine::context::prune::prune_if_full;
-use crate::engine::send::dispatch::Permits;
 use crate::engine::spec::kind::Kind;
 use crate::model::{Name, Timestamp};
 
@@ -36,9 +35,9 @@ const COMPLETE_YIELDS_PER_CLIENT: u32 = 2;
 /// After an incomplete yield, a client lengthens its turn until the lock has been busy for this many
 /// allowances. That limits the cost of a subscriber that never acquires the lock.
 const ALLOWANCES_PER_TURN: u32 = 4;
-/// How many turns fewer a client yields for each unused permit. A permit is unused for one round trip
-/// after its release, and a client misses the releases of two more while it subscribes again.
-const TURNS_PER_SPARE_PERMIT: u32 = 3;
+/// For this many round trips, the turns on a semaphore pass without being counted: while a client
+/// subscribes again, while a waiter that has its permit unsubscribes, and during the next acquire.
+const UNCOUNTED_ROUND_TRIPS: u32 = 3;
 /// A lock counts as contended for this long after a release that other clients waited for.
 const CONTENTION_TTL: Duration = Duration::from_secs(1);
 /// An entry that was not used for this long may be evicted.
@@ -69,9 +68,9 @@ struct Turn {
     length: Duration,
     /// The time of this client's last grant or release, or of another's release during a yield.
     last_used: Timestamp,
-    is_exclusive: bool,
     other_clients: u32,
-    capacity: Capacity,
+    /// `None` for an exclusive lock.
+    permit_use: Option<PermitUse>,
     round_trip: Duration,
     /// Doubles when a yield ends before every other client has had a turn: one may be far away.
     learned_allowance: Duration,
@@ -80,34 +79,59 @@ struct Turn {
     yielding: Option<Yield>,
 }
 
-/// How many holders a lock is known to admit.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Capacity {
-    One,
-    /// `spare` further requests of the same size would have succeeded.
-    Several {
-        spare: u32,
-    },
+/// What this client has seen of a semaphore in its latest turn.
+#[derive(Debug, Default)]
+struct PermitUse {
+    /// Its grants within the normal length of a turn.
+    grants: u32,
+    /// How many further requests of the same size would have succeeded.
+    spare: u32,
 }
 
-#[derive(Debug, Default)]
+#[derive(Debug)]
 struct Yield {
+    started: Timestamp,
     /// The turns that other clients have completed.
     turns: u32,
+    /// The releases of other clients.
+    releases: u32,
     /// When this client acquired the lock without a pause, if it still holds it.
     bypassed_at: Option<Timestamp>,
 }
 
+impl PermitUse {
+    /// Returns the releases in one turn of each client that has no free permit yet, assuming that
+    /// they use the semaphore like this one.
+    fn releases_of(&self, clients: u32) -> u32 {
+        let waiting = clients.saturating_sub(self.spare);
+        waiting.saturating_mul(self.grants.max(1))
+    }
+}
+
+impl Yield {
+    fn new(started: Timestamp) -> Self {
+        Self {
+            started,
+            turns: 0,
+            releases: 0,
+            bypassed_at: None,
+        }
+    }
+
+    /// Returns the counted releases, plus those of [`UNCOUNTED_ROUND_TRIPS`] at the same rate.
+    fn estimate_releases(&self, now: Timestamp, round_trip: Duration) -> f64 {
+        let uncounted = round_trip * UNCOUNTED_ROUND_TRIPS;
+        // A shorter time gives no useful rate.
+        let elapsed = now.since(self.started).max(TURN);
+        f64::from(self.releases) * (1.0 + uncounted.div_duration_f64(elapsed))
+    }
+}
+
 impl Turn {
     /// The minimum grows with the number of clients, because only about one of them doubles its
-    /// allowance in each cycle. A semaphore's does not, because a longer pause would leave its free
-    /// permits unused.
+    /// allowance in each cycle.
     fn allowance(&self) -> Duration {
-        let minimum = if self.is_exclusive {
-            MIN_ALLOWANCE * self.other_clients
-        } else {
-            MIN_ALLOWANCE
-        };
+        let minimum = MIN_ALLOWANCE * self.other_clients;
         self.learned_allowance.max(minimum).min(MAX_ALLOWANCE)
     }
 
@@ -125,11 +149,7 @@ impl Turn {
     /// Adapts the allowance and the next turn's length to the result of a yield.
     fn adapt(&mut self, is_complete: bool) {
         if !is_complete {
-            // A semaphore may have had free permits during the turns of the others.
-            let busy_time = match &self.yielding {
-                Some(yielding) if self.is_exclusive => TURN * yielding.turns,
-                _ => Duration::ZERO,
-            };
+            let busy_time = TURN * self.yielding.as_ref().map_or(0, |yielding| yielding.turns);
             let length = (self.allowance() * ALLOWANCES_PER_TURN).saturating_sub(busy_time);
             self.length = length.max(TURN);
             self.learned_allowance = self.allowance() * 2;
@@ -145,15 +165,8 @@ impl Turn {
     }
 
     fn is_yielding(&self) -> bool {
-        let skipped = match self.capacity {
-            Capacity::One => 0,
-            // The client's own release serves one waiter.
-            Capacity::Several { spare } => spare
-                .saturating_mul(TURNS_PER_SPARE_PERMIT)
-                .saturating_add(1),
-        };
-        let owed = self.other_clients.saturating_sub(skipped).max(1);
-        (self.yielding.as_ref()).is_some_and(|yielding| yielding.turns < owed)
+        let yielding = self.yielding.as_ref();
+        yielding.is_some_and(|yielding| yielding.turns < self.other_clients)
     }
 }
 
@@ -172,7 +185,7 @@ impl Turns {
                 turn.started = turn.started.after(now.since(acquired_at)).min(latest);
             }
         } else if turn.advance(now, turn.length + margin) {
-            turn.yielding = Some(Yield::default());
+            turn.yielding = Some(Yield::new(now));
             turn.started = now.after(turn.round_trip);
         }
         !turn.is_yielding()
@@ -196,17 +209,18 @@ impl Turns {
         let mut turns = self.0.lock();
         let now = now();
         prune_if_full(&mut turns, |turn| now.since(turn.last_used) < ENTRY_TTL);
+        let is_semaphore = kind.permits().is_some();
         let turn = turns.entry(name.clone()).or_insert_with(|| Turn {
             started: sent_at,
             length: TURN,
             last_used: sent_at,
-            is_exclusive: kind.is_exclusive(),
             other_clients,
-            capacity: Capacity::One,
+            permit_use: is_semaphore.then(PermitUse::default),
             round_trip: Duration::ZERO,
             learned_allowance: Duration::ZERO,
             complete_yields: 0,
-            yielding: None,
+            // The others count this release as a turn.
+            yielding: is_semaphore.then(|| Yield::new(sent_at)),
         });
         // A reply may be read late, so one sample raises the estimate only gradually.
         let limit = turn.round_trip * 2 + MIN_ALLOWANCE;
@@ -232,6 +246,9 @@ impl Turns {
                 let is_served = turn.other_clients == 1 && history.has_seen_other_client;
                 turn.adapt(is_complete || is_served);
                 turn.yielding = None;
+                if let Some(permit_use) = &mut turn.permit_use {
+                    permit_use.grants = 0;
+                }
                 turn.started = sent_at.before(turn.round_trip);
             }
             Some(yielding) => yielding.bypassed_at = Some(sent_at),
@@ -240,6 +257,11 @@ impl Turns {
                 turn.started = turn.started.after(unused);
             }
             None => {}
+        }
+        if let (Some(permit_use), None) = (&mut turn.permit_use, &turn.yielding)
+            && sent_at.since(turn.started) < TURN
+        {
+            permit_use.grants = permit_use.grants.saturating_add(1);
         }
     }
 
@@ -251,28 +273,22 @@ impl Turns {
         {
             turn.last_used = now;
             yielding.bypassed_at = None;
-            if turn.capacity != Capacity::One {
-                yielding.turns = yielding.turns.saturating_add(count);
-                // `next_pause` must not count the same release by its time.
-                turn.started = now;
+            yielding.releases = yielding.releases.saturating_add(count);
+            if let Some(permit_use) = &turn.permit_use
+                && yielding.estimate_releases(now, turn.round_trip)
+                    >= permit_use.releases_of(turn.other_clients).into()
+            {
+                yielding.turns = turn.other_clients;
             }
         }
     }
 
-    /// Records the state of a semaphore that has just granted `held` permits to this client.
-    pub(crate) fn on_permits(&self, name: &Name, held: i64, permits: &Permits) {
-        if let Some(turn) = self.0.lock().get_mut(name) {
-            let spare = u32::try_from(permits.available.max(0) / held.max(1)).unwrap_or(u32::MAX);
-            let admits_several = match permits.total {
-                Some(total) => total >= held * 2,
-                // An exhausted semaphore without leases does not show its other holders.
-                None => spare > 0 || turn.capacity != Capacity::One,
-            };
-            turn.capacity = if admits_several {
-                Capacity::Several { spare }
-            } else {
-                Capacity::One
-            };
+    /// Records that a semaphore could have granted this client's last request `spare` more times.
+    pub(crate) fn on_spare_permits(&self, name: &Name, spare: u32) {
+        if let Some(turn) = self.0.lock().get_mut(name)
+            && let Some(permit_use) = &mut turn.permit_use
+        {
+            permit_use.spare = spare;
         }
     }
 
@@ -392,15 +408,12 @@ mod tests {
     }
 
     #[test]
-    fn many_clients_lengthen_only_the_pause_of_an_exclusive_lock_and_only_up_to_a_limit() {
+    fn many_clients_lengthen_the_pause_only_up_to_a_limit() {
+        let turns = Turns::default();
         let name = Name::new("a").unwrap();
-        for (kind, millis) in [(Kind::Mutex, 130), (Kind::Permits(1), 4)] {
-            let turns = Turns::default();
-            turns.on_notified(&name, kind, 100_000, at(0), || at(2));
-            turns.on_release(&name, at(50));
-            let pause = turns.next_pause(&name, at(50), false).unwrap();
-            assert_eq!(pause.as_millis(), millis, "{kind:?}");
-        }
+        release(&turns, &name, 0, 100_000);
+        turns.on_release(&name, at(50));
+        assert_eq!(turns.next_pause(&name, at(50), false), Some(MAX_ALLOWANCE));
     }
 
     #[test]
@@ -502,18 +515,38 @@ mod tests {
         assert!(!release(&turns, &name, 304, 25));
     }
 
-    #[test]
-    fn the_turns_of_the_others_do_not_shorten_a_long_turn_of_a_semaphore() {
+    /// Returns after how many releases a yield to ten clients of a semaphore ends. They come every
+    /// 10 ms, after a turn with `grants` grants.
+    fn releases_in_yield(grants: u32, spare: u32, round_trip: u64) -> u64 {
         let turns = Turns::default();
         let name = Name::new("a").unwrap();
-        turns.on_notified(&name, Kind::Permits(1), 25, at(0), || at(0));
-        for start in (1..=10).map(|second| second * 1_000) {
-            turns.on_release(&name, at(start));
-            turns.next_pause(&name, at(start + 50), true);
-            turns.on_grant(&name, at(start + 100), PAUSED);
+        // The estimate of the round trip needs several samples.
+        for _ in 0..5 {
+            turns.on_notified(&name, Kind::Permits(1), 10, at(0), || at(round_trip));
         }
-        assert!(turns.on_release(&name, at(10_611)));
-        assert!(!turns.on_release(&name, at(10_616)));
+        for _ in 0..grants {
+            turns.on_grant(&name, at(100), PAUSED);
+        }
+        turns.on_spare_permits(&name, spare);
+        assert!(!turns.on_release(&name, at(1_000)));
+        let ends_yield = |number: &u64| {
+            turns.on_other_releases(&name, 1, at(1_000 + number * 10));
+            !turns.is_yielding(&name)
+        };
+        (1..100).find(ends_yield).unwrap()
+    }
+
+    #[test]
+    fn a_yield_on_a_semaphore_gives_each_other_client_as_many_holds() {
+        assert_eq!(releases_in_yield(1, 0, 0), 10);
+        assert_eq!(releases_in_yield(3, 0, 0), 30);
+    }
+
+    #[test]
+    fn unused_permits_and_uncounted_releases_shorten_a_yield() {
+        assert_eq!(releases_in_yield(1, 4, 0), 6);
+        assert_eq!(releases_in_yield(1, 0, 11), 7);
+        assert_eq!(releases_in_yield(1, 100, 0), 1);
     }
 
     #[test]
