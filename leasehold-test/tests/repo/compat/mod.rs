@@ -7,6 +7,7 @@ mod fixture;
 mod holder_records;
 mod local_records;
 mod local_store;
+mod manual_value;
 mod new_records;
 mod optional_fields;
 mod recovery_file;
