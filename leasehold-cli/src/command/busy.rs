@@ -38,7 +38,7 @@ pub(super) async fn check_available(client: &Client, names: &[String]) -> Result
             let mutex = client.mutex(&name);
             let probe = client.wait_until_free(&name, Duration::ZERO);
             tokio::select! {
-                // Its result is not used, so a warning about that would mislead.
+                // The CLI ignores whether the lock is free, so a warning about that would mislead.
                 read = probe.with_subscriber(NoSubscriber::new()) => replied(read),
                 // This retries for longer, but has one key, so it works while a slot migrates.
                 Ok(()) = async { replied(mutex.is_locked().await) } => Ok(()),

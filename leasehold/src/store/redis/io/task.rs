@@ -110,12 +110,12 @@ impl Task {
                 last_write = self.take_requests();
             }
             poll_fn(|context| Poll::Ready(self.transfer(context))).await?;
-            // The queue, the stream and the timer now have this task's waker.
+            // The queue, the stream and the silence timer now have this task's waker.
             pending!();
         }
     }
 
-    /// Like [`Queue::gather`], but each yield ends within [`MAX_GATHER_TIME`].
+    /// Like [`Queue::gather`], but a timer ends each yield within [`MAX_GATHER_TIME`].
     async fn gather(&mut self, wanted: usize) -> usize {
         let mut batch = pin!(self.queue.gather(wanted, self.window.room()));
         let timer = &mut self.gather_timer;
