@@ -79,10 +79,10 @@ struct Turn {
     yielding: Option<Yield>,
 }
 
-/// What this client has seen of a semaphore in its latest turn.
+/// What this client has seen of a semaphore.
 #[derive(Debug, Default)]
 struct PermitUse {
-    /// Its grants within the normal length of a turn.
+    /// Its grants in the first [`TURN`] of its latest turn.
     grants: u32,
     /// How many further requests of the same size would have succeeded.
     spare: u32,
@@ -133,6 +133,18 @@ impl Turn {
     fn allowance(&self) -> Duration {
         let minimum = MIN_ALLOWANCE * self.other_clients;
         self.learned_allowance.max(minimum).min(MAX_ALLOWANCE)
+    }
+
+    fn pause(&self, now: Timestamp) -> Duration {
+        // One release starts a yield on a semaphore, and the client may return much later.
+        if self.permit_use.is_some() && !self.is_recent(now) {
+            return Duration::ZERO;
+        }
+        self.round_trip + self.allowance()
+    }
+
+    fn is_recent(&self, now: Timestamp) -> bool {
+        now.since(self.last_used) < CONTENTION_TTL
     }
 
     /// Starts the next turn and returns `true` if the current one has lasted for `length`. The
@@ -219,7 +231,7 @@ impl Turns {
             round_trip: Duration::ZERO,
             learned_allowance: Duration::ZERO,
             complete_yields: 0,
-            // The others count this release as a turn.
+            // The others already count this release.
             yielding: is_semaphore.then(|| Yield::new(sent_at)),
         });
         // A reply may be read late, so one sample raises the estimate only gradually.
@@ -309,8 +321,7 @@ impl Turns {
         if may_end && yielding.bypassed_at.is_none() && turn.advance(now, TURN) {
             turn.yielding.as_mut()?.turns += 1;
         }
-        let pause = turn.round_trip + turn.allowance();
-        turn.is_yielding().then_some(pause)
+        turn.is_yielding().then(|| turn.pause(now))
     }
 
     pub(crate) fn is_yielding(&self, name: &Name) -> bool {
@@ -319,8 +330,7 @@ impl Turns {
 
     /// Returns `true` if other clients were recently waiting for the lock.
     pub(crate) fn is_contended(&self, name: &Name, now: impl FnOnce() -> Timestamp) -> bool {
-        let is_recent = |turn: &Turn| now().since(turn.last_used) < CONTENTION_TTL;
-        self.has_turn_that(name, is_recent)
+        self.has_turn_that(name, |turn| turn.is_recent(now()))
     }
 
     fn has_turn_that(&self, name: &Name, condition: impl FnOnce(&Turn) -> bool) -> bool {
@@ -524,9 +534,13 @@ mod tests {
         for _ in 0..5 {
             turns.on_notified(&name, Kind::Permits(1), 10, at(0), || at(round_trip));
         }
+        // The grant of an earlier turn does not count, and neither does one late in the turn.
+        turns.on_grant(&name, at(20), PAUSED);
+        assert!(!turns.on_release(&name, at(200)));
         for _ in 0..grants {
-            turns.on_grant(&name, at(100), PAUSED);
+            turns.on_grant(&name, at(300), PAUSED);
         }
+        turns.on_grant(&name, at(360), PAUSED);
         turns.on_spare_permits(&name, spare);
         assert!(!turns.on_release(&name, at(1_000)));
         let ends_yield = |number: &u64| {
@@ -534,6 +548,16 @@ mod tests {
             !turns.is_yielding(&name)
         };
         (1..100).find(ends_yield).unwrap()
+    }
+
+    #[test]
+    fn the_first_contended_release_of_a_semaphore_causes_a_pause_only_for_a_while() {
+        let turns = Turns::default();
+        let name = Name::new("a").unwrap();
+        turns.on_notified(&name, Kind::Permits(1), 10, at(0), || at(0));
+        let pause_at = |millis| turns.next_pause(&name, at(millis), false).unwrap();
+        assert_eq!(pause_at(999), MIN_ALLOWANCE * 10);
+        assert_eq!(pause_at(1_000), Duration::ZERO);
     }
 
     #[test]
