@@ -163,3 +163,56 @@ fn a_distant_client_shares_permits_that_are_held_for_less_than_a_turn() {
     }
     .check(true);
 }
+
+/// Connects a nearby client, and creates the semaphore if necessary.
+async fn connect(server: Server, permits: u32) -> Client {
+    let client = Client::connect(&server.url()).await.unwrap();
+    let semaphore = client.semaphore("counted");
+    semaphore.try_set_permits(permits).await.unwrap();
+    client
+}
+
+async fn hold(client: &Client, time: Duration) {
+    let semaphore = client.semaphore("counted");
+    semaphore.acquire().await.unwrap();
+    sleep(time.mul_f64(0.9 + fastrand::f64() / 5.0)).await;
+    semaphore.release().await.unwrap();
+}
+
+#[test]
+fn a_burst_does_not_wait_for_the_clients_of_the_previous_one() {
+    simulate(async {
+        let server = Server::start("").await;
+        let clients = join_all((0..24).map(|_| connect(server, 8))).await;
+        let mut total = Duration::ZERO;
+        for _ in 0..10 {
+            let started = now();
+            join_all(clients.iter().map(|client| hold(client, millis(20)))).await;
+            total += now() - started;
+            sleep(millis(400)).await;
+        }
+        // The three holds of each permit take 60 ms.
+        note!("a burst takes {:?}", total / 10);
+        assert!(total / 10 < millis(90), "{total:?}");
+    });
+}
+
+#[test]
+fn a_client_with_short_holds_gets_whole_turns_beside_long_ones() {
+    simulate(async {
+        let server = Server::start("").await;
+        let count_holds = async |time| {
+            let client = connect(server, 4).await;
+            let end = now() + secs(10);
+            let mut holds = 0;
+            while now() < end {
+                hold(&client, millis(time)).await;
+                holds += 1;
+            }
+            holds
+        };
+        let holds = join_all([2, 500, 500, 500, 500].map(count_holds)).await;
+        note!("holds: {holds:?}");
+        assert!(holds[0] > 4 * holds[1..].iter().sum::<u32>(), "{holds:?}");
+    });
+}

@@ -19,7 +19,10 @@ use crate::store::RequestOptions;
 impl Acquisition<'_> {
     pub(super) fn must_yield(&self) -> bool {
         self.request.kind.queues_locally()
-            && self.engine.turns.is_yielding(self.position.blocked_on)
+            && self
+                .engine
+                .turns
+                .must_yield(self.position.blocked_on, || self.now())
             && self.budget.failing_since().is_none()
             && self.position.failing_since().is_none()
             && !self.sender.is_unresolved()

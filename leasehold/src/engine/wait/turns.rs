@@ -82,7 +82,7 @@ struct Turn {
 /// What this client has seen of a semaphore.
 #[derive(Debug, Default)]
 struct PermitUse {
-    /// Its grants in the first [`TURN`] of its latest turn.
+    /// Its grants in the first [`TURN`] of its latest turn. Zero only until its first grant.
     grants: u32,
     /// How many further requests of the same size would have succeeded.
     spare: u32,
@@ -99,15 +99,6 @@ struct Yield {
     bypassed_at: Option<Timestamp>,
 }
 
-impl PermitUse {
-    /// Returns the releases in one turn of each client that has no free permit yet, assuming that
-    /// they use the semaphore like this one.
-    fn releases_of(&self, clients: u32) -> u32 {
-        let waiting = clients.saturating_sub(self.spare);
-        waiting.saturating_mul(self.grants.max(1))
-    }
-}
-
 impl Yield {
     fn new(started: Timestamp) -> Self {
         Self {
@@ -121,30 +112,21 @@ impl Yield {
     /// Returns the counted releases, plus those of [`UNCOUNTED_ROUND_TRIPS`] at the same rate.
     fn estimate_releases(&self, now: Timestamp, round_trip: Duration) -> f64 {
         let uncounted = round_trip * UNCOUNTED_ROUND_TRIPS;
-        // A shorter time gives no useful rate.
-        let elapsed = now.since(self.started).max(TURN);
-        f64::from(self.releases) * (1.0 + uncounted.div_duration_f64(elapsed))
+        f64::from(self.releases) * (1.0 + uncounted.div_duration_f64(now.since(self.started)))
     }
 }
 
 impl Turn {
     /// The minimum grows with the number of clients, because only about one of them doubles its
-    /// allowance in each cycle.
+    /// allowance in each cycle. A semaphore's does not, because a longer pause would leave its free
+    /// permits unused.
     fn allowance(&self) -> Duration {
-        let minimum = MIN_ALLOWANCE * self.other_clients;
+        let minimum = if self.permit_use.is_none() {
+            MIN_ALLOWANCE * self.other_clients
+        } else {
+            MIN_ALLOWANCE
+        };
         self.learned_allowance.max(minimum).min(MAX_ALLOWANCE)
-    }
-
-    fn pause(&self, now: Timestamp) -> Duration {
-        // One release starts a yield on a semaphore, and the client may return much later.
-        if self.permit_use.is_some() && !self.is_recent(now) {
-            return Duration::ZERO;
-        }
-        self.round_trip + self.allowance()
-    }
-
-    fn is_recent(&self, now: Timestamp) -> bool {
-        now.since(self.last_used) < CONTENTION_TTL
     }
 
     /// Starts the next turn and returns `true` if the current one has lasted for `length`. The
@@ -161,7 +143,11 @@ impl Turn {
     /// Adapts the allowance and the next turn's length to the result of a yield.
     fn adapt(&mut self, is_complete: bool) {
         if !is_complete {
-            let busy_time = TURN * self.yielding.as_ref().map_or(0, |yielding| yielding.turns);
+            // A semaphore may have had free permits during the turns of the others.
+            let busy_time = match &self.yielding {
+                Some(yielding) if self.permit_use.is_none() => TURN * yielding.turns,
+                _ => Duration::ZERO,
+            };
             let length = (self.allowance() * ALLOWANCES_PER_TURN).saturating_sub(busy_time);
             self.length = length.max(TURN);
             self.learned_allowance = self.allowance() * 2;
@@ -221,18 +207,16 @@ impl Turns {
         let mut turns = self.0.lock();
         let now = now();
         prune_if_full(&mut turns, |turn| now.since(turn.last_used) < ENTRY_TTL);
-        let is_semaphore = kind.permits().is_some();
         let turn = turns.entry(name.clone()).or_insert_with(|| Turn {
             started: sent_at,
             length: TURN,
             last_used: sent_at,
             other_clients,
-            permit_use: is_semaphore.then(PermitUse::default),
+            permit_use: kind.permits().map(|_| PermitUse::default()),
             round_trip: Duration::ZERO,
             learned_allowance: Duration::ZERO,
             complete_yields: 0,
-            // The others already count this release.
-            yielding: is_semaphore.then(|| Yield::new(sent_at)),
+            yielding: None,
         });
         // A reply may be read late, so one sample raises the estimate only gradually.
         let limit = turn.round_trip * 2 + MIN_ALLOWANCE;
@@ -271,7 +255,7 @@ impl Turns {
             None => {}
         }
         if let (Some(permit_use), None) = (&mut turn.permit_use, &turn.yielding)
-            && sent_at.since(turn.started) < TURN
+            && (permit_use.grants == 0 || sent_at.since(turn.started) < TURN)
         {
             permit_use.grants = permit_use.grants.saturating_add(1);
         }
@@ -286,10 +270,16 @@ impl Turns {
             turn.last_used = now;
             yielding.bypassed_at = None;
             yielding.releases = yielding.releases.saturating_add(count);
-            if let Some(permit_use) = &turn.permit_use
-                && yielding.estimate_releases(now, turn.round_trip)
-                    >= permit_use.releases_of(turn.other_clients).into()
-            {
+            let Some(permit_use) = &turn.permit_use else {
+                return;
+            };
+            // The others presumably need as many holds for a turn as this client.
+            let waiting = turn.other_clients.saturating_sub(permit_use.spare);
+            let expected = waiting.saturating_mul(permit_use.grants.max(1));
+            // One with shorter holds still gets the time of a turn.
+            let has_had_turns = now.since(yielding.started) >= TURN
+                && yielding.estimate_releases(now, turn.round_trip) >= expected.into();
+            if waiting == 0 || has_had_turns {
                 yielding.turns = turn.other_clients;
             }
         }
@@ -321,7 +311,26 @@ impl Turns {
         if may_end && yielding.bypassed_at.is_none() && turn.advance(now, TURN) {
             turn.yielding.as_mut()?.turns += 1;
         }
-        turn.is_yielding().then(|| turn.pause(now))
+        let pause = turn.round_trip + turn.allowance();
+        turn.is_yielding().then_some(pause)
+    }
+
+    /// Returns `true` if a call that is ready to send its acquire must yield instead.
+    ///
+    /// A client that returns to a semaphore right after its first release has had its turn, because
+    /// the others count that release. It is likely to stay, so it starts with a mutex's allowance.
+    pub(crate) fn must_yield(&self, name: &Name, now: impl FnOnce() -> Timestamp) -> bool {
+        let mut turns = self.0.lock_if_used();
+        let Some(turn) = turns.as_mut().and_then(|turns| turns.get_mut(name)) else {
+            return false;
+        };
+        if let (Some(PermitUse { grants: 0, .. }), None) = (&turn.permit_use, &turn.yielding)
+            && now().since(turn.last_used) < TURN
+        {
+            turn.yielding = Some(Yield::new(turn.last_used));
+            turn.learned_allowance = MIN_ALLOWANCE * turn.other_clients;
+        }
+        turn.is_yielding()
     }
 
     pub(crate) fn is_yielding(&self, name: &Name) -> bool {
@@ -330,7 +339,8 @@ impl Turns {
 
     /// Returns `true` if other clients were recently waiting for the lock.
     pub(crate) fn is_contended(&self, name: &Name, now: impl FnOnce() -> Timestamp) -> bool {
-        self.has_turn_that(name, |turn| turn.is_recent(now()))
+        let is_recent = |turn: &Turn| now().since(turn.last_used) < CONTENTION_TTL;
+        self.has_turn_that(name, is_recent)
     }
 
     fn has_turn_that(&self, name: &Name, condition: impl FnOnce(&Turn) -> bool) -> bool {
@@ -418,12 +428,15 @@ mod tests {
     }
 
     #[test]
-    fn many_clients_lengthen_the_pause_only_up_to_a_limit() {
-        let turns = Turns::default();
+    fn many_clients_lengthen_only_the_pause_of_an_exclusive_lock_and_only_up_to_a_limit() {
         let name = Name::new("a").unwrap();
-        release(&turns, &name, 0, 100_000);
-        turns.on_release(&name, at(50));
-        assert_eq!(turns.next_pause(&name, at(50), false), Some(MAX_ALLOWANCE));
+        for (kind, millis) in [(Kind::Mutex, 130), (Kind::Permits(1), 4)] {
+            let turns = Turns::default();
+            turns.on_notified(&name, kind, 100_000, at(0), || at(2));
+            turns.on_release(&name, at(50));
+            let pause = turns.next_pause(&name, at(50), false).unwrap();
+            assert_eq!(pause.as_millis(), millis, "{kind:?}");
+        }
     }
 
     #[test]
@@ -525,6 +538,20 @@ mod tests {
         assert!(!release(&turns, &name, 304, 25));
     }
 
+    #[test]
+    fn the_turns_of_the_others_do_not_shorten_a_long_turn_of_a_semaphore() {
+        let turns = Turns::default();
+        let name = Name::new("a").unwrap();
+        turns.on_notified(&name, Kind::Permits(1), 25, at(0), || at(0));
+        for start in (1..=10).map(|second| second * 1_000) {
+            turns.on_release(&name, at(start));
+            turns.next_pause(&name, at(start + 50), true);
+            turns.on_grant(&name, at(start + 100), PAUSED);
+        }
+        assert!(turns.on_release(&name, at(10_611)));
+        assert!(!turns.on_release(&name, at(10_616)));
+    }
+
     /// Returns after how many releases a yield to ten clients of a semaphore ends. They come every
     /// 10 ms, after a turn with `grants` grants.
     fn releases_in_yield(grants: u32, spare: u32, round_trip: u64) -> u64 {
@@ -540,6 +567,7 @@ mod tests {
         for _ in 0..grants {
             turns.on_grant(&name, at(300), PAUSED);
         }
+        assert!(turns.on_release(&name, at(330)));
         turns.on_grant(&name, at(360), PAUSED);
         turns.on_spare_permits(&name, spare);
         assert!(!turns.on_release(&name, at(1_000)));
@@ -551,13 +579,22 @@ mod tests {
     }
 
     #[test]
-    fn the_first_contended_release_of_a_semaphore_causes_a_pause_only_for_a_while() {
-        let turns = Turns::default();
+    fn only_a_prompt_return_to_a_semaphore_yields_after_the_first_release() {
         let name = Name::new("a").unwrap();
-        turns.on_notified(&name, Kind::Permits(1), 10, at(0), || at(0));
-        let pause_at = |millis| turns.next_pause(&name, at(millis), false).unwrap();
-        assert_eq!(pause_at(999), MIN_ALLOWANCE * 10);
-        assert_eq!(pause_at(1_000), Duration::ZERO);
+        let pause_at = |kind, millis| {
+            let turns = Turns::default();
+            turns.on_notified(&name, kind, 10, at(0), || at(0));
+            turns.must_yield(&name, || at(millis));
+            turns.next_pause(&name, at(millis), false)
+        };
+        assert_eq!(pause_at(Kind::Permits(1), 49), Some(MIN_ALLOWANCE * 10));
+        assert_eq!(pause_at(Kind::Permits(1), 50), None);
+        assert_eq!(pause_at(Kind::Mutex, 0), None);
+    }
+
+    #[test]
+    fn a_yield_on_a_semaphore_lasts_for_a_turn_if_any_client_lacks_a_permit() {
+        assert_eq!(releases_in_yield(1, 9, 0), 5);
     }
 
     #[test]
