@@ -179,21 +179,32 @@ async fn hold(client: &Client, time: Duration) {
     semaphore.release().await.unwrap();
 }
 
-#[test]
-fn a_burst_does_not_wait_for_the_clients_of_the_previous_one() {
-    simulate(async {
-        let server = Server::start("").await;
-        let clients = join_all((0..24).map(|_| connect(server, 8))).await;
-        let mut total = Duration::ZERO;
-        for _ in 0..10 {
-            let started = now();
-            join_all(clients.iter().map(|client| hold(client, millis(20)))).await;
-            total += now() - started;
-            sleep(millis(400)).await;
+/// Returns the mean length of a burst in which three clients per permit each make these `holds`.
+async fn burst_time(permits: u32, holds: &[Duration]) -> Duration {
+    let server = Server::start("").await;
+    let clients = join_all((0..permits * 3).map(|_| connect(server, permits))).await;
+    let work = async |client| {
+        for time in holds {
+            hold(client, *time).await;
         }
-        // The three holds of each permit take 60 ms.
-        note!("a burst takes {:?}", total / 10);
-        assert!(total / 10 < millis(90), "{total:?}");
+    };
+    let mut total = Duration::ZERO;
+    for _ in 0..10 {
+        let started = now();
+        join_all(clients.iter().map(&work)).await;
+        total += now() - started;
+        sleep(millis(400)).await;
+    }
+    note!("a burst takes {:?}", total / 10);
+    total / 10
+}
+
+#[test]
+fn a_burst_does_not_wait_for_clients_that_have_left() {
+    simulate(async {
+        // The holds alone take 60 and 30 ms.
+        assert!(burst_time(8, &[millis(20)]).await < millis(90));
+        assert!(burst_time(4, &[millis(5); 2]).await < millis(55));
     });
 }
 

@@ -18,11 +18,9 @@ use crate::store::RequestOptions;
 
 impl Acquisition<'_> {
     pub(super) fn must_yield(&self) -> bool {
+        let turns = &self.engine.turns;
         self.request.kind.queues_locally()
-            && self
-                .engine
-                .turns
-                .must_yield(self.position.blocked_on, || self.now())
+            && turns.on_ready(self.position.blocked_on, || self.now())
             && self.budget.failing_since().is_none()
             && self.position.failing_since().is_none()
             && !self.sender.is_unresolved()

@@ -35,6 +35,8 @@ const COMPLETE_YIELDS_PER_CLIENT: u32 = 2;
 /// After an incomplete yield, a client lengthens its turn until the lock has been busy for this many
 /// allowances. That limits the cost of a subscriber that never acquires the lock.
 const ALLOWANCES_PER_TURN: u32 = 4;
+/// How much allowance the client of a semaphore gains for each turn that it has timed in a yield.
+const ALLOWANCE_PER_BUSY_TURN: Duration = Duration::from_millis(4);
 /// For this many round trips, the turns on a semaphore pass without being counted: while a client
 /// subscribes again, while a waiter that has its permit unsubscribes, and during the next acquire.
 const UNCOUNTED_ROUND_TRIPS: u32 = 3;
@@ -82,7 +84,8 @@ struct Turn {
 /// What this client has seen of a semaphore.
 #[derive(Debug, Default)]
 struct PermitUse {
-    /// Its grants in the first [`TURN`] of its latest turn. Zero only until its first grant.
+    /// Its grants in the first [`TURN`] of its latest turn. Zero if it has had no grant since it
+    /// learned of the other clients.
     grants: u32,
     /// How many further requests of the same size would have succeeded.
     spare: u32,
@@ -273,6 +276,10 @@ impl Turns {
             let Some(permit_use) = &turn.permit_use else {
                 return;
             };
+            // A semaphore that stays busy can afford the pauses that a distant client needs.
+            let affordable = ALLOWANCE_PER_BUSY_TURN * yielding.turns;
+            let needed = MIN_ALLOWANCE * turn.other_clients;
+            turn.learned_allowance = turn.learned_allowance.max(affordable.min(needed));
             // The others presumably need as many holds for a turn as this client.
             let waiting = turn.other_clients.saturating_sub(permit_use.spare);
             let expected = waiting.saturating_mul(permit_use.grants.max(1));
@@ -315,11 +322,11 @@ impl Turns {
         turn.is_yielding().then_some(pause)
     }
 
-    /// Returns `true` if a call that is ready to send its acquire must yield instead.
+    /// Records that a call is ready to send its acquire. Returns `true` if it must yield instead.
     ///
-    /// A client that returns to a semaphore right after its first release has had its turn, because
-    /// the others count that release. It is likely to stay, so it starts with a mutex's allowance.
-    pub(crate) fn must_yield(&self, name: &Name, now: impl FnOnce() -> Timestamp) -> bool {
+    /// A client that returns to a semaphore right after the release from which it learned of the
+    /// others has had its turn, because they count that release.
+    pub(crate) fn on_ready(&self, name: &Name, now: impl FnOnce() -> Timestamp) -> bool {
         let mut turns = self.0.lock_if_used();
         let Some(turn) = turns.as_mut().and_then(|turns| turns.get_mut(name)) else {
             return false;
@@ -328,7 +335,6 @@ impl Turns {
             && now().since(turn.last_used) < TURN
         {
             turn.yielding = Some(Yield::new(turn.last_used));
-            turn.learned_allowance = MIN_ALLOWANCE * turn.other_clients;
         }
         turn.is_yielding()
     }
@@ -584,12 +590,28 @@ mod tests {
         let pause_at = |kind, millis| {
             let turns = Turns::default();
             turns.on_notified(&name, kind, 10, at(0), || at(0));
-            turns.must_yield(&name, || at(millis));
+            turns.on_ready(&name, || at(millis));
             turns.next_pause(&name, at(millis), false)
         };
-        assert_eq!(pause_at(Kind::Permits(1), 49), Some(MIN_ALLOWANCE * 10));
+        assert_eq!(pause_at(Kind::Permits(1), 49), Some(MIN_ALLOWANCE));
         assert_eq!(pause_at(Kind::Permits(1), 50), None);
         assert_eq!(pause_at(Kind::Mutex, 0), None);
+    }
+
+    #[test]
+    fn the_pause_on_a_semaphore_grows_to_that_of_a_mutex_while_it_stays_busy() {
+        let turns = Turns::default();
+        let name = Name::new("a").unwrap();
+        turns.on_notified(&name, Kind::Permits(1), 8, at(0), || at(0));
+        assert!(turns.on_ready(&name, || at(0)));
+        let pauses = [50, 100, 150, 200, 250, 300].map(|millis| {
+            turns.on_other_releases(&name, 1, at(millis));
+            turns
+                .next_pause(&name, at(millis), true)
+                .unwrap()
+                .as_millis()
+        });
+        assert_eq!(pauses, [2, 4, 8, 12, 16, 16]);
     }
 
     #[test]
