@@ -35,7 +35,7 @@ const COMPLETE_YIELDS_PER_CLIENT: u32 = 2;
 /// After an incomplete yield, a client lengthens its turn until the lock has been busy for this many
 /// allowances. That limits the cost of a subscriber that never acquires the lock.
 const ALLOWANCES_PER_TURN: u32 = 4;
-/// How much allowance the client of a semaphore gains for each turn that it has timed in a yield.
+/// A yield raises a semaphore's allowance to at least this much for each turn that it has timed.
 const ALLOWANCE_PER_BUSY_TURN: Duration = Duration::from_millis(4);
 /// For this many round trips, the turns on a semaphore pass without being counted: while a client
 /// subscribes again, while a waiter that has its permit unsubscribes, and during the next acquire.
