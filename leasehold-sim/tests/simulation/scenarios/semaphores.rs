@@ -16,6 +16,11 @@ use crate::world::wire;
 
 const ROUND_TRIP: Duration = millis(10);
 
+/// Without jitter, all permits would be released together.
+fn with_jitter(hold: Duration) -> Duration {
+    hold.mul_f64(0.9 + fastrand::f64() / 5.0)
+}
+
 #[derive(Clone, Copy, Debug)]
 struct Workload {
     near_clients: usize,
@@ -43,8 +48,7 @@ impl Workload {
             while now() < end {
                 let work = async {
                     holds += u32::from(now() < end);
-                    // Without jitter, all permits would be released together.
-                    sleep(self.hold.mul_f64(0.9 + fastrand::f64() / 5.0)).await;
+                    sleep(with_jitter(self.hold)).await;
                 };
                 if has_leases {
                     let permit = leased.acquire().await.unwrap();
@@ -175,7 +179,7 @@ async fn connect(server: Server, permits: u32) -> Client {
 async fn hold(client: &Client, time: Duration) {
     let semaphore = client.semaphore("counted");
     semaphore.acquire().await.unwrap();
-    sleep(time.mul_f64(0.9 + fastrand::f64() / 5.0)).await;
+    sleep(with_jitter(time)).await;
     semaphore.release().await.unwrap();
 }
 
