@@ -24,7 +24,7 @@ pub(super) fn name(work: Work) -> String {
         Work::Lock(lock) => locks::name(lock),
         Work::Job | Work::Queries => format!("lock:{work:?}"),
         Work::Semaphore | Work::Latch | Work::Counter => format!("count:{work:?}"),
-        Work::SharedOwner => owners::PREFIX.to_owned(),
+        Work::SharedOwner | Work::Upgrades => owners::PREFIX.to_owned(),
     }
 }
 

@@ -417,7 +417,7 @@ async fn assert_stays_lost(lease: Lease, ttl: Duration) {
 }
 
 /// Checks that a server, or a majority of a RedLock, keeps the lock for as long as it is valid.
-async fn check_stored(worker: &Worker, call: &Call, lease: &Lease) {
+pub(super) async fn check_stored(worker: &Worker, call: &Call, lease: &Lease) {
     let valid_until = deadline(lease);
     let mut servers = 0;
     for server in worker.shared.deployment.servers() {

@@ -13,6 +13,7 @@ mod oracles;
 mod owners;
 mod plan;
 mod run;
+mod upgrades;
 mod worker;
 
 use std::collections::BTreeMap;

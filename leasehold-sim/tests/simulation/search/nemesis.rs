@@ -18,6 +18,8 @@ use crate::world::server::Server;
 use crate::world::trap::{Point, Trap};
 use crate::world::{ConnectionInfo, wire};
 
+const MAX_REFUSAL: Duration = Duration::from_millis(400);
+
 /// Returns once the last fault has ended.
 pub(super) async fn run(shared: &Shared) {
     let plan = &shared.plan;
@@ -40,9 +42,11 @@ pub(super) async fn run(shared: &Shared) {
     };
     let on_servers = async {
         let mut pace = Pace::new(plan, end);
-        if plan.server_faults == [ServerFault::DeleteKeys] {
-            // It takes no time, and clients need none to recover.
-            pace.max_gap = plan.ttl / 2;
+        // These take little time, and clients need none to recover.
+        match plan.server_faults[..] {
+            [ServerFault::DeleteKeys] => pace.max_gap = plan.ttl / 2,
+            [ServerFault::RefuseWrites] => pace.max_gap = MAX_REFUSAL * 2,
+            _ => {}
         }
         while !plan.server_faults.is_empty() && pace.next_fault().await {
             if plan.rhythm == Rhythm::Rounds {
@@ -229,6 +233,7 @@ async fn disturb_servers(shared: &Shared, fault: ServerFault, length: Duration) 
             }
             return;
         }
+        ServerFault::RefuseWrites => return refuse_writes(master).await,
         ServerFault::Pause => {
             master.set_paused(true);
             sleep(length).await;
@@ -263,6 +268,16 @@ async fn disturb_servers(shared: &Shared, fault: ServerFault, length: Duration) 
         }
     }
     deployment.settle().await;
+}
+
+async fn refuse_writes(master: Server) {
+    let require = async |replicas| {
+        let command = ["CONFIG", "SET", "min-replicas-to-write", replicas];
+        master.query::<()>(&command).await;
+    };
+    require("9").await;
+    sleep(any_scale(MAX_REFUSAL, 4)).await;
+    require("0").await;
 }
 
 /// Makes `host` dial its master's address again, while its main connection stays open.
@@ -335,6 +350,7 @@ async fn restart(shared: &Shared, master: Server, length: Duration) {
 fn consequence(plan: &Plan, fault: ServerFault) -> Fault {
     match (fault, plan.topology) {
         (ServerFault::FlushScripts, _) => Fault::FlushScripts,
+        (ServerFault::RefuseWrites, _) => Fault::Outage,
         (ServerFault::Restart, _) if plan.is_durable => Fault::Outage,
         (ServerFault::Pause, Topology::RedLock) | (ServerFault::LastingOutage, _) => {
             Fault::Minority

@@ -126,7 +126,7 @@ pub(super) async fn cycle(worker: &Worker, owner: &Owner) {
 }
 
 /// Lets a request get no further than the queue, or the network, or lets it complete.
-async fn pause() {
+pub(super) async fn pause() {
     if one_in(2) {
         yield_a_few_times().await;
     } else {

@@ -67,6 +67,8 @@ pub(super) enum Work {
     Lock(Lock),
     /// Concurrent calls of one owner.
     SharedOwner,
+    /// Upgrades of one owner, beside its waiting writers.
+    Upgrades,
     Job,
     Semaphore,
     Latch,
@@ -109,6 +111,8 @@ pub(super) enum ClientFault {
 pub(super) enum ServerFault {
     FlushScripts,
     DeleteKeys,
+    /// A master briefly refuses all writes, as it does without enough replicas.
+    RefuseWrites,
     Pause,
     Restart,
     Failover,
@@ -205,13 +209,19 @@ impl Plan {
     /// Returns a plan of the search for faults of reentrancy.
     pub(super) fn with_shared_owners(seed: u64) -> Self {
         let topology = Self::topology_with_owners(seed);
-        Self {
-            work: vec![Work::SharedOwner],
+        let mut plan = Self {
+            work: vec![Work::SharedOwner, Work::Upgrades],
             hosts: 1,
             tasks: 2,
             crowd: 0,
             ..Self::any(seed, topology)
+        };
+        match fastrand::u32(..4) {
+            0 => plan.server_faults = vec![ServerFault::RefuseWrites],
+            1 => plan.server_faults.push(ServerFault::RefuseWrites),
+            _ => {}
         }
+        plan
     }
 
     pub(super) fn topology_with_owners(seed: u64) -> Topology {

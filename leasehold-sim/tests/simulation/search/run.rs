@@ -16,7 +16,7 @@ use super::journal::{self, AnomalyKind, Call};
 use super::oracles::Oracles;
 use super::plan::{Lock, Plan, Rhythm, ServerFault, Work};
 use super::worker::{Shared, Worker};
-use super::{counts, crowd, locks, monitor, nemesis, owners};
+use super::{counts, crowd, locks, monitor, nemesis, owners, upgrades};
 use crate::world::deployment::{Deployment, Topology};
 use crate::world::runner::fail;
 use crate::world::server::DURABLE;
@@ -178,6 +178,7 @@ async fn repeat(worker: Worker, work: Work) {
                 let owner = owner.get_or_insert_with(|| worker.client().owner());
                 owners::cycle(&worker, owner).await;
             }
+            Work::Upgrades => upgrades::cycle(&worker, &worker.client().owner()).await,
             Work::Job => counts::run_job(&worker).await,
             Work::Semaphore => counts::use_semaphore(&worker).await,
             Work::Latch => counts::count_down(&worker).await,

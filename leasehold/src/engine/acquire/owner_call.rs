@@ -6,6 +6,7 @@
 //! | The other ID is | What rules it out |
 //! |---|---|
 //! | `Acquiring` in another mode, and the store may have it | It is given up before the request. |
+//! | `Acquiring` for an upgrade, while this call is a write, or the reverse | It is given up before the request. |
 //! | `Held`, in the same mode | The call re-enters it, or releases it if it is lost. |
 //! | `Held` for writing | A read names it as its parent. |
 //! | `Releasing` | After a busy reply, the call releases it itself and asks again. |
@@ -313,12 +314,13 @@ impl<'a> OwnerCall<'a> {
     }
 
     fn is_obstacle(&self, pending: &PendingHold) -> bool {
-        if pending.spec.kind == self.request.kind && pending.upgrades == self.request.upgrades {
-            // A fenced retry of an unfenced grant would return the previous holder's token.
-            pending.is_unresolved() && !self.has_settings_of(&pending.spec)
-        } else {
-            pending.is_unresolved() || matches!(pending.stored, Stored::Intent { .. })
+        if pending.spec.kind != self.request.kind {
+            return pending.is_unresolved() || matches!(pending.stored, Stored::Intent { .. });
         }
+        // An upgrade and a write are different requests, and each has its own rollback.
+        pending.upgrades != self.request.upgrades
+            // A fenced retry of an unfenced grant would return the previous holder's token.
+            || (pending.is_unresolved() && !self.has_settings_of(&pending.spec))
     }
 
     fn has_settings_of(&self, spec: &HoldSpec) -> bool {
@@ -364,7 +366,6 @@ impl<'a> OwnerCall<'a> {
         }
         // A call that does not wait keeps the place of those that do.
         pending.enqueue = pending.enqueue.or(options.enqueue);
-        pending.upgrades.clone_from(&request.upgrades);
         pending.submit(
             &self.engine.shared.store,
             self.parent.as_ref(),
