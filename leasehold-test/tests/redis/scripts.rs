@@ -354,8 +354,12 @@ async fn a_missing_permission_is_not_busy_and_leaves_no_lock() {
 fn no_script_writes_after_publishing() {
     let mut publishing = 0;
     for (name, text) in testing::scripts() {
-        // Fair lock scripts start with the mutex script, which is checked separately.
-        let own = text.split_once("-- The queue of a fair lock");
+        // These start with another release script, which is checked separately.
+        let own = [
+            "-- The queue of a fair lock",
+            "-- Rolls back the requests of a writer",
+        ];
+        let own = own.iter().find_map(|start| text.split_once(start));
         let (_, body) = parts(own.map_or(text, |(_, own)| own));
         let inlined = || body.split_once("or redis.pcall('publish', channel, '0')");
         let Some((before, after)) = body.split_once("(publish_command, ").or_else(inlined) else {
@@ -473,5 +477,51 @@ async fn a_renewal_extends_or_adds_a_ttl_but_never_shortens_one_or_causes_an_err
         }
         assert!(server.calls("hdel").await <= 1);
         assert!(!errors.contains("errorstat_ERR"), "{errors}");
+    }
+}
+
+/// Another library's reader can join even a mutex, because it looks only at the field `mode`.
+#[tokio::test]
+async fn no_release_or_rollback_removes_another_hold() {
+    const OWN: &str = "71b96ce8-2746-4f0c-9d6e-0d7c1f3a5b11:1";
+    const READER: &str = "0a0f2f5c-93c1-4c53-8a5e-5a1f6c020b7a:1";
+    let server = Server::start().await;
+    let writer = &format!("{OWN}:write");
+    let (notify, lease_keys) = ("channel PUBLISH", "{x}:");
+    for (script, field, args) in [
+        ("mutex_release", OWN, format!("1 x {OWN} 0 1000 {notify}")),
+        (
+            "fair_release",
+            OWN,
+            format!("4 x a b c {OWN} 0 1000 {notify}"),
+        ),
+        ("value_release", OWN, format!("2 x a {OWN} 0 {notify}")),
+        (
+            "value_write",
+            writer,
+            format!("3 x a b {OWN} r 0 commit {notify} v"),
+        ),
+        (
+            "rw_release",
+            writer,
+            format!("1 x {writer} 0 {lease_keys} {notify} 1"),
+        ),
+        (
+            "rw_withdraw",
+            writer,
+            format!("2 x a {writer} {OWN} {lease_keys} {notify}"),
+        ),
+    ] {
+        server.query::<()>(&["FLUSHALL"]).await;
+        let mode = if field == OWN { "read" } else { "write" };
+        let holds = ["HSET", "x", "mode", mode, field, "1", READER, "1"];
+        server.query::<()>(&holds).await;
+        let (_, text) = testing::scripts()
+            .find(|(name, _)| *name == script)
+            .unwrap();
+        let eval = Vec::from_iter(["EVAL", text].into_iter().chain(args.split(' ')));
+        server.query::<()>(&eval).await;
+        let fields: Vec<String> = server.query(&["HKEYS", "x"]).await;
+        assert_eq!(fields, ["mode", READER], "{script}");
     }
 }

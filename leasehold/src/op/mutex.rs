@@ -157,7 +157,7 @@ impl Release {
             state.extend_ttl(key, self.ttl.as_millis(), now.mono_ms);
             return Ok(Released::StillHeld);
         }
-        state.remove(key);
+        state.remove_field(key, self.hold.as_str());
         Ok(Released::notified(state.publish(channel, UNLOCKED)))
     }
 }

@@ -45,6 +45,7 @@ macro_rules! fragments {
     };
     (acquire_plain) => { function!("acquire_mutex(KEYS, ARGV)", lua!("lua", plain_acquire)) };
     (release_mutex) => { function!("release_mutex(KEYS, ARGV)", lua!("lua", mutex_release)) };
+    (release_rw) => { function!("release_rw(KEYS, ARGV)", lua!("lua", rw_release)) };
     (force_unlock_mutex) => {
         function!("force_unlock_mutex(KEYS, ARGV)", lua!("lua", mutex_force_unlock))
     };
@@ -190,7 +191,7 @@ scripts! {
         acquire_mutex
     ];
     RW_WITHDRAW = rw_withdraw: [
-        errors, damaged, blame, probe_hash, hold_count, publish, time, format
+        rw_header, rw_hint, rw_helpers, rw_hint_upkeep, publish, blame, time, release_rw
     ];
     RW_UPGRADE = rw_upgrade: [rw_header, rw_helpers, fencing_token];
     RW_RELEASE = rw_release: [rw_header, rw_hint, rw_leave, rw_helpers, rw_hint_upkeep, publish];

@@ -336,12 +336,12 @@ impl Operation for Release {
                 state.set_ttl(value, ttl.as_millis(), now.mono_ms);
             }
         }
-        Ok(free(state, lock))
+        Ok(free(state, lock, hold))
     }
 }
 
-fn free(state: &mut Keyspace, lock: &Name) -> Released {
-    state.remove(lock.as_str());
+fn free(state: &mut Keyspace, lock: &Name, field: &str) -> Released {
+    state.remove_field(lock.as_str(), field);
     Released::notified(state.publish(lock.mutex_channel(), UNLOCKED))
 }
 
@@ -435,7 +435,8 @@ impl Operation for Write {
         } = &self.keys;
         let suffix = field(state, lock.as_str(), "mode")?.map_or("", |_| ":write");
         let last = field(state, key, "request")?.map(HoldId::found);
-        if state.count(lock.as_str(), &format!("{}{suffix}", self.hold))? == 0 {
+        let own_field = format!("{}{suffix}", self.hold);
+        if state.count(lock.as_str(), &own_field)? == 0 {
             return Ok(
                 match (last.as_ref() == Some(&self.request), self.releases) {
                     (false, _) => Released::Gone,
@@ -472,7 +473,7 @@ impl Operation for Write {
             if state.record(holder).is_ok() {
                 state.remove(holder);
             }
-            return Ok(free(state, lock));
+            return Ok(free(state, lock, &own_field));
         }
         if is_new {
             state.publish(lock.mutex_channel(), UNLOCKED);

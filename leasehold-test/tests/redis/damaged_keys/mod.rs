@@ -107,7 +107,7 @@ async fn check_all(cases: Cases, mut random: Random) {
 fn is_unrelated(script: &str, field: &[u8]) -> bool {
     let is_own = field.starts_with(OWN.as_bytes());
     match script {
-        "rw_read" | "rw_release" | "rw_upgrade" => !is_own && field != b"mode",
+        "rw_read" | "rw_release" | "rw_upgrade" | "rw_withdraw" => !is_own && field != b"mode",
         "rw_renew" => !is_own,
         _ => false,
     }
@@ -195,7 +195,9 @@ async fn check_growth(
         Format::Holds if matches!(invocation.script, "rw_inspect" | "rw_force_unlock") => {
             (100_000, vec![distinct.as_str()])
         }
-        Format::Holds if invocation.script == "rw_release" => (10_000, vec!["junk%d", &distinct]),
+        Format::Holds if matches!(invocation.script, "rw_release" | "rw_withdraw") => {
+            (10_000, vec!["junk%d", &distinct])
+        }
         Format::Holds | Format::Record => (1_100, vec!["junk%d", &distinct]),
         Format::Queue => (10_200, vec!["junk%d", OWN]),
         Format::Deadlines => (5_100, vec!["junk%d"]),
@@ -210,7 +212,7 @@ async fn check_growth(
         }
         let limit = match invocation.script {
             // It stops at the first live reader, whose position in the hash is random.
-            "rw_release" => 9_000,
+            "rw_release" | "rw_withdraw" => 9_000,
             // The size of an `HSCAN` page varies.
             _ => work[0] + 300,
         };

@@ -9,7 +9,6 @@ use crate::error::Result;
 use crate::model::{HoldId, LeaseTerm, LockKind, Name, Ttl};
 use crate::op::custody::Custodian;
 use crate::op::reply::Released;
-use crate::op::rw::intent::Withdraw;
 use crate::store::{Purpose, RequestOptions};
 
 /// Releases a hold that no file lists, and that expires within `ttl`. The caller has its own proof
@@ -43,35 +42,19 @@ pub(in crate::engine) async fn release_unlisted(
 ///
 /// The requests name the hold ID, so they cannot affect a later holder, and several clients may
 /// send them.
-pub(super) async fn release(shared: &Shared, listed: &HoldSpec) -> Result<bool> {
-    // The rollback of a waiting writer would also remove a read hold that it has handed over.
-    let mut spec = listed.clone();
-    let has_intent = std::mem::take(&mut spec.records_intent);
+pub(super) async fn release(shared: &Shared, spec: &HoldSpec) -> Result<bool> {
     // The caller retries. Waiting for one master here would hold up the releases on the others.
     let options = || RequestOptions {
         fail_fast: true,
         purpose: Purpose::Independent,
         ..RequestOptions::new(shared.call_deadline())
     };
-    if !custody::take(shared, &spec, Custodian::Recovery, spec.term.ttl(), options).await? {
+    if !custody::take(shared, spec, Custodian::Recovery, spec.term.ttl(), options).await? {
         return Ok(false);
     }
-    let requests = async {
-        let released = dispatch::release(&shared.store, &spec, options()).await;
-        let was_held = released.into_result()? != Released::Gone;
-        if has_intent && !was_held {
-            // A failover can restore a write hold that another client has just released.
-            let withdraw = Withdraw::only_intent(spec.name.clone(), &spec.id);
-            shared
-                .store
-                .submit(withdraw, options())
-                .await
-                .into_result()?;
-        }
-        Ok(was_held)
-    };
-    match requests.await {
-        Err(error) if is_replaced(shared, &spec, &error).await => Ok(false),
-        result => result,
+    let released = dispatch::release(&shared.store, spec, options()).await;
+    match released.into_result() {
+        Err(error) if is_replaced(shared, spec, &error).await => Ok(false),
+        released => Ok(released? != Released::Gone),
     }
 }

@@ -41,7 +41,7 @@ if wanted > 0 then
     end
     return 0
 end
-redis.call('del', lock)
+redis.call('hdel', lock, hold)
 local subscribers = publish_command == 'SPUBLISH' and redis.pcall('spublish', channel, '0')
     or redis.pcall('publish', channel, '0')
 return type(subscribers) == 'table' and 1 or 2 + subscribers

@@ -1,43 +1,34 @@
 -- Rolls back the requests of a writer that has stopped waiting. Idempotent.
--- It removes the intent, and the write hold that a request without a reply may have acquired.
+-- It releases the write hold that a request without a reply may have acquired, and removes the
+-- intent. The release script above gets its own KEYS and ARGV.
 -- KEYS[1]  the lock
 -- KEYS[2]  the intents of the waiting writers
 -- ARGV[1]  the hold's field
 -- ARGV[2]  the writer's member in the intents
--- ARGV[3]  channel
--- ARGV[4]  PUBLISH or SPUBLISH
--- reply    2 + subscribers: readers may acquire | 1: the same, but the ACL denied the publish
---          | -3: nothing has changed for readers
+-- ARGV[3]  the prefix of the lease keys
+-- ARGV[4]  channel
+-- ARGV[5]  PUBLISH or SPUBLISH
+-- reply    as for the release script
 local lock, intents = KEYS[1], KEYS[2]
-local field, intent, channel, publish_command = ARGV[1], ARGV[2], ARGV[3], ARGV[4]
+local field, intent, prefix, channel, publish_command = ARGV[1], ARGV[2], ARGV[3], ARGV[4], ARGV[5]
 
-local failure = probe_hash(lock)
-if failure then
-    return failure
-end
-local count = hold_count(redis.call('hget', lock, field))
-if not count then
-    return damaged(lock, 'count')
+local waiting = redis.pcall('zcard', intents)
+if is_error(waiting) then
+    return probe_hash(lock) or blame(intents, waiting)
 end
 local time = read_time()
 if time['err'] then
     return time
 end
-local now = to_millis(time)
-local removed = redis.pcall('zrem', intents, intent)
-if is_error(removed) then
-    return blame(intents, removed)
+local reply = release_rw({lock}, {field, '0', prefix, channel, publish_command, '1'})
+if is_error(reply) or redis.call('zrem', intents, intent) == 0 then
+    return reply
 end
 -- The key's TTL belongs to its latest intent, so it would keep the intents of dead writers too.
-local was_last = removed > 0
-    and redis.call('zcount', intents, format_integer(now + 1), '+inf') == 0
-if was_last then
+if redis.call('zcount', intents, format_integer(to_millis(time) + 1), '+inf') == 0 then
     redis.call('del', intents)
+    if reply == -3 then
+        publish(publish_command, channel, '1')
+    end
 end
-if count > 0 then
-    -- The caller never learned of this hold, so it has acquired no read hold under it.
-    redis.call('del', lock)
-elseif not was_last then
-    return -3
-end
-return publish(publish_command, channel, '1')
+return reply

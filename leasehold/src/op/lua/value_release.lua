@@ -29,7 +29,7 @@ end
 if recorded == hold and not (is_undo and redis.call('hget', holder_key, 'abandoned') == '1') then
     redis.call('del', holder_key)
 end
-redis.call('del', lock)
+redis.call('hdel', lock, hold)
 -- If the failure cannot be recorded, a waiter computes.
 if KEYS[3] and record_size(KEYS[3]) and not is_error(redis.pcall('hset', KEYS[3], 'failed', hold))
     and record_size(KEYS[3]) == 1 then

@@ -61,7 +61,7 @@ elseif had_ttl then
     redis.call('del', value_key)
 end
 if is_commit then
-    redis.call('del', lock)
+    redis.call('hdel', lock, field)
     if record_size(KEYS[3]) then
         redis.call('del', KEYS[3])
     end

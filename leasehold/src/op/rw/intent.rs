@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use super::leases::{MODE, READING};
-use super::{WRITE_UNLOCKED, Write, write_field};
+use super::{Release, WRITE_UNLOCKED, Write};
 use crate::error::Result;
 use crate::model::{HoldId, Name, Now, millis};
 use crate::op::keyspace::Value;
@@ -92,11 +92,10 @@ impl Operation for WriteOrWait {
     }
 }
 
-/// Rolls back a [`WriteOrWait`] whose caller has stopped waiting and has not accepted a grant.
+/// Rolls back a [`WriteOrWait`]: releases the write hold, if it exists, and removes the intent.
 #[derive(Clone, Debug)]
 pub(crate) struct Withdraw {
-    name: Name,
-    field: HoldId,
+    release: Release,
     intent: Intent,
 }
 
@@ -104,16 +103,7 @@ impl Withdraw {
     pub(crate) fn new(name: Name, hold: &HoldId) -> Self {
         Self {
             intent: Intent::new(&name, hold),
-            field: write_field(hold),
-            name,
-        }
-    }
-
-    /// Leaves the lock as it is, even if the writer holds it.
-    pub(crate) fn only_intent(name: Name, hold: &HoldId) -> Self {
-        Self {
-            field: HoldId::found(""),
-            ..Self::new(name, hold)
+            release: Release::writer(name, hold, 0),
         }
     }
 }
@@ -123,20 +113,23 @@ impl Operation for Withdraw {
     type Reply = Released;
 
     fn keys(&self) -> KeyList<'_> {
-        KeyList::from_slice(&[self.name.as_str(), &self.intent.key])
+        KeyList::from_slice(&[self.release.name.as_str(), &self.intent.key])
     }
 
     fn args(&self, out: &mut Args<'_>) {
-        out.text(self.field.as_str())
+        let Release { name, field, .. } = &self.release;
+        out.text(field.as_str())
             .text(&self.intent.member)
-            .text(self.name.rw_channel())
+            .text(name.lease_key_prefix())
+            .text(name.rw_channel())
             .publish();
     }
 
     fn apply(&self, state: &mut Keyspace, now: Now) -> Result<Released> {
-        let (lock, Intent { key, member }) = (self.name.as_str(), &self.intent);
-        let is_held = state.count(lock, self.field.as_str())? > 0;
+        let (name, Intent { key, member }) = (&self.release.name, &self.intent);
+        state.hash(name.as_str())?;
         let mut intents = state.sorted(key)?;
+        let released = self.release.apply(state, now)?;
         let was_last = intents.remove(member).is_some()
             && intents
                 .values()
@@ -145,12 +138,9 @@ impl Operation for Withdraw {
             intents.clear();
         }
         state.replace(key, Value::SortedSet(intents));
-        if is_held {
-            state.remove(lock);
-        } else if !was_last {
-            return Ok(Released::Gone);
+        if was_last && released == Released::Gone {
+            state.publish(name.rw_channel(), WRITE_UNLOCKED);
         }
-        let subscribers = state.publish(self.name.rw_channel(), WRITE_UNLOCKED);
-        Ok(Released::notified(subscribers))
+        Ok(released)
     }
 }
