@@ -27,7 +27,8 @@ pub(crate) struct ErrorClass {
 pub(crate) enum Subject {
     /// This command or its keys.
     Request,
-    /// The connection must be replaced, to find the new master or to authenticate again.
+    /// The connection must be replaced: to find the new master, to authenticate again, or because
+    /// the server closes it.
     Connection,
     /// The server refuses all writes for now. It may no longer be the master.
     Server,
@@ -135,6 +136,12 @@ pub(crate) fn classify(error: &ServerError, key: &str) -> ErrorClass {
     }
     if lower.contains("unknown command") || lower.contains("unknown subcommand") {
         return ErrorClass::no_effect(Error::Refused(Refusal::ScriptsDisabled(message)));
+    }
+    // The server could not parse the request, and closes the connection after this reply.
+    if lower.starts_with("err protocol error") {
+        return ErrorClass::reconnect(Error::protocol(format!(
+            "{message}; check that no name exceeds the server's `proto-max-bulk-len`"
+        )));
     }
     // ACLs are checked per command inside a script, so an earlier command may have written.
     if lower.contains("user executing the script") || lower.contains("acl failure in script") {

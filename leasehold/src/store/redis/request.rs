@@ -537,8 +537,11 @@ impl Request {
             Value::Bytes(token) => return self.accept(call, target, Ok(Raw::Bytes(token))),
             Value::ServerError(error) => {
                 let rejection = error::classify(&error, "");
-                if rejection.subject == Subject::Server {
-                    return self.on_rejection(target, rejection);
+                match rejection.subject {
+                    Subject::Server => return self.on_rejection(target, rejection),
+                    // Another entry may be the cause, so each is sent alone on a new connection.
+                    Subject::Connection => target.session.connection.close(),
+                    Subject::Request | Subject::Unknown => {}
                 }
                 if rejection.cross_slot {
                     self.topology.enforce_slots();

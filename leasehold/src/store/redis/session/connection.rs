@@ -3,8 +3,8 @@
 //! No caller's timeout closes it. It ends when:
 //!
 //! - its stream fails, or the server is silent for too long (`io::silence`);
-//! - the server rejects its login, or is no longer the master (`request`, `session::demotion`,
-//!   `topology::node`);
+//! - the server rejects its login, cannot parse a request, or is no longer the master (`request`,
+//!   `session::demotion`, `topology::node`);
 //! - it is the renewal connection, and its proof fails or the main one is replaced;
 //! - it is the only one, and stays silent with an overdue renewal although a new one works
 //!   (`topology::renewal`).

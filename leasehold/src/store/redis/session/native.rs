@@ -61,11 +61,11 @@ pub(crate) fn script_reply(replies: &[Value]) -> Option<Raw> {
 }
 
 /// Returns `true` if `error` must be handled like the script's, instead of sending the script to
-/// the same server: it is a redirect, the server refuses all writes, or the command may have
+/// the same server: it is a redirect, it is not about this command, or the command may have
 /// executed, as after a proxy's timeout.
 pub(crate) fn is_final(error: &ServerError) -> bool {
     let class = error::classify(error, "");
-    class.redirect.is_some() || class.subject == Subject::Server || !class.no_effect
+    class.redirect.is_some() || class.subject != Subject::Request || !class.no_effect
 }
 
 /// A command that deletes a string if it has a given value.
