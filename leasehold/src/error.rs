@@ -177,7 +177,7 @@ pub(crate) fn format_no_quorum(answers: &[Answer], names: impl Iterator<Item = S
 /// | Keys `redisson_lock_queue:*`, `redisson_lock_timeout:*` and `leasehold_waiting:*`, `TIME`, list and sorted set commands | Fair mutexes fail |
 /// | `GET`, `GETEX`, `SET` | The plain key format fails |
 /// | Channels `leasehold_plain:*` | Waiters for plain-format locks rely on polling |
-/// | Keys `leasehold_once:*`, `GET`, `GETEX`, `SET` | Semaphores and latches fail, and crash recovery can release an adopted hold |
+/// | Keys `leasehold_once:*`, `GET`, `SET` | Semaphores and latches fail, and crash recovery can release an adopted hold |
 /// | `GETEX`, `SET`, `INCRBY` | Semaphores, latches and counters fail |
 /// | `HLEN`, `HGETALL` | Waiting for, inspecting, adopting and force-unlocking a held lock fail |
 /// | `SCAN` | `Client::list` and `scan` fail |

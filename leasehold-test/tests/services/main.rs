@@ -17,6 +17,7 @@ mod profiles;
 #[path = "../api/observing/recorder.rs"]
 #[expect(dead_code, reason = "the `api` suite uses the rest")]
 mod recorder;
+mod redis_6_0;
 mod refusals;
 mod scenario;
 mod service;

@@ -62,10 +62,16 @@ pub(crate) async fn token_authentication() -> Service {
         .with_settings(move |builder| builder.credentials_provider(provider))
 }
 
-/// Closes idle connections, after one second instead of ten minutes.
+/// Has only the commands of Redis 6.0. Closes idle connections, after one second instead of ten
+/// minutes.
 pub(crate) async fn azure_cache() -> Service {
-    let args = [without(&["CONFIG"]), vec!["--timeout", "1"]].concat();
-    direct(Server::start_with(&args).await)
+    let newer = "COPY GETDEL GETEX HRANDFIELD LMOVE PEXPIRETIME RESET SPUBLISH SSUBSCRIBE \
+                 SUNSUBSCRIBE ZMSCORE ZRANDMEMBER";
+    let removed = Vec::from_iter(newer.split_whitespace().chain(["CONFIG"]));
+    let server = Server::start_with(&[without(&removed), vec!["--timeout", "1"]].concat()).await;
+    let deny = ["ACL", "SETUSER", "default", "-client|info"];
+    server.query::<()>(&deny).await;
+    direct(server).without_plain_format()
 }
 
 /// A TLS cluster whose nodes announce IP addresses that the certificate does not list.

@@ -24,8 +24,8 @@ pub(crate) async fn run(service: Service) {
         step("the readers", readers(holder, other)).await;
     }
     tokio::join!(
-        step("renewal", renewal(first, second, "first")),
-        step("renewal", renewal(second, first, "second")),
+        step("renewal", renewal(&service, first, second, "first")),
+        step("renewal", renewal(&service, second, first, "second")),
     );
     for (holder, waiter) in directions {
         if service.has_notifications {
@@ -104,13 +104,18 @@ async fn readers(leaving: &Client, staying: &Client) {
 }
 
 /// Holds several locks of each kind past their TTL. The client renews them together.
-pub(crate) async fn renewal(holder: &Client, other: &Client, suffix: &str) {
+pub(crate) async fn renewal(service: &Service, holder: &Client, other: &Client, suffix: &str) {
+    let wire = if service.has_plain_format {
+        Wire::Plain
+    } else {
+        Wire::Redisson
+    };
     let names = NAMES.map(|name| {
         ["hash", "plain", "fair", "read"].map(|kind| format!("{name}:{kind}:{suffix}"))
     });
     let (mut mutexes, mut readers) = (vec![], vec![]);
     for [hash, plain, fair, read] in &names {
-        let plain = holder.mutex(plain).wire(Wire::Plain);
+        let plain = holder.mutex(plain).wire(wire);
         mutexes.push(holder.mutex(hash).ttl(TTL).lock().await.unwrap());
         mutexes.push(plain.ttl(TTL).lock().await.unwrap());
         mutexes.push(holder.fair_mutex(fair).ttl(TTL).lock().await.unwrap());
@@ -123,7 +128,7 @@ pub(crate) async fn renewal(holder: &Client, other: &Client, suffix: &str) {
         assert!(lease.is_held(), "{name} was lost: {loss:?}, {error:?}");
     }
     for [hash, plain, fair, read] in &names {
-        let plain = other.mutex(plain).wire(Wire::Plain);
+        let plain = other.mutex(plain).wire(wire);
         assert!(other.mutex(hash).try_lock().await.unwrap().is_none());
         assert!(plain.try_lock().await.unwrap().is_none());
         assert!(other.fair_mutex(fair).try_lock().await.unwrap().is_none());

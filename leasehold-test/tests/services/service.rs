@@ -18,6 +18,7 @@ pub(crate) struct Service {
     pub(crate) urls: [String; 2],
     /// Whether the service has pub/sub. Without it, only a poll can wake a waiter.
     pub(crate) has_notifications: bool,
+    pub(crate) has_plain_format: bool,
     /// Adds the client settings that the service needs beyond its URL.
     pub(crate) configure: Box<dyn Fn(ClientBuilder) -> ClientBuilder>,
     /// The plaintext URLs of the servers that store the keys, bypassing any proxy.
@@ -31,6 +32,7 @@ impl Service {
         Self {
             urls: [url.clone(), url],
             has_notifications: true,
+            has_plain_format: true,
             configure: Box::new(|builder| builder),
             shards,
             _running: Box::new(running),
@@ -43,6 +45,11 @@ impl Service {
 
     pub(crate) fn without_notifications(mut self) -> Self {
         self.has_notifications = false;
+        self
+    }
+
+    pub(crate) fn without_plain_format(mut self) -> Self {
+        self.has_plain_format = false;
         self
     }
 

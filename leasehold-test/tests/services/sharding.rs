@@ -103,7 +103,11 @@ async fn a_multi_lock_excludes_on_every_shard(kind: Kind) {
 async fn locks_on_every_shard_survive_renewals(kind: Kind) {
     let service = shards_with_scripts(kind).await;
     let [holder, other] = &service.clients().await;
-    step("renewal", scenario::renewal(holder, other, "first")).await;
+    step(
+        "renewal",
+        scenario::renewal(&service, holder, other, "first"),
+    )
+    .await;
 }
 
 /// `SCRIPT LOAD` succeeds, but reaches only one shard.

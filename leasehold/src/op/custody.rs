@@ -1,9 +1,8 @@
 //! The custody key of a hold, which is a plain lock with one of two values.
 
-use super::reply::Acquired;
-use super::{Args, KeyList, Keyspace, Operation, Reply, Script, counter, mutex, plain};
+use super::{Args, KeyList, Keyspace, Operation, Script, scripts};
 use crate::error::Result;
-use crate::model::{HoldId, Name, Now, Ttl};
+use crate::model::{Name, Now, Ttl};
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Custodian {
@@ -12,8 +11,7 @@ pub(crate) enum Custodian {
 }
 
 impl Custodian {
-    /// A number, because listings omit those, and because a counter's script can delete the key
-    /// without publishing.
+    /// A number, because listings omit those.
     fn value(self) -> &'static str {
         match self {
             Self::Adopter => "1",
@@ -22,55 +20,47 @@ impl Custodian {
     }
 }
 
-/// Takes or extends the custody, unless the other side has it.
+/// Changes a custody key. The reply is `false` if the other side has it.
 #[derive(Clone)]
-pub(crate) struct Take {
-    custodian: Custodian,
-    acquire: plain::Acquire,
+pub(crate) struct Update {
+    pub(crate) key: Name,
+    pub(crate) custodian: Custodian,
+    /// The key is taken or extended for this long. Without a TTL, it is deleted.
+    pub(crate) ttl: Option<Ttl>,
 }
 
-impl Take {
-    pub(crate) fn new(key: Name, custodian: Custodian, ttl: Ttl) -> Self {
-        let acquire = plain::Acquire(mutex::Acquire {
-            name: key,
-            hold: HoldId::found(custodian.value()),
-            count: 1,
-            ttl,
-            token_key: None,
-        });
-        Self { custodian, acquire }
-    }
-}
-
-impl Operation for Take {
-    const SCRIPT: Script = plain::Acquire::SCRIPT;
-    type Reply = Acquired;
+impl Operation for Update {
+    const SCRIPT: Script = scripts::CUSTODY;
+    type Reply = bool;
 
     fn keys(&self) -> KeyList<'_> {
-        self.acquire.keys()
+        KeyList::from_slice(&[self.key.as_str()])
     }
 
     fn args(&self, out: &mut Args<'_>) {
-        self.acquire.args(out);
+        out.text(self.custodian.value())
+            .number(self.ttl.unwrap_or(Ttl::DEFAULT).as_millis());
+        if self.ttl.is_none() {
+            out.text("delete");
+        }
     }
 
     /// Like any release, a recovery must work while a replica is down.
-    fn needs_replication(&self, reply: &Acquired) -> bool {
-        self.custodian == Custodian::Adopter && reply.is_held()
+    fn needs_replication(&self, is_taken: &bool) -> bool {
+        self.custodian == Custodian::Adopter && self.ttl.is_some() && *is_taken
     }
 
-    fn apply(&self, state: &mut Keyspace, now: Now) -> Result<Acquired> {
-        self.acquire.apply(state, now)
-    }
-}
-
-/// Returns the request that deletes the key if `custodian` has it.
-pub(crate) fn delete(key: Name, custodian: Custodian) -> counter::Replace {
-    counter::Replace {
-        name: key,
-        number: None,
-        min: custodian.value().to_owned(),
-        max: custodian.value().to_owned(),
-        float: false,
+    fn apply(&self, state: &mut Keyspace, now: Now) -> Result<bool> {
+        let (key, side) = (self.key.as_str(), self.custodian.value());
+        match state.text(key)? {
+            Some(holder) if holder != side => return Ok(false),
+            Some(_) => {}
+            None => state.set_string(key, side),
+        }
+        match self.ttl {
+            Some(ttl) => state.extend_ttl(key, ttl.as_millis(), now.mono_ms),
+            None => _ = state.remove(key),
+        }
+        Ok(true)
     }
 }

@@ -135,6 +135,7 @@ scripts! {
     PLAIN_RENEW = plain_renew: [errors, extend];
     PLAIN_FORCE_UNLOCK = plain_force_unlock: [errors, damaged, publish];
     PLAIN_INSPECT = plain_inspect: [errors, damaged];
+    CUSTODY = custody: [errors];
     ELECTION_WRITE = election_write: [
         errors, damaged, blame, probe_hash, hold_count, integer, record_size, publish
     ];

@@ -5,6 +5,7 @@ mod acquire;
 mod call;
 mod client;
 mod counts;
+mod custody;
 mod dispatch;
 mod election;
 mod inspect;
@@ -19,6 +20,7 @@ mod value;
 pub use crate::engine::introspect::Stats;
 pub use call::{Call, Count, Form, PermitCall, Reply, RwCall};
 pub use client::{deadline, flavour, make_fair, make_side, set_slow_poll, stats};
+pub use custody::update_custody;
 pub use dispatch::{call, call_in_form, merged_scripts, scripts};
 pub use election::{read_leader, write_leader};
 pub use memory::{

@@ -116,6 +116,27 @@ fn an_adopted_hold_is_not_released() {
 }
 
 #[test]
+fn adoption_and_recovery_work_on_a_server_without_getex() {
+    let fixture = &Fixture::redis_with(&["--rename-command", "GETEX", ""]);
+    fixture.server().command("ACL SETUSER default -client");
+    Holder::start(fixture, "run job --recovery-delay 0", JOB).crash();
+    assert!(fixture.is_free("job"));
+
+    let job = format!("echo $LEASEHOLD_HOLD > hold; {JOB}");
+    let holder = Holder::start(fixture, "run job --recovery-delay 0", &job);
+    let hold = fixture.wait_for_file("hold");
+    let renewed = fixture.exec(&["renew", "job", "--hold", &hold, "--lease", "1s"]);
+    assert_eq!((renewed.code, renewed.stderr.as_str()), (0, ""));
+    holder.crash();
+    assert!(!fixture.is_free("job"));
+    let released = fixture.exec(&["release", "job", "--hold", &hold]);
+    assert_eq!((released.code, released.stderr.as_str()), (0, ""));
+    assert!(fixture.is_free("job"));
+    let custody_keys = fixture.server().command(&format!("KEYS *{hold}:custody"));
+    assert_eq!(custody_keys, "*0\r\n");
+}
+
+#[test]
 fn both_sides_warn_if_the_server_refuses_the_custody_key() {
     let fixture = &Fixture::redis();
     let job = format!("echo $LEASEHOLD_HOLD > hold; {JOB}");

@@ -123,6 +123,23 @@ async fn both_sides_work_on_a_server_that_refuses_the_custody_key() {
 }
 
 #[tokio::test]
+async fn an_existing_custody_key_still_decides_on_a_full_server() {
+    let host = Host::start().await;
+    host.holder(&["mutex"]).await.kill().await;
+    let client = adopter(&host).await;
+    let id = holder_of(&client, "mutex").await;
+    let guard = client.mutex("mutex").adopt(id).await.unwrap();
+    let () = host
+        .server
+        .query(&["CONFIG", "SET", "maxmemory", "1"])
+        .await;
+    assert_eq!(host.recover().await, 0);
+    guard.release().await.unwrap();
+    client.close().await;
+    assert_eq!(custody_keys(&host).await, [""; 0]);
+}
+
+#[tokio::test]
 async fn recovery_does_not_wait_for_replicas() {
     let host = Host::start().await;
     host.holder(&["mutex"]).await.kill().await;

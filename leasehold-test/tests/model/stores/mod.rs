@@ -6,6 +6,7 @@
 //! sequence takes.
 
 mod calls;
+mod custody;
 mod foreign;
 mod names;
 mod notifications;

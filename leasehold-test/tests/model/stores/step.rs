@@ -29,6 +29,8 @@ pub(super) enum Request {
     /// An acquire whose token counter has a TTL.
     Expiring(Call, Duration),
     RaiseToken(String, Token, Option<Duration>),
+    /// An adopter, if the flag is set, or recovery takes a custody key, or deletes it.
+    Custody(String, bool, Option<Duration>),
     Writer(WriterCall),
     Value(String, ValueCall),
     /// A hold writes a leader record, with this version and value.
@@ -44,6 +46,9 @@ impl Request {
             Self::Expiring(call, ttl) => testing::call_with_token_ttl(client, call, *ttl).await,
             Self::RaiseToken(name, token, ttl) => {
                 testing::raise_token(client, name, *token, *ttl).await
+            }
+            Self::Custody(key, is_adopter, ttl) => {
+                testing::update_custody(client, key, *is_adopter, *ttl).await
             }
             Self::Writer(call) => testing::call_writer(client, call).await,
             Self::Value(name, call) => testing::call_value(client, name, call).await,

@@ -208,6 +208,17 @@ pub(super) fn plain_min_hold() -> Cases {
     early_release("plain_min_hold", Format::AnyString, "SET", "")
 }
 
+pub(super) fn custody() -> Cases {
+    let requests = ["1 60000", "2 60000", "1 60000 delete"];
+    Cases {
+        keys: vec![(LOCK, Format::AnyString)],
+        states: vec![format!("SET {LOCK} 1")],
+        requests: requests
+            .map(|args| Request::Eval("custody", format!("1 {LOCK} {args}")))
+            .into(),
+    }
+}
+
 pub(super) fn jobs() -> Cases {
     const RECORD: &str = "{t}a:leasehold_job";
     Cases {

@@ -33,7 +33,7 @@ macro_rules! kinds {
 kinds! {
     mutex, multi, plain, fair, read_write, waiting_writers, upgrade, permits, integers, floats,
     hash_status, string_status, records, expiring_tokens, election, min_hold, plain_min_hold, jobs,
-    job_runs, values
+    job_runs, values, custody
 }
 
 #[tokio::test]

@@ -233,8 +233,8 @@ pub(crate) fn guards(text: &str) -> Vec<String> {
     if !first.is_some_and(|call| call.starts_with("redis.pcall(")) {
         missing.push("the first call is not a pcall".to_owned());
     }
-    // A probe is a write that changes nothing: removing a field or member that never exists, or a
-    // `GETEX` without an expiry.
+    // A probe is a write that changes nothing: removing a field or member that never exists, a
+    // `GETEX` without an expiry, or a `SET NX` that does not depend on whether the key exists.
     let field = ["hdel", "zrem"].iter().any(|remove| {
         let rest = code.split(&format!("redis.pcall('{remove}', ")).nth(1);
         let line = rest.and_then(|rest| rest.lines().next());
@@ -243,7 +243,12 @@ pub(crate) fn guards(text: &str) -> Vec<String> {
     let getex = code.split("redis.pcall('getex', ").nth(1);
     let getex = getex.and_then(|rest| rest.split_once(')'));
     let getex = getex.is_some_and(|(key, _)| !key.contains(','));
-    if !field && !getex {
+    let set = code.lines().any(|line| {
+        line.starts_with("local ")
+            && line.contains("= redis.pcall('set', ")
+            && line.contains("'NX'")
+    });
+    if !field && !getex && !set {
         missing.push("there is no probe for a replica".to_owned());
     }
     missing

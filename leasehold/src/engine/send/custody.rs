@@ -17,8 +17,7 @@ use crate::engine::context::shared::Shared;
 use crate::engine::spec::hold::HoldSpec;
 use crate::error::{Error, Refusal, Result};
 use crate::model::{HoldId, Name, Timestamp, Ttl};
-use crate::op::Reply;
-use crate::op::custody::{Custodian, Take, delete};
+use crate::op::custody::{Custodian, Update};
 use crate::store::{Outcome, Purpose, RequestOptions};
 use crate::telemetry::config_warning;
 
@@ -42,11 +41,14 @@ pub(in crate::engine) async fn take(
     options: impl Fn() -> RequestOptions,
 ) -> Result<bool> {
     // The key outlasts a renewal of the lease that fails to extend it.
-    let ttl = Ttl::from_remaining(lease.as_duration() * 2);
+    let ttl = Some(Ttl::from_remaining(lease.as_duration() * 2));
     let acquire = |key| {
-        let response = shared
-            .store
-            .submit(Take::new(key, custodian, ttl), options());
+        let take = Update {
+            key,
+            custodian,
+            ttl,
+        };
+        let response = shared.store.submit(take, options());
         async move {
             match response.await.into_result() {
                 // Adopting and releasing must still work on a full server, and with a minimal ACL.
@@ -54,7 +56,7 @@ pub(in crate::engine) async fn take(
                     warn_of_refusal(shared, &spec.name, &error);
                     Ok(true)
                 }
-                reply => reply.map(|reply| reply.is_held()),
+                is_taken => is_taken,
             }
         }
     };
@@ -113,9 +115,12 @@ pub(in crate::engine) fn on_release(shared: &Shared, spec: &HoldSpec) {
         .begin(Work::OtherWrite, &spec.name, shared.clock.now());
     let deletions = join_all(keys(spec).into_iter().map(|key| {
         let options = RequestOptions::new(shared.call_deadline());
-        shared
-            .store
-            .submit(delete(key, Custodian::Adopter), options)
+        let delete = Update {
+            key,
+            custodian: Custodian::Adopter,
+            ttl: None,
+        };
+        shared.store.submit(delete, options)
     }));
     shared.reaper.spawn(async move {
         deletions.await;

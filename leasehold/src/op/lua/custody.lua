@@ -1,0 +1,30 @@
+-- Takes or extends the custody key of a hold, unless the other side has it. Idempotent.
+-- It must not use GETEX, because Redis 6.0 supports the holds that need it.
+-- KEYS[1]  the custody key
+-- ARGV[1]  the value of the caller's side
+-- ARGV[2]  TTL in ms; a longer TTL is kept
+-- ARGV[3]  present if the key is then to be deleted
+-- reply    1: done | 0: the other side has it
+local key = KEYS[1]
+local side, ttl, deletes = ARGV[1], ARGV[2], ARGV[3]
+
+local holder = redis.pcall('get', key)
+if is_rejection(holder) then
+    return holder
+end
+-- This changes nothing if the key exists, but a replica rejects it. So does a server at maxmemory,
+-- which can still extend or delete the key.
+local written = redis.pcall('set', key, side, 'NX', 'PX', ttl)
+if is_error(written) and not (holder and string.match(written['err'], 'OOM')) then
+    return written
+elseif is_error(holder) then
+    return holder
+elseif holder and holder ~= side then
+    return 0
+end
+if deletes then
+    redis.call('del', key)
+elseif holder and redis.call('pttl', key) < tonumber(ttl) then
+    redis.call('pexpire', key, ttl)
+end
+return 1
