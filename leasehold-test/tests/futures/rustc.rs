@@ -31,7 +31,8 @@ static LINK_ARGUMENTS: LazyLock<Vec<String>> = LazyLock::new(|| {
             "cargo rebuilt {}: run this suite with `./check futures`, and check its environment",
             message["package_id"]
         );
-        if let Some(name @ ("leasehold" | "redis")) = message["target"]["name"].as_str()
+        if let Some(name @ ("anyhow" | "leasehold" | "redis" | "tokio")) =
+            message["target"]["name"].as_str()
             && let Some(file) = message["filenames"][0]
                 .as_str()
                 .filter(|file| file.ends_with(".rlib"))

@@ -7,8 +7,8 @@ use crate::error::Error;
 
 /// The reason why a lock was lost.
 ///
-/// [`Lease::loss`](crate::Lease::loss) and [`WorkOutcome`](crate::WorkOutcome) report it. It
-/// converts into [`Error::Lost`].
+/// [`Lease::loss`](crate::Lease::loss) and [`WorkOutcome`](crate::WorkOutcome) report it. It is
+/// an error type itself, and converts into [`Error::Lost`].
 #[doc(alias = "LossReason")]
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 #[non_exhaustive]
@@ -54,6 +54,8 @@ impl fmt::Display for Loss {
         f.write_str(self.message())
     }
 }
+
+impl std::error::Error for Loss {}
 
 impl From<Loss> for Error {
     fn from(loss: Loss) -> Self {
