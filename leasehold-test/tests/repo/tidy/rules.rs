@@ -224,6 +224,7 @@ pub(crate) fn guards(text: &str) -> Vec<String> {
     let code = code
         .join("\n")
         .replace("probe_hash(", "redis.pcall('hdel', 'leasehold:probe', ")
+        .replace("release_rw(", "redis.pcall('hdel', 'leasehold:probe', ")
         .replace("probe_zset(", "redis.pcall('zrem', 'leasehold:probe', ")
         .replace("stored_result(", "redis.pcall('getex', key)")
         .replace("begin_update(", "redis.pcall('getex', key)")

@@ -1,6 +1,6 @@
 -- Rolls back the requests of a writer that has stopped waiting. Idempotent.
--- It releases the write hold that a request without a reply may have acquired, and removes the
--- intent. The release script above gets its own KEYS and ARGV.
+-- It releases the write hold that a request without a reply may have acquired, or else removes the
+-- intent. `release_rw` runs the release script with the given KEYS and ARGV.
 -- KEYS[1]  the lock
 -- KEYS[2]  the intents of the waiting writers
 -- ARGV[1]  the hold's field
@@ -12,23 +12,24 @@
 local lock, intents = KEYS[1], KEYS[2]
 local field, intent, prefix, channel, publish_command = ARGV[1], ARGV[2], ARGV[3], ARGV[4], ARGV[5]
 
-local waiting = redis.pcall('zcard', intents)
-if is_error(waiting) then
-    return probe_hash(lock) or blame(intents, waiting)
+local reply = release_rw({lock}, {field, '0', prefix, channel, publish_command, '1'})
+if reply ~= -3 then
+    -- A grant removes the intents.
+    return reply
 end
 local time = read_time()
 if time['err'] then
     return time
 end
-local reply = release_rw({lock}, {field, '0', prefix, channel, publish_command, '1'})
-if is_error(reply) or redis.call('zrem', intents, intent) == 0 then
-    return reply
+local removed = redis.pcall('zrem', intents, intent)
+if is_error(removed) then
+    return blame(intents, removed)
 end
 -- The key's TTL belongs to its latest intent, so it would keep the intents of dead writers too.
-if redis.call('zcount', intents, format_integer(to_millis(time) + 1), '+inf') == 0 then
+local was_last = removed > 0
+    and redis.call('zcount', intents, format_integer(to_millis(time) + 1), '+inf') == 0
+if was_last then
     redis.call('del', intents)
-    if reply == -3 then
-        publish(publish_command, channel, '1')
-    end
+    publish(publish_command, channel, '1')
 end
-return reply
+return -3

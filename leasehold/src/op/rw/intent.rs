@@ -92,7 +92,7 @@ impl Operation for WriteOrWait {
     }
 }
 
-/// Rolls back a [`WriteOrWait`]: releases the write hold, if it exists, and removes the intent.
+/// Rolls back a [`WriteOrWait`]: releases the write hold, or else removes the intent.
 #[derive(Clone, Debug)]
 pub(crate) struct Withdraw {
     release: Release,
@@ -127,9 +127,11 @@ impl Operation for Withdraw {
 
     fn apply(&self, state: &mut Keyspace, now: Now) -> Result<Released> {
         let (name, Intent { key, member }) = (&self.release.name, &self.intent);
-        state.hash(name.as_str())?;
-        let mut intents = state.sorted(key)?;
         let released = self.release.apply(state, now)?;
+        if released != Released::Gone {
+            return Ok(released);
+        }
+        let mut intents = state.sorted(key)?;
         let was_last = intents.remove(member).is_some()
             && intents
                 .values()
@@ -138,7 +140,7 @@ impl Operation for Withdraw {
             intents.clear();
         }
         state.replace(key, Value::SortedSet(intents));
-        if was_last && released == Released::Gone {
+        if was_last {
             state.publish(name.rw_channel(), WRITE_UNLOCKED);
         }
         Ok(released)
