@@ -1,4 +1,4 @@
-//! The custody key of a hold, which is a plain lock with one of two values.
+//! The custody key of a hold, which is a string with one of two values.
 
 use super::{Args, KeyList, Keyspace, Operation, Script, scripts};
 use crate::error::Result;
@@ -39,10 +39,7 @@ impl Operation for Update {
 
     fn args(&self, out: &mut Args<'_>) {
         out.text(self.custodian.value())
-            .number(self.ttl.unwrap_or(Ttl::DEFAULT).as_millis());
-        if self.ttl.is_none() {
-            out.text("delete");
-        }
+            .number(self.ttl.map_or(0, Ttl::as_millis));
     }
 
     /// Like any release, a recovery must work while a replica is down.

@@ -209,7 +209,7 @@ pub(super) fn plain_min_hold() -> Cases {
 }
 
 pub(super) fn custody() -> Cases {
-    let requests = ["1 60000", "2 60000", "1 60000 delete"];
+    let requests = ["1 60000", "2 60000", "1 0"];
     Cases {
         keys: vec![(LOCK, Format::AnyString)],
         states: vec![format!("SET {LOCK} 1")],

@@ -1,6 +1,6 @@
 //! Decides whether an adopter or crash recovery gets a hold.
 //!
-//! Both first acquire the hold's custody key, which is a plain lock. All adopters share one value,
+//! Both first acquire the hold's custody key, a string with a TTL. All adopters share one value,
 //! and all recovering clients another, so the first side excludes the other for the key's TTL:
 //!
 //! - An adopter keeps the key for at least as long as it relies on the hold.

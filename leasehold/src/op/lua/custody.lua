@@ -1,12 +1,12 @@
--- Takes or extends the custody key of a hold, unless the other side has it. Idempotent.
--- It must not use GETEX, because Redis 6.0 supports the holds that need it.
+-- Takes, extends or deletes the custody key of a hold, unless the other side has it. Idempotent.
+-- It avoids GETEX, so that adoption and recovery work on Redis 6.0.
 -- KEYS[1]  the custody key
 -- ARGV[1]  the value of the caller's side
--- ARGV[2]  TTL in ms; a longer TTL is kept
--- ARGV[3]  present if the key is then to be deleted
+-- ARGV[2]  TTL in ms, or 0 to delete the key; a longer TTL is kept
 -- reply    1: done | 0: the other side has it
 local key = KEYS[1]
-local side, ttl, deletes = ARGV[1], ARGV[2], ARGV[3]
+local side, ttl = ARGV[1], ARGV[2]
+local deletes = ttl == '0'
 
 local holder = redis.pcall('get', key)
 if is_rejection(holder) then
@@ -14,7 +14,7 @@ if is_rejection(holder) then
 end
 -- This changes nothing if the key exists, but a replica rejects it. So does a server at maxmemory,
 -- which can still extend or delete the key.
-local written = redis.pcall('set', key, side, 'NX', 'PX', ttl)
+local written = redis.pcall('set', key, side, 'NX', 'PX', deletes and '1' or ttl)
 if is_error(written) and not (holder and string.match(written['err'], 'OOM')) then
     return written
 elseif is_error(holder) then

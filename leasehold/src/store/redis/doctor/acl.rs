@@ -459,7 +459,7 @@ const REQUIREMENTS: [Requirement; 17] = [
     Requirement {
         severity: Severity::Warning,
         feature: "protecting adopted holds from crash recovery",
-        commands: "get, getex, set",
+        commands: "get, set",
         patterns: |name| vec![format!("~{}:*", name.prefixed("leasehold_once"))],
     },
     Requirement {
