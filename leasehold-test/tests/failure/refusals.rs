@@ -1,4 +1,4 @@
-//! After a refusal, the client asks the server what it means.
+//! What the client concludes from a refusal, and what it does afterwards.
 
 use leasehold::Error;
 use leasehold_test::proxy::Trigger;
@@ -39,4 +39,30 @@ async fn any_refusal_of_a_demoted_master_makes_the_client_dial_again() {
     address.set_upstream(new.port());
     let _guard = step("the lock", client.mutex("x").lock()).await.unwrap();
     assert_eq!(new.keys().await, ["x"]);
+}
+
+/// Otherwise the rollback of a canceled upgrade would be the withdrawal of that writer.
+#[tokio::test]
+async fn an_upgrade_does_not_reuse_the_hold_id_of_a_refused_writer() {
+    let server = Server::start().await;
+    let proxy = Proxy::start(server.port()).await;
+    let client = connect(&proxy.url()).await;
+    let lock = client.rw_lock("x").owner(&client.owner());
+    let reader = lock.read().await.unwrap();
+    let (sender, mut refused) = tokio::sync::mpsc::unbounded_channel();
+    let is_writer = move |words: &[String]| {
+        let has_intent = words.iter().any(|word| word == "{x}:leasehold_writers");
+        has_intent && sender.send(words.to_vec()).is_ok()
+    };
+    proxy.reject(Trigger::matching(is_writer).repeating(), "NOREPLICAS none");
+    let upgrade = async {
+        let request = refused.recv().await.unwrap();
+        let writer = reader.try_upgrade().await.unwrap().unwrap();
+        assert!(!request.contains(&writer.hold_id().to_string()));
+    };
+    let preferred = lock.prefer_writers();
+    tokio::select! {
+        result = preferred.try_write_for(leasehold_test::LONG) => panic!("{result:?}"),
+        () = upgrade => {}
+    }
 }

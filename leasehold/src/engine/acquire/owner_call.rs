@@ -5,8 +5,7 @@
 //!
 //! | The other ID is | What rules it out |
 //! |---|---|
-//! | `Acquiring` in another mode, and the store may have it | It is given up before the request. |
-//! | `Acquiring` for an upgrade, while this call is a write, or the reverse | It is given up before the request. |
+//! | `Acquiring` for another kind of request, and the store may have it | It is given up before the request. |
 //! | `Held`, in the same mode | The call re-enters it, or releases it if it is lost. |
 //! | `Held` for writing | A read names it as its parent. |
 //! | `Releasing` | After a busy reply, the call releases it itself and asks again. |
@@ -317,7 +316,7 @@ impl<'a> OwnerCall<'a> {
         if pending.spec.kind != self.request.kind {
             return pending.is_unresolved() || matches!(pending.stored, Stored::Intent { .. });
         }
-        // An upgrade and a write are different requests, and each has its own rollback.
+        // Writers share an ID and its intent. An upgrade has no intent, so it must not withdraw one.
         pending.upgrades != self.request.upgrades
             // A fenced retry of an unfenced grant would return the previous holder's token.
             || (pending.is_unresolved() && !self.has_settings_of(&pending.spec))
