@@ -46,6 +46,8 @@ pub enum Error {
     /// For a key of another type, a hash that is not a lock, or a corrupt count, mode or token, the
     /// error names the key, and the key is left unchanged. A holder whose renewal finds such a key
     /// loses the lock.
+    ///
+    /// A server also replies with this error to a name that exceeds its size limit.
     #[doc(alias = "WRONGTYPE")]
     Protocol(String),
     /// The server rejected the request, or the TLS handshake failed.
@@ -156,9 +158,9 @@ pub(crate) fn format_no_quorum(answers: &[Answer], names: impl Iterator<Item = S
 ///
 /// A call that lacks a permission fails with `Refusal::Permission`, which names what it needs, and
 /// leaves no lock behind. The exception is a user who may acquire a lock but not release it: one
-/// without `HDEL`, one without `DEL` for any lock but a `Mutex`, or one who may acquire a
-/// plain-format lock with `SET` but not run the release script. That lock expires with its TTL.
-/// Without `HGET`, a lock can be acquired but not renewed.
+/// without `HDEL`, one without `DEL` for any lock but a `Mutex` or `FairMutex`, or one who may
+/// acquire a plain-format lock with `SET` but not run the release script. That lock expires with
+/// its TTL. Without `HGET`, a lock can be acquired but not renewed.
 ///
 /// The following permissions affect only some features. `doctor` reports which ones a user lacks.
 /// The key patterns are those of the [documented ACL](crate::manual::operations#acl-permissions),

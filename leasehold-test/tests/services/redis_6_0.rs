@@ -1,4 +1,4 @@
-//! On Azure's Redis 6.0, every call works that the manual does not list under "Missing features".
+//! Every call that the manual does not list under "Missing features" works on Azure's Redis 6.0.
 
 use std::time::Duration;
 

@@ -1,7 +1,7 @@
-//! An owner upgrades its read lock again and again, while its other calls wait for the write lock.
+//! An owner upgrades its read lock repeatedly, while its other calls wait for the write lock.
 //!
-//! Nobody else wants the lock. Every upgrade must therefore succeed, and the read lock must outlast
-//! every call beside it, however that ends.
+//! No other owner acquires the lock. Every upgrade must therefore succeed, and the read lock must
+//! outlast every call beside it, however that ends.
 
 use std::time::Duration;
 

@@ -539,7 +539,7 @@ impl Request {
                 let rejection = error::classify(&error, "");
                 match rejection.subject {
                     Subject::Server => return self.on_rejection(target, rejection),
-                    // Another entry may be the cause, so each is sent alone on a new connection.
+                    // If one entry is too large, only its own retry must fail, on a new connection.
                     Subject::Connection => target.session.connection.close(),
                     Subject::Request | Subject::Unknown => {}
                 }
