@@ -525,3 +525,22 @@ async fn no_release_or_rollback_removes_another_hold() {
         assert_eq!(fields, ["mode", READER], "{script}");
     }
 }
+
+/// Crash recovery also releases a writer that has waited in this way.
+#[tokio::test]
+async fn withdrawing_a_granted_writer_needs_neither_its_intents_nor_the_time() {
+    let server = Server::start().await;
+    let holds = ["HSET", "x", "mode", "write", "id:write", "1"];
+    server.query::<()>(&holds).await;
+    server.query::<()>(&["SET", "intents", "damaged"]).await;
+    server
+        .query::<()>(&["ACL", "SETUSER", "default", "-time"])
+        .await;
+    let (_, text) = testing::scripts()
+        .find(|(name, _)| *name == "rw_withdraw")
+        .unwrap();
+    let args = "2 x intents id:write id {x}: channel PUBLISH".split(' ');
+    let eval = Vec::from_iter(["EVAL", text].into_iter().chain(args));
+    server.query::<()>(&eval).await;
+    assert_eq!(server.keys().await, ["intents"]);
+}
