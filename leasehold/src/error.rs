@@ -2,6 +2,7 @@
 
 use std::fmt;
 use std::sync::Arc;
+use std::time::Duration;
 
 /// A `Result` whose error type defaults to [`Error`].
 pub type Result<T, E = Error> = std::result::Result<T, E>;
@@ -55,8 +56,10 @@ pub enum Error {
     Refused(Refusal),
     /// No reply arrived within the given timeout. The request may still have been executed.
     #[doc(alias = "RedisTimeoutException")]
-    Timeout(std::time::Duration),
+    Timeout(Duration),
     /// The store is unreachable, or is temporarily unable to serve requests.
+    ///
+    /// That includes a master in its [failover grace](Self::grace_remaining).
     #[doc(alias = "RedisConnectionException")]
     Unavailable {
         /// A description of the failure.
@@ -134,7 +137,7 @@ pub enum Answer {
         "started recently and may have lost locks; counts toward the quorum in {0:.1?}, when its \
          uptime reaches `longest_lease`"
     )]
-    Forgetful(std::time::Duration),
+    Forgetful(Duration),
     /// The server was unreachable or rejected the request.
     #[error("{0}")]
     Failed(Error),
@@ -289,6 +292,28 @@ impl Error {
         }
     }
 
+    /// Returns how long a [failover grace](crate::ClientBuilder::failover_grace) still lasted when it
+    /// caused this error, or `None` if the error has another cause.
+    ///
+    /// For `NoQuorum`, that is the time until enough servers have left their grace.
+    #[must_use]
+    pub fn grace_remaining(&self) -> Option<Duration> {
+        match self {
+            Self::Unavailable { source, .. } => Some(source.as_ref()?.downcast_ref::<InGrace>()?.0),
+            Self::NoQuorum(answers) => {
+                let available_in = |answer: &Answer| match answer {
+                    Answer::Given | Answer::Free | Answer::Busy => Some(Duration::ZERO),
+                    Answer::Failed(error) => error.grace_remaining(),
+                    Answer::Forgetful(_) | Answer::Silent => None,
+                };
+                let mut times: Vec<_> = answers.iter().filter_map(available_in).collect();
+                times.sort();
+                (times.get(answers.len() / 2).copied()).filter(|time| !time.is_zero())
+            }
+            _ => None,
+        }
+    }
+
     /// Marks the error of a retry as having an unknown outcome, because an earlier attempt may have
     /// been executed.
     pub(crate) fn with_unknown_outcome(self) -> Self {
@@ -344,6 +369,15 @@ impl Error {
         }
     }
 
+    pub(crate) fn in_grace(server: &str, cause: &str, remaining: Duration) -> Self {
+        let grace = InGrace(remaining);
+        Self::Unavailable {
+            message: format!("{server} is in its failover grace ({cause}), and {grace}"),
+            source: Some(Arc::new(grace)),
+            outcome_unknown: false,
+        }
+    }
+
     /// Returns `true` if a request for fewer keys might succeed right away.
     pub(crate) fn may_depend_on_keys(&self) -> bool {
         match self {
@@ -359,6 +393,10 @@ impl Error {
 #[derive(Debug, thiserror::Error)]
 #[error("the server replied with an error")]
 struct KeysUnavailable;
+
+#[derive(Debug, thiserror::Error)]
+#[error("grants no lock for another {0:.1?}")]
+struct InGrace(Duration);
 
 #[cfg(test)]
 mod tests {

@@ -512,6 +512,16 @@ impl ClientBuilder {
         Self { inner }
     }
 
+    /// Keeps locks exclusive when a restart or failover loses them. It is off by default.
+    ///
+    /// See the async [`failover_grace`](crate::ClientBuilder::failover_grace).
+    #[doc(alias = "grace_period")]
+    #[must_use]
+    pub fn failover_grace(self, longest_lease: Duration) -> Self {
+        let inner = self.inner.failover_grace(longest_lease);
+        Self { inner }
+    }
+
     /// Maps the addresses that Sentinel or Cluster advertises to addresses the client can reach.
     ///
     /// See the async [`map_addresses`](crate::ClientBuilder::map_addresses).

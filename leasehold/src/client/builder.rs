@@ -14,7 +14,7 @@ use crate::store::credentials::Login;
 use crate::store::local::LocalStore;
 use crate::store::memory::{Memory, MemoryStore};
 use crate::store::recovery::{RecoveryDir, RecoveryFile};
-use crate::store::redis::{RedisStore, Settings, TlsConfig};
+use crate::store::redis::{GraceSettings, RedisStore, Settings, TlsConfig};
 use crate::store::url::{StoreUrl, Target};
 use crate::store::{EventHandler, SharedClientInfo, Store, renewal_runtime};
 use crate::telemetry;
@@ -130,6 +130,7 @@ pub struct ClientBuilder {
     pub(super) prefix: String,
     label: String,
     replicas: u32,
+    failover_grace: Option<Duration>,
     pub(crate) login: Login,
     pub(crate) sentinel_login: Login,
     pub(super) tls: TlsConfig,
@@ -154,6 +155,7 @@ impl Default for ClientBuilder {
             prefix: String::new(),
             label: String::new(),
             replicas: 0,
+            failover_grace: None,
             login: Login::default(),
             sentinel_login: Login::default(),
             tls: TlsConfig::default(),
@@ -360,6 +362,50 @@ impl ClientBuilder {
         self
     }
 
+    /// Keeps locks exclusive when a restart or failover loses them. It is off by default.
+    ///
+    /// A new master then grants no lock or permit until every lease that it may have forgotten has
+    /// ended: for `longest_lease` plus 2 s. The first use of a server starts such a grace too. The
+    /// manual describes [which faults this covers](crate::manual::guarantees#failover-grace), and
+    /// how to choose the TTL.
+    ///
+    /// Every client that shares a lock needs the setting, with a value that covers the leases of
+    /// them all. A call with a longer lease fails with [`Error::Config`], so a value below 30 s also
+    /// needs a lower [`ttl`](Self::ttl). That is the only effect on the local and in-memory stores.
+    ///
+    /// | Call | During a grace |
+    /// |---|---|
+    /// | `lock`, campaigns and job loops | Wait until it ends, which does not count as an outage |
+    /// | `try_lock`, `try_upgrade`, `adopt`, and `try_lock_for` at its limit | Fail with the [remaining time](Error::grace_remaining) |
+    /// | Renewals, `extend`, re-entries and downgrades | Succeed after the first 2 s |
+    /// | Releases, reads, semaphores without leases, latches and counters | Are not affected |
+    ///
+    /// The client needs a direct connection to each master, and permission for `INFO`. A Sentinel
+    /// URL must list every sentinel, and at least three. No acquisition or renewal succeeds while
+    /// most of them are unreachable.
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// # async fn connect() -> leasehold::Result<()> {
+    /// use std::time::Duration;
+    ///
+    /// let ttl = Duration::from_secs(15);
+    /// let client = leasehold::Client::builder()
+    ///     .ttl(ttl)
+    ///     .failover_grace(ttl)
+    ///     .connect("redis-sentinel://10.0.0.1,10.0.0.2,10.0.0.3/locks")
+    ///     .await?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    #[doc(alias = "grace_period")]
+    #[must_use]
+    pub fn failover_grace(mut self, longest_lease: Duration) -> Self {
+        self.failover_grace = Some(longest_lease);
+        self
+    }
+
     /// Maps the addresses that Sentinel or Cluster advertises to addresses the client can reach.
     ///
     /// Use this when the servers are behind NAT or in containers. Each pair is
@@ -540,6 +586,7 @@ impl ClientBuilder {
     /// - the URL's credentials contradict the builder's;
     /// - the prefix has an empty or unbalanced hash tag;
     /// - [`replicas`](Self::replicas) is set and the store does not support `WAIT`;
+    /// - [`failover_grace`](Self::failover_grace) is set and the server or the URL cannot support it;
     /// - the [recovery directory](Self::recovery_dir) is unusable;
     /// - a certificate cannot be read or parsed;
     /// - the TLS settings contradict each other or the URL, or the URL does not enable TLS.
@@ -698,6 +745,7 @@ impl ClientBuilder {
             prefix: self.validate().map(|()| self.prefix.clone()),
             call_timeout: self.call_timeout,
             min_request_time: self.min_request_time,
+            longest_lease: self.failover_grace,
             default_ttl: self.ttl,
             renewal_thread: self.renewal_thread,
             key_tracking: self.key_tracking,
@@ -724,6 +772,10 @@ impl ClientBuilder {
             connect_timeout: self.connect_timeout,
             response_timeout: self.response_timeout,
             replicas: self.replicas,
+            failover_grace: self.failover_grace.map(|longest_lease| GraceSettings {
+                longest_lease,
+                prefix: self.prefix.clone(),
+            }),
             login: self.login.with_url(&url.options.credentials)?,
             sentinel_login: (self.sentinel_login).with_url(&url.options.sentinel_credentials)?,
             tls,
@@ -766,6 +818,7 @@ impl ClientBuilder {
             )));
         }
         Ttl::renewed(self.ttl)?;
+        self.failover_grace.map(Ttl::of_grace).transpose()?;
         if self.label.len() > MAX_LABEL_BYTES {
             return Err(Error::config(format!(
                 "`label` must be at most {MAX_LABEL_BYTES} bytes long, got {} bytes",

@@ -43,6 +43,7 @@ pub(crate) struct EngineConfig {
     pub(crate) default_wire: Wire,
     pub(crate) call_timeout: Duration,
     pub(crate) min_request_time: Duration,
+    pub(crate) longest_lease: Option<Duration>,
     pub(crate) renewal_thread: bool,
     pub(crate) key_tracking: bool,
     pub(crate) url: Option<StoreUrl>,
@@ -94,6 +95,7 @@ impl Engine {
             store,
             config.call_timeout,
             config.min_request_time,
+            config.longest_lease,
             config.renewal_thread,
             config.key_tracking,
             subscriptions.reconnects(),
@@ -274,6 +276,11 @@ impl Engine {
     /// Returns the TTL of a new handle.
     pub(crate) fn default_ttl(&self) -> Duration {
         self.default_ttl
+    }
+
+    /// Rejects a lease that could outlast the failover grace.
+    pub(crate) fn check_lease(&self, lease: Ttl) -> Result<()> {
+        self.shared.check_lease(lease)
     }
 
     /// Checks that the store can serve requests now.

@@ -207,6 +207,9 @@ impl LockOptions {
                 max_hold,
             },
         };
+        if kind.has_lease() {
+            self.engine.check_lease(term.ttl())?;
+        }
         if max_hold == Some(Duration::ZERO) {
             return Err(Error::config("`max_hold` must be greater than zero"));
         }

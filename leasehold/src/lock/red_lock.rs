@@ -16,7 +16,7 @@ use crate::engine::redlock::{self, Node, Nodes, QuorumHold};
 use crate::engine::shallow;
 use crate::error::{Answer, Error, Result, format_no_quorum};
 use crate::model::lease::LeaseState;
-use crate::model::{ClientId, HoldId, Token, Ttl, Wire, majority};
+use crate::model::{ClientId, HoldId, Token, Ttl, Wire, grace, majority};
 
 const MAX_SERVERS: usize = 9;
 const DEFAULT_MAX_TTL: Duration = Duration::from_secs(30);
@@ -670,11 +670,5 @@ impl fmt::Debug for RedLockGuard {
 
 /// Rejects a lease that could outlast the quarantine of a restarted server.
 fn check_max_ttl(lease: Duration, max_ttl: Duration) -> Result<()> {
-    if lease > max_ttl {
-        return Err(Error::config(format!(
-            "lease of {lease:?} exceeds `longest_lease` ({max_ttl:?}); use a shorter lease, or \
-             raise the limit in every process that uses this lock"
-        )));
-    }
-    Ok(())
+    grace::check_lease(lease, max_ttl, "longest_lease")
 }

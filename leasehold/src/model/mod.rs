@@ -6,6 +6,7 @@ pub(crate) mod calendar;
 mod cron;
 pub(crate) mod escape;
 pub(crate) mod finding;
+pub(crate) mod grace;
 pub(crate) mod hold;
 pub(crate) mod job_plan;
 pub(crate) mod job_status;

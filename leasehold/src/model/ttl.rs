@@ -40,6 +40,11 @@ impl Ttl {
         Self::within("`value_ttl`", duration, Duration::from_millis(1))
     }
 
+    /// Validates the longest lease of a failover grace.
+    pub(crate) fn of_grace(duration: Duration) -> Result<Self> {
+        Self::within("`failover_grace`", duration, Self::MIN)
+    }
+
     fn within(what: &str, duration: Duration, shortest: Duration) -> Result<Self> {
         if !(shortest..=Self::MAX).contains(&duration) {
             return Err(Error::config(format!(

@@ -232,6 +232,18 @@ impl Store {
         }
     }
 
+    /// Fails if the client knows that the master of `name` is in its failover grace.
+    pub(crate) fn check_not_in_grace(&self, name: &Name) -> Result<()> {
+        match self {
+            Self::Memory(_) | Self::Local(_) => Ok(()),
+            Self::Redis(store) => store.get()?.check_not_in_grace(name),
+        }
+    }
+
+    pub(crate) fn has_master_in_grace(&self) -> bool {
+        matches!(self, Self::Redis(store) if store.get().is_ok_and(|store| store.has_master_in_grace()))
+    }
+
     /// Returns `true` after [`Store::disconnect`].
     pub(crate) fn is_disconnected(&self) -> bool {
         matches!(self, Self::Redis(store) if store.get().is_err())

@@ -9,6 +9,7 @@ use futures_util::future::{BoxFuture, FutureExt};
 
 use crate::error::{Error, Result};
 use crate::model::Timestamp;
+use crate::model::grace::Claim;
 
 /// The result of a request. After a failure, its error tells whether a retry can succeed.
 #[derive(Debug)]
@@ -73,6 +74,8 @@ pub(crate) struct RequestOptions {
     /// The caller derives a lease deadline from a read. The TTL may come from a write that no
     /// replica has yet, so the store must wait for replicas as it does after a write.
     pub(crate) sets_deadline: bool,
+    /// What a successful reply means for a lease. It decides when the reply counts after a failover.
+    pub(crate) claim: Option<Claim>,
     /// Once the request is executed, any failure must report an unknown outcome, even a permanent
     /// one such as a denied `WAIT`. That also makes the failure retryable.
     pub(crate) is_irrevocable: bool,
@@ -122,6 +125,7 @@ impl RequestOptions {
             late_reply_until: None,
             in_flight: Arc::clone(in_flight),
             sets_deadline: false,
+            claim: None,
             is_irrevocable: false,
             optimistic: false,
             is_hand_off: false,

@@ -1,6 +1,7 @@
 //! The events of connections to servers.
 
 use std::fmt::Display;
+use std::time::Duration;
 
 use super::labels::{CONFIG_TARGET, event};
 use super::metrics;
@@ -77,5 +78,16 @@ pub(crate) fn job_abandoned(lock: &str, host: &str) {
     emit(move || {
         let message = "a run of the job ended without an outcome; check its host";
         tracing::warn!(target: CONFIG_TARGET, event = "job_abandoned", lock, host, "{message}");
+    });
+}
+
+/// Reports that a master grants no lock for the `remaining` time. The CLI prints this too.
+pub(crate) fn failover_grace(server: &str, cause: &'static str, remaining: Duration) {
+    let server = server.to_owned();
+    emit(move || {
+        let message = "the master is in its failover grace, and grants no lock until that ends";
+        tracing::warn!(
+            target: CONFIG_TARGET, event = "failover_grace", server, cause, ?remaining, "{message}"
+        );
     });
 }

@@ -18,6 +18,7 @@ const WAKES: &str = "leasehold_wakes_total";
 const VOTES: &str = "leasehold_votes_total";
 const RECONNECTS: &str = "leasehold_reconnects_total";
 const CONNECTED: &str = "leasehold_connected";
+const GRACE: &str = "leasehold_failover_grace";
 const LEADER: &str = "leasehold_leader";
 const JOB_RUNS: &str = "leasehold_job_runs_total";
 const JOB_SUCCESS: &str = "leasehold_job_last_success_timestamp_seconds";
@@ -129,6 +130,10 @@ impl Presence {
         Self::new(gauge!(CONNECTED, "server" => server))
     }
 
+    pub(crate) fn in_grace(server: String) -> Self {
+        Self::new(gauge!(GRACE, "server" => server))
+    }
+
     pub(super) fn leader(store: &'static str, lock: &str) -> Self {
         Self::new(gauge!(LEADER, "store" => store, "lock" => lock.to_owned()))
     }
@@ -207,6 +212,11 @@ fn describe() {
         CONNECTED,
         Unit::Count,
         "Clients that are connected to every master"
+    );
+    metrics::describe_gauge!(
+        GRACE,
+        Unit::Count,
+        "Clients with a master in its failover grace"
     );
     metrics::describe_gauge!(
         LEADER,

@@ -12,7 +12,7 @@ mod metrics;
 mod relay;
 
 pub(crate) use connections::{
-    ConnectionKind, config_warning, job_abandoned, sentinel_lost, unresponsive,
+    ConnectionKind, config_warning, failover_grace, job_abandoned, sentinel_lost, unresponsive,
 };
 pub(crate) use labels::{AcquireOutcome, ReleaseOutcome, ReleasedBy, WakeCause};
 pub(crate) use locks::{RenewSpan, Telemetry, in_span};

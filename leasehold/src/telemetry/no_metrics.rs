@@ -54,6 +54,10 @@ impl Presence {
         Self
     }
 
+    pub(crate) fn in_grace(_: String) -> Self {
+        Self
+    }
+
     pub(super) fn leader(_: &'static str, _: &str) -> Self {
         Self
     }

@@ -13,7 +13,7 @@
 //!
 //! - Only `Ending` returns `None`, and only if the call has [seen](Seen) the lock busy at some
 //!   time. Without an owner, a peek or another waiter's reply can show that. With one, only a reply
-//!   from its [`OwnerCall`] can.
+//!   from its [`OwnerCall`] can. A failover grace that has begun since makes it an error.
 //! - Only the head of a local queue sleeps, since only it receives the notifications.
 //!
 //! Every call allocates this future, so the phases that an uncontended one skips are boxed.
@@ -164,11 +164,7 @@ impl<'a> Acquisition<'a> {
             sender: Sender::new(engine, request, budget.limit),
             may_need_rollback: None,
             position: Position::new(engine, request),
-            own_releases: match budget.limit {
-                // It never reports a busy lock, and a release that it has overtaken wakes it.
-                WaitLimit::Unbounded { .. } => OwnReleases::Finished,
-                WaitLimit::NoWait { .. } | WaitLimit::Timeout(_) => OwnReleases::Unchecked,
-            },
+            own_releases: OwnReleases::new(budget.limit),
             budget,
             seen: Seen::Nothing,
         }
@@ -205,6 +201,10 @@ impl<'a> Acquisition<'a> {
                     Seen::Outage(error) => return Err(Error::clone(error).into()),
                     Seen::Busy => {
                         self.sender.dequeue().await;
+                        if self.request.kind.has_lease() {
+                            let store = &self.engine.shared.store;
+                            store.check_not_in_grace(self.position.blocked_on)?;
+                        }
                         return Ok(None);
                     }
                 },

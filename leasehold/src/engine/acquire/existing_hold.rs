@@ -16,6 +16,7 @@ use crate::engine::spec::kind::Kind;
 use crate::engine::spec::request::{AcquireRequest, WaitLimit};
 use crate::engine::state::Engine;
 use crate::error::{Error, Result};
+use crate::model::grace::Claim;
 use crate::model::lease::{LossReason, Tracker};
 use crate::model::{ClientId, HoldId, LeaseTerm, Ttl};
 use crate::store::{Purpose, Store};
@@ -63,19 +64,23 @@ async fn verify_adopted(shared: &Shared, spec: &HoldSpec) -> Result<LeaseTerm> {
         LeaseTerm::Renewed { ttl, .. } => {
             // A renewal must not extend a hold beyond the custody of a recovering client.
             protect(shared, spec, ttl).await?;
-            let held =
-                shared.execute(|store, options| dispatch::renew(store, spec, Some(ttl), options));
+            let held = shared.execute(|store, mut options| {
+                options.claim = Some(Claim::NewHold);
+                dispatch::renew(store, spec, Some(ttl), options)
+            });
             held.await?.then_some(spec.term)
         }
         LeaseTerm::Fixed(requested) => {
             let stored = shared.execute(|store, mut options| {
                 options.sets_deadline = true;
+                options.claim = Some(Claim::NewHold);
                 dispatch::inspect_hold(store, spec, options)
             });
             let stored = stored.await?;
             // A lock without a TTL is relied on for as long as the caller requested.
             let ttl = stored.remaining.map_or(requested, Ttl::from_remaining);
             if stored.count > 0 {
+                shared.check_lease(ttl)?;
                 protect(shared, spec, ttl).await?;
             }
             (stored.count > 0).then_some(LeaseTerm::Fixed(ttl))
@@ -117,6 +122,7 @@ pub(crate) fn extend(
                 hold.name()
             )));
         }
+        shared.check_lease(ttl)?;
         hold.check_not_lost()?;
         hold.raise_max_ttl(ttl);
         let sent_at = shared.clock.now();
@@ -177,8 +183,8 @@ pub(crate) async fn downgrade(writer: Arc<OwnedHold>) -> Result<OwnedHold> {
         return Err(LossReason::NotInStore.into());
     };
     // The read request also succeeds on a free lock, so it does not prove that the write hold
-    // lasted until then. The release does, but it sends no request while other guards share the
-    // hold.
+    // lasted until then, as a read within a failover grace requires too. The release does, but it
+    // sends no request while other guards share the hold.
     if Arc::strong_count(&writer) > 1 {
         let check = |store: &Store, options| dispatch::renew(store, &hold.spec, None, options);
         if !engine.shared.execute(check).await? {

@@ -33,9 +33,10 @@ use crate::engine::spec::kind::Kind;
 use crate::engine::spec::request::{AcquireRequest, WaitLimit};
 use crate::engine::state::Engine;
 use crate::error::{Error, Result};
+use crate::model::grace::Claim;
 use crate::model::{HoldId, Name, Owner, Timestamp};
 use crate::op::reply::Acquired;
-use crate::store::Response;
+use crate::store::{RequestOptions, Response};
 
 /// How often a waiting call checks for a sibling that is no longer polled.
 const SIBLING_CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -177,7 +178,15 @@ impl<'a> OwnerCall<'a> {
         let mut releasing = self.become_sender(options);
         loop {
             let sent_at = shared.clock.now();
-            let reply = permit.run(self.submit(options)).await?.into_result()?;
+            let claim = self.claim_under_parent();
+            let response = self.submit(options, claim);
+            let reply = permit.run(response).await?.into_result()?;
+            if claim.is_some() && self.claim_under_parent().is_none() {
+                // The script also grants a free lock, so this may be a new hold within a grace.
+                self.give_up_reply(reply);
+                permit.finish();
+                return Ok(Reply::Retry);
+            }
             match self.on_reply(reply, sent_at, releasing.is_empty())? {
                 Reply::Refused(Acquired::Busy(_)) if !releasing.is_empty() => {}
                 reply => {
@@ -349,8 +358,32 @@ impl<'a> OwnerCall<'a> {
         self.slot.changed.notify_waiters();
     }
 
+    /// Gives up the slot's ID if the store may have granted this call's request. A sibling that has
+    /// sent a request since decides for itself.
+    pub(super) fn give_up_if_unresolved(&self) -> bool {
+        let ids = &mut *self.slot.ids.lock();
+        let may_be_granted = self.joined(ids).is_some_and(|acquiring| {
+            self.role.is_sender(acquiring) && acquiring.pending.is_unresolved()
+        });
+        if may_be_granted {
+            self.give_up(ids, self.request.kind);
+        }
+        may_be_granted
+    }
+
+    /// Returns `true` if the last read request has named a write hold whose lease is still valid.
+    fn has_valid_parent(&self, ids: &mut Ids) -> bool {
+        self.parent.is_some() && ids.holds(Kind::Write) && ids.hold_id(Kind::Write) == self.parent
+    }
+
+    /// Returns the claim of a read that a write hold covers, if the client has a failover grace.
+    fn claim_under_parent(&self) -> Option<Claim> {
+        self.engine.shared.longest_lease?;
+        (self.has_valid_parent(&mut self.slot.ids.lock())).then_some(Claim::Renewal)
+    }
+
     /// Submits a request for the slot's ID, with this call's settings.
-    fn submit(&self, options: SendOptions) -> Response<Acquired> {
+    fn submit(&self, options: SendOptions, claim: Option<Claim>) -> Response<Acquired> {
         let request = self.request;
         let mut ids = self.slot.ids.lock();
         let pending = &mut self.joined(&mut ids).expect(SENDER_KEEPS_ID).pending;
@@ -365,11 +398,11 @@ impl<'a> OwnerCall<'a> {
         }
         // A call that does not wait keeps the place of those that do.
         pending.enqueue = pending.enqueue.or(options.enqueue);
-        pending.submit(
-            &self.engine.shared.store,
-            self.parent.as_ref(),
-            options.for_hold(pending),
-        )
+        let options = RequestOptions {
+            claim,
+            ..options.for_hold(pending)
+        };
+        pending.submit(&self.engine.shared.store, self.parent.as_ref(), options)
     }
 
     fn on_reply(&self, reply: Acquired, sent_at: Timestamp, was_only_id: bool) -> Result<Reply> {
@@ -402,13 +435,22 @@ impl<'a> OwnerCall<'a> {
         refusal
     }
 
+    /// Rolls back whatever `reply` has granted.
+    fn give_up_reply(&self, reply: Acquired) {
+        let engine = self.engine;
+        let ids = &mut *self.slot.ids.lock();
+        let pending = &mut self.joined(ids).expect(SENDER_KEEPS_ID).pending;
+        pending.on_reply(&engine.shared, &engine.heartbeats, reply);
+        self.give_up(ids, self.request.kind);
+    }
+
     /// Stops being a caller of the slot's ID.
     fn leave(&self, ids: &mut Ids) {
         let Some(acquiring) = self.joined(ids) else {
             return;
         };
         acquiring.callers -= 1;
-        let is_sender = matches!(self.role, Role::Caller(_, Some(number)) if acquiring.latest == LatestRequest::Sent(number));
+        let is_sender = self.role.is_sender(acquiring);
         let may_be_granted = is_sender && acquiring.pending.is_unresolved();
         // The other callers must not refresh this writer's intent. They record their own, if any.
         let has_intent = self.request.intent_ttl().is_some() && self.limit.may_wait();
@@ -444,6 +486,11 @@ impl<'a> OwnerCall<'a> {
 }
 
 impl Role {
+    /// Returns `true` if the latest request for the ID is this call's, and has no reply.
+    fn is_sender(&self, acquiring: &Acquiring) -> bool {
+        matches!(*self, Self::Caller(_, Some(number)) if acquiring.latest == LatestRequest::Sent(number))
+    }
+
     fn join(&mut self, acquiring: &mut Acquiring, request: Option<RequestNumber>) {
         let id = &acquiring.pending.spec.id;
         if !matches!(self, Self::Caller(joined, _) if joined == id) {

@@ -48,6 +48,14 @@ impl<'a> Sender<'a> {
             || self.with_pending(PendingHold::is_unresolved) == Some(true)
     }
 
+    /// Rolls back an ID that the store may have granted. Returns `true` if there was one.
+    pub(super) fn give_up_if_unresolved(&mut self) -> bool {
+        match self {
+            Self::Alone(attempt) => (attempt.take_if(|it| it.pending.is_unresolved())).is_some(),
+            Self::Owner(call) => call.give_up_if_unresolved(),
+        }
+    }
+
     /// Waits until another call of the owner has made a request necessary.
     pub(super) async fn woken_by_sibling(&self) {
         match self {

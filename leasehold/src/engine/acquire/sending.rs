@@ -10,8 +10,10 @@ use super::mistakes::warn_of_missing_semaphore;
 use super::owner_call::OwnerCall;
 use super::sender::Sender;
 use crate::engine::context::reaper::InFlightGuard;
+use crate::engine::send::own_releases::OwnReleases;
 use crate::error::{Error, Result};
 use crate::model::Timestamp;
+use crate::model::grace::Claim;
 use crate::model::lease::LossReason;
 use crate::op::reply::Acquired;
 
@@ -90,12 +92,10 @@ impl Acquisition<'_> {
         let first = self.position.blocked_on;
         let attempt =
             current.get_or_insert_with(|| Attempt::new(engine, request, first, options.enqueue));
-        let outcome = attempt
-            .send(
-                request.downgrades.as_ref(),
-                options.for_hold(&attempt.pending),
-            )
-            .await;
+        let mut for_hold = options.for_hold(&attempt.pending);
+        // A downgrade checks afterwards that its write hold has lasted.
+        for_hold.claim = request.downgrades.as_ref().map(|_| Claim::Renewal);
+        let outcome = attempt.send(request.downgrades.as_ref(), for_hold).await;
         let is_group_rejected = !request.extra_locks.is_empty()
             && outcome.is_rejection()
             && engine.shared.clock.is_before(options.time.deadline);
@@ -165,9 +165,17 @@ impl Acquisition<'_> {
         released.ok_or_else(|| Error::Timeout(deadline.since(sent_at)))
     }
 
-    /// Handles a transient error, and shares it with the queued waiters.
+    /// Handles a transient error, and shares an outage with the queued waiters.
+    ///
+    /// With a failover grace, the failed request may have been granted too early to count. A retry
+    /// with its ID would return the token of that grant, which an old master may have exceeded since.
     pub(super) fn on_failure(&mut self, sent_at: Timestamp, error: Error) -> Phase {
-        if let Some(waiter) = &self.position.waiter {
+        if self.engine.shared.longest_lease.is_some() && self.sender.give_up_if_unresolved() {
+            self.own_releases = OwnReleases::new(self.budget.limit);
+        }
+        if error.grace_remaining().is_some() {
+            self.position.on_idle();
+        } else if let Some(waiter) = &self.position.waiter {
             waiter.on_failure(
                 error.clone(),
                 self.budget.failing_since().unwrap_or(sent_at),

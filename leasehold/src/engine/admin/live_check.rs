@@ -118,7 +118,8 @@ impl LiveCheck<'_> {
         let shared = &self.engine.shared;
         let ttl = Ttl::fixed(BRIEF_TTL)?;
         let id = self.engine.new_request_id();
-        let spec = HoldSpec::new(Kind::Mutex, name, id, LeaseTerm::Fixed(ttl));
+        let mut spec = HoldSpec::new(Kind::Mutex, name, id, LeaseTerm::Fixed(ttl));
+        spec.settings.is_scratch = true;
         let options = release_options(RequestOptions::new(shared.call_deadline()));
         let rejection = match dispatch::release(&shared.store, &spec, options)
             .await
@@ -146,7 +147,8 @@ impl LiveCheck<'_> {
             ttl: self.ttl,
             max_hold: None,
         };
-        let request = AcquireRequest::new(Kind::Mutex, name.clone(), term);
+        let mut request = AcquireRequest::new(Kind::Mutex, name.clone(), term);
+        request.settings.is_scratch = true;
         let grant = acquire(self.engine, &request, WaitLimit::NO_WAIT).await?;
         Ok(grant.map(|grant| grant.hold))
     }

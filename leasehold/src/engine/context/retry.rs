@@ -64,7 +64,9 @@ impl Retry {
         error: Error,
     ) -> Result<BoxFuture<'static, ()>> {
         self.may_have_executed |= error.outcome_is_unknown();
-        let next_attempt = clock.now().after(Backoff::RETRY.delay(self.failures));
+        let delay =
+            (error.grace_remaining()).unwrap_or_else(|| Backoff::RETRY.delay(self.failures));
+        let next_attempt = clock.now().after(delay);
         if next_attempt >= deadline {
             return Err(if self.may_have_executed {
                 error.with_unknown_outcome()

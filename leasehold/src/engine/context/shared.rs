@@ -15,7 +15,7 @@ use super::repeats::Repeats;
 use super::retry::retry;
 use super::shutdown::Shutdown;
 use crate::error::{Error, Result};
-use crate::model::{Name, Timestamp};
+use crate::model::{Name, Timestamp, Ttl, grace};
 use crate::store::{Clock, Outcome, Purpose, RequestOptions, Response, Store};
 use crate::sync::Runtime;
 use crate::telemetry::{Telemetry, WakeCause};
@@ -33,6 +33,8 @@ pub(crate) struct Shared {
     pub(crate) call_timeout: Duration,
     /// The time that a request gets for its reply, even if the caller's wait ends earlier.
     pub(crate) min_request_time: Duration,
+    /// Set if the client has a failover grace.
+    pub(crate) longest_lease: Option<Duration>,
     pub(crate) reaper: Arc<Reaper>,
     /// The runtime of the watchdog, unless that is the client's own.
     renewal_runtime: Option<Handle>,
@@ -53,6 +55,7 @@ impl Shared {
         store: Store,
         call_timeout: Duration,
         min_request_time: Duration,
+        longest_lease: Option<Duration>,
         renewal_thread: bool,
         key_tracking: bool,
         reconnects: watch::Receiver<()>,
@@ -74,6 +77,7 @@ impl Shared {
             shutdown: Shutdown::default(),
             call_timeout,
             min_request_time,
+            longest_lease,
             counters: Counters::default(),
         }
     }
@@ -81,6 +85,14 @@ impl Shared {
     /// Returns `true` if waiters poll although their subscription is active.
     pub(crate) fn has_slow_poll(&self) -> bool {
         self.slow_poll.load(Ordering::Relaxed)
+    }
+
+    /// Rejects a lease that could outlast the failover grace.
+    pub(crate) fn check_lease(&self, lease: Ttl) -> Result<()> {
+        match self.longest_lease {
+            Some(limit) => grace::check_lease(lease.as_duration(), limit, "failover_grace"),
+            None => Ok(()),
+        }
     }
 
     /// Returns the deadline of a call that starts now.

@@ -4,6 +4,7 @@
 //!
 //! - The end of the wait is fixed when the call starts.
 //! - An outage counts from its first request, but not from before the call, until a reply ends it.
+//! - A failover grace is no outage. A call waits for its end as it would for a busy lock.
 //! - Outside an outage, a request gets time for its reply even if the wait is over.
 
 use std::time::Duration;
@@ -139,6 +140,15 @@ impl Budget {
         sent_at: Timestamp,
         error: Error,
     ) -> Result<BoxFuture<'static, ()>> {
+        if let Some(remaining) = error.grace_remaining() {
+            self.end_outage();
+            let now = shared.clock.now();
+            if !self.may_wait(now) {
+                return Err(error);
+            }
+            let end = self.within_wait(now, remaining);
+            return Ok(Box::pin(shared.clock.sleep_until(end)));
+        }
         let outage_end = self.begin_outage(sent_at);
         let mut end = self.retry_end(shared);
         let outage = self.outage_from(sent_at);

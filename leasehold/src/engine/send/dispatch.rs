@@ -9,6 +9,7 @@ use crate::engine::spec::hold::HoldSpec;
 use crate::engine::spec::kind::Kind;
 use crate::engine::spec::request::AcquireRequest;
 use crate::engine::spec::value::Ending;
+use crate::model::grace::Claim;
 use crate::model::{HoldId, Name, Ttl, WaiterTtl};
 use crate::op::count::{self, RequestKeys};
 use crate::op::fence::TokenKey;
@@ -47,12 +48,22 @@ impl AcquireArgs<'_> {
     }
 }
 
+/// Acquires or re-enters a hold. A claim in `options` replaces the one that follows from `args`.
 pub(crate) fn acquire(
     store: &Store,
     spec: &HoldSpec,
     args: &AcquireArgs<'_>,
-    options: RequestOptions,
+    mut options: RequestOptions,
 ) -> Response<Acquired> {
+    if spec.kind.has_lease() {
+        let is_new = args.count == 1 && !spec.settings.is_scratch;
+        let claim = if is_new {
+            Claim::NewHold
+        } else {
+            Claim::Renewal
+        };
+        options.claim.get_or_insert(claim);
+    }
     let name = spec.name.clone();
     let hold = spec.id.clone();
     let count = args.count;
@@ -145,8 +156,9 @@ pub(crate) fn acquire_all<'a>(
     store: &Store,
     specs: impl Iterator<Item = &'a HoldSpec>,
     ttl: Ttl,
-    options: RequestOptions,
+    mut options: RequestOptions,
 ) -> Response<Acquired> {
+    options.claim = Some(Claim::NewHold);
     let lock = |spec: &HoldSpec| {
         debug_assert_eq!(spec.kind, Kind::Mutex);
         (spec.name.clone(), spec.id.clone())
@@ -233,8 +245,11 @@ pub(crate) fn renew_all(
     store: &Store,
     kind: Kind,
     renewals: Vec<Renewal>,
-    options: RequestOptions,
+    mut options: RequestOptions,
 ) -> Response<Vec<bool>> {
+    if renewals.iter().any(|renewal| renewal.ttl.is_some()) {
+        options.claim.get_or_insert(Claim::Renewal);
+    }
     match kind {
         Kind::Mutex | Kind::Fair => store.submit(renew::Batch(renewals), options),
         Kind::Plain => store.submit(plain::Batch(renewals), options),

@@ -4,7 +4,7 @@
 
 use crate::engine::context::delayed::ReleaseNumber;
 use crate::engine::context::shared::Shared;
-use crate::engine::spec::request::AcquireRequest;
+use crate::engine::spec::request::{AcquireRequest, WaitLimit};
 use crate::op::reply::Acquired;
 
 /// The releases of a call's locks that were pending at its first request.
@@ -17,6 +17,14 @@ pub(crate) enum OwnReleases {
 }
 
 impl OwnReleases {
+    pub(crate) fn new(limit: WaitLimit) -> Self {
+        match limit {
+            // It never reports a busy lock, and a release that it has overtaken wakes it.
+            WaitLimit::Unbounded { .. } => Self::Finished,
+            WaitLimit::NoWait { .. } | WaitLimit::Timeout(_) => Self::Unchecked,
+        }
+    }
+
     /// Must precede each request. After its reply, an overtaken release may no longer be listed.
     pub(crate) fn before_request(&mut self, shared: &Shared, request: &AcquireRequest) {
         if let Self::Unchecked = self {

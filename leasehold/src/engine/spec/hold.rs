@@ -20,6 +20,8 @@ pub(crate) struct HoldSettings {
     pub(crate) token_ttl: Option<Ttl>,
     /// For a permit semaphore, the total with which to create it if it is missing.
     pub(crate) size: Option<NonZeroU64>,
+    /// No other client has ever held the name, so the hold need not wait for a failover grace.
+    pub(crate) is_scratch: bool,
 }
 
 /// Everything that is needed to acquire, renew or release one hold.

@@ -44,7 +44,7 @@ impl Kind {
     }
 
     /// Returns `true` if a grant has a lease, which the client renews and releases.
-    pub(in crate::engine) fn has_lease(self) -> bool {
+    pub(crate) fn has_lease(self) -> bool {
         match self {
             Self::Mutex | Self::Plain | Self::Fair => true,
             Self::Read | Self::Write | Self::Permits(_) => true,

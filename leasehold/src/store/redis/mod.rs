@@ -13,6 +13,7 @@ mod doctor;
 mod error;
 #[cfg(feature = "test-util")]
 pub(super) mod fuzz;
+mod grace;
 mod health;
 mod io;
 mod pubsub;
@@ -43,6 +44,7 @@ use topology::node::Node;
 
 pub(crate) use connect::settings::Settings;
 use doctor::Doctor;
+pub(crate) use grace::GraceSettings;
 use session::{epoch, replicas};
 pub(crate) use tls::TlsConfig;
 use topology::discovery::Discovery;
@@ -79,6 +81,7 @@ impl RedisStore {
                     replicas::probe(&session.connection).await?;
                 }
             }
+            probe_grace(&topology).await?;
             Discovery::ready(topology)
         };
         Ok(Self {
@@ -179,6 +182,20 @@ impl RedisStore {
         })
     }
 
+    pub(super) fn check_not_in_grace(&self, name: &Name) -> Result<()> {
+        let session = (self.discovery.get())
+            .and_then(|topology| topology.try_session(topology.route(|| Some(name.as_str()))));
+        session.map_or(Ok(()), |session| session.check_not_in_grace())
+    }
+
+    pub(super) fn has_master_in_grace(&self) -> bool {
+        let sessions = self
+            .discovery
+            .get()
+            .map(|topology| topology.open_sessions());
+        (sessions.iter().flatten()).any(|session| session.check_not_in_grace().is_err())
+    }
+
     pub(super) async fn check_health(&self, deadline: Timestamp) -> Result<()> {
         health::check(&self.discovery, deadline).await
     }
@@ -215,4 +232,17 @@ impl RedisStore {
             None => slots::slot_of(name.as_str()).into(),
         }
     }
+}
+
+/// Fails if the client has a failover grace that a connected master cannot support.
+async fn probe_grace(topology: &Topology) -> Result<()> {
+    for session in topology.open_sessions() {
+        if let Some(grace) = &session.grace
+            && let Err(error) = grace.probe(&session).await
+            && !error.is_retryable()
+        {
+            return Err(error);
+        }
+    }
+    Ok(())
 }

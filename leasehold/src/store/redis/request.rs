@@ -1,11 +1,11 @@
 //! Takes one request from its submission to a verified reply.
 //!
 //! This is the only place that waits for a connection, loads a missing script, follows cluster
-//! redirects, checks the master's role and waits for replicas. It sends a script again only after
-//! the server has said that it did not execute it.
+//! redirects, checks the master's role and era, and waits for replicas. It sends a script again only
+//! after the server has said that it did not execute it.
 //!
 //! ```text
-//! send ──► receive ──► accept ──► verify (role, stale connections, replicas)
+//! send ──► receive ──► accept ──► verify (era, role, stale connections, replicas)
 //!   ▲         │
 //!   └─────────┘ not executed: the next `Form`, or a redirect
 //! ```
@@ -21,7 +21,8 @@ use tokio::sync::OwnedSemaphorePermit;
 use super::connect::capabilities::Capabilities;
 use super::connect::probe::discovery_failed;
 use super::error::{self, ErrorClass, Redirect, Subject};
-use super::io::codec::Reply;
+use super::grace::FailoverGrace;
+use super::io::codec::{self, Reply};
 use super::io::handle::PendingReply;
 use super::io::lanes::Priority;
 use super::io::merge::{self, Mergeable};
@@ -38,6 +39,7 @@ use super::topology::discovery::Discovery;
 use super::topology::router::Topology;
 use crate::error::{Error, Result};
 use crate::model::Timestamp;
+use crate::model::grace::Claim;
 use crate::op::{KeyList, Merge, Native, Operation, Raw, Script};
 use crate::store::{Clock, Outcome, Purpose, RequestOptions};
 
@@ -185,6 +187,8 @@ struct Target {
     /// An earlier request of the same hold was pending when this call was sent.
     follows_pending: bool,
     queued_at: Timestamp,
+    /// The reply to the query of the master's era that has followed the call.
+    era: Option<Arc<Value>>,
 }
 
 /// A command that is queued on a connection.
@@ -362,6 +366,10 @@ impl Request {
         if capabilities.lacks_getex {
             script::check_runs_before_6_2(call.script())?;
         }
+        let trailer = match (&session.grace, self.options.claim) {
+            (Some(grace), Some(claim)) => grace.prepare(&session.connection, claim)?,
+            _ => None,
+        };
         let merge = self.merge(call, capabilities);
         let target = self.mark_in_flight(session, is_asking, Clock::Boot.now())?;
         let priority = self.priority(&target);
@@ -383,7 +391,12 @@ impl Request {
                 }
             })
         };
-        let reply = handle.submit_mergeable(commands, priority, merge, self.options.is_awaited);
+        let request = codec::Request {
+            commands,
+            merge,
+            trailer,
+        };
+        let reply = handle.submit_request(request, priority, self.options.is_awaited);
         if let Some(read) = self.tracking_read(call, &target.session) {
             handle.submit_detached(&read, priority);
         }
@@ -496,16 +509,22 @@ impl Request {
             is_asking,
             follows_pending,
             queued_at: now,
+            era: None,
         })
     }
 
-    fn on_reply(&mut self, call: &mut dyn Call, reply: Result<Reply>) -> Step {
+    fn on_reply(&mut self, call: &mut dyn Call, mut reply: Result<Reply>) -> Step {
         let Some(Sent {
-            target, is_native, ..
+            mut target,
+            is_native,
+            ..
         }) = self.stop_waiting()
         else {
             unreachable!("only a request that was sent has a reply");
         };
+        if let Ok(reply) = &mut reply {
+            target.era = reply.trailer.take();
+        }
         match reply {
             Ok(reply) if reply.is_merged => self.on_merged_reply(call, target, reply.into_last()),
             Ok(reply) if is_native => self.on_native_reply(call, target, &reply.values),
@@ -675,13 +694,60 @@ impl Request {
             || in_flight.is_pending()
             || self.replicas > 0
             || !connection.is_open()
+            || self.claim(&target, checks).is_some()
         {
             return Step::Verify(target, checks);
         }
         Step::Return(Outcome::Done(()))
     }
 
+    /// Returns what the master's era must confirm before the caller may see the reply.
+    ///
+    /// That includes a busy lock, since an old master's is out of date. It excludes a mere loss.
+    fn claim<'t>(
+        &self,
+        target: &'t Target,
+        checks: ReplyChecks,
+    ) -> Option<(&'t FailoverGrace, Claim)> {
+        let (grace, claim) = (target.session.grace.as_deref()?, self.options.claim?);
+        let is_needed =
+            checks.needs_replication || (claim == Claim::NewHold && !checks.reports_loss);
+        is_needed.then_some((grace, claim))
+    }
+
+    /// Checks that the reply counts under the failover grace. If not, the request stays pending, so
+    /// that the caller releases what it may have been granted.
+    async fn verify_era(&self, target: &Target, checks: ReplyChecks) -> Result<()> {
+        let Some((grace, claim)) = self.claim(target, checks) else {
+            return Ok(());
+        };
+        let (session, in_flight) = (&target.session, &self.options.in_flight);
+        // A batch that has lost a hold must not wait. Its caller then renews each hold alone.
+        let deadline = if checks.reports_loss {
+            target.queued_at
+        } else {
+            self.options.reply_deadline()
+        };
+        in_flight.sent(session.connection.id);
+        let trailer = (target.era.as_deref(), target.queued_at);
+        let priority = self.follow_up_priority();
+        match grace
+            .confirm(session, claim, trailer, priority, deadline)
+            .await
+        {
+            Ok(()) => {
+                in_flight.completed(session.connection.id);
+                Ok(())
+            }
+            Err(error) if checks.reports_loss => Err(Error::keys_unavailable(error.to_string())),
+            Err(error) => Err(error),
+        }
+    }
+
     async fn verify(&self, call: &dyn Call, target: Target, checks: ReplyChecks) -> Outcome<()> {
+        if let Err(error) = self.verify_era(&target, checks).await {
+            return Outcome::Unknown(error.with_unknown_outcome());
+        }
         let (session, options) = (&target.session, &self.options);
         let (connection, in_flight) = (&session.connection, &options.in_flight);
         let priority = self.follow_up_priority();

@@ -104,6 +104,22 @@ impl<'a> NodeLine<'a> {
         address
     }
 
+    /// Returns the first and last slot of each range that the node claims.
+    fn ranges(&self) -> impl Iterator<Item = (u16, u16)> {
+        self.claims.iter().filter_map(|claim| {
+            let (first, last) = claim.split_once('-').unwrap_or((claim, claim));
+            Some((first.parse().ok()?, last.parse().ok()?))
+        })
+    }
+
+    /// Returns the slots that the node is migrating, which it lists as `[slot->-node]`.
+    fn migrating(&self) -> impl Iterator<Item = u16> {
+        self.claims.iter().filter_map(|claim| {
+            let (slot, _) = claim.strip_prefix('[')?.split_once("->-")?;
+            slot.parse().ok().filter(|slot| *slot < SLOTS)
+        })
+    }
+
     fn role(&self) -> Role {
         match self.claims[..] {
             _ if !self.has_flag("master") => Role::Replica,
@@ -118,6 +134,17 @@ fn node_ids(text: &str) -> NodeIds {
     let nodes = text.lines().filter_map(NodeLine::parse);
     let members = nodes.filter(|node| !node.has_flag("handshake"));
     members.map(|node| node.id.to_owned()).collect()
+}
+
+/// Returns the slots that the sender of a reply to `CLUSTER NODES` owns and is not migrating.
+pub(crate) fn stable_slots(text: &str) -> BTreeSet<u16> {
+    let mut nodes = text.lines().filter_map(NodeLine::parse);
+    let Some(node) = nodes.find(|node| node.has_flag("myself")) else {
+        return BTreeSet::new();
+    };
+    let migrating: BTreeSet<_> = node.migrating().collect();
+    let owned = node.ranges().flat_map(|(first, last)| first..=last);
+    owned.filter(|slot| !migrating.contains(slot)).collect()
 }
 
 /// What a node does in its cluster.
@@ -189,18 +216,9 @@ impl Slots {
                 continue;
             }
             slots.newest_owner = slots.newest_owner.max((node.epoch, node.id.to_owned()));
-            for claim in node.claims {
-                // The current owner lists a migrating slot as `[slot->-node]`.
-                let migrating = claim
-                    .strip_prefix('[')
-                    .and_then(|rest| rest.split_once("->-"));
-                if let Some(Ok(slot @ ..SLOTS)) = migrating.map(|(slot, _)| slot.parse()) {
-                    slots.migrating.insert(slot);
-                }
-                let (first, last) = claim.split_once('-').unwrap_or((claim, claim));
-                if let (Ok(first), Ok(last)) = (first.parse(), last.parse()) {
-                    slots.claim((first, last), &address, node.epoch);
-                }
+            slots.migrating.extend(node.migrating());
+            for range in node.ranges() {
+                slots.claim(range, &address, node.epoch);
             }
         }
         slots

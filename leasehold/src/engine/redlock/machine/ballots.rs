@@ -221,7 +221,11 @@ impl Ballots {
     }
 }
 
-/// Returns `true` if the server replied without an error, even if it is quarantined.
+/// Returns `true` if the server works, even if it is quarantined or in its failover grace.
 pub(crate) fn is_reachable(answer: &Answer) -> bool {
-    !matches!(answer, Answer::Failed(_) | Answer::Silent)
+    match answer {
+        Answer::Failed(error) => error.grace_remaining().is_some(),
+        Answer::Silent => false,
+        Answer::Given | Answer::Free | Answer::Busy | Answer::Forgetful(_) => true,
+    }
 }

@@ -395,6 +395,7 @@ mod tests {
             connect_timeout: Duration::from_secs(1),
             response_timeout: Duration::from_secs(1),
             replicas: 0,
+            failover_grace: None,
             login: Login::default().with_url(&url.options.credentials)?,
             sentinel_login: Login::default(),
             tls: tls::TlsConfig::default(),

@@ -8,6 +8,7 @@ use tokio::runtime::Handle;
 use super::resolver::Resolver;
 use crate::store::SharedClientInfo;
 use crate::store::credentials::Login;
+use crate::store::redis::grace::GraceSettings;
 use crate::store::redis::tls::TlsConfig;
 
 #[derive(Clone, Debug)]
@@ -17,6 +18,7 @@ pub(crate) struct Settings {
     pub(crate) response_timeout: Duration,
     /// How many replicas must acknowledge a grant.
     pub(crate) replicas: u32,
+    pub(crate) failover_grace: Option<GraceSettings>,
     pub(crate) login: Login,
     /// Empty unless the sentinels have their own credentials.
     pub(crate) sentinel_login: Login,

@@ -18,12 +18,23 @@ use crate::store::{Event, EventHandler};
 pub(super) type Queue = queue::Queue<Request, Reply>;
 
 /// Commands that no other request may separate.
-pub(super) struct Request {
-    pub(super) commands: Commands,
-    pub(super) merge: Option<Mergeable>,
+pub(crate) struct Request {
+    pub(crate) commands: Commands,
+    pub(crate) merge: Option<Mergeable>,
+    /// One command that must follow the request. A batch ends with only the last of its trailers,
+    /// so they must be interchangeable.
+    pub(crate) trailer: Option<Arc<Commands>>,
 }
 
 impl Request {
+    pub(super) fn new(commands: Commands) -> Self {
+        Self {
+            commands,
+            merge: None,
+            trailer: None,
+        }
+    }
+
     pub(super) fn is_hand_off(&self) -> bool {
         self.merge.as_ref().is_some_and(Mergeable::is_hand_off)
     }
@@ -48,6 +59,8 @@ pub(crate) struct Reply {
     pub(crate) values: SmallVec<[Value; 2]>,
     /// The value comes from a merged script.
     pub(crate) is_merged: bool,
+    /// The reply to the batch's trailer, if the request has one.
+    pub(crate) trailer: Option<Arc<Value>>,
 }
 
 impl Reply {
@@ -98,23 +111,37 @@ impl Pushes {
 
 #[derive(Default)]
 pub(super) struct Codec {
-    /// One for each request in flight, oldest first.
-    tickets: VecDeque<Option<Ticket>>,
+    /// One for each request in flight, oldest first, and whether that request has a trailer.
+    tickets: VecDeque<(Option<Ticket>, bool)>,
     runs: VecDeque<Run>,
     /// What has arrived for the first run.
     partial: Reply,
+    /// The replies that lack only that of their trailer.
+    awaiting_trailer: Vec<(Option<Ticket>, Reply)>,
     /// The replies that the task has yet to deliver.
     pub(super) complete: Vec<(Option<Ticket>, Reply)>,
     merger: Merger,
     pushes: Pushes,
 }
 
-/// One request, or several merged ones.
+/// One request, several merged ones, or a trailer, which counts as none.
 #[derive(Clone, Copy)]
 struct Run {
     requests: usize,
     commands: usize,
     bytes: usize,
+}
+
+impl Run {
+    fn write(requests: usize, commands: &Commands, output: &mut BytesMut) -> Self {
+        let encoded = commands.as_bytes();
+        output.extend_from_slice(encoded);
+        Self {
+            requests,
+            commands: commands.count(),
+            bytes: encoded.len(),
+        }
+    }
 }
 
 impl Codec {
@@ -136,8 +163,11 @@ impl Codec {
         if may_merge {
             pair_hand_offs(batch);
         }
-        self.tickets
-            .extend(batch.iter().map(|queued| queued.ticket));
+        let mut trailer = None;
+        self.tickets.extend(batch.iter().map(|queued| {
+            trailer = queued.request.trailer.as_deref().or(trailer);
+            (queued.ticket, queued.request.trailer.is_some())
+        }));
         for run in batch.chunk_by(|one, next| may_merge && one.request.merges_with(&next.request)) {
             let first = &run[0].request;
             let commands = match &first.merge {
@@ -147,13 +177,10 @@ impl Codec {
                 }
                 _ => &first.commands,
             };
-            let encoded = commands.as_bytes();
-            output.extend_from_slice(encoded);
-            self.runs.push_back(Run {
-                requests: run.len(),
-                commands: commands.count(),
-                bytes: encoded.len(),
-            });
+            self.runs.push_back(Run::write(run.len(), commands, output));
+        }
+        if let Some(trailer) = trailer {
+            self.runs.push_back(Run::write(0, trailer, output));
         }
     }
 
@@ -186,22 +213,33 @@ impl Codec {
         }
         self.runs.pop_front();
         let reply = std::mem::take(&mut self.partial);
-        if run.requests == 1 {
-            self.answer(reply);
-        } else {
-            for entry in self.merger.split_reply(reply.into_last(), run.requests) {
-                self.answer(Reply {
-                    values: smallvec![entry],
-                    is_merged: true,
-                });
+        match run.requests {
+            0 => {
+                let trailer = Arc::new(reply.into_last());
+                for (_, reply) in &mut self.awaiting_trailer {
+                    reply.trailer = Some(Arc::clone(&trailer));
+                }
+                self.complete.append(&mut self.awaiting_trailer);
+            }
+            1 => self.answer(reply),
+            merged => {
+                for entry in self.merger.split_reply(reply.into_last(), merged) {
+                    self.answer(Reply {
+                        values: smallvec![entry],
+                        is_merged: true,
+                        trailer: None,
+                    });
+                }
             }
         }
         Ok(())
     }
 
     fn answer(&mut self, reply: Reply) {
-        if let Some(ticket) = self.tickets.pop_front() {
-            self.complete.push((ticket, reply));
+        match self.tickets.pop_front() {
+            Some((ticket, false)) => self.complete.push((ticket, reply)),
+            Some((ticket, true)) => self.awaiting_trailer.push((ticket, reply)),
+            None => {}
         }
     }
 }

@@ -8,7 +8,6 @@ use super::codec::{Pushes, Queue, Reply, Request};
 use super::dialect::{self, Dialect, Withheld};
 use super::driver::IoDriver;
 use super::lanes::Priority;
-use super::merge::Mergeable;
 use super::queue::{IoResult, Ticket, Wakeup};
 use super::silence::{Monitor, Silence, Unresponsive};
 use super::task::{Stream, Task};
@@ -45,20 +44,19 @@ impl Handle {
 
     /// Queues commands that no other request may separate. Needs no runtime.
     pub(crate) fn submit(&self, commands: &Commands, priority: Priority) -> PendingReply {
-        self.submit_mergeable(commands.clone(), priority, None, false)
+        self.submit_request(Request::new(commands.clone()), priority, false)
     }
 
-    /// Like [`Handle::submit`], but lets the task merge the request with its neighbors.
+    /// Like [`Handle::submit`], for a request that may be merged or have a trailer.
     /// `is_awaited` is as in [`RequestOptions`](crate::store::RequestOptions).
-    pub(crate) fn submit_mergeable(
+    pub(crate) fn submit_request(
         &self,
-        mut commands: Commands,
+        mut request: Request,
         priority: Priority,
-        merge: Option<Mergeable>,
         is_awaited: bool,
     ) -> PendingReply {
-        let withheld = self.withhold(&mut commands);
-        let is_hand_off = merge.as_ref().is_some_and(Mergeable::is_hand_off);
+        let withheld = self.withhold(&mut request.commands);
+        let is_hand_off = request.is_hand_off();
         let wakeup = if is_hand_off {
             // The acquire of a hand-off wakes the task, so that the two are written together.
             Wakeup::Never
@@ -67,11 +65,10 @@ impl Handle {
         } else {
             Wakeup::AtOnce
         };
-        let ticket = if commands.count() == 0 {
+        let ticket = if request.commands.count() == 0 {
             self.queue.push_reply(Reply::default())
         } else {
-            self.queue
-                .push(Request { commands, merge }, priority, wakeup)
+            self.queue.push(request, priority, wakeup)
         };
         PendingReply {
             queue: Arc::clone(&self.queue),
@@ -86,13 +83,7 @@ impl Handle {
         let mut commands = commands.clone();
         self.withhold(&mut commands);
         if commands.count() > 0 {
-            self.queue.push_detached(
-                Request {
-                    commands,
-                    merge: None,
-                },
-                priority,
-            );
+            self.queue.push_detached(Request::new(commands), priority);
         }
     }
 
@@ -243,7 +234,7 @@ mod tests {
 
         fn submit(&self, name: &str) -> PendingReply {
             self.handle
-                .submit_mergeable(cmd(&[name]), Priority::Normal, None, true)
+                .submit_request(Request::new(cmd(&[name])), Priority::Normal, true)
         }
 
         /// Polls the task once, and returns the commands that it wrote.
@@ -377,6 +368,28 @@ mod tests {
         link.task.await;
         assert_eq!(second.receive().await.unwrap().into_last(), Value::Int(2));
         assert!(third.receive().await.is_err());
+    }
+
+    #[tokio::test]
+    async fn a_batch_has_one_trailer_and_only_its_requests_wait_for_that() {
+        let mut link = Link::new();
+        let with_trailer = |name| {
+            let mut request = Request::new(cmd(&[name]));
+            request.trailer = Some(Arc::new(cmd(&["T"])));
+            link.handle.submit_request(request, Priority::Normal, true)
+        };
+        let (first, last, mut other) = (with_trailer("A"), with_trailer("B"), link.submit("C"));
+        assert_eq!(link.written().await, ["A", "B", "C", "T"]);
+        link.server.write_all(b":1\r\n:2\r\n:3\r\n").await.unwrap();
+        link.written().await;
+        assert_eq!(other.receive().await.unwrap().trailer, None);
+        link.server.write_all(b":4\r\n").await.unwrap();
+        link.written().await;
+        for (mut pending, value) in [(first, 1), (last, 2)] {
+            let reply = pending.receive().await.unwrap();
+            assert_eq!(reply.trailer.as_deref(), Some(&Value::Int(4)));
+            assert_eq!(reply.into_last(), Value::Int(value));
+        }
     }
 
     #[tokio::test]

@@ -13,10 +13,12 @@ use super::outage::OutageDetector;
 use super::peers::Peers;
 use super::replicas::Replication;
 use super::tracking::Tracking;
+use crate::error::Result;
 use crate::model::{ServerEpoch, Timestamp};
 use crate::op::{SCRIPTS, Script};
 use crate::store::redis::connect::master::Dialled;
 use crate::store::redis::connect::settings::Runtimes;
+use crate::store::redis::grace::FailoverGrace;
 use crate::store::redis::io::lanes::Priority;
 use crate::store::redis::resp::Commands;
 use crate::store::redis::script;
@@ -45,6 +47,7 @@ pub(crate) struct Session {
     /// When each script was last sent again.
     reloaded_at: Mutex<[Option<Timestamp>; SCRIPTS.len()]>,
     pub(crate) peers: Arc<Peers>,
+    pub(crate) grace: Option<Arc<FailoverGrace>>,
     /// Set if only a new connection can have another epoch.
     epoch: OnceLock<ServerEpoch>,
 }
@@ -57,6 +60,8 @@ pub(crate) struct SessionContext {
     /// Notified when the connection is slow, lost or replaced.
     pub(crate) on_trouble: Arc<Notify>,
     pub(crate) role_doubted: Doubts,
+    /// Set if the client has a failover grace.
+    pub(crate) grace: Option<Arc<FailoverGrace>>,
     peers: Arc<Peers>,
     is_for_renewals: bool,
 }
@@ -66,12 +71,14 @@ impl SessionContext {
         runtimes: &Runtimes,
         events: &Arc<dyn EventHandler>,
         on_trouble: Arc<Notify>,
+        grace: Option<Arc<FailoverGrace>>,
     ) -> Self {
         Self {
             runtimes: runtimes.clone(),
             events: Arc::clone(events),
             on_trouble,
             role_doubted: Doubts::default(),
+            grace,
             peers: Arc::default(),
             is_for_renewals: false,
         }
@@ -127,6 +134,7 @@ impl Session {
             reloaded_at: Mutex::new([None; SCRIPTS.len()]),
             connection,
             peers: Arc::clone(&context.peers),
+            grace: context.grace.clone(),
             epoch: OnceLock::new(),
         });
         ActiveSession {
@@ -195,6 +203,14 @@ impl Session {
             *reloaded_at = Some(Clock::Boot.now());
         }
         is_needed
+    }
+
+    /// Fails if the client knows that the master is in its failover grace.
+    pub(crate) fn check_not_in_grace(&self) -> Result<()> {
+        match &self.grace {
+            Some(grace) => grace.check_not_in_grace(&self.connection.server),
+            None => Ok(()),
+        }
     }
 
     pub(crate) fn cached_epoch(&self) -> Option<ServerEpoch> {

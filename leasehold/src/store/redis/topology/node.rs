@@ -3,6 +3,7 @@
 use std::pin::pin;
 use std::sync::Arc;
 
+use futures_util::future::OptionFuture;
 use tokio::sync::{Notify, watch};
 use tokio::task::JoinSet;
 
@@ -13,7 +14,6 @@ use crate::store::redis::connect::backoff::{IdleBackoff, ReconnectBackoff};
 use crate::store::redis::connect::capabilities::Capabilities;
 use crate::store::redis::connect::dial::Endpoint;
 use crate::store::redis::connect::master::{Dialled, dial};
-use crate::store::redis::session::connection::Connection;
 use crate::store::redis::session::demotion::{wait_for_demotion, wait_for_successor};
 use crate::store::redis::session::state::{ActiveSession, Session, SessionContext};
 use crate::store::{Clock, Event};
@@ -239,7 +239,7 @@ impl Supervisor {
             if let Some(active) = active.take() {
                 backoff.connected();
                 self.start_renewals(&active.session);
-                let reason = self.wait_for_loss(&active.session.connection).await;
+                let reason = self.wait_for_loss(&active.session).await;
                 if self.state.is_closed() {
                     return;
                 }
@@ -340,7 +340,8 @@ impl Supervisor {
 
     /// Waits until the connection ends, or closes it once another server is the master. Returns the
     /// reason.
-    async fn wait_for_loss(&mut self, connection: &Connection) -> &'static str {
+    async fn wait_for_loss(&mut self, session: &Session) -> &'static str {
+        let connection = &session.connection;
         // A host list has no sentinels to announce a failover, so it polls the server's role.
         let is_host_list = self.candidates.borrow().len() > 1;
         let doubted = self.context.role_doubted.clone();
@@ -350,6 +351,11 @@ impl Supervisor {
         ));
         let server = Arc::clone(&self.endpoint.borrow());
         let mut replaced = pin!(wait_for_successor(connection, &server, &doubted));
+        let eras = session
+            .grace
+            .as_ref()
+            .map(|grace| grace.start_eras(session));
+        let mut eras = pin!(OptionFuture::from(eras));
         let silence = &connection.handle.silence;
         let reason = loop {
             tokio::select! {
@@ -361,6 +367,7 @@ impl Supervisor {
                 () = &mut replaced, if !server.expected.is_node() => {
                     break "its address leads to another master";
                 }
+                Some(never) = &mut eras => match never {},
                 Ok(()) = self.candidates.changed() => {
                     if !self.is_still_listed() {
                         break "another server became the master";

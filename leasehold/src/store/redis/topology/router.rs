@@ -13,6 +13,7 @@ use super::url::Servers;
 use crate::error::Result;
 use crate::model::Timestamp;
 use crate::store::redis::connect::settings::{Runtimes, Settings};
+use crate::store::redis::grace::FailoverGrace;
 use crate::store::redis::pubsub::PubSub;
 use crate::store::redis::pubsub_mode::PubSubMode;
 use crate::store::redis::session::state::{Session, SessionContext};
@@ -43,7 +44,11 @@ impl Topology {
         events: Arc<dyn EventHandler>,
     ) -> Result<Self> {
         let runtimes = Runtimes::new(settings);
-        let context = SessionContext::new(&runtimes, &events, Arc::default());
+        let new_context = |sentinels| {
+            let grace = settings.failover_grace.clone();
+            let grace = grace.map(|grace| FailoverGrace::new(grace, sentinels));
+            SessionContext::new(&runtimes, &events, Arc::default(), grace)
+        };
         let hosts = watch::Sender::default();
         let (masters, sentinels) = match Servers::new(url, settings)? {
             Servers::Listed(servers) => {
@@ -57,10 +62,11 @@ impl Topology {
             }
             Servers::Cluster(seeds) => {
                 return Ok(Self::Cluster(
-                    Cluster::connect(seeds, settings, context).await?,
+                    Cluster::connect(seeds, settings, new_context(None)).await?,
                 ));
             }
         };
+        let context = new_context(sentinels.as_ref().and_then(SentinelMonitor::witnesses));
         let first = masters.borrow().first().cloned();
         let (node, is_sharded) = if let Some(first) = first.filter(|_| settings.lazy) {
             (Arc::new(Node::lazy(first, masters, context)), false)

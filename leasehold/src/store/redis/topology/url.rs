@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use super::sentinel::Group;
 use crate::error::{Error, Result};
+use crate::model::grace::Witnesses;
 use crate::store::redis::connect::dial::Endpoint;
 use crate::store::redis::connect::settings::Settings;
 use crate::store::url::{Host, StoreUrl, Target};
@@ -37,7 +38,13 @@ impl Servers {
                 // A sentinel that is listed twice has only one vote.
                 let mut listed = BTreeSet::new();
                 sentinels.retain(|sentinel| listed.insert(sentinel.address()));
+                let witnesses =
+                    (settings.failover_grace.as_ref()).map(|_| Witnesses::new(sentinels.len()));
+                if let Some(witnesses) = &witnesses {
+                    witnesses.check()?;
+                }
                 Self::Sentinel(Box::new(Group {
+                    witnesses,
                     sentinels: sentinels
                         .iter()
                         .map(|sentinel| logins(sentinel, settings))

@@ -24,6 +24,7 @@ use crate::store::redis::connect::dial::Endpoint;
 use crate::store::redis::connect::membership::Membership;
 use crate::store::redis::connect::settings::Runtimes;
 use crate::store::redis::error::Redirect;
+use crate::store::redis::grace::{FailoverGrace, GraceSettings};
 use crate::store::redis::pubsub::PubSub;
 use crate::store::redis::pubsub_mode::PubSubMode;
 use crate::store::redis::session::state::{Session, SessionContext};
@@ -60,6 +61,7 @@ struct ClusterState {
     seeds: Vec<Endpoint>,
     membership: Arc<Membership>,
     runtimes: Runtimes,
+    failover_grace: Option<GraceSettings>,
     /// The user's choice of the pub/sub mode.
     sharded_pubsub: Option<bool>,
     supported_pubsub: PubSubMode,
@@ -381,7 +383,9 @@ impl ClusterState {
     fn start_node(&self, address: &Address) -> Result<Arc<Node>> {
         let endpoint = Arc::new(self.template.at(address)?);
         let masters = watch::channel(vec![Arc::clone(&endpoint)]).1;
-        let context = SessionContext::new(&self.runtimes, &self.events, Arc::clone(&self.stale));
+        let grace = (self.failover_grace.clone()).map(|grace| FailoverGrace::new(grace, None));
+        let stale = Arc::clone(&self.stale);
+        let context = SessionContext::new(&self.runtimes, &self.events, stale, grace);
         Ok(Arc::new(Node::lazy(endpoint, masters, context)))
     }
 }

@@ -111,6 +111,7 @@ impl Cluster {
             membership,
             url_node,
             runtimes: context.runtimes,
+            failover_grace: settings.failover_grace.clone(),
             sharded_pubsub: settings.sharded_pubsub,
             supported_pubsub: discovered.supported_pubsub,
             events: context.events,

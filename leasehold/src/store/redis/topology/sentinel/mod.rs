@@ -20,11 +20,13 @@ use self::query::SentinelConnection;
 use super::node::{Candidates, Node};
 use crate::error::{Error, Refusal, Result};
 use crate::model::Timestamp;
+use crate::model::grace::{WitnessReport, Witnesses};
 use crate::store::Clock;
 use crate::store::redis::address::Address;
 use crate::store::redis::connect::backoff::{ReconnectBackoff, idle_delay};
 use crate::store::redis::connect::dial::Endpoint;
 use crate::store::redis::connect::probe::discovery_failed;
+use crate::store::redis::grace::Sentinels;
 use crate::sync::Mutex;
 use crate::telemetry;
 
@@ -43,6 +45,8 @@ pub(crate) struct Group {
     pub(crate) service: String,
     /// The credentials and TLS settings for the monitored servers. Its address is unused.
     pub(crate) server: Endpoint,
+    /// Set if the client has a failover grace.
+    pub(crate) witnesses: Option<Witnesses>,
 }
 
 /// Monitors the sentinels until it is dropped.
@@ -68,6 +72,7 @@ impl SentinelMonitor {
                 logged_disagreement: BTreeSet::new(),
             }),
             masters: watch::Sender::default(),
+            witnesses: group.witnesses.map(watch::Sender::new),
         });
         let mut tasks = JoinSet::new();
         for (index, logins) in group.sentinels.into_iter().enumerate() {
@@ -102,6 +107,13 @@ impl SentinelMonitor {
         self.state.masters.subscribe()
     }
 
+    pub(crate) fn witnesses(&self) -> Option<Sentinels> {
+        Some(Sentinels {
+            service: self.state.service.clone(),
+            witnesses: self.state.witnesses.as_ref()?.subscribe(),
+        })
+    }
+
     /// Lets the choice depend on whether `node`, which follows it, is connected.
     pub(crate) fn observe(&self, node: &Arc<Node>) {
         self.state.view.lock().node = Arc::downgrade(node);
@@ -117,6 +129,7 @@ struct SentinelState {
     server: Endpoint,
     view: Mutex<View>,
     masters: watch::Sender<Vec<Arc<Endpoint>>>,
+    witnesses: Option<watch::Sender<Witnesses>>,
 }
 
 struct View {
@@ -158,13 +171,16 @@ impl SentinelState {
             }
             let error = discovery_failed(format_args!("sentinel {sentinel}"), error);
             telemetry::sentinel_lost(&sentinel, &error);
+            if let Some(witnesses) = &self.witnesses {
+                witnesses.send_modify(|witnesses| witnesses.record(index, Err(error.clone())));
+            }
             if let Some(startup) = startup.take() {
                 let _ = startup.send(Err(error));
             }
             let was_reachable = self.view.lock().tally.on_failure(index);
             backoff.sleep().await;
-            // A majority includes a participant of any failover.
-            if was_reachable || !self.view.lock().tally.has_majority() {
+            // A majority includes a participant of any failover, but a witness may be needed at once.
+            if was_reachable || self.witnesses.is_some() || !self.view.lock().tally.has_majority() {
                 needed_at = Clock::Boot.now();
             }
             Clock::Boot.sleep(idle_delay(needed_at)).await;
@@ -198,12 +214,31 @@ impl SentinelState {
         startup: &mut Option<StartupSender>,
     ) -> Result<Infallible> {
         loop {
-            self.on_report(index, connection.report(&self.service).await?)?;
+            self.on_report(index, self.ask(index, &connection).await?)?;
             if let Some(startup) = startup.take() {
                 let _ = startup.send(Ok(()));
             }
             connection.wait_for_change().await?;
         }
+    }
+
+    /// Returns the sentinel's report, and records it for the failover grace.
+    async fn ask(&self, index: usize, connection: &SentinelConnection) -> Result<Report> {
+        let Some(witnesses) = &self.witnesses else {
+            return connection.report(&self.service).await;
+        };
+        let asked_at = Clock::Boot.now();
+        let (report, id) = tokio::join!(connection.report(&self.service), connection.id());
+        let report = report?;
+        let master = self.server.at(&report.master)?.to_string();
+        let result = id.map(|id| WitnessReport {
+            id,
+            master,
+            epoch: report.epoch,
+            asked_at,
+        });
+        witnesses.send_modify(|witnesses| witnesses.record(index, result));
+        Ok(report)
     }
 
     /// Dials each address of `name` in turn, until one has a higher epoch than the connected sentinel.

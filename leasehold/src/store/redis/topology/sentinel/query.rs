@@ -14,7 +14,7 @@ use crate::store::redis::error;
 use crate::store::redis::io::codec::Pushes;
 use crate::store::redis::io::dialect::Dialect;
 use crate::store::redis::reply::{pairs, string};
-use crate::store::redis::resp::{Commands, Value};
+use crate::store::redis::resp::{Commands, Value, cmd};
 
 /// How often each sentinel is polled, in case a notification is missed.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -52,6 +52,10 @@ impl SentinelConnection {
         let (state, master) = query_master(&self.connection, service).await?;
         let epoch = parse_epoch(&state);
         Ok(Report { epoch, master })
+    }
+
+    pub(super) async fn id(&self) -> Result<String> {
+        query_id(&self.connection).await
     }
 
     /// Waits for a notification, or until the next poll is due.
@@ -95,6 +99,18 @@ pub(crate) async fn query_master(
         reply => Ok(reply),
     };
     Ok((next()?, parse_address(&next()?)?))
+}
+
+/// Asks a sentinel for its ID, by which the failover grace tells it from the others.
+pub(crate) async fn query_id(connection: &ProbeConnection) -> Result<String> {
+    match connection.send(&cmd(&["SENTINEL", "MYID"])).await? {
+        Value::ServerError(rejection) => Err(Error::config(format!(
+            "`failover_grace` needs `SENTINEL MYID`, which sentinel {} refuses ({}); use Redis 6.2              or later there, and allow that command",
+            connection.server,
+            error::server_message(&rejection)
+        ))),
+        id => Ok(string(&id)),
+    }
 }
 
 /// Parses the reply to `SENTINEL GET-MASTER-ADDR-BY-NAME`.

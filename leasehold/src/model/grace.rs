@@ -1,0 +1,302 @@
+//! The rules of the failover grace: which leases are allowed, and which replies count.
+//!
+//! *L* is the client's longest lease, and *S* is [`SLACK`]. An *era* is the time in which one server
+//! is the master without losing data. Its *age* counts from when a client first saw it. The
+//! *witnesses* are the listed sentinels, whose configuration epoch is then part of the era.
+//!
+//! 1. No lease exceeds L.
+//! 2. A client starts an era only after more than half of the witnesses have reported it.
+//! 3. A reply counts only if at least half of them have reported its era within S before it was read.
+//! 4. A renewal counts only at an age of S, and a new hold only at an age of L + S.
+//!
+//! For an era that starts at T, they give these invariants:
+//!
+//! - No reply of an older era counts if it was read after T + S. The quorums of rules 2 and 3
+//!   intersect, and a witness's epoch never falls. Without witnesses, this is an assumption.
+//! - Every lease from an older era has ended by T + S + L, before any new hold counts.
+//! - A hold whose key has survived is renewed only if its old lease lasts until T + S. Until then its
+//!   key on the old master excludes other clients, and afterwards its key on the new one does.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use super::Timestamp;
+use crate::error::{Error, Result};
+
+/// How long an old master may still count after its successor's era has started. It is part of the
+/// protocol, so all clients must use the same value.
+pub(crate) const SLACK: Duration = Duration::from_secs(2);
+/// With two witnesses, no era could start after one of them has failed together with the master.
+pub(crate) const MIN_WITNESSES: usize = 3;
+
+/// What the caller concludes from a successful reply.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Claim {
+    /// It holds a lock that it did not hold before.
+    NewHold,
+    /// It continues to hold a lock. The caller must check afterwards that its lease is still valid.
+    Renewal,
+}
+
+/// Rejects a `lease` above the `limit` of the named `setting`.
+pub(crate) fn check_lease(lease: Duration, limit: Duration, setting: &str) -> Result<()> {
+    if lease > limit {
+        return Err(Error::config(format!(
+            "lease of {lease:?} exceeds `{setting}` ({limit:?}); use a shorter lease, or raise the \
+             limit in every process that uses this lock"
+        )));
+    }
+    Ok(())
+}
+
+/// Returns how much longer an era of this `age` must last before a reply with `claim` counts.
+pub(crate) fn time_until_counted(claim: Claim, age: Duration, longest_lease: Duration) -> Duration {
+    let required_age = match claim {
+        Claim::NewHold => longest_lease + SLACK,
+        Claim::Renewal => SLACK,
+    };
+    required_age.saturating_sub(age)
+}
+
+/// What one witness has said about the master.
+#[derive(Clone, Debug)]
+pub(crate) struct WitnessReport {
+    /// Identifies the witness, which may be listed under several names.
+    pub(crate) id: String,
+    pub(crate) master: String,
+    pub(crate) epoch: u64,
+    /// When the query was sent. The witness may have changed its mind at any time since.
+    pub(crate) asked_at: Timestamp,
+}
+
+/// The latest state of each listed witness.
+#[derive(Clone, Debug)]
+pub(crate) struct Witnesses(Vec<Witness>);
+
+#[derive(Clone, Debug, Default)]
+struct Witness {
+    report: Option<WitnessReport>,
+    /// Why the latest query has failed. An earlier report remains true for its time.
+    failure: Option<Error>,
+}
+
+/// Whether the witnesses let a reply count.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Verdict {
+    Confirmed,
+    /// Their next reports decide.
+    Pending,
+    /// Too many are unreachable, or report another era.
+    Refused,
+}
+
+impl Witness {
+    fn report_of(&self, master: &str, epoch: u64) -> Option<&WitnessReport> {
+        let report = self.report.as_ref()?;
+        (report.epoch == epoch && report.master == master).then_some(report)
+    }
+}
+
+impl Witnesses {
+    pub(crate) fn new(listed: usize) -> Self {
+        Self(vec![Witness::default(); listed])
+    }
+
+    pub(crate) fn record(&mut self, index: usize, result: Result<WitnessReport>) {
+        let witness = &mut self.0[index];
+        match result {
+            Ok(report) => (witness.report, witness.failure) = (Some(report), None),
+            Err(error) => witness.failure = Some(error),
+        }
+    }
+
+    /// Returns the epoch in which the most witnesses report `master`.
+    pub(crate) fn epoch_of(&self, master: &str) -> u64 {
+        let reports = self.0.iter().filter_map(|witness| witness.report.as_ref());
+        let epochs = reports
+            .filter(|report| report.master == master)
+            .map(|report| report.epoch);
+        epochs
+            .max_by_key(|&epoch| (self.votes(master, epoch), epoch))
+            .unwrap_or(0)
+    }
+
+    /// Returns `true` if a client may start the era of `master` in `epoch`.
+    pub(crate) fn may_start(&self, master: &str, epoch: u64) -> bool {
+        self.votes(master, epoch) * 2 > self.0.len()
+    }
+
+    /// Judges a reply from `master` in `epoch` that was read at `read_at`.
+    pub(crate) fn verdict(&self, master: &str, epoch: u64, read_at: Timestamp) -> Verdict {
+        // Like a lease, a report loses 1% to clock drift.
+        let is_recent = |witness: &Witness| {
+            let report = witness.report_of(master, epoch);
+            report.is_some_and(|report| read_at.since(report.asked_at) <= SLACK - SLACK / 100)
+        };
+        let may_confirm = |witness: &Witness| {
+            let agrees = witness.report.is_none() || witness.report_of(master, epoch).is_some();
+            is_recent(witness) || (agrees && witness.failure.is_none())
+        };
+        if self.count(is_recent) >= self.quorum() {
+            Verdict::Confirmed
+        } else if self.count(may_confirm) >= self.quorum() {
+            Verdict::Pending
+        } else {
+            Verdict::Refused
+        }
+    }
+
+    /// Fails if there are too few witnesses, or if too many have failed permanently.
+    pub(crate) fn check(&self) -> Result<()> {
+        let distinct = self.count(|_| true);
+        if distinct < MIN_WITNESSES {
+            return Err(Error::config(format!(
+                "`failover_grace` needs at least {MIN_WITNESSES} different sentinels, but the URL \
+                 leads to only {distinct}; list every sentinel under its own address"
+            )));
+        }
+        let failures = self.0.iter().filter_map(|witness| witness.failure.as_ref());
+        let mut permanent = failures.filter(|error| !error.is_retryable());
+        match permanent.nth(self.0.len() - self.quorum()) {
+            Some(error) => Err(error.clone()),
+            None => Ok(()),
+        }
+    }
+
+    /// Describes the state of each witness, for an error message.
+    pub(crate) fn describe(&self) -> String {
+        let states = self.0.iter().map(|witness| match witness {
+            Witness {
+                failure: Some(error),
+                ..
+            } => error.to_string(),
+            Witness {
+                report: Some(report),
+                ..
+            } => format!("one names {} in epoch {}", report.master, report.epoch),
+            _ => "one has not replied yet".to_owned(),
+        });
+        states.collect::<Vec<_>>().join("; ")
+    }
+
+    /// Returns how many witnesses must confirm a reply.
+    fn quorum(&self) -> usize {
+        self.0.len().div_ceil(2)
+    }
+
+    fn votes(&self, master: &str, epoch: u64) -> usize {
+        self.count(|witness| witness.report_of(master, epoch).is_some())
+    }
+
+    /// Counts the selected witnesses. Those with one ID count once.
+    fn count(&self, select: impl Fn(&Witness) -> bool) -> usize {
+        let mut ids = BTreeSet::new();
+        let selected = self.0.iter().filter(|witness| select(witness));
+        selected
+            .filter(|witness| (witness.report.as_ref()).is_none_or(|report| ids.insert(&report.id)))
+            .count()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const MASTER: &str = "a:6379";
+
+    fn at(millis: u64) -> Timestamp {
+        Timestamp::from_origin(Duration::from_millis(millis))
+    }
+
+    fn report(id: &str, master: &str, epoch: u64, asked_at: u64) -> Result<WitnessReport> {
+        Ok(WitnessReport {
+            id: id.to_owned(),
+            master: master.to_owned(),
+            epoch,
+            asked_at: at(asked_at),
+        })
+    }
+
+    /// Returns witnesses that have reported `MASTER` in these epochs at time 0.
+    fn in_epochs(epochs: &[u64]) -> Witnesses {
+        let mut witnesses = Witnesses::new(epochs.len());
+        for (index, &epoch) in epochs.iter().enumerate() {
+            witnesses.record(index, report(&index.to_string(), MASTER, epoch, 0));
+        }
+        witnesses
+    }
+
+    #[test]
+    fn a_lease_may_equal_the_limit() {
+        let limit = Duration::from_secs(10);
+        assert!(check_lease(limit, limit, "limit").is_ok());
+        assert!(check_lease(limit + Duration::from_millis(1), limit, "limit").is_err());
+    }
+
+    #[test]
+    fn a_renewal_waits_for_the_slack_and_a_new_hold_also_for_the_longest_lease() {
+        let seconds = Duration::from_secs;
+        let left = |claim, age| time_until_counted(claim, seconds(age), seconds(10)).as_secs();
+        assert_eq!([0, 11, 12].map(|age| left(Claim::NewHold, age)), [12, 1, 0]);
+        assert_eq!([0, 1, 2].map(|age| left(Claim::Renewal, age)), [2, 1, 0]);
+    }
+
+    #[test]
+    fn a_new_era_never_starts_while_the_old_one_is_confirmed() {
+        for listed in MIN_WITNESSES..=6 {
+            for moved in 0..=listed {
+                let epochs: Vec<_> = (0..listed).map(|index| u64::from(index < moved)).collect();
+                let witnesses = in_epochs(&epochs);
+                let is_old_confirmed = witnesses.verdict(MASTER, 0, at(0)) == Verdict::Confirmed;
+                assert_ne!(
+                    witnesses.may_start(MASTER, 1),
+                    is_old_confirmed,
+                    "{epochs:?}"
+                );
+            }
+        }
+    }
+
+    #[test]
+    fn an_old_report_needs_a_new_one_from_a_reachable_witness() {
+        let mut witnesses = in_epochs(&[0, 0, 0]);
+        assert_eq!(witnesses.verdict(MASTER, 0, at(1980)), Verdict::Confirmed);
+        assert_eq!(witnesses.verdict(MASTER, 0, at(1981)), Verdict::Pending);
+        for index in [0, 1] {
+            witnesses.record(index, Err(Error::unavailable("down")));
+        }
+        assert_eq!(witnesses.verdict(MASTER, 0, at(1980)), Verdict::Confirmed);
+        assert_eq!(witnesses.verdict(MASTER, 0, at(1981)), Verdict::Refused);
+        witnesses.record(0, report("0", MASTER, 0, 5000));
+        witnesses.record(2, report("2", MASTER, 0, 5000));
+        assert_eq!(witnesses.verdict(MASTER, 0, at(1981)), Verdict::Confirmed);
+    }
+
+    #[test]
+    fn reports_of_another_master_confirm_nothing() {
+        let witnesses = in_epochs(&[0, 0, 0]);
+        assert_eq!(witnesses.verdict("b:6379", 0, at(0)), Verdict::Refused);
+        assert!(!witnesses.may_start("b:6379", 0));
+    }
+
+    #[test]
+    fn a_witness_with_two_names_counts_once() {
+        let mut witnesses = in_epochs(&[1, 0, 0, 1]);
+        assert_eq!(witnesses.verdict(MASTER, 1, at(0)), Verdict::Confirmed);
+        witnesses.record(3, report("0", MASTER, 1, 0));
+        assert_eq!(witnesses.verdict(MASTER, 1, at(0)), Verdict::Refused);
+        assert!(witnesses.check().is_ok());
+        witnesses.record(2, report("0", MASTER, 1, 0));
+        assert!(matches!(witnesses.check(), Err(Error::Config(_))));
+    }
+
+    #[test]
+    fn permanent_failures_are_an_error_once_they_rule_out_a_quorum() {
+        let mut witnesses = in_epochs(&[0, 0, 0]);
+        witnesses.record(0, Err(Error::config("no ID")));
+        witnesses.record(1, Err(Error::unavailable("down")));
+        assert!(witnesses.check().is_ok());
+        witnesses.record(1, Err(Error::config("no ID")));
+        assert!(matches!(witnesses.check(), Err(Error::Config(_))));
+    }
+}

@@ -1,0 +1,44 @@
+-- Returns the age of this master's era, and starts the era if the marker lacks it. Idempotent.
+-- KEYS[1]  the marker
+-- ARGV[1]  the scope: 'direct', or 'sentinel:SERVICE:EPOCH'
+-- ARGV[2]  1 if the caller may start the era, or else 0
+-- ARGV[3]  the epoch, which the reply repeats
+-- reply    {epoch, start in ms, age in ms, cause} | {epoch}: the era has not started
+local marker, scope, may_start, epoch = KEYS[1], ARGV[1], ARGV[2] == '1', tonumber(ARGV[3])
+local start_field, cause_field = 'start:' .. scope, 'cause:' .. scope
+
+local info = redis.call('info', 'replication')
+-- A replica reports the replication ID of its master.
+if string.find(info, 'role:slave', 1, true) then
+    return redis.error_reply('READONLY the server is a replica')
+end
+local id_at = string.find(info, 'master_replid:', 1, true)
+if not id_at then
+    return redis.error_reply('ERR INFO reports no replication ID')
+end
+local id = string.match(info, ':(%w*)', id_at)
+local time = redis.call('time')
+local now = time[1] * 1000 + math.floor(time[2] / 1000)
+
+local stored = redis.call('hmget', marker, 'replid', start_field, cause_field)
+local is_same_id = stored[1] == id
+local start = is_same_id and tonumber(stored[2])
+if start and start <= now then
+    return {epoch, start, now - start, stored[3]}
+elseif not may_start then
+    return {epoch}
+end
+
+-- A server at maxmemory accepts a deletion, and every later write of the same script.
+local cause
+if is_same_id then
+    cause = start and 'clock' or 'scope'
+    redis.call('hdel', marker, start_field)
+elseif stored[1] or redis.call('hlen', marker) == 0 then
+    cause = stored[1] and 'replid' or 'missing'
+    redis.call('del', marker)
+else
+    return redis.error_reply('DAMAGED the key is a hash without the field replid')
+end
+redis.call('hset', marker, 'replid', id, start_field, string.format('%.0f', now), cause_field, cause)
+return {epoch, now, 0, cause}

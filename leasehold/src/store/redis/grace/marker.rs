@@ -1,0 +1,170 @@
+//! The key in which a master records its era, and the script that reads it.
+
+use std::sync::LazyLock;
+use std::time::Duration;
+
+use crate::error::{Error, Refusal};
+use crate::store::redis::error::{self, ErrorClass};
+use crate::store::redis::reply::string;
+use crate::store::redis::resp::{Commands, ServerError, Value};
+use crate::store::redis::script::{self, ScriptMode, Source};
+use crate::store::redis::slots::{SLOTS, hash_tag, slot_of, stable_slots};
+
+const SCRIPT: &str = include_str!("era.lua");
+static HASH: LazyLock<String> = LazyLock::new(|| script::hash(SCRIPT));
+
+pub(super) fn source() -> Source<'static> {
+    Source {
+        text: SCRIPT,
+        hash: &HASH,
+    }
+}
+
+/// Returns the marker of a server that is not a cluster node.
+pub(super) fn key(prefix: &str) -> String {
+    format!("{prefix}leasehold:era")
+}
+
+/// Returns a marker that the node with this reply to `CLUSTER NODES` serves, if it has any slot.
+///
+/// The tags have a fixed order, so that all clients choose the same one.
+pub(super) fn key_in_cluster(prefix: &str, nodes: &str) -> Option<String> {
+    let untagged = key(prefix);
+    if hash_tag(&untagged) != untagged {
+        // All of the client's locks are in the slot of its prefix.
+        return Some(untagged);
+    }
+    let slots = stable_slots(nodes);
+    if slots.is_empty() {
+        return None;
+    }
+    // Seven times as many numbers as slots reach every slot.
+    let mut keys = (0..u32::from(SLOTS) * 7).map(|tag| format!("{untagged}{{{tag}}}"));
+    keys.find(|key| slots.contains(&slot_of(key)))
+}
+
+/// The era about which a client asks.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) struct Question {
+    /// It is 0 without sentinels.
+    pub(super) epoch: u64,
+    pub(super) may_start: bool,
+    pub(super) scripts: ScriptMode,
+}
+
+impl Question {
+    pub(super) fn encode(self, key: &str, sentinel_service: Option<&str>) -> Commands {
+        let epoch = self.epoch.to_string();
+        let scope = match sentinel_service {
+            Some(service) => format!("sentinel:{service}:{epoch}"),
+            None => "direct".to_owned(),
+        };
+        let mut call = Commands::default();
+        source().call(self.scripts, &[key], &mut call);
+        let may_start = if self.may_start { "1" } else { "0" };
+        call.args(&[scope.as_str(), may_start, &epoch]);
+        call
+    }
+}
+
+/// The script's reply.
+pub(super) struct Reading {
+    /// The epoch of the [`Question`].
+    pub(super) epoch: u64,
+    /// `None` if no client has been allowed to start the era.
+    pub(super) era: Option<Era>,
+}
+
+#[derive(Clone, Copy)]
+pub(super) struct Era {
+    /// In milliseconds on the server's clock.
+    pub(super) start: i64,
+    pub(super) age: Duration,
+    pub(super) cause: &'static str,
+}
+
+impl Reading {
+    pub(super) fn parse(reply: &Value) -> Option<Self> {
+        let Value::Array(items) = reply else {
+            return None;
+        };
+        let (epoch, era) = match &items[..] {
+            [Value::Int(epoch)] => (epoch, None),
+            [Value::Int(epoch), Value::Int(start), Value::Int(age), cause] => {
+                let era = Era {
+                    start: *start,
+                    age: Duration::from_millis(u64::try_from(*age).ok()?),
+                    cause: describe_cause(cause),
+                };
+                (epoch, Some(era))
+            }
+            _ => return None,
+        };
+        let epoch = u64::try_from(*epoch).ok()?;
+        Some(Self { epoch, era })
+    }
+}
+
+fn describe_cause(code: &Value) -> &'static str {
+    match string(code).as_str() {
+        "missing" => "first use, or the server has lost its data",
+        "replid" => "a restart or failover, or a new replication ID",
+        "scope" => "a new Sentinel epoch, or first use with this kind of URL",
+        "clock" => "the server's clock was set back",
+        _ => "an unknown cause",
+    }
+}
+
+/// Classifies the rejection of a command for the marker `key`, and names what the setting needs.
+pub(super) fn refused(rejection: &ServerError, server: &str, key: &str) -> ErrorClass {
+    let mut class = error::classify(rejection, key);
+    let problem = format!(
+        "`failover_grace` cannot use its marker {key:?} on {server} ({})",
+        error::server_message(rejection)
+    );
+    class.error = match class.error {
+        // The marker's slot has moved.
+        _ if class.redirect.is_some() => Error::unavailable(problem),
+        Error::Refused(Refusal::Permission(_)) => Error::Refused(Refusal::Permission(format!(
+            "{problem}; allow that key, and the commands INFO, TIME, HMGET, HLEN, HSET, HDEL and DEL"
+        ))),
+        Error::Protocol(_) | Error::Refused(Refusal::ScriptsDisabled(_)) => Error::config(format!(
+            "{problem}; scripts must be able to call INFO and TIME, and the key must have no other use"
+        )),
+        other => other,
+    };
+    class
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn nodes(claims: &str) -> String {
+        format!(
+            "1 a:1@2 master - 0 0 1 connected 1\n2 b:1@2 myself,master - 0 0 2 connected {claims}"
+        )
+    }
+
+    #[test]
+    fn the_marker_of_a_node_has_the_first_tag_whose_slot_it_keeps() {
+        let key = |claims: &str| key_in_cluster("app:", &nodes(claims));
+        assert_eq!(key("0-16383").unwrap(), "app:leasehold:era{0}");
+        let migrating = format!("0-16383 [{}->-1]", slot_of("0"));
+        assert_eq!(key(&migrating).unwrap(), "app:leasehold:era{1}");
+        assert_eq!(key("[5-<-1]"), None);
+    }
+
+    #[test]
+    fn every_slot_has_a_marker() {
+        let tags = (0..u32::from(SLOTS) * 7).map(|tag| slot_of(&tag.to_string()));
+        let slots: std::collections::BTreeSet<_> = tags.collect();
+        assert_eq!(slots.len(), usize::from(SLOTS));
+    }
+
+    #[test]
+    fn the_tag_of_a_prefix_applies_to_its_marker() {
+        let key = key_in_cluster("{app}:", &nodes("7"));
+        assert_eq!(key.unwrap(), "{app}:leasehold:era");
+    }
+}

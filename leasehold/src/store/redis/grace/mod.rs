@@ -1,0 +1,343 @@
+//! Applies the [rules of the failover grace](crate::model::grace) to the replies of one master.
+//!
+//! A request that acquires or renews a lease is followed by a *query* of the master's era, in the
+//! same write. If that query is missing or fails, the request sends another one on its connection.
+//! Only such a reading makes a reply count. What the client remembers of a grace merely saves
+//! requests that could not count.
+
+mod marker;
+
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::sync::watch;
+
+use self::marker::{Question, Reading};
+use super::connect::identity::Identity;
+use super::error::Subject;
+use super::io::lanes::Priority;
+use super::reply::string;
+use super::resp::{Commands, Value, cmd};
+use super::script::ScriptMode;
+use super::session::connection::Connection;
+use super::session::state::Session;
+use crate::error::{Error, Result};
+use crate::model::Timestamp;
+use crate::model::grace::{Claim, SLACK, Verdict, Witnesses, time_until_counted};
+use crate::store::Clock;
+use crate::sync::Mutex;
+use crate::telemetry;
+
+#[derive(Clone, Debug)]
+pub(crate) struct GraceSettings {
+    pub(crate) longest_lease: Duration,
+    /// The prefix of the client's lock names.
+    pub(crate) prefix: String,
+}
+
+/// The sentinels of a master, as their monitor sees them.
+pub(crate) struct Sentinels {
+    pub(crate) service: String,
+    pub(crate) witnesses: watch::Receiver<Witnesses>,
+}
+
+/// What the sessions of one node share.
+pub(crate) struct FailoverGrace {
+    settings: GraceSettings,
+    sentinels: Option<Sentinels>,
+    state: Mutex<State>,
+}
+
+#[derive(Default)]
+struct State {
+    /// The marker, if the server is a cluster node and its slots are known.
+    cluster_key: Option<String>,
+    /// The latest query. Most requests ask the same question.
+    query: Option<(Question, Arc<Commands>)>,
+    /// The grace of the latest reading, and the time at which it ends.
+    current: Option<(marker::Era, Timestamp)>,
+}
+
+impl FailoverGrace {
+    pub(crate) fn new(settings: GraceSettings, sentinels: Option<Sentinels>) -> Arc<Self> {
+        Arc::new(Self {
+            settings,
+            sentinels,
+            state: Mutex::default(),
+        })
+    }
+
+    /// Returns the query that must follow a request with `claim`, unless the marker is unknown.
+    /// Fails if the request would acquire a lock that cannot count.
+    ///
+    /// A renewal is always sent, because it keeps the key alive and may find it missing.
+    pub(crate) fn prepare(
+        &self,
+        connection: &Connection,
+        claim: Claim,
+    ) -> Result<Option<Arc<Commands>>> {
+        self.check_support(connection)?;
+        let question = self.question(connection);
+        if claim == Claim::NewHold {
+            self.check_not_in_grace(&connection.server)?;
+            self.verdict(&connection.server, question.epoch, Clock::Boot.now())?;
+        }
+        Ok(self.query(connection, question))
+    }
+
+    /// Fails if the latest reading has found a grace that is not over yet.
+    pub(crate) fn check_not_in_grace(&self, server: &str) -> Result<()> {
+        let Some((era, end)) = self.state.lock().current else {
+            return Ok(());
+        };
+        match end.since(Clock::Boot.now()) {
+            Duration::ZERO => Ok(()),
+            remaining => Err(Error::in_grace(server, era.cause, remaining)),
+        }
+    }
+
+    /// Checks that a reply on `session` counts for `claim`. `trailer` is the reply to the query that
+    /// has followed its request, which was queued at `queued_at`.
+    pub(crate) async fn confirm(
+        &self,
+        session: &Session,
+        claim: Claim,
+        (trailer, queued_at): (Option<&Value>, Timestamp),
+        priority: Priority,
+        deadline: Timestamp,
+    ) -> Result<()> {
+        let server = &*session.connection.server;
+        let read_at = Clock::Boot.now();
+        let reading = match trailer.and_then(Reading::parse) {
+            Some(reading) => self.remember(reading, server, queued_at),
+            None => Box::pin(self.read(session, priority, deadline)).await?,
+        };
+        let Some(era) = reading.era else {
+            return Err(self.unconfirmed(server));
+        };
+        let remaining = time_until_counted(claim, era.age, self.settings.longest_lease);
+        match claim {
+            _ if remaining.is_zero() => {}
+            Claim::NewHold => return Err(Error::in_grace(server, era.cause, remaining)),
+            Claim::Renewal => {
+                return Err(Error::unavailable(format!(
+                    "{server} has begun a failover grace ({}), and its renewals count in \
+                     {remaining:.1?}",
+                    era.cause
+                )));
+            }
+        }
+        if self.verdict(server, reading.epoch, read_at)? == Verdict::Pending {
+            Box::pin(self.await_witnesses(server, reading.epoch, read_at, deadline)).await?;
+        }
+        Ok(())
+    }
+
+    /// Reads the era, and starts it if possible. Fails if the setting cannot work on this server.
+    pub(crate) async fn probe(&self, session: &Session) -> Result<()> {
+        let reading = self.read(session, Priority::Urgent, Timestamp::NEVER).await;
+        reading.map(drop)
+    }
+
+    /// Starts each era of `session` as early as the witnesses allow, even if no request needs it yet.
+    pub(crate) async fn start_eras(&self, session: &Session) -> Infallible {
+        let mut witnesses = (self.sentinels.as_ref()).map(|sentinels| sentinels.witnesses.clone());
+        let mut answered = None;
+        loop {
+            let question = Some(self.question(&session.connection));
+            // The next request reports an error.
+            if question != answered && self.probe(session).await.is_ok() {
+                answered = question;
+            }
+            let has_changed = match &mut witnesses {
+                Some(witnesses) => witnesses.changed().await.is_ok(),
+                None => false,
+            };
+            if !has_changed {
+                return std::future::pending().await;
+            }
+        }
+    }
+
+    fn check_support(&self, connection: &Connection) -> Result<()> {
+        if connection.capabilities.identity != Identity::Server {
+            return Err(Error::config(format!(
+                "`failover_grace` needs a direct connection to Redis 6.2 or later, or to Valkey, \
+                 but {} may be a proxy; connect to the server itself, and allow `HELLO 3`, `ROLE` \
+                 and `CLIENT INFO` there",
+                connection.server
+            )));
+        }
+        match &self.sentinels {
+            Some(sentinels) => sentinels.witnesses.borrow().check(),
+            None => Ok(()),
+        }
+    }
+
+    fn question(&self, connection: &Connection) -> Question {
+        let (epoch, may_start) = self.sentinels.as_ref().map_or((0, true), |sentinels| {
+            let witnesses = sentinels.witnesses.borrow();
+            let epoch = witnesses.epoch_of(&connection.server);
+            (epoch, witnesses.may_start(&connection.server, epoch))
+        });
+        Question {
+            epoch,
+            may_start,
+            scripts: connection.capabilities.scripts,
+        }
+    }
+
+    fn key(&self, connection: &Connection, state: &State) -> Option<String> {
+        if connection.capabilities.is_cluster_node {
+            state.cluster_key.clone()
+        } else {
+            Some(marker::key(&self.settings.prefix))
+        }
+    }
+
+    fn query(&self, connection: &Connection, question: Question) -> Option<Arc<Commands>> {
+        let mut state = self.state.lock();
+        if let Some((_, query)) = state.query.as_ref().filter(|(last, _)| *last == question) {
+            return Some(Arc::clone(query));
+        }
+        let query = Arc::new(question.encode(&self.key(connection, &state)?, self.service()));
+        state.query = Some((question, Arc::clone(&query)));
+        Some(query)
+    }
+
+    fn service(&self) -> Option<&str> {
+        Some(&self.sentinels.as_ref()?.service)
+    }
+
+    /// Reads the era with requests of its own. They find the marker and load the script anew,
+    /// because either may be why an earlier query has failed.
+    async fn read(
+        &self,
+        session: &Session,
+        priority: Priority,
+        deadline: Timestamp,
+    ) -> Result<Reading> {
+        let connection = &session.connection;
+        let server = &*connection.server;
+        self.check_support(connection)?;
+        let key = self.find_key(session, priority, deadline).await?;
+        let question = self.question(connection);
+        let mut pipeline = Commands::default();
+        if question.scripts == ScriptMode::Hash {
+            pipeline.append(&marker::source().load());
+        }
+        pipeline.append(&question.encode(&key, self.service()));
+        let queued_at = Clock::Boot.now();
+        let reply = send(session, &pipeline, &key, priority, deadline).await?;
+        let unexpected = || Error::protocol(format!("the era script returned {reply:?}"));
+        let reading = Reading::parse(&reply).ok_or_else(unexpected)?;
+        Ok(self.remember(reading, server, queued_at))
+    }
+
+    async fn find_key(
+        &self,
+        session: &Session,
+        priority: Priority,
+        deadline: Timestamp,
+    ) -> Result<String> {
+        let prefix = &self.settings.prefix;
+        let untagged = marker::key(prefix);
+        if !session.connection.capabilities.is_cluster_node {
+            return Ok(untagged);
+        }
+        let request = cmd(&["CLUSTER", "NODES"]);
+        let nodes = send(session, &request, &untagged, priority, deadline).await?;
+        let key = marker::key_in_cluster(prefix, &string(&nodes));
+        let mut state = self.state.lock();
+        state.cluster_key.clone_from(&key);
+        state.query = None;
+        key.ok_or_else(|| {
+            Error::unavailable(format!(
+                "{} has no slot in which `failover_grace` could store its marker",
+                session.connection.server
+            ))
+        })
+    }
+
+    /// Records whether `reading` has found a grace, and reports a new one.
+    fn remember(&self, reading: Reading, server: &str, queued_at: Timestamp) -> Reading {
+        let Some(era) = reading.era else {
+            return reading;
+        };
+        let remaining = time_until_counted(Claim::NewHold, era.age, self.settings.longest_lease);
+        let grace = (!remaining.is_zero()).then(|| {
+            // A caller that reads its reply late must not delay the others.
+            let executed_at = Clock::Boot.now().min(queued_at.after(SLACK / 4));
+            (era, executed_at.after(remaining))
+        });
+        let previous = std::mem::replace(&mut self.state.lock().current, grace);
+        if grace.is_some() && previous.is_none_or(|(previous, _)| previous.start != era.start) {
+            telemetry::failover_grace(server, era.cause, remaining);
+        }
+        reading
+    }
+
+    /// Returns the witnesses' verdict, or an error if that is a refusal.
+    fn verdict(&self, server: &str, epoch: u64, read_at: Timestamp) -> Result<Verdict> {
+        let verdict = match &self.sentinels {
+            Some(sentinels) => sentinels.witnesses.borrow().verdict(server, epoch, read_at),
+            None => Verdict::Confirmed,
+        };
+        if verdict == Verdict::Refused {
+            return Err(self.unconfirmed(server));
+        }
+        Ok(verdict)
+    }
+
+    /// Waits for the reports that a slow link has delayed.
+    async fn await_witnesses(
+        &self,
+        server: &str,
+        epoch: u64,
+        read_at: Timestamp,
+        deadline: Timestamp,
+    ) -> Result<()> {
+        if let Some(sentinels) = &self.sentinels {
+            let mut witnesses = sentinels.witnesses.clone();
+            let is_decided =
+                |all: &Witnesses| all.verdict(server, epoch, read_at) != Verdict::Pending;
+            let decided = async { witnesses.wait_for(is_decided).await.is_ok() };
+            Clock::Boot.timeout_at(deadline, decided).await;
+        }
+        match self.verdict(server, epoch, read_at)? {
+            Verdict::Confirmed => Ok(()),
+            Verdict::Pending | Verdict::Refused => Err(self.unconfirmed(server)),
+        }
+    }
+
+    fn unconfirmed(&self, server: &str) -> Error {
+        let states = (self.sentinels.as_ref()).map(|it| it.witnesses.borrow().describe());
+        Error::unavailable(format!(
+            "too few sentinels confirm that {server} is the master, which `failover_grace` requires: \
+             {}",
+            states.unwrap_or_default()
+        ))
+    }
+}
+
+/// Sends `commands` for the marker `key`, and returns the last reply unless it is an error.
+async fn send(
+    session: &Session,
+    commands: &Commands,
+    key: &str,
+    priority: Priority,
+    deadline: Timestamp,
+) -> Result<Value> {
+    let connection = &session.connection;
+    let rejection = match connection.send(commands, priority, deadline).await? {
+        Value::ServerError(rejection) => marker::refused(&rejection, &connection.server, key),
+        reply => return Ok(reply),
+    };
+    match rejection.subject {
+        Subject::Connection => connection.close(),
+        Subject::Server => session.doubt_role(),
+        Subject::Request | Subject::Unknown => {}
+    }
+    Err(rejection.error)
+}
