@@ -19,6 +19,7 @@ mod exit;
 mod failover;
 mod fault_points;
 mod hand_off;
+mod intents;
 mod large_requests;
 mod latency;
 mod leases;

@@ -327,6 +327,8 @@ impl<'a> OwnerCall<'a> {
         }
         // Writers share an ID and its intent. An upgrade has no intent, so it must not withdraw one.
         pending.upgrades != self.request.upgrades
+            // Its preferred writer has left, and another kind of grant would not remove the intent.
+            || (pending.spec.records_intent && pending.enqueue.is_none())
             // A fenced retry of an unfenced grant would return the previous holder's token.
             || (pending.is_unresolved() && !self.has_settings_of(&pending.spec))
     }

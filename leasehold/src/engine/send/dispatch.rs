@@ -167,7 +167,7 @@ pub(crate) fn acquire_all<'a>(
     store.submit(multi::Acquire { locks, ttl }, options)
 }
 
-/// Releases the hold, whatever its count, and removes its fair queue entry or writer's intent.
+/// Releases the hold, whatever its count, or else removes its fair queue entry or writer's intent.
 pub(crate) fn release(
     store: &Store,
     spec: &HoldSpec,
