@@ -65,7 +65,7 @@ pub enum Topic {
     /// A restart or power failure can lose locks.
     ///
     /// This is a note for `appendfsync everysec`, and a warning for `no` or without an append-only
-    /// file.
+    /// file. With a [failover grace](crate::ClientBuilder::failover_grace), it is always a note.
     #[doc(alias = "AOF", alias = "durability")]
     Persistence,
     /// The number of connections is close to `maxclients`.
@@ -75,7 +75,8 @@ pub enum Topic {
     /// A failover can lose locks that have not been replicated.
     ///
     /// For a master with replicas, this is a warning if `min-replicas-to-write` is 0, and otherwise
-    /// a note.
+    /// a note. With Sentinel and a [failover grace](crate::ClientBuilder::failover_grace), it is always
+    /// a note. A further note says what that setting covers, and how long the current grace lasts.
     Failover,
     /// A master has no replica, or a replica is out of sync.
     ///
@@ -100,7 +101,7 @@ pub enum Topic {
     /// The sentinels are unreachable, disagree on the master, or are too few for a failover.
     ///
     /// Disagreement is an error. Fewer than three sentinels, no quorum, or one that cannot be
-    /// queried is a warning. A URL that lists only one of several gets a note.
+    /// queried is a warning. A URL that omits some gets a note, or with a failover grace a warning.
     Sentinels,
     /// A cluster has unassigned hash slots or fewer than three masters.
     ///

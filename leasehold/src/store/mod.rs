@@ -241,7 +241,20 @@ impl Store {
     }
 
     pub(crate) fn has_master_in_grace(&self) -> bool {
-        matches!(self, Self::Redis(store) if store.get().is_ok_and(|store| store.has_master_in_grace()))
+        match self {
+            Self::Memory(_) | Self::Local(_) => false,
+            Self::Redis(store) => store
+                .get()
+                .is_ok_and(|store| store.grace_remaining().is_some()),
+        }
+    }
+
+    /// Describes what the client's failover grace covers, and how long the current one lasts.
+    pub(crate) fn grace_coverage(&self) -> Option<Finding> {
+        match self {
+            Self::Memory(_) | Self::Local(_) => None,
+            Self::Redis(store) => store.get().ok()?.grace_coverage(),
+        }
     }
 
     /// Returns `true` after [`Store::disconnect`].

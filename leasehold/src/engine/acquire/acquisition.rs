@@ -38,6 +38,7 @@ use crate::engine::spec::request::{AcquireRequest, WaitLimit};
 use crate::engine::state::Engine;
 use crate::error::{Error, Result};
 use crate::model::Timestamp;
+use crate::model::grace::Claim;
 use crate::telemetry::in_span;
 
 /// Why an acquisition failed.
@@ -201,7 +202,8 @@ impl<'a> Acquisition<'a> {
                     Seen::Outage(error) => return Err(Error::clone(error).into()),
                     Seen::Busy => {
                         self.sender.dequeue().await;
-                        if self.request.kind.has_lease() {
+                        let request = self.request;
+                        if request.settings.first_claim(request.kind) == Some(Claim::NewHold) {
                             let store = &self.engine.shared.store;
                             store.check_not_in_grace(self.position.blocked_on)?;
                         }

@@ -44,6 +44,9 @@ pub(crate) async fn run(engine: &Arc<Engine>, reports: &mut [Examined]) -> Resul
         findings: vec![],
     };
     check.run_steps().await?;
+    if locks_work(&check.findings) {
+        check.findings.extend(engine.shared.store.grace_coverage());
+    }
     add_findings(reports, check.findings);
     Ok(())
 }
@@ -53,11 +56,14 @@ pub(crate) fn report_connect_error(reports: &mut [Examined], error: &Error) {
     add_findings(reports, vec![Step::Connect.failure(error, Advice::Server)]);
 }
 
+fn locks_work(findings: &[Finding]) -> bool {
+    (findings.iter()).all(|finding| finding.severity < Severity::Error)
+}
+
 fn add_findings(reports: &mut [Examined], findings: Vec<Finding>) {
-    let locks_work = (findings.iter()).all(|finding| finding.severity < Severity::Error);
     // The check shows that the URL works, but may not have run any command on a given server.
     let has_one_server = reports.len() == 1;
-    if locks_work {
+    if locks_work(&findings) {
         for report in reports.iter_mut() {
             report.downgrade_predictions(|topic| has_one_server || topic == Topic::Role);
         }

@@ -30,6 +30,7 @@ mod tls;
 mod topology;
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 
@@ -37,7 +38,7 @@ use super::credentials::Login;
 use super::url::{StoreUrl, Target};
 use super::{Cursor, EventHandler, KeyPage, Outcome, RequestOptions, Sought};
 use crate::error::Result;
-use crate::model::{Examined, Name, ServerEpoch, Timestamp};
+use crate::model::{Examined, Finding, Name, ServerEpoch, Timestamp};
 use crate::op::Operation;
 use session::state::Session;
 use topology::node::Node;
@@ -188,12 +189,16 @@ impl RedisStore {
         session.map_or(Ok(()), |session| session.check_not_in_grace())
     }
 
-    pub(super) fn has_master_in_grace(&self) -> bool {
-        let sessions = self
-            .discovery
-            .get()
-            .map(|topology| topology.open_sessions());
-        (sessions.iter().flatten()).any(|session| session.check_not_in_grace().is_err())
+    /// Returns how long the longest known grace of a connected master lasts.
+    pub(super) fn grace_remaining(&self) -> Option<Duration> {
+        let sessions = self.discovery.get()?.open_sessions();
+        let remaining =
+            |session: &Arc<Session>| session.check_not_in_grace().err()?.grace_remaining();
+        sessions.iter().filter_map(remaining).max()
+    }
+
+    pub(super) fn grace_coverage(&self) -> Option<Finding> {
+        self.doctor.grace_coverage(self.grace_remaining())
     }
 
     pub(super) async fn check_health(&self, deadline: Timestamp) -> Result<()> {

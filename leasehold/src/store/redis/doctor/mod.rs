@@ -7,6 +7,7 @@
 mod acl;
 mod exclusion;
 mod format;
+mod grace;
 mod probe;
 mod replication;
 mod scripts;
@@ -14,6 +15,7 @@ mod sentinel;
 mod storage;
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures_util::future::join_all;
 
@@ -62,6 +64,7 @@ const MAX_NAME_ATTEMPTS: u32 = 1000;
 pub(super) struct Doctor {
     servers: Arc<Servers>,
     skips_tls_verification: bool,
+    has_failover_grace: bool,
 }
 
 impl Doctor {
@@ -69,7 +72,17 @@ impl Doctor {
         Ok(Self {
             servers: Arc::new(Servers::new(url, settings)?),
             skips_tls_verification: settings.tls.is_insecure(),
+            has_failover_grace: settings.failover_grace.is_some(),
         })
+    }
+
+    fn has_sentinels(&self) -> bool {
+        matches!(*self.servers, Servers::Sentinel(_))
+    }
+
+    /// Describes the client's failover grace, if it has one.
+    pub(super) fn grace_coverage(&self, remaining: Option<Duration>) -> Option<Finding> {
+        (self.has_failover_grace).then(|| grace::coverage(self.has_sentinels(), remaining))
     }
 
     /// Checks every server, for a client whose lock names start with `prefix`.
@@ -127,6 +140,7 @@ impl Doctor {
         if let Some(first) = reports.first_mut() {
             first.extend(self.skips_tls_verification.then(unverified_tls));
         }
+        grace::adapt_findings(&mut reports, self.has_failover_grace, self.has_sentinels());
         Ok(reports)
     }
 }

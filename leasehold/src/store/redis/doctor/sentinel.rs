@@ -1,5 +1,7 @@
 //! Checks that the sentinels agree on the master and can authorize a failover.
 
+use std::collections::BTreeSet;
+
 use futures_util::future::join_all;
 
 use super::format::unseen;
@@ -15,7 +17,7 @@ use crate::store::redis::reply::pairs;
 use crate::store::redis::resp::{Value, cmd};
 use crate::store::redis::topology::sentinel::Group;
 use crate::store::redis::topology::sentinel::choice::{Report, leading};
-use crate::store::redis::topology::sentinel::query::query_master;
+use crate::store::redis::topology::sentinel::query::{query_id, query_master};
 
 /// With fewer sentinels, one host failure may leave no majority.
 const MIN_SENTINELS: u64 = 3;
@@ -31,13 +33,15 @@ struct SentinelReport {
     has_checked_quorum: bool,
     /// The error from `SENTINEL CKQUORUM`, if a failover cannot be authorized.
     quorum_error: Option<String>,
+    /// Its ID, if the client has a failover grace.
+    id: Option<String>,
 }
 
 /// Queries all sentinels. Returns the report, and the master that a new client would choose.
 pub(super) async fn check(group: &Group) -> Result<(Examined, Endpoint)> {
     let mut queries = vec![];
     for logins in &group.sentinels {
-        queries.push(connect_and_query(logins, &group.service));
+        queries.push(connect_and_query(logins, group));
     }
     let results = join_all(queries).await;
     let (mut reports, mut failed) = (vec![], vec![]);
@@ -59,7 +63,8 @@ pub(super) async fn check(group: &Group) -> Result<(Examined, Endpoint)> {
         ));
     };
     let master = group.server.at(&chosen.master)?;
-    let mut findings = findings(&reports, group.sentinels.len());
+    let mut findings = findings(&reports);
+    findings.extend(check_listed(&reports, group));
     findings.extend(reports.iter().filter_map(skipped_checks));
     findings.extend(failed.iter().map(|(name, error)| {
         let seen = format!("cannot query sentinel {name}: {error}");
@@ -74,13 +79,13 @@ pub(super) async fn check(group: &Group) -> Result<(Examined, Endpoint)> {
     Ok((Examined::new(name, what, findings), master))
 }
 
-async fn connect_and_query(logins: &[Endpoint], service: &str) -> Result<SentinelReport> {
+async fn connect_and_query(logins: &[Endpoint], group: &Group) -> Result<SentinelReport> {
     let mut last_error = Error::config("the URL lists no sentinel");
     for sentinel in logins {
         // A sentinel may require the servers' password or none, so try each login.
         match ProbeConnection::connect(sentinel, Pushes::Ignored).await {
             Ok(connection) => {
-                return query(&connection, sentinel.to_string(), service).await;
+                return query(&connection, sentinel.to_string(), group).await;
             }
             Err(error @ Error::Refused(Refusal::Auth(_))) => last_error = error,
             Err(other) => return Err(other),
@@ -92,8 +97,13 @@ async fn connect_and_query(logins: &[Endpoint], service: &str) -> Result<Sentine
 async fn query(
     connection: &ProbeConnection,
     sentinel: String,
-    service: &str,
+    group: &Group,
 ) -> Result<SentinelReport> {
+    let service = &group.service;
+    let id = match group.witnesses {
+        Some(_) => Some(query_id(connection).await?),
+        None => None,
+    };
     let (state, master) = query_master(connection, service).await?;
     let check = cmd(&["SENTINEL", "CKQUORUM", service]);
     let quorum = &connection.send(&check).await?;
@@ -112,10 +122,11 @@ async fn query(
         known: number("num-other-sentinels").map(|others| others + 1),
         has_checked_quorum: quorum_error.is_some() || !matches!(quorum, Value::ServerError(_)),
         quorum_error,
+        id,
     })
 }
 
-fn findings(reports: &[SentinelReport], listed: usize) -> Vec<Finding> {
+fn findings(reports: &[SentinelReport]) -> Vec<Finding> {
     let mut findings = vec![];
     let mut add = |severity, seen: String, why: &str, fix: &str| {
         let finding = Finding::new(severity, Topic::Sentinels, seen, why);
@@ -160,15 +171,35 @@ fn findings(reports: &[SentinelReport], listed: usize) -> Vec<Finding> {
              SENTINEL SET",
         );
     }
-    if let Some(known) = known.filter(|known| listed == 1 && *known > 1) {
-        add(
-            Severity::Note,
-            format!("the URL lists only 1 of {known} sentinels"),
-            "a client that starts while that sentinel is down cannot find the master",
-            "list every sentinel in the URL",
-        );
-    }
     findings
+}
+
+/// Checks that the URL lists every sentinel.
+fn check_listed(reports: &[SentinelReport], group: &Group) -> Option<Finding> {
+    let known = reports.iter().filter_map(|report| report.known).max()?;
+    let ids = reports.iter().filter_map(|report| report.id.as_ref());
+    let aliases = ids.clone().count() - BTreeSet::from_iter(ids).len();
+    let listed = group.sentinels.len() - aliases;
+    if listed as u64 >= known {
+        return None;
+    }
+    let seen = format!("the URL lists only {listed} of {known} sentinels");
+    let (severity, why) = match group.witnesses {
+        Some(_) => (
+            Severity::Warning,
+            "clients that list different sentinels can confirm different masters, so \
+             `failover_grace` may not cover a failover",
+        ),
+        None => (
+            Severity::Note,
+            "a client that starts while those in the URL are down cannot find the master",
+        ),
+    };
+    Some(
+        Finding::new(severity, Topic::Sentinels, seen, why).with_fix(
+            "list every sentinel in the URL; SENTINEL RESET makes a sentinel forget removed ones",
+        ),
+    )
 }
 
 fn skipped_checks(report: &SentinelReport) -> Option<Finding> {
