@@ -247,6 +247,23 @@ pub(crate) struct Global {
     )]
     pub(crate) replicas: Option<u32>,
 
+    /// Keep locks exclusive through a restart or failover; TIME is the longest lease of any client
+    ///
+    /// A new master, or one that is used for the first time, then grants no lock for TIME plus 2s.
+    /// `run`, `elect` and `acquire` wait for the end of that grace, even with --no-wait or --wait,
+    /// and `renew` fails. A longer --ttl or --lease is an error. All clients of a lock need this
+    /// option, and a Sentinel URL must list every sentinel. `doctor` starts the first grace, and says
+    /// which faults the option covers.
+    #[arg(
+        long,
+        global = true,
+        value_name = "TIME",
+        env = "LEASEHOLD_FAILOVER_GRACE",
+        value_parser = duration,
+        hide_short_help = true
+    )]
+    pub(crate) failover_grace: Option<Duration>,
+
     /// Directory in which processes list their locks for crash recovery
     ///
     /// `run` and `elect` list their locks there, so that another process can release them even if

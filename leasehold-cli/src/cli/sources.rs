@@ -17,6 +17,7 @@ use crate::output::split_quoted;
 /// How library messages name a setting, and the option that the CLI names instead.
 const SETTINGS: &[(&str, &str)] = &[
     ("`ca_certificate`", "cacert"),
+    ("`failover_grace`", "failover-grace"),
     ("`label`", "label"),
     ("`longest_lease`", "longest-lease"),
     ("`map_addresses`", "map-address"),

@@ -3,6 +3,7 @@
 use leasehold::{Client, Error};
 
 use super::client::dry_run_client;
+use super::grace;
 use super::hints::{self, Expected};
 use super::locks::AnyLock;
 use super::session::{Acquisition, Cleanup, busy_message, connect_within};
@@ -60,7 +61,8 @@ async fn acquire_and_print(
         busy: task.busy,
     };
     let attempt = async {
-        let guard = acquisition.locks.acquire(task.wait_limit).await?;
+        let acquire = async |wait_limit| acquisition.locks.acquire(wait_limit).await;
+        let guard = grace::outlast(task.wait_limit, acquire).await?;
         Ok(guard.ok_or_else(|| busy_message(&task.locks)))
     };
     let guard = match acquisition.run(attempt, signals, cleanup).await? {

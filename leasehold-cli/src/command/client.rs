@@ -10,7 +10,7 @@ use crate::config::{LockRef, StoreConfig};
 
 /// Returns a builder with the connection options applied. Reads the TLS files.
 pub(super) fn builder(store: &StoreConfig, label: &str) -> Result<ClientBuilder, Error> {
-    let builder = Client::builder().prefix(&store.prefix).label(label);
+    let builder = common_builder(store, label);
     // `--wait` limits the wait for a lock. A request has the same timeouts as with `--no-wait`.
     let builder = builder.min_request_time(Duration::MAX);
     let mut builder = store.tls.apply(builder, &store.sources)?;
@@ -70,6 +70,14 @@ pub(super) async fn lock_status(client: &Client, lock: &LockRef) -> Result<Optio
 
 /// Returns a client on an in-memory store. It validates settings as a connected client would.
 pub(super) fn dry_run_client(store: &StoreConfig, label: &str) -> Client {
+    common_builder(store, label).memory(&Memory::new())
+}
+
+/// Returns a builder with the options that apply to every kind of store.
+fn common_builder(store: &StoreConfig, label: &str) -> ClientBuilder {
     let builder = Client::builder().prefix(&store.prefix).label(label);
-    builder.memory(&Memory::new())
+    match store.failover_grace {
+        Some(longest_lease) => builder.failover_grace(longest_lease),
+        None => builder,
+    }
 }

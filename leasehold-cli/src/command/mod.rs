@@ -9,6 +9,7 @@ mod doctor;
 mod elect;
 mod execution;
 mod flock;
+mod grace;
 mod held_locks;
 mod hints;
 mod job;

@@ -58,6 +58,7 @@ pub(super) async fn claim(
     client: &Client,
     task: &Run,
     spec: &JobSpec,
+    wait_limit: WaitLimit,
     mut predecessor: Predecessor<'_>,
 ) -> Result<Attempt, Error> {
     if spec.is_approximate {
@@ -66,7 +67,7 @@ pub(super) async fn claim(
              --once-per and --offset a whole number of months, or use --cron",
         );
     }
-    let wait = match task.wait_limit {
+    let wait = match wait_limit {
         WaitLimit::Timeout(wait) => wait,
         WaitLimit::NoWait | WaitLimit::Unbounded => Duration::ZERO,
     };

@@ -5,6 +5,7 @@ use std::io;
 use rustix::process::getpgrp;
 use rustix::termios::{tcgetpgrp, tcgetwinsize};
 
+use super::grace;
 use crate::stderr;
 
 /// Moves the cursor to the start of the line and erases the line.
@@ -20,6 +21,7 @@ impl StatusLine {
             // A terminal of unknown width reports 0.
             let width = tcgetwinsize(io::stderr()).map_or(0, |size| usize::from(size.ws_col));
             let width = if width == 0 { 80 } else { width };
+            let text = grace::status().unwrap_or_default() + text;
             // A line that wraps could not be erased.
             let text: String = text.chars().take(width - 1).collect();
             stderr::write(format!("{CLEAR_LINE}{text}"));

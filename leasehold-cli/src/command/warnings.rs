@@ -4,12 +4,13 @@ use std::collections::BTreeSet;
 use std::fmt::Debug;
 use std::io::{IsTerminal, stderr};
 use std::sync::{Mutex, MutexGuard, PoisonError};
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 
 use tracing::field::Field;
 use tracing::span::{Attributes, Id, Record};
 use tracing::{Event, Level, Metadata, Subscriber};
 
+use super::grace;
 use crate::cli::Sources;
 use crate::output;
 
@@ -93,6 +94,11 @@ impl Subscriber for Printer {
         event.record(&mut |field: &Field, value: &dyn Debug| match field.name() {
             "message" => message = format!("{value:?}"),
             "event" if event.metadata().target() == TARGET => {}
+            // Only the event of a failover grace has this field, which its message repeats.
+            "remaining_ms" => {
+                let millis = format!("{value:?}").parse().unwrap_or(0);
+                grace::record(Duration::from_millis(millis));
+            }
             name => fields.push(format!(" {name}={value:?}")),
         });
         // The CLI validates its settings on an in-memory store.

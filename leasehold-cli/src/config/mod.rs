@@ -50,6 +50,19 @@ pub(crate) enum Task {
     Request(Request),
 }
 
+impl Task {
+    /// Returns `true` if the task acquires or renews a lease.
+    fn relies_on_lease(&self) -> bool {
+        matches!(
+            self,
+            Self::Run(_)
+                | Self::Acquire(_)
+                | Self::Doctor { .. }
+                | Self::Request(Request::Renew(_))
+        )
+    }
+}
+
 /// A subcommand that needs a store, but no signal handling or cleanup.
 #[derive(Debug)]
 pub(crate) enum Request {
@@ -135,6 +148,8 @@ impl TryFrom<Cli> for Config {
         if let Task::Run(run) = &task {
             run.check_store(&store)?;
         }
+        // `release` adopts its hold, which a grace would refuse.
+        store.failover_grace.take_if(|_| !task.relies_on_lease());
         Ok(Self {
             store,
             task,

@@ -48,6 +48,9 @@ pub(crate) struct StoreConfig {
     /// How many replicas must acknowledge a lock.
     #[serde(skip)]
     pub(crate) replicas: Option<u32>,
+    /// The longest lease of any client. `None` if this process neither acquires nor renews one.
+    #[serde(skip)]
+    pub(crate) failover_grace: Option<Duration>,
     /// The maximum TTL that any client of a RedLock uses.
     pub(crate) longest_lease: Option<Duration>,
     #[serde(skip)]
@@ -125,6 +128,7 @@ impl StoreConfig {
                 address_map: global.map_address,
                 sharded: global.sharded_pubsub,
                 replicas: global.replicas,
+                failover_grace: global.failover_grace,
                 longest_lease: global.longest_lease,
                 recovery_dir: global.recovery_dir,
                 recovery_delay: None,
@@ -204,9 +208,12 @@ impl StoreConfig {
             let value = if sharded { "yes" } else { "no" };
             environment.push(("LEASEHOLD_SHARDED_PUBSUB", Some(value.into())));
         }
-        if let Some(longest) = self.longest_lease {
-            let value = format!("{}ms", longest.as_millis());
-            environment.push(("LEASEHOLD_LONGEST_LEASE", Some(value.into())));
+        for (variable, time) in [
+            ("LEASEHOLD_LONGEST_LEASE", self.longest_lease),
+            ("LEASEHOLD_FAILOVER_GRACE", self.failover_grace),
+        ] {
+            let value = time.map(|time| format!("{}ms", time.as_millis()));
+            environment.extend(value.map(|value| (variable, Some(value.into()))));
         }
         if let Some(replicas) = self.replicas {
             let value = replicas.to_string();
@@ -355,6 +362,7 @@ mod tests {
             map_address: vec![],
             sharded_pubsub: None,
             replicas: None,
+            failover_grace: None,
             longest_lease: None,
             recovery_dir: None,
             log: None,

@@ -20,6 +20,7 @@ mod cron;
 mod doctor;
 mod election;
 mod errors;
+mod failover_grace;
 mod flock;
 mod full_disk;
 mod help;

@@ -366,7 +366,7 @@ impl ClientBuilder {
     ///
     /// A new master then grants no lock or permit until every lease that it may have forgotten has
     /// ended: for `longest_lease` plus 2 s. The first use of a server starts such a grace too. The
-    /// manual describes [which faults this covers](crate::manual::guarantees#failover-grace), and
+    /// manual describes [which faults this covers](crate::manual::failover), and
     /// how to choose the TTL.
     ///
     /// Every client that shares a lock needs the setting, with a value that covers the leases of
@@ -375,7 +375,7 @@ impl ClientBuilder {
     ///
     /// | Call | During a grace |
     /// |---|---|
-    /// | `lock`, campaigns and job loops | Wait until it ends, which does not count as an outage |
+    /// | `lock`, campaigns, job loops and jobs that cron starts | Wait until it ends, which does not count as an outage |
     /// | `try_lock`, `try_upgrade`, `adopt`, and `try_lock_for` at its limit | Fail with the [remaining time](Error::grace_remaining) |
     /// | Renewals, `extend`, re-entries and downgrades | Succeed after the first 2 s |
     /// | Releases, reads, semaphores without leases, latches and counters | Are not affected |

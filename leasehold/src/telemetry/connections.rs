@@ -7,6 +7,7 @@ use super::labels::{CONFIG_TARGET, event};
 use super::metrics;
 use super::relay::{emit, log};
 use crate::error::Error;
+use crate::model::millis;
 
 /// What a connection is for.
 #[derive(Clone, Copy, Debug)]
@@ -84,10 +85,11 @@ pub(crate) fn job_abandoned(lock: &str, host: &str) {
 /// Reports that a master grants no lock for the `remaining` time. The CLI prints this too.
 pub(crate) fn failover_grace(server: &str, cause: &'static str, remaining: Duration) {
     let server = server.to_owned();
+    let remaining_ms = millis(remaining);
     emit(move || {
-        let message = "the master is in its failover grace, and grants no lock until that ends";
         tracing::warn!(
-            target: CONFIG_TARGET, event = "failover_grace", server, cause, ?remaining, "{message}"
+            target: CONFIG_TARGET, event = "failover_grace", server, cause, remaining_ms,
+            "the master is in its failover grace, and grants no lock for {remaining:.1?}"
         );
     });
 }

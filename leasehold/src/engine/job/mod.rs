@@ -127,9 +127,10 @@ impl Job<'_> {
         self.engine.shared.telemetry.job_scheduled(&self.mutex.name);
         let clock = self.engine.shared.clock;
         let deadline = clock.now().after(wait);
+        let is_cron = self.rules.schedule.is_started_by_cron();
         let mut wanted = None;
         // A call that cannot wait serves whichever period is current when it has the mutex.
-        let mut may_wait = !wait.is_zero() || self.rules.schedule.is_started_by_cron();
+        let mut may_wait = !wait.is_zero() || is_cron;
         loop {
             let limit = || limit_of(deadline.since(clock.now()));
             let due = async {
@@ -163,6 +164,11 @@ impl Job<'_> {
                 Err(error) => Err(error),
             };
             match result {
+                // The scheduler does not call again, and this call may itself have started the grace.
+                Err(error) if is_cron && error.grace_remaining().is_some() => {
+                    self.sleep(error.grace_remaining().unwrap_or_default())
+                        .await?;
+                }
                 Err(error) if clock.is_before(deadline) => self.back_off(error).await?,
                 result => return result,
             }
