@@ -16,6 +16,7 @@ mod damaged_keys;
 mod doctor;
 mod election;
 mod error_messages;
+mod failover_grace;
 mod fair;
 mod fencing;
 mod golden;

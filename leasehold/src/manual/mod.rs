@@ -56,6 +56,10 @@ pub mod cookbook {
 pub mod crash_recovery {}
 
 #[doc = include_str!("rustdoc_links.txt")]
+#[doc = include_str!("failover.md")]
+pub mod failover {}
+
+#[doc = include_str!("rustdoc_links.txt")]
 #[doc = include_str!("fencing.md")]
 pub mod fencing {}
 

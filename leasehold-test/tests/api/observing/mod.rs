@@ -162,12 +162,29 @@ async fn trigger_all_telemetry(capture: &Capture) {
     waiting.await.unwrap().unwrap().release().await.unwrap();
 
     recover_a_lock().await;
+    wait_for_a_grace(capture).await;
 
     // Close a client that holds a lock.
     let closed = one.mutex("closed").ttl(TTL).lock().await.unwrap();
     one.close_and_release().await;
     closed.lost().await;
     two.close().await;
+}
+
+async fn wait_for_a_grace(capture: &Capture) {
+    let server = Server::start().await;
+    let builder = Client::builder().ttl(TTL).failover_grace(TTL);
+    let client = builder.connect(&server.url()).await.unwrap();
+    let gauge = || capture.metrics.value("leasehold_failover_grace");
+    eventually("the gauge is set", async || gauge() == 1.0).await;
+    let guard = client.mutex("g").lock().await.unwrap();
+    guard.release().await.unwrap();
+    eventually("the gauge is cleared", async || gauge() == 0.0).await;
+    let events = capture.traces.named("failover_grace");
+    assert_eq!(events.len(), 1, "{events:?}");
+    assert_eq!(events[0]["remaining_ms"], "4000");
+    assert!(events[0]["cause"].contains("first use"), "{events:?}");
+    client.close().await;
 }
 
 /// Unlocking the recovery file stands in for the death of the process.

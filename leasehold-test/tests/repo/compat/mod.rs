@@ -2,6 +2,7 @@
 
 mod api;
 mod custody_keys;
+mod era_marker;
 mod escaped_names;
 mod fixture;
 mod holder_records;

@@ -5,7 +5,6 @@
 -- ARGV[3]  the epoch, which the reply repeats
 -- reply    {epoch, start in ms, age in ms, cause} | {epoch}: the era has not started
 local marker, scope, may_start, epoch = KEYS[1], ARGV[1], ARGV[2] == '1', tonumber(ARGV[3])
-local start_field, cause_field = 'start:' .. scope, 'cause:' .. scope
 
 local info = redis.call('info', 'replication')
 -- A replica reports the replication ID of its master.
@@ -20,25 +19,25 @@ local id = string.match(info, ':(%w*)', id_at)
 local time = redis.call('time')
 local now = time[1] * 1000 + math.floor(time[2] / 1000)
 
-local stored = redis.call('hmget', marker, 'replid', start_field, cause_field)
-local is_same_id = stored[1] == id
-local start = is_same_id and tonumber(stored[2])
+local stored_id = redis.call('hget', marker, 'replid')
+local stored = stored_id == id and redis.call('hget', marker, scope)
+local start, cause = string.match(stored or '', '^(%d+) (%a+)$')
+start = start and tonumber(start)
 if start and start <= now then
-    return {epoch, start, now - start, stored[3]}
+    return {epoch, start, now - start, cause}
 elseif not may_start then
     return {epoch}
 end
 
 -- A server at maxmemory accepts a deletion, and every later write of the same script.
-local cause
-if is_same_id then
+if stored_id == id then
     cause = start and 'clock' or 'scope'
-    redis.call('hdel', marker, start_field)
-elseif stored[1] or redis.call('hlen', marker) == 0 then
-    cause = stored[1] and 'replid' or 'missing'
+    redis.call('hdel', marker, scope)
+elseif stored_id or redis.call('hlen', marker) == 0 then
+    cause = stored_id and 'replid' or 'missing'
     redis.call('del', marker)
 else
     return redis.error_reply('DAMAGED the key is a hash without the field replid')
 end
-redis.call('hset', marker, 'replid', id, start_field, string.format('%.0f', now), cause_field, cause)
+redis.call('hset', marker, 'replid', id, scope, string.format('%.0f %s', now, cause))
 return {epoch, now, 0, cause}

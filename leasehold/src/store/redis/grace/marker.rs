@@ -126,7 +126,7 @@ pub(super) fn refused(rejection: &ServerError, server: &str, key: &str) -> Error
         // The marker's slot has moved.
         _ if class.redirect.is_some() => Error::unavailable(problem),
         Error::Refused(Refusal::Permission(_)) => Error::Refused(Refusal::Permission(format!(
-            "{problem}; allow that key, and the commands INFO, TIME, HMGET, HLEN, HSET, HDEL and DEL"
+            "{problem}; allow that key, and the commands INFO, TIME, HGET, HLEN, HSET, HDEL and DEL"
         ))),
         Error::Protocol(_) | Error::Refused(Refusal::ScriptsDisabled(_)) => Error::config(format!(
             "{problem}; scripts must be able to call INFO and TIME, and the key must have no other use"

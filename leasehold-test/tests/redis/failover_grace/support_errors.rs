@@ -1,0 +1,88 @@
+//! The setting is never ignored: a deployment that cannot support it gets an error.
+
+use std::time::Duration;
+
+use leasehold::{Client, Error, Refusal};
+use leasehold_test::proxy::front::{Front, Handling};
+use leasehold_test::{Server, eventually};
+
+use super::{builder, connect_after_grace};
+
+/// Returns the errors of an eager client and of a lazy one.
+async fn errors(url: &str) -> [Error; 2] {
+    let lazy = async { builder().lazy().connect(url).await?.mutex("x").lock().await };
+    let eager = builder().connect(url).await.unwrap_err();
+    [eager, lazy.await.unwrap_err()]
+}
+
+#[track_caller]
+fn assert_config(errors: [Error; 2], expected: &str) {
+    for error in errors {
+        let is_named = error.to_string().contains(expected);
+        assert!(matches!(error, Error::Config(_)) && is_named, "{error}");
+    }
+}
+
+#[tokio::test]
+async fn a_server_that_lacks_a_command_of_the_query_is_a_configuration_error() {
+    let server = Server::start_with(&["--rename-command", "TIME", ""]).await;
+    assert_config(errors(&server.url()).await, "INFO and TIME");
+    eventually("the grant is rolled back", async || {
+        server.keys().await.is_empty()
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn a_server_that_may_be_a_proxy_is_a_configuration_error() {
+    let server = Server::start().await;
+    let front = Front::start(server.port(), |request| {
+        if request.is_any(&["CLIENT INFO"]) {
+            Handling::refuse("ERR unknown subcommand")
+        } else {
+            Handling::Forward
+        }
+    })
+    .await;
+    assert_config(errors(&front.url()).await, "may be a proxy");
+}
+
+#[tokio::test]
+async fn a_url_with_two_sentinels_is_a_configuration_error() {
+    let url = "redis-sentinel://127.0.0.1:1,127.0.0.1:2,127.0.0.1:1/locks";
+    assert_config(errors(url).await, "at least 3 different sentinels");
+}
+
+#[tokio::test]
+async fn a_zero_limit_is_a_configuration_error() {
+    let builder = Client::builder().failover_grace(Duration::ZERO);
+    let error = builder.connect("memory:").await.unwrap_err();
+    assert!(
+        error.to_string().contains("`failover_grace` must be"),
+        "{error}"
+    );
+}
+
+#[tokio::test]
+async fn the_documented_acl_needs_info_in_addition() {
+    let server = Server::start().await;
+    let manual = include_str!("../../../../leasehold/src/manual/operations.md");
+    let user = manual.lines().find(|line| line.starts_with("ACL SETUSER "));
+    let user = user.unwrap().replace("app:", "");
+    let rules = Vec::from_iter(user.split(' ').filter(|rule| *rule != "+client|setinfo"));
+    // Without a prefix, the first pattern is `~*`, after which the server accepts no other.
+    let is_redundant = |rule: &&str| rule.starts_with('~') && *rule != "~*";
+    let rules = Vec::from_iter(rules.into_iter().filter(|rule| !is_redundant(rule)));
+    server.query::<()>(&rules).await;
+    let url = format!("redis://locks:change-me@127.0.0.1:{}", server.port());
+    for error in errors(&url).await {
+        let is_denied = matches!(error, Error::Refused(Refusal::Permission(_)));
+        assert!(is_denied && error.to_string().contains("INFO"), "{error}");
+    }
+    assert!(manual.contains("| `failover_grace` | `+info`"));
+    server
+        .query::<()>(&["ACL", "SETUSER", "locks", "+info"])
+        .await;
+    let client = connect_after_grace(&server, &url).await;
+    assert!(client.mutex("y").try_lock().await.unwrap().is_some());
+}

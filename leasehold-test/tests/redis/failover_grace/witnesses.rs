@@ -1,0 +1,175 @@
+//! Which reports of the sentinels make a reply count. The sentinels are imitations, so that each
+//! reports what the test wants.
+
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use leasehold::{Client, Error};
+use leasehold_test::proxy::front::{Front, Handling, Request};
+use leasehold_test::proxy::{Action, Point, Trigger};
+use leasehold_test::{LONG, Proxy, Server, eventually};
+
+use super::{GRACE, MARKER, add_age, builder, connect, connect_after_grace, in_grace};
+
+#[derive(Clone)]
+struct Report {
+    /// `None` if the sentinel lacks `SENTINEL MYID`.
+    id: Option<usize>,
+    port: u16,
+    epoch: u64,
+    /// How often clients have received it.
+    queries: usize,
+}
+
+struct Sentinels {
+    reports: Arc<Mutex<Vec<Report>>>,
+    fronts: Vec<Front>,
+}
+
+fn reply(report: &mut Report, request: &Request) -> Handling {
+    if request.is_any(&["SENTINEL MASTER"]) {
+        report.queries += 1;
+        Handling::Reply(format!("*2\r\n+config-epoch\r\n+{}\r\n", report.epoch))
+    } else if request.is_any(&["SENTINEL GET-MASTER-ADDR-BY-NAME"]) {
+        Handling::Reply(format!("*2\r\n+127.0.0.1\r\n+{}\r\n", report.port))
+    } else if request.is_any(&["SENTINEL MYID"]) {
+        let id = report.id.map(|id| Handling::Reply(format!("+{id}\r\n")));
+        id.unwrap_or_else(|| Handling::refuse("ERR Unknown sentinel subcommand 'myid'"))
+    } else {
+        Handling::Forward
+    }
+}
+
+impl Sentinels {
+    /// Starts three sentinels that name the master at `port`. `server` answers their handshakes.
+    async fn start(server: &Server, port: u16) -> Self {
+        let report = |id| Report {
+            id: Some(id),
+            port,
+            epoch: 0,
+            queries: 0,
+        };
+        let reports = Arc::new(Mutex::new(Vec::from_iter((0..3).map(report))));
+        let mut fronts = vec![];
+        for index in 0..3 {
+            let reports = Arc::clone(&reports);
+            let rule = move |request: &Request| reply(&mut reports.lock().unwrap()[index], request);
+            fronts.push(Front::start(server.port(), rule).await);
+        }
+        Self { reports, fronts }
+    }
+
+    fn url(&self) -> String {
+        let hosts = self
+            .fronts
+            .iter()
+            .map(|it| format!("127.0.0.1:{}", it.port()));
+        format!("redis-sentinel://{}/locks", Vec::from_iter(hosts).join(","))
+    }
+
+    fn set(&self, indexes: &[usize], change: impl Fn(&mut Report)) {
+        let mut reports = self.reports.lock().unwrap();
+        for &index in indexes {
+            change(&mut reports[index]);
+            reports[index].queries = 0;
+        }
+    }
+
+    /// Waits until the only client has processed the latest reports, after which it asks again.
+    async fn are_known(&self) {
+        eventually("the client has the reports", async || {
+            let reports = self.reports.lock().unwrap();
+            reports.iter().all(|report| report.queries >= 2)
+        })
+        .await;
+    }
+}
+
+/// Asserts that a call fails for lack of witnesses.
+async fn assert_unconfirmed(client: &Client) {
+    let result = client.mutex("x").try_lock_for(Duration::from_secs(1)).await;
+    let error = result.unwrap_err();
+    assert!(error.to_string().contains("too few sentinels"), "{error}");
+}
+
+#[tokio::test]
+async fn a_new_epoch_starts_a_grace_on_the_same_server() {
+    let server = Server::start().await;
+    let sentinels = Sentinels::start(&server, server.port()).await;
+    let client = connect_after_grace(&server, &sentinels.url()).await;
+    let _held = client.mutex("x").try_lock().await.unwrap().unwrap();
+    sentinels.set(&[0, 1], |report| report.epoch = 2);
+    sentinels.are_known().await;
+    in_grace(client.mutex("y").try_lock().await);
+}
+
+#[tokio::test]
+async fn clients_with_and_without_sentinels_have_separate_starts() {
+    let server = Server::start().await;
+    let sentinels = Sentinels::start(&server, server.port()).await;
+    let direct = connect_after_grace(&server, &server.url()).await;
+    in_grace(connect(&sentinels.url()).await.mutex("x").try_lock().await);
+    assert!(direct.mutex("y").try_lock().await.unwrap().is_some());
+    let fields: Vec<String> = server.query(&["HKEYS", MARKER]).await;
+    assert_eq!(fields, ["replid", "direct", "sentinel:locks:0"]);
+}
+
+#[tokio::test]
+async fn one_sentinel_neither_starts_an_era_nor_confirms_it() {
+    let (old, new) = (Server::start().await, Server::start().await);
+    let sentinels = Sentinels::start(&old, old.port()).await;
+    let client = connect_after_grace(&old, &sentinels.url()).await;
+    let switch = |report: &mut Report| (report.port, report.epoch) = (new.port(), 1);
+    sentinels.set(&[0], switch);
+    sentinels.are_known().await;
+    assert_unconfirmed(&client).await;
+    assert!(new.keys().await.is_empty());
+
+    sentinels.set(&[1], switch);
+    eventually("an idle client has started the era", async || {
+        new.keys().await == [MARKER]
+    })
+    .await;
+    add_age(&new, MARKER, GRACE).await;
+    let later = connect(&sentinels.url()).await;
+    client.close().await;
+    assert!(later.mutex("y").try_lock().await.unwrap().is_some());
+    sentinels.set(&[1], |report| (report.port, report.epoch) = (old.port(), 0));
+    sentinels.are_known().await;
+    assert_unconfirmed(&later).await;
+}
+
+#[tokio::test]
+async fn the_sentinels_must_still_confirm_the_master_when_its_reply_is_read() {
+    let server = Server::start().await;
+    let proxy = Proxy::start(server.port()).await;
+    let sentinels = Sentinels::start(&server, proxy.port()).await;
+    let client = connect_after_grace(&server, &sentinels.url()).await;
+    let is_acquire = Trigger::matching(|words| words.iter().any(|word| word == "x"));
+    let stalled = proxy.inject(is_acquire, Point::BeforeExecution, Action::Stall);
+    let mutex = client.mutex("x").ttl(LONG);
+    let fail_over_and_back = async {
+        eventually("the request is sent", async || stalled.has_fired()).await;
+        sentinels.set(&[0, 1, 2], |report| report.epoch = 2);
+        sentinels.are_known().await;
+        stalled.resume();
+    };
+    let (result, ()) = tokio::join!(mutex.try_lock(), fail_over_and_back);
+    in_grace(result);
+}
+
+#[tokio::test]
+async fn sentinels_need_three_different_ids() {
+    let server = Server::start().await;
+    let sentinels = Sentinels::start(&server, server.port()).await;
+    for (id, expected) in [(Some(0), "leads to only 2"), (None, "SENTINEL MYID")] {
+        sentinels.set(&[1], |report| report.id = id);
+        sentinels.set(&[2], |report| report.id = id.map(|_| 2));
+        let client = builder().lazy().connect(&sentinels.url()).await.unwrap();
+        sentinels.are_known().await;
+        let error = client.mutex("x").lock().await.unwrap_err();
+        let is_named = error.to_string().contains(expected);
+        assert!(matches!(error, Error::Config(_)) && is_named, "{error}");
+        client.close().await;
+    }
+}
