@@ -80,6 +80,13 @@ enum What {
         #[arg(long, conflicts_with = "filter")]
         page: Option<PathBuf>,
     },
+    /// Measure the throughput, the round trips and the pause of the failover grace.
+    #[cfg(feature = "rivals")]
+    Grace {
+        /// Replace the "Failover grace" section of this Markdown file with the results.
+        #[arg(long)]
+        page: Option<PathBuf>,
+    },
     /// Count the heap allocations per op. Needs Valgrind.
     #[cfg(feature = "rivals")]
     Allocations,
@@ -227,6 +234,8 @@ async fn measure(
         What::Targets { page } => (page, "Fairness, throughput and scaling"),
         #[cfg(feature = "rivals")]
         What::Counts { page, .. } => (page, "Instruction counts"),
+        #[cfg(feature = "rivals")]
+        What::Grace { page } => (page, "Failover grace"),
         What::Command { page, .. } => (page, "Command line"),
         What::All { page } => (page, "Single server"),
         What::Beside { page, .. } => (page, "Other libraries"),
@@ -270,6 +279,8 @@ async fn run_scenarios(what: &What, run: &Run, report: &mut Report) -> Result<()
         }
         #[cfg(feature = "rivals")]
         What::Allocations => counts::allocations::measure(report).await,
+        #[cfg(feature = "rivals")]
+        What::Grace { .. } => targets::grace::measure(run, report).await,
         What::Values => targets::values::measure(run, report).await,
         What::Permits => targets::permits::measure(run, report).await,
         What::Scaling { filter } => {

@@ -2,6 +2,8 @@
 
 pub(crate) mod command;
 pub(crate) mod contention;
+#[cfg(feature = "rivals")]
+pub(crate) mod grace;
 pub(crate) mod permits;
 mod proxy;
 pub(crate) mod renewals;

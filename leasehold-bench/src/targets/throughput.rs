@@ -5,29 +5,34 @@ use rslock::LockManager;
 
 use crate::contender::{Contender, label_with_tasks, run_tasks};
 use crate::cores;
-use crate::figures::{RELATIVE_THROUGHPUT, Timing, column, median_cell, ratio_cell};
+use crate::figures::{RELATIVE_THROUGHPUT, Timing, column, median_cell, ratio_cell, ratios};
 use crate::minimal::Minimal;
 use crate::report::Report;
 use crate::run::{BoxError, Run};
 use crate::server::Server;
 
 const FORMATS: [(&str, Wire); 2] = [("hash", Wire::Redisson), ("plain", Wire::Plain)];
-const TASKS: usize = 64;
+pub(super) const TASKS: usize = 64;
 const REDLOCK_SERVERS: usize = 5;
 
 const SHARED_CORES: &str =
     "Each spawned task has its own lock name. Clients and servers share all cores.";
-const SEPARATE_CORES: &str =
+pub(super) const SEPARATE_CORES: &str =
     "Each spawned task has its own lock name. The client and the server have one core each.";
 
 /// A lock implementation, with one contender per task.
-struct Variant {
+pub(super) struct Variant {
     label: String,
     tasks: Vec<Contender>,
 }
 
 impl Variant {
-    fn new(run: &Run, label: &str, tasks: usize, lock: impl Fn(String) -> Contender) -> Self {
+    pub(super) fn new(
+        run: &Run,
+        label: &str,
+        tasks: usize,
+        lock: impl Fn(String) -> Contender,
+    ) -> Self {
         Self {
             label: label_with_tasks(tasks, label),
             tasks: (0..tasks).map(|_| lock(run.unique_name())).collect(),
@@ -53,10 +58,10 @@ impl Sample {
 }
 
 /// The label and rounds of each variant. The first is Leasehold's, and the baseline for ratios.
-struct Comparison(Vec<(String, Vec<Sample>)>);
+pub(super) struct Comparison(Vec<(String, Vec<Sample>)>);
 
 impl Comparison {
-    async fn measure(
+    pub(super) async fn measure(
         run: &Run,
         servers: &[Server],
         variants: &mut [Variant],
@@ -72,7 +77,13 @@ impl Comparison {
         Ok(Self(labels.zip(results).collect()))
     }
 
-    fn add_table(&self, report: &mut Report, title: &str, caption: &str) {
+    /// Returns the throughput of the variant at `index` in each round, relative to the first.
+    pub(super) fn relative_throughput(&self, index: usize) -> Vec<f64> {
+        let throughput = |index: usize| column(&self.0[index].1, Sample::throughput);
+        ratios(&throughput(index), &throughput(0))
+    }
+
+    pub(super) fn add_table(&self, report: &mut Report, title: &str, caption: &str) {
         let more = [
             "Server CPU (µs/op)",
             RELATIVE_THROUGHPUT,
