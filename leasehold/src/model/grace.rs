@@ -7,6 +7,7 @@
 //! 1. No lease exceeds L.
 //! 2. A client starts an era only after more than half of the witnesses have reported it.
 //! 3. A reply counts only if at least half of them have reported its era within S before it was read.
+//!    The era's age is part of the reply, even if a later request reads it.
 //! 4. A renewal counts only at an age of S, and a new hold only at an age of L + S.
 //!
 //! For an era that starts at T, they give these invariants:

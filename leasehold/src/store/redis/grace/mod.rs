@@ -108,11 +108,12 @@ impl FailoverGrace {
         deadline: Timestamp,
     ) -> Result<()> {
         let server = &*session.connection.server;
-        let read_at = Clock::Boot.now();
         let reading = match trailer.and_then(Reading::parse) {
             Some(reading) => self.remember(reading, server, queued_at),
             None => Box::pin(self.read(session, priority, deadline)).await?,
         };
+        // An era keeps aging on a replaced master, so the reports must be recent when its age is read.
+        let read_at = Clock::Boot.now();
         let Some(era) = reading.era else {
             return Err(self.unconfirmed(server));
         };
