@@ -159,6 +159,32 @@ async fn the_sentinels_must_still_confirm_the_master_when_its_reply_is_read() {
 }
 
 #[tokio::test]
+async fn reports_must_be_recent_when_a_later_request_reads_the_age() {
+    let server = Server::start().await;
+    let proxy = Proxy::start(server.port()).await;
+    let sentinels = Sentinels::start(&server, proxy.port()).await;
+    let client = connect_after_grace(&server, &sentinels.url()).await;
+    sentinels.are_known().await;
+    let is_query = Trigger::matching(|words| words.iter().any(|word| word == MARKER));
+    proxy.reject(is_query, "NOSCRIPT No matching script");
+    let is_load = |words: &[String]| words.iter().any(|word| word.contains("master_replid"));
+    let stalled = proxy.inject(
+        Trigger::matching(is_load),
+        Point::BeforeExecution,
+        Action::Stall,
+    );
+    let lose_sentinels = async {
+        eventually("the query is repeated", async || stalled.has_fired()).await;
+        drop(sentinels);
+        tokio::time::sleep(Duration::from_secs(2)).await;
+        stalled.resume();
+    };
+    let mutex = client.mutex("x").outage(Duration::from_secs(4));
+    let (result, ()) = tokio::join!(mutex.lock(), lose_sentinels);
+    assert!(result.unwrap_err().is_retryable());
+}
+
+#[tokio::test]
 async fn sentinels_need_three_different_ids() {
     let server = Server::start().await;
     let sentinels = Sentinels::start(&server, server.port()).await;
