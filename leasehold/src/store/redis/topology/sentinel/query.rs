@@ -105,7 +105,8 @@ pub(crate) async fn query_master(
 pub(crate) async fn query_id(connection: &ProbeConnection) -> Result<String> {
     match connection.send(&cmd(&["SENTINEL", "MYID"])).await? {
         Value::ServerError(rejection) => Err(Error::config(format!(
-            "`failover_grace` needs `SENTINEL MYID`, which sentinel {} refuses ({}); use Redis 6.2              or later there, and allow that command",
+            "`failover_grace` needs `SENTINEL MYID`, which sentinel {} refuses ({}); use Redis 6.2 \
+             or later there, and allow that command",
             connection.server,
             error::server_message(&rejection)
         ))),
