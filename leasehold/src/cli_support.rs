@@ -37,8 +37,9 @@ pub fn is_recovering(client: &Client, name: &str) -> bool {
     }
 }
 
-/// Like [`Job::try_start_for`], but calls `retry` if the mutex is still busy after `wait`. While
-/// that returns a delay, this sleeps and asks for the same period again.
+/// Like [`Job::try_start_for`], but calls `retry` if the mutex is still busy after `wait`, or with
+/// the rest of a failover grace. While that returns a delay, this sleeps and asks for the same
+/// period again.
 ///
 /// # Errors
 ///
@@ -46,7 +47,7 @@ pub fn is_recovering(client: &Client, name: &str) -> bool {
 pub async fn try_start_job(
     job: &Job,
     wait: Duration,
-    retry: impl FnMut() -> Option<Duration> + Send + Sync,
+    retry: impl FnMut(Option<Duration>) -> Option<Duration> + Send + Sync,
 ) -> Result<Result<(ActiveRun, MutexGuard), JobOutcome<Infallible>>> {
     job.start_with_retry(wait, retry).await
 }

@@ -292,8 +292,8 @@ impl Error {
         }
     }
 
-    /// Returns how long a [failover grace](crate::ClientBuilder::failover_grace) still lasted when it
-    /// caused this error, or `None` if the error has another cause.
+    /// Returns the rest of the [failover grace](crate::ClientBuilder::failover_grace) that has kept a
+    /// call from acquiring a lock, or `None` for any other error.
     ///
     /// For `NoQuorum`, that is the time until enough servers have left their grace.
     #[must_use]

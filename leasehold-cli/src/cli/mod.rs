@@ -247,7 +247,7 @@ pub(crate) struct Global {
     )]
     pub(crate) replicas: Option<u32>,
 
-    /// Keep locks exclusive through a restart or failover; TIME is the longest lease of any client
+    /// Keep locks exclusive through a restart or Sentinel failover; TIME is the longest lease
     ///
     /// A new master, or one that is used for the first time, then grants no lock for TIME plus 2s.
     /// `run`, `elect` and `acquire` wait for the end of that grace, even with --no-wait or --wait,

@@ -61,8 +61,8 @@ async fn acquire_and_print(
         busy: task.busy,
     };
     let attempt = async {
-        let acquire = async |wait_limit| acquisition.locks.acquire(wait_limit).await;
-        let guard = grace::outlast(task.wait_limit, acquire).await?;
+        let guard =
+            grace::outlast(async || acquisition.locks.acquire(task.wait_limit).await).await?;
         Ok(guard.ok_or_else(|| busy_message(&task.locks)))
     };
     let guard = match acquisition.run(attempt, signals, cleanup).await? {

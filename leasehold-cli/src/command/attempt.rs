@@ -27,11 +27,8 @@ pub(super) async fn attempt(
     match (&task.mode, clients) {
         // A second call could choose another period, so the library makes the retries.
         (Mode::Job(spec), [client]) => {
-            let claim = async |wait_limit| {
-                let predecessor = Predecessor::find(clients, store, task);
-                scheduled_run::claim(client, task, spec, wait_limit, predecessor).await
-            };
-            grace::outlast(task.wait_limit, claim).await
+            let predecessor = Predecessor::find(clients, store, task);
+            scheduled_run::claim(client, task, spec, predecessor).await
         }
         (Mode::Elect(value), [client]) => elect::campaign(client, store, task, value).await.map(Ok),
         _ => acquire_after_recovery(clients, store, task, locks).await,
@@ -46,14 +43,14 @@ async fn acquire_after_recovery(
 ) -> Result<Attempt, Error> {
     let mut predecessor = Predecessor::find(clients, store, task);
     let mut wait_limit = task.wait_limit;
-    let acquire = async |wait_limit| match (&task.mode, clients) {
-        (&Mode::Flock { explicit }, [client]) => {
-            flock::acquire(client, task, explicit, wait_limit).await
-        }
-        _ => locks.acquire(wait_limit).await,
-    };
     loop {
-        if let Some(guard) = grace::outlast(wait_limit, acquire).await? {
+        let acquire = async || match (&task.mode, clients) {
+            (&Mode::Flock { explicit }, [client]) => {
+                flock::acquire(client, task, explicit, wait_limit).await
+            }
+            _ => locks.acquire(wait_limit).await,
+        };
+        if let Some(guard) = grace::outlast(acquire).await? {
             return Ok(Ok(guard));
         }
         let Some(delay) = predecessor.retry_delay() else {

@@ -25,7 +25,11 @@ pub(super) async fn doctor(store: &StoreConfig, as_json: bool) -> Result<Exit, C
         reports = result?;
     }
     for finding in reports.iter_mut().flat_map(|server| &mut server.findings) {
-        for text in finding.cure.iter_mut().chain([&mut finding.seen]) {
+        for text in finding
+            .cure
+            .iter_mut()
+            .chain([&mut finding.seen, &mut finding.why])
+        {
             *text = store.sources.translate(text);
         }
     }

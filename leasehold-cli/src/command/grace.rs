@@ -6,27 +6,23 @@ use std::time::Duration;
 use leasehold::Error;
 use tokio::time::{Instant, sleep};
 
-use crate::config::WaitLimit;
 use crate::output::format_duration;
 
 /// The end of the last grace that the library has reported.
 static END: Mutex<Option<Instant>> = Mutex::new(None);
 
-/// Runs `attempt` with what is left of `wait_limit`, and again after each grace that makes it fail.
+/// Runs `attempt`, and again after each grace that makes it fail.
 ///
-/// The limit is for a busy lock. A cron job may be the first client to see a new master, hours after
-/// the failover, and must not fail because of the grace that it has started itself.
-pub(super) async fn outlast<T>(
-    wait_limit: WaitLimit,
-    attempt: impl AsyncFn(WaitLimit) -> Result<T, Error>,
-) -> Result<T, Error> {
-    let start = Instant::now();
-    let mut result = attempt(wait_limit).await;
-    while let Some(remaining) = result.as_ref().err().and_then(Error::grace_remaining) {
-        sleep(remaining).await;
-        result = attempt(wait_limit.after(start.elapsed())).await;
+/// Its own limit is for a busy lock. A cron job may be the first client to see a new master, hours
+/// after the failover, and must not fail because of the grace that it has started itself.
+pub(super) async fn outlast<T>(attempt: impl AsyncFn() -> Result<T, Error>) -> Result<T, Error> {
+    loop {
+        let result = attempt().await;
+        match result.as_ref().err().and_then(Error::grace_remaining) {
+            Some(remaining) => sleep(remaining).await,
+            None => return result,
+        }
     }
-    result
 }
 
 /// Records that a grace lasts for the `remaining` time.

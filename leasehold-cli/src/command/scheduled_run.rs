@@ -58,7 +58,6 @@ pub(super) async fn claim(
     client: &Client,
     task: &Run,
     spec: &JobSpec,
-    wait_limit: WaitLimit,
     mut predecessor: Predecessor<'_>,
 ) -> Result<Attempt, Error> {
     if spec.is_approximate {
@@ -67,13 +66,14 @@ pub(super) async fn claim(
              --once-per and --offset a whole number of months, or use --cron",
         );
     }
-    let wait = match wait_limit {
+    let wait = match task.wait_limit {
         WaitLimit::Timeout(wait) => wait,
         WaitLimit::NoWait | WaitLimit::Unbounded => Duration::ZERO,
     };
     let job = job(client, task, spec, &spec.periods);
     let name = job.name();
-    let started = cli_support::try_start_job(&job, wait, || predecessor.retry_delay()).await?;
+    let retry = |grace: Option<Duration>| grace.or_else(|| predecessor.retry_delay());
+    let started = cli_support::try_start_job(&job, wait, retry).await?;
     Ok(match started {
         Ok((run, guard)) => {
             let (period, now) = (run.period(), run.started());

@@ -375,7 +375,7 @@ impl ClientBuilder {
     ///
     /// | Call | During a grace |
     /// |---|---|
-    /// | `lock`, campaigns, job loops and jobs that cron starts | Wait until it ends, which does not count as an outage |
+    /// | `lock`, campaigns and job loops | Wait until it ends, which does not count as an outage |
     /// | `try_lock`, `try_upgrade`, `adopt`, and `try_lock_for` at its limit | Fail with the [remaining time](Error::grace_remaining) |
     /// | Renewals, `extend`, re-entries and downgrades | Succeed after the first 2 s |
     /// | Releases, reads, semaphores without leases, latches and counters | Are not affected |

@@ -561,13 +561,13 @@ impl Job {
         &self,
         wait: Duration,
     ) -> impl Future<Output = Result<Result<(ActiveRun, MutexGuard), JobOutcome<T>>>> {
-        self.start_with_retry(wait, || None)
+        self.start_with_retry(wait, |_| None)
     }
 
     pub(crate) async fn start_with_retry<T>(
         &self,
         wait: Duration,
-        mut retry: impl FnMut() -> Option<Duration> + Send + Sync,
+        mut retry: impl FnMut(Option<Duration>) -> Option<Duration> + Send + Sync,
     ) -> Result<Result<(ActiveRun, MutexGuard), JobOutcome<T>>> {
         let started = shallow(self.validate()?.try_start(wait, &mut retry)).await?;
         let activate = |started| ActiveRun::new(&self.options.engine, started);

@@ -118,7 +118,7 @@ impl Calendar {
     /// A day counts if either scheduler fires on it. The `try_` methods of the job serve the latest
     /// firing by the store's clock, however late. But if the next one is due within 30 s and a
     /// quarter of the time between the two, the caller's clock is ahead, and they wait for that
-    /// one. They also wait for the end of a [failover grace](crate::ClientBuilder::failover_grace).
+    /// one.
     ///
     /// # Errors
     ///

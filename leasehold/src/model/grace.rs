@@ -18,7 +18,6 @@
 //! - A hold whose key has survived is renewed only if its old lease lasts until T + S. Until then its
 //!   key on the old master excludes other clients, and afterwards its key on the new one does.
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::Timestamp;
@@ -66,7 +65,7 @@ pub(crate) struct WitnessReport {
     pub(crate) id: String,
     pub(crate) master: String,
     pub(crate) epoch: u64,
-    /// When the query was sent. The witness may have changed its mind at any time since.
+    /// When the query was sent. The witness may have seen a failover at any time since.
     pub(crate) asked_at: Timestamp,
 }
 
@@ -92,6 +91,10 @@ pub(crate) enum Verdict {
 }
 
 impl Witness {
+    fn is_alias_of(&self, other: &Self) -> bool {
+        matches!((&self.report, &other.report), (Some(own), Some(other)) if own.id == other.id)
+    }
+
     fn report_of(&self, master: &str, epoch: u64) -> Option<&WitnessReport> {
         let report = self.report.as_ref()?;
         (report.epoch == epoch && report.master == master).then_some(report)
@@ -191,11 +194,11 @@ impl Witnesses {
 
     /// Counts the selected witnesses. Those with one ID count once.
     fn count(&self, select: impl Fn(&Witness) -> bool) -> usize {
-        let mut ids = BTreeSet::new();
-        let selected = self.0.iter().filter(|witness| select(witness));
-        selected
-            .filter(|witness| (witness.report.as_ref()).is_none_or(|report| ids.insert(&report.id)))
-            .count()
+        let is_first = |(index, witness): &(usize, &Witness)| {
+            let mut earlier = self.0[..*index].iter();
+            select(witness) && !earlier.any(|other| other.is_alias_of(witness) && select(other))
+        };
+        self.0.iter().enumerate().filter(is_first).count()
     }
 }
 

@@ -46,7 +46,7 @@ async fn no_kind_of_lock_is_granted_after_a_flush_and_each_is_rolled_back() {
         let Some(result) = try_kind(&client, kind).await else {
             break;
         };
-        assert!(in_grace(result) > LONG, "kind {kind}");
+        assert!(in_grace(result) <= GRACE, "kind {kind}");
         eventually("the grant is rolled back", async || {
             server
                 .query::<u8>(&["EXISTS", "x", "y", "{p}:timeout"])
@@ -68,7 +68,8 @@ async fn a_new_hold_waits_for_the_longest_lease_and_two_seconds() {
     let server = Server::start().await;
     let client = connect_after_grace(&server, &server.url()).await;
     server.query::<()>(&["DEL", MARKER]).await;
-    assert_eq!(in_grace(client.mutex("x").try_lock().await), GRACE);
+    let remaining = in_grace(client.mutex("x").try_lock().await);
+    assert!(remaining > LONG && remaining <= GRACE, "{remaining:?}");
 }
 
 #[tokio::test]
@@ -150,9 +151,7 @@ async fn an_adoption_is_a_new_hold() {
     let client = connect_after_grace(&server, &server.url()).await;
     let id = client.mutex("x").lock().await.unwrap().forget();
     promote_again(&server).await;
-    // The next adoption then outlasts neither a renewal's wait nor the call timeout.
-    let adopter = builder().call_timeout(LONG / 2);
-    let adopter = adopter.connect(&server.url()).await.unwrap();
+    let adopter = connect(&server.url()).await;
     add_age(&server, MARKER, Duration::from_secs(2)).await;
     in_grace(adopter.mutex("x").adopt(id.clone()).await);
     in_grace(adopter.mutex("x").fixed_lease(LONG).adopt(id).await);

@@ -38,7 +38,6 @@ use crate::engine::spec::request::{AcquireRequest, WaitLimit};
 use crate::engine::state::Engine;
 use crate::error::{Error, Result};
 use crate::model::Timestamp;
-use crate::model::grace::Claim;
 use crate::telemetry::in_span;
 
 /// Why an acquisition failed.
@@ -202,11 +201,7 @@ impl<'a> Acquisition<'a> {
                     Seen::Outage(error) => return Err(Error::clone(error).into()),
                     Seen::Busy => {
                         self.sender.dequeue().await;
-                        let request = self.request;
-                        if request.settings.first_claim(request.kind) == Some(Claim::NewHold) {
-                            let store = &self.engine.shared.store;
-                            store.check_not_in_grace(self.position.blocked_on)?;
-                        }
+                        self.check_no_grace_has_begun()?;
                         return Ok(None);
                     }
                 },
@@ -231,6 +226,16 @@ impl<'a> Acquisition<'a> {
         } else {
             Phase::Sending
         }
+    }
+
+    /// Fails if a failover grace has begun while the call was waiting.
+    fn check_no_grace_has_begun(&self) -> Result<()> {
+        let shared = &self.engine.shared;
+        let has_waited = self.budget.limit.may_wait();
+        if shared.longest_lease.is_some() && has_waited && self.request.kind.has_lease() {
+            shared.store.check_not_in_grace(self.position.blocked_on)?;
+        }
+        Ok(())
     }
 
     pub(super) fn now(&self) -> Timestamp {

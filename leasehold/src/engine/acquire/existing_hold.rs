@@ -183,8 +183,8 @@ pub(crate) async fn downgrade(writer: Arc<OwnedHold>) -> Result<OwnedHold> {
         return Err(LossReason::NotInStore.into());
     };
     // The read request also succeeds on a free lock, so it does not prove that the write hold
-    // lasted until then, as a read within a failover grace requires too. The release does, but it
-    // sends no request while other guards share the hold.
+    // lasted until then. The release does, but it sends no request while other guards share the
+    // hold. The same proof lets the read count as a renewal in a failover grace.
     if Arc::strong_count(&writer) > 1 {
         let check = |store: &Store, options| dispatch::renew(store, &hold.spec, None, options);
         if !engine.shared.execute(check).await? {

@@ -299,7 +299,9 @@ impl<'a> OwnerCall<'a> {
                 release_after(self.engine, &hold, None, Some(releasing));
             }
         }
-        let obstacles = ids.pending().filter(|pending| self.is_obstacle(pending));
+        let obstacles = ids
+            .pending()
+            .filter(|pending| self.is_obstacle(pending, options));
         for mode in Vec::from_iter(obstacles.map(|pending| pending.spec.kind)) {
             self.give_up(ids, mode);
         }
@@ -321,14 +323,14 @@ impl<'a> OwnerCall<'a> {
         ids.releasing()
     }
 
-    fn is_obstacle(&self, pending: &PendingHold) -> bool {
+    fn is_obstacle(&self, pending: &PendingHold, options: SendOptions) -> bool {
         if pending.spec.kind != self.request.kind {
             return pending.is_unresolved() || matches!(pending.stored, Stored::Intent { .. });
         }
         // Writers share an ID and its intent. An upgrade has no intent, so it must not withdraw one.
         pending.upgrades != self.request.upgrades
             // Its preferred writer has left, and another kind of grant would not remove the intent.
-            || (pending.spec.records_intent && pending.enqueue.is_none())
+            || (pending.spec.records_intent && pending.enqueue.or(options.enqueue).is_none())
             // A fenced retry of an unfenced grant would return the previous holder's token.
             || (pending.is_unresolved() && !self.has_settings_of(&pending.spec))
     }

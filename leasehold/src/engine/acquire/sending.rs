@@ -166,14 +166,16 @@ impl Acquisition<'_> {
     }
 
     /// Handles a transient error, and shares an outage with the queued waiters.
-    ///
-    /// With a failover grace, the failed request may have been granted too early to count. A retry
-    /// with its ID would return the token of that grant, which an old master may have exceeded since.
     pub(super) fn on_failure(&mut self, sent_at: Timestamp, error: Error) -> Phase {
-        if self.engine.shared.longest_lease.is_some() && self.sender.give_up_if_unresolved() {
+        let is_in_grace = error.grace_remaining().is_some();
+        // Any failed request may have been granted during a grace. A retry with its ID would return
+        // the token of that grant, which an old master may have exceeded since.
+        let may_have_early_token =
+            self.request.settings.fenced && self.engine.shared.longest_lease.is_some();
+        if (is_in_grace || may_have_early_token) && self.sender.give_up_if_unresolved() {
             self.own_releases = OwnReleases::new(self.budget.limit);
         }
-        if error.grace_remaining().is_some() {
+        if is_in_grace {
             self.position.on_idle();
         } else if let Some(waiter) = &self.position.waiter {
             waiter.on_failure(

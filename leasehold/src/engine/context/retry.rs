@@ -56,6 +56,7 @@ pub(crate) struct Retry {
 
 impl Retry {
     /// Returns the sleep before the next attempt, or `error` if that would start after `deadline`.
+    /// Only a call that waits for a lock retries after a failover grace, so that is an error too.
     /// The error reports an unknown outcome if any of the attempts had one.
     pub(crate) fn back_off(
         &mut self,
@@ -64,10 +65,8 @@ impl Retry {
         error: Error,
     ) -> Result<BoxFuture<'static, ()>> {
         self.may_have_executed |= error.outcome_is_unknown();
-        let delay =
-            (error.grace_remaining()).unwrap_or_else(|| Backoff::RETRY.delay(self.failures));
-        let next_attempt = clock.now().after(delay);
-        if next_attempt >= deadline {
+        let next_attempt = clock.now().after(Backoff::RETRY.delay(self.failures));
+        if next_attempt >= deadline || error.grace_remaining().is_some() {
             return Err(if self.may_have_executed {
                 error.with_unknown_outcome()
             } else {

@@ -58,8 +58,9 @@ fn limit_of(wait: Duration) -> WaitLimit {
     }
 }
 
-/// Decides whether a call whose wait is over asks for a busy mutex again, and after which delay.
-type BusyRetry<'a> = &'a mut (dyn FnMut() -> Option<Duration> + Send + Sync);
+/// Decides whether a call whose wait is over asks for the mutex again, and after which delay. It
+/// receives the rest of the failover grace that has prevented the grant, or `None` if it was busy.
+type BusyRetry<'a> = &'a mut (dyn FnMut(Option<Duration>) -> Option<Duration> + Send + Sync);
 
 /// The validated settings of a job.
 pub(crate) struct Job<'a> {
@@ -126,11 +127,10 @@ impl Job<'_> {
     ) -> Result<Result<Started, Skipped>> {
         self.engine.shared.telemetry.job_scheduled(&self.mutex.name);
         let clock = self.engine.shared.clock;
-        let deadline = clock.now().after(wait);
-        let is_cron = self.rules.schedule.is_started_by_cron();
+        let mut deadline = clock.now().after(wait);
         let mut wanted = None;
         // A call that cannot wait serves whichever period is current when it has the mutex.
-        let mut may_wait = !wait.is_zero() || is_cron;
+        let mut may_wait = !wait.is_zero() || self.rules.schedule.is_started_by_cron();
         loop {
             let limit = || limit_of(deadline.since(clock.now()));
             let due = async {
@@ -151,7 +151,7 @@ impl Job<'_> {
                 }
                 Ok(Err(skipped)) => {
                     if skipped.is_busy(wanted)
-                        && let Some(delay) = retry()
+                        && let Some(delay) = retry(None)
                     {
                         may_wait = true;
                         wanted = Some(skipped.period);
@@ -163,12 +163,14 @@ impl Job<'_> {
                 }
                 Err(error) => Err(error),
             };
+            if let Some(grace) = result.as_ref().err().and_then(Error::grace_remaining)
+                && let Some(delay) = retry(Some(grace))
+            {
+                self.sleep(delay).await?;
+                deadline = clock.now().after(wait);
+                continue;
+            }
             match result {
-                // The scheduler does not call again, and this call may itself have started the grace.
-                Err(error) if is_cron && error.grace_remaining().is_some() => {
-                    self.sleep(error.grace_remaining().unwrap_or_default())
-                        .await?;
-                }
                 Err(error) if clock.is_before(deadline) => self.back_off(error).await?,
                 result => return result,
             }

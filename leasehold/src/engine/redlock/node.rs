@@ -238,10 +238,7 @@ impl Node {
                     return attempt.accept(sent_at, token).map(Some);
                 }
                 Ok(_) => return Ok(None),
-                // The round must not wait for the end of a failover grace.
-                Err(error) if !is_transient(&error) || error.grace_remaining().is_some() => {
-                    return Err(error);
-                }
+                Err(error) if !is_transient(&error) => return Err(error),
                 Err(error) => error,
             };
             retry.back_off(shared.clock, deadline, error)?.await;

@@ -55,10 +55,15 @@ pub(crate) fn acquire(
     args: &AcquireArgs<'_>,
     mut options: RequestOptions,
 ) -> Response<Acquired> {
-    options.claim = options.claim.or(match args.count {
-        1 => spec.settings.first_claim(spec.kind),
-        _ => Some(Claim::Renewal),
-    });
+    if spec.kind.has_lease() {
+        let is_new = args.count == 1 && !spec.settings.is_scratch;
+        let claim = if is_new {
+            Claim::NewHold
+        } else {
+            Claim::Renewal
+        };
+        options.claim.get_or_insert(claim);
+    }
     let name = spec.name.clone();
     let hold = spec.id.clone();
     let count = args.count;

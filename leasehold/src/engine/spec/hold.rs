@@ -5,7 +5,6 @@ use std::sync::{Arc, OnceLock};
 
 use super::kind::Kind;
 use super::value::ValueState;
-use crate::model::grace::Claim;
 use crate::model::{HoldId, LeaseTerm, Name, Timestamp, Ttl};
 use crate::store::recovery::Entry;
 use crate::store::{HoldFile, InFlight, RequestOptions};
@@ -23,18 +22,6 @@ pub(crate) struct HoldSettings {
     pub(crate) size: Option<NonZeroU64>,
     /// No other client has ever held the name, so the hold need not wait for a failover grace.
     pub(crate) is_scratch: bool,
-}
-
-impl HoldSettings {
-    /// Returns what the first grant of a hold of `kind` claims, if that has a lease.
-    pub(crate) fn first_claim(self, kind: Kind) -> Option<Claim> {
-        let claim = if self.is_scratch {
-            Claim::Renewal
-        } else {
-            Claim::NewHold
-        };
-        kind.has_lease().then_some(claim)
-    }
 }
 
 /// Everything that is needed to acquire, renew or release one hold.

@@ -18,7 +18,7 @@ pub(super) fn coverage(has_sentinels: bool, remaining: Option<Duration>) -> Find
     } else {
         format!(
             "but through a failover only if the old master stops within {SLACK:?} and does not \
-             return as a master"
+             return as a master, and in a cluster only while no slot migrates"
         )
     };
     let why = format!(

@@ -43,16 +43,16 @@ pub(super) fn key_in_cluster(prefix: &str, nodes: &str) -> Option<String> {
     keys.find(|key| slots.contains(&slot_of(key)))
 }
 
-/// The era about which a client asks.
+/// The arguments of a query.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) struct Question {
+pub(super) struct QueryArgs {
     /// It is 0 without sentinels.
     pub(super) epoch: u64,
     pub(super) may_start: bool,
     pub(super) scripts: ScriptMode,
 }
 
-impl Question {
+impl QueryArgs {
     pub(super) fn encode(self, key: &str, sentinel_service: Option<&str>) -> Commands {
         let epoch = self.epoch.to_string();
         let scope = match sentinel_service {
@@ -69,7 +69,7 @@ impl Question {
 
 /// The script's reply.
 pub(super) struct Reading {
-    /// The epoch of the [`Question`].
+    /// The epoch of the [`QueryArgs`].
     pub(super) epoch: u64,
     /// `None` if no client has been allowed to start the era.
     pub(super) era: Option<Era>,

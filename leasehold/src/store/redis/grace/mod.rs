@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use tokio::sync::watch;
 
-use self::marker::{Question, Reading};
+use self::marker::{QueryArgs, Reading};
 use super::connect::identity::Identity;
 use super::error::Subject;
 use super::io::lanes::Priority;
@@ -53,9 +53,11 @@ pub(crate) struct FailoverGrace {
 struct State {
     /// The marker, if the server is a cluster node and its slots are known.
     cluster_key: Option<String>,
-    /// The latest query. Most requests ask the same question.
-    query: Option<(Question, Arc<Commands>)>,
-    /// The grace of the latest reading, and the time at which it ends.
+    /// The latest query. Most requests have the same arguments.
+    query: Option<(QueryArgs, Arc<Commands>)>,
+    /// When the query of the latest reading was queued.
+    queried_at: Option<Timestamp>,
+    /// The grace that this reading has found, and the time at which it ends.
     current: Option<(marker::Era, Timestamp)>,
 }
 
@@ -69,21 +71,21 @@ impl FailoverGrace {
     }
 
     /// Returns the query that must follow a request with `claim`, unless the marker is unknown.
-    /// Fails if the request would acquire a lock that cannot count.
     ///
-    /// A renewal is always sent, because it keeps the key alive and may find it missing.
+    /// Fails for a new hold if its reply could not count. A renewal is still worth sending then,
+    /// because it keeps the key alive and may find it missing.
     pub(crate) fn prepare(
         &self,
         connection: &Connection,
         claim: Claim,
     ) -> Result<Option<Arc<Commands>>> {
         self.check_support(connection)?;
-        let question = self.question(connection);
+        let args = self.query_args(connection);
         if claim == Claim::NewHold {
             self.check_not_in_grace(&connection.server)?;
-            self.verdict(&connection.server, question.epoch, Clock::Boot.now())?;
+            self.verdict(&connection.server, args.epoch, Clock::Boot.now())?;
         }
-        Ok(self.query(connection, question))
+        Ok(self.query(connection, args))
     }
 
     /// Fails if the latest reading has found a grace that is not over yet.
@@ -123,7 +125,7 @@ impl FailoverGrace {
             Claim::NewHold => return Err(Error::in_grace(server, era.cause, remaining)),
             Claim::Renewal => {
                 return Err(Error::unavailable(format!(
-                    "{server} has begun a failover grace ({}), and its renewals count in \
+                    "{server} has begun a failover grace ({}), and renewals succeed again in \
                      {remaining:.1?}",
                     era.cause
                 )));
@@ -146,10 +148,10 @@ impl FailoverGrace {
         let mut witnesses = (self.sentinels.as_ref()).map(|sentinels| sentinels.witnesses.clone());
         let mut answered = None;
         loop {
-            let question = Some(self.question(&session.connection));
-            // The next request reports an error.
-            if question != answered && self.probe(session).await.is_ok() {
-                answered = question;
+            let args = Some(self.query_args(&session.connection));
+            // Ignore a failure: the next request reports it.
+            if args != answered && self.probe(session).await.is_ok() {
+                answered = args;
             }
             let has_changed = match &mut witnesses {
                 Some(witnesses) => witnesses.changed().await.is_ok(),
@@ -176,13 +178,13 @@ impl FailoverGrace {
         }
     }
 
-    fn question(&self, connection: &Connection) -> Question {
+    fn query_args(&self, connection: &Connection) -> QueryArgs {
         let (epoch, may_start) = self.sentinels.as_ref().map_or((0, true), |sentinels| {
             let witnesses = sentinels.witnesses.borrow();
             let epoch = witnesses.epoch_of(&connection.server);
             (epoch, witnesses.may_start(&connection.server, epoch))
         });
-        Question {
+        QueryArgs {
             epoch,
             may_start,
             scripts: connection.capabilities.scripts,
@@ -197,13 +199,13 @@ impl FailoverGrace {
         }
     }
 
-    fn query(&self, connection: &Connection, question: Question) -> Option<Arc<Commands>> {
+    fn query(&self, connection: &Connection, args: QueryArgs) -> Option<Arc<Commands>> {
         let mut state = self.state.lock();
-        if let Some((_, query)) = state.query.as_ref().filter(|(last, _)| *last == question) {
+        if let Some((_, query)) = state.query.as_ref().filter(|(last, _)| *last == args) {
             return Some(Arc::clone(query));
         }
-        let query = Arc::new(question.encode(&self.key(connection, &state)?, self.service()));
-        state.query = Some((question, Arc::clone(&query)));
+        let query = Arc::new(args.encode(&self.key(connection, &state)?, self.service()));
+        state.query = Some((args, Arc::clone(&query)));
         Some(query)
     }
 
@@ -223,12 +225,12 @@ impl FailoverGrace {
         let server = &*connection.server;
         self.check_support(connection)?;
         let key = self.find_key(session, priority, deadline).await?;
-        let question = self.question(connection);
+        let args = self.query_args(connection);
         let mut pipeline = Commands::default();
-        if question.scripts == ScriptMode::Hash {
+        if args.scripts == ScriptMode::Hash {
             pipeline.append(&marker::source().load());
         }
-        pipeline.append(&question.encode(&key, self.service()));
+        pipeline.append(&args.encode(&key, self.service()));
         let queued_at = Clock::Boot.now();
         let reply = send(session, &pipeline, &key, priority, deadline).await?;
         let unexpected = || Error::protocol(format!("the era script returned {reply:?}"));
@@ -272,7 +274,14 @@ impl FailoverGrace {
             let executed_at = Clock::Boot.now().min(queued_at.after(SLACK / 4));
             (era, executed_at.after(remaining))
         });
-        let previous = std::mem::replace(&mut self.state.lock().current, grace);
+        let previous = {
+            let mut state = self.state.lock();
+            if state.queried_at > Some(queued_at) {
+                return reading;
+            }
+            state.queried_at = Some(queued_at);
+            std::mem::replace(&mut state.current, grace)
+        };
         if grace.is_some() && previous.is_none_or(|(previous, _)| previous.start != era.start) {
             telemetry::failover_grace(server, era.cause, remaining);
         }
