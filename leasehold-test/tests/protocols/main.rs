@@ -1,4 +1,4 @@
-//! Model checking of the RedLock and recovery protocols.
+//! Model checking of RedLock, crash recovery and the failover grace.
 #![allow(
     clippy::unwrap_used,
     clippy::expect_used,
@@ -6,5 +6,13 @@
     reason = "test helpers fail by panicking"
 )]
 
+mod grace_model;
 mod quorum_model;
 mod recovery_model;
+
+use std::io::Write;
+
+/// Prints to stderr directly, because the test harness captures `eprintln!`.
+fn report(text: &str) {
+    writeln!(std::io::stderr(), "{text}").expect("failed to write to stderr");
+}

@@ -8,10 +8,10 @@ mod protocol;
 mod state;
 mod tokens;
 
-use std::io::Write;
-
 use protocol::{EXCLUSION, Protocol, Rule, Step};
 use stateright::{Checker, HasDiscoveries, Model};
+
+use crate::report;
 
 /// Each rule, and a description of the protocol without it.
 const RULES: [(Rule, &str); 8] = [
@@ -33,11 +33,6 @@ const RULES: [(Rule, &str); 8] = [
         "a late grant counts although too few other servers are held",
     ),
 ];
-
-/// Prints to stderr directly, because the test harness captures `eprintln!`.
-fn report(text: &str) {
-    writeln!(std::io::stderr(), "{text}").expect("failed to write to stderr");
-}
 
 /// Checks the properties in every reachable state, and prints a summary.
 fn explore(protocol: Protocol) {
