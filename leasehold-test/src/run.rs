@@ -26,6 +26,8 @@ const PROGRESS_HOLDS: usize = 20;
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// The hang guard for connecting, making progress and stopping a worker.
 const STEP_TIMEOUT: Duration = Duration::from_secs(30);
+/// The key that the failover grace keeps on each master. In a cluster, a hash tag follows it.
+const ERA_MARKER: &str = "leasehold:era";
 
 /// The store that a run uses.
 #[derive(Debug)]
@@ -39,6 +41,17 @@ pub enum Store {
 }
 
 impl Store {
+    /// Returns the URL that clients connect to.
+    #[must_use]
+    pub fn url(&self) -> String {
+        match self {
+            Self::Local(dir) => format!("local:{}", dir.path().join("locks").display()),
+            Self::Server(_, Some(proxy)) => proxy.url(),
+            Self::Server(server, None) => server.url(),
+            Self::Replicated(deployment) => deployment.url(),
+        }
+    }
+
     fn servers(&self) -> &[Server] {
         match self {
             Self::Local(_) => &[],
@@ -59,6 +72,7 @@ pub struct Run {
     pub workers: Vec<Worker>,
     seed: u64,
     ttl: Duration,
+    failover_grace: Option<Duration>,
     binary: String,
     dir: PathBuf,
     log: Log,
@@ -84,6 +98,22 @@ impl Run {
         ttl: Duration,
         nemesis: Nemesis,
     ) -> Self {
+        Self::start_with(binary, dir, store, ttl, nemesis, None).await
+    }
+
+    /// Like [`start`](Self::start), with the workers' `failover_grace`.
+    ///
+    /// # Panics
+    ///
+    /// If a process cannot be started.
+    pub async fn start_with(
+        binary: &str,
+        dir: &Path,
+        store: Store,
+        ttl: Duration,
+        nemesis: Nemesis,
+        failover_grace: Option<Duration>,
+    ) -> Self {
         let cell = dir.file_name().unwrap_or_default();
         let cell = cell.to_string_lossy();
         let seed = Random::seeded(&cell).seed();
@@ -106,6 +136,7 @@ impl Run {
             workers: vec![],
             seed,
             ttl,
+            failover_grace,
             binary: binary.to_owned(),
             dir: dir.to_owned(),
             log,
@@ -199,13 +230,18 @@ impl Run {
 
     /// Starts one more worker.
     pub fn spawn(&mut self) {
+        self.spawn_with(self.url(), vec![]);
+    }
+
+    /// Starts one more worker, with its own URL and `map_addresses`.
+    pub fn spawn_with(&mut self, url: String, addresses: Vec<(String, String)>) {
         self.spawned += 1;
         let name = format!("worker-{}", self.spawned);
         let worker = name.clone();
         self.log.record("", 0, EventKind::Started { worker });
         let plan = Plan {
             name,
-            url: self.url(),
+            url,
             resource: self.resource.url(),
             history: self.dir.clone(),
             seed: self.seed.wrapping_add(self.spawned),
@@ -213,6 +249,8 @@ impl Run {
             threads: 1 + usize::from(self.spawned.is_multiple_of(2)),
             ttl: self.ttl,
             outlasts: self.nemesis != Nemesis::NoFault,
+            failover_grace: self.failover_grace,
+            addresses,
         };
         self.workers.push(Worker::spawn(&self.binary, plan));
     }
@@ -220,12 +258,7 @@ impl Run {
     /// Returns the URL that the workers connect to.
     #[must_use]
     pub fn url(&self) -> String {
-        match &self.store {
-            Store::Local(dir) => format!("local:{}", dir.path().join("locks").display()),
-            Store::Server(_, Some(proxy)) => proxy.url(),
-            Store::Server(server, None) => server.url(),
-            Store::Replicated(deployment) => deployment.url(),
-        }
+        self.store.url()
     }
 
     /// Records the start or end of a fault.
@@ -252,7 +285,20 @@ impl Run {
     ///
     /// If the workers stop making progress, the goal is not reached within [`TEST_TIMEOUT`], or the
     /// server is gone at the end.
-    pub async fn execute(mut self, goal: fn(&History) -> bool) -> Verdict {
+    pub async fn execute(self, goal: fn(&History) -> bool) -> Verdict {
+        self.execute_with(async |run| run.inject_faults(goal).await)
+            .await
+    }
+
+    /// Like [`execute`](Self::execute), but `faults` injects the faults instead of the nemesis.
+    ///
+    /// # Panics
+    ///
+    /// If `faults` fails, the workers stop making progress, or the server is gone at the end.
+    pub async fn execute_with(
+        mut self,
+        faults: impl AsyncFnOnce(&mut Self) -> Result<(), &'static str>,
+    ) -> Verdict {
         let mut observing = JoinSet::new();
         let machine = Arc::new(Log::new(&self.dir, MACHINE));
         record_stalls(&machine);
@@ -260,7 +306,10 @@ impl Run {
             let log = Log::new(&self.dir, &format!("observer-{number}"));
             observing.spawn(observer::observe(server.url(), log));
         }
-        let outcome = self.inject_faults(goal).await;
+        let outcome = match faults(&mut self).await {
+            Ok(()) => self.wait_for_recovery().await,
+            failed => failed,
+        };
         let mut ending = JoinSet::new();
         for worker in std::mem::take(&mut self.workers) {
             ending.spawn(worker.stop(STEP_TIMEOUT));
@@ -314,6 +363,10 @@ impl Run {
             self.injected += 1;
             self.read_logs();
         }
+        Ok(())
+    }
+
+    async fn wait_for_recovery(&mut self) -> Result<(), &'static str> {
         sleep(self.recovery()).await;
         loop {
             self.wait_for_progress().await?;
@@ -368,6 +421,9 @@ impl Run {
                         left.extend(server_leftovers(&deployment.servers()[master]).await);
                     }
                 }
+            }
+            if self.failover_grace.is_some() {
+                left.retain(|key| !key.starts_with(ERA_MARKER));
             }
             if left.is_empty() || expired {
                 return left;

@@ -23,6 +23,9 @@ pub const FAIR: &str = "fair";
 pub const SHARED: &str = "shared";
 /// A second mutex without tokens, which the multi-lock acquires together with [`UNFENCED`].
 pub const PAIR: &str = "pair";
+/// A fenced mutex with a `min_hold`. Only workers with a failover grace use it, and it is not among
+/// [`LOCKS`], because its key outlives a release.
+pub const MIN_HELD: &str = "min-held";
 /// All locks.
 pub const LOCKS: [&str; 6] = [UNFENCED, FENCED, PLAIN, FAIR, SHARED, PAIR];
 /// The name and permit count of the semaphore with leased permits.
@@ -55,6 +58,10 @@ pub struct Plan {
     pub ttl: Duration,
     /// Whether some critical sections run past their initial lease deadline.
     pub outlasts: bool,
+    /// The client's `failover_grace`.
+    pub failover_grace: Option<Duration>,
+    /// The client's `map_addresses`.
+    pub addresses: Vec<(String, String)>,
 }
 
 /// A running worker. Killed when dropped.

@@ -50,10 +50,14 @@ async fn run(plan: Plan) {
             HANG
         }
     };
-    let builder = Client::builder()
+    let mut builder = Client::builder()
+        .map_addresses(plan.addresses.clone())
         .connect_timeout(timeout(1_000))
         .response_timeout(timeout(500))
         .call_timeout(timeout(3_000));
+    if let Some(longest_lease) = plan.failover_grace {
+        builder = builder.failover_grace(longest_lease);
+    }
     let client = connect(&builder, &plan.url).await;
     // A fault may lose a notification. Without faults, only notifications may wake a waiter.
     testing::set_slow_poll(&client, plan.outlasts);
@@ -67,6 +71,9 @@ async fn run(plan: Plan) {
         tasks.spawn(work.clone().run_locks(number));
     }
     tasks.spawn(work.clone().run_counts());
+    if work.plan.failover_grace.is_some() {
+        tasks.spawn(work.clone().run_grace_cases());
+    }
     let mut lines = BufReader::new(tokio::io::stdin()).lines();
     while let Ok(Some(line)) = lines.next_line().await {
         let time = Duration::from_millis(line.parse().expect("invalid duration"));

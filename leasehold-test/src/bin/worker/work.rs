@@ -5,12 +5,12 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use leasehold::guard::{Guard, Side};
-use leasehold::{Backoff, Client, Error, Mutex, Owner, Token, Wait, Wire, testing};
+use leasehold::{Backoff, Client, Error, Mutex, Owner, RwLock, Token, Wait, Wire, testing};
 use leasehold_test::Random;
 use leasehold_test::history::event::nanos;
 use leasehold_test::history::{EventKind, Log};
 use leasehold_test::worker::{
-    FAIR, FENCED, LATCH, PAIR, PERMITS, PLAIN, Plan, SEMAPHORE, SHARED, UNFENCED,
+    FAIR, FENCED, LATCH, MIN_HELD, PAIR, PERMITS, PLAIN, Plan, SEMAPHORE, SHARED, UNFENCED,
 };
 use tokio::time::sleep;
 
@@ -23,6 +23,9 @@ const EXPIRY_MARGIN: Duration = Duration::from_millis(50);
 
 /// Limits ordinary work under a lock, so that a long TTL does not slow the run.
 const MAX_WORK: Duration = Duration::from_millis(750);
+
+/// The `min_hold` of [`MIN_HELD`]. It is far below the time for which a lock may stay idle.
+const MIN_HOLD: Duration = Duration::from_millis(30);
 
 /// The backoff of waiters that poll instead of subscribing.
 const POLL_BACKOFF: Backoff =
@@ -99,6 +102,21 @@ impl Work {
         }
     }
 
+    /// Runs the task for the calls that a failover grace treats specially: an acquire whose
+    /// rollback must ignore `min_hold`, and reads that count as renewals of a write hold.
+    pub(crate) async fn run_grace_cases(mut self) {
+        let mut random = Random::fixed(self.plan.seed.rotate_left(32));
+        let mutex = self.client.mutex(MIN_HELD).ttl(self.plan.ttl);
+        let mutex = mutex.fenced().min_hold(MIN_HOLD);
+        let lock = self.client.rw_lock(SHARED).ttl(self.plan.ttl).fenced();
+        while !self.stopped.load(Ordering::SeqCst) {
+            self.use_exclusive(MIN_HELD, &mutex, None, &mut random)
+                .await;
+            self.downgrade(lock.clone(), &mut random).await;
+            self.read_under_write(lock.clone(), &mut random).await;
+        }
+    }
+
     async fn use_mutex(&mut self, random: &mut Random) {
         let lock = *random.one_of(&[UNFENCED, FENCED, PLAIN, PAIR]);
         let mutex = self.mutex(lock, random);
@@ -123,6 +141,10 @@ impl Work {
                 .use_exclusive(SHARED, &Writer(lock), None, random)
                 .await;
         }
+        self.downgrade(lock, random).await;
+    }
+
+    async fn downgrade(&self, lock: RwLock, random: &mut Random) {
         let (writing, reading) = (self.call(SHARED), self.call(SHARED));
         let Some(writer) = writing.acquire(&Writer(lock), random).await else {
             return;
@@ -142,6 +164,36 @@ impl Work {
                 let error = Some(error.to_string());
                 writing.record(EventKind::Released { error });
             }
+        }
+    }
+
+    /// Acquires the write lock and then the read lock with one owner. The read is recorded only
+    /// once the write hold has ended, because the two would count as an overlap.
+    async fn read_under_write(&self, lock: RwLock, random: &mut Random) {
+        let lock = lock.owner(&self.client.owner());
+        let (writing, reading) = (self.call(SHARED), self.call(SHARED));
+        let Some(writer) = writing.acquire(&Writer(lock.clone()), random).await else {
+            return;
+        };
+        let writer = RecordedGuard {
+            guard: Some(writer),
+            call: &writing,
+        };
+        sleep(self.work_duration(random)).await;
+        let reader = lock.try_read().await;
+        writer.release(random).await;
+        match reader {
+            Ok(Some(reader)) => {
+                let method = "ReadUnderWrite".to_owned();
+                reading.record(EventKind::Acquiring { method });
+                reading.record(acquired_event(&reader, Reader::MAX_HOLDERS));
+                self.hold_shared(&reading, reader, random).await;
+            }
+            Ok(None) => {}
+            Err(error) => reading.record(EventKind::Failed {
+                error: error.to_string(),
+                retryable: error.is_retryable(),
+            }),
         }
     }
 

@@ -1,0 +1,114 @@
+//! A network partition that separates a Sentinel master and some of its clients from all others.
+//!
+//! The master moves to another port, which only a proxy knows. The clients on its side connect
+//! through that proxy, and through one for each sentinel. They also log in as their own user, so
+//! that the master can close every other connection.
+
+use redis::aio::MultiplexedConnection;
+
+use crate::group::SERVICE;
+use crate::proxy::{Direction, Flow};
+use crate::server::query;
+use crate::{Group, Port, Proxy};
+
+/// The name and the password of the user on the master's side.
+const USER: &str = "inside";
+
+/// The master's side of a partition. It needs a server that can change its port: Redis 7 or later.
+#[derive(Debug)]
+pub struct Partition {
+    /// The master's index in its group.
+    master: usize,
+    public_port: u16,
+    hidden_port: Port,
+    /// A connection to the master that outlasts the change of its port.
+    control: MultiplexedConnection,
+    master_proxy: Proxy,
+    sentinel_proxies: Vec<Proxy>,
+}
+
+impl Partition {
+    /// Starts the proxies for the current master of `group`. Nothing is cut off yet.
+    pub async fn prepare(group: &Group) -> Self {
+        let password = format!(">{USER}");
+        for server in &group.servers {
+            let user = ["ACL", "SETUSER", USER, "on", &password, "~*", "&*", "+@all"];
+            server.query::<()>(&user).await;
+        }
+        let master = group.master().await;
+        let public_port = group.servers[master].port();
+        let mut control = group.servers[master].connection().await;
+        query::<()>(&mut control, &["AUTH", USER, USER]).await;
+        let mut sentinel_proxies = vec![];
+        for sentinel in &group.sentinels {
+            sentinel_proxies.push(Proxy::start(sentinel.port()).await);
+        }
+        Self {
+            master,
+            public_port,
+            hidden_port: Port::reserve(),
+            control,
+            master_proxy: Proxy::start(public_port).await,
+            sentinel_proxies,
+        }
+    }
+
+    /// Returns the URL of a client on the master's side.
+    #[must_use]
+    pub fn url(&self) -> String {
+        let sentinels = self.sentinel_proxies.iter().map(Proxy::port).map(address);
+        let sentinels = sentinels.collect::<Vec<_>>().join(",");
+        format!("redis-sentinel://{USER}:{USER}@{sentinels}/{SERVICE}")
+    }
+
+    /// Returns the `map_addresses` of a client on the master's side.
+    #[must_use]
+    pub fn addresses(&self) -> Vec<(String, String)> {
+        vec![(address(self.public_port), address(self.master_proxy.port()))]
+    }
+
+    /// Returns the proxy through which the clients on the master's side reach it.
+    #[must_use]
+    pub fn master_proxy(&self) -> &Proxy {
+        &self.master_proxy
+    }
+
+    /// Cuts the master off from its replicas, the sentinels, and the clients of the other side.
+    pub async fn cut_off_master(&mut self) {
+        self.move_master(self.hidden_port.number()).await;
+        query::<u64>(&mut self.control, &["CLIENT", "KILL", "USER", "default"]).await;
+    }
+
+    /// Cuts the clients on the master's side off from the sentinels, and waits for a failover.
+    pub async fn fail_over(&self, group: &Group) {
+        self.set_sentinel_flow(Flow::Stopped);
+        group.wait_for_failover(self.master).await;
+        group.restore_down_after().await;
+    }
+
+    /// Ends the partition, and makes the old master a replica of the new one.
+    pub async fn heal(&mut self, group: &Group) {
+        let port = group.servers[group.master().await].port().to_string();
+        query::<()>(&mut self.control, &["REPLICAOF", "127.0.0.1", &port]).await;
+        self.move_master(self.public_port).await;
+        self.set_sentinel_flow(Flow::Immediate);
+    }
+
+    /// Sets how traffic flows between the clients on the master's side and the sentinels.
+    pub fn set_sentinel_flow(&self, flow: Flow) {
+        for proxy in &self.sentinel_proxies {
+            proxy.set_flow(Direction::Requests, flow);
+            proxy.set_flow(Direction::Replies, flow);
+        }
+    }
+
+    async fn move_master(&mut self, port: u16) {
+        let set = ["CONFIG", "SET", "port", &port.to_string()];
+        query::<()>(&mut self.control, &set).await;
+        self.master_proxy.set_upstream(port);
+    }
+}
+
+fn address(port: u16) -> String {
+    format!("127.0.0.1:{port}")
+}
