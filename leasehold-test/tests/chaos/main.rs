@@ -11,6 +11,7 @@
 mod clocks;
 mod failover;
 mod faults;
+mod grace;
 mod jobs;
 mod recovery;
 mod redlock;

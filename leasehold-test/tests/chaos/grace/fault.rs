@@ -1,0 +1,115 @@
+//! The faults that the failover grace covers. Each loses every write after a known point.
+
+use leasehold_test::deployment::StaleReplicas;
+use leasehold_test::run::Store;
+use leasehold_test::worker::FENCED;
+use leasehold_test::{Deployment, Group, Partition, Server};
+
+/// A key that shows whether a restarted server has loaded its snapshot.
+const SAVED: &str = "saved";
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Fault {
+    EmptyRestart,
+    RestartFromSnapshot,
+    Flush,
+    SentinelCrash,
+    /// `SENTINEL FAILOVER`, after which the old master accepts writes for several seconds.
+    ForcedFailover,
+    /// A Sentinel master keeps running, and only some clients can reach it.
+    Partition,
+    /// The master of [`FENCED`] crashes.
+    ClusterCrash,
+}
+
+/// Injects one fault.
+pub(super) struct Injector {
+    pub(super) fault: Fault,
+    pub(super) partition: Option<Partition>,
+    stale_replicas: Option<StaleReplicas>,
+}
+
+impl Injector {
+    /// Starts the servers that `fault` needs.
+    pub(super) async fn start(fault: Fault) -> (Self, Store) {
+        let store = match fault {
+            Fault::EmptyRestart | Fault::RestartFromSnapshot | Fault::Flush => {
+                Store::Server(Server::start().await, None)
+            }
+            Fault::SentinelCrash | Fault::ForcedFailover | Fault::Partition => {
+                Store::Replicated(Deployment::sentinel().await)
+            }
+            Fault::ClusterCrash => Store::Replicated(Deployment::cluster().await),
+        };
+        let partition = match fault {
+            Fault::Partition => Some(Partition::prepare(group(&store)).await),
+            _ => None,
+        };
+        let injector = Self {
+            fault,
+            partition,
+            stale_replicas: None,
+        };
+        (injector, store)
+    }
+
+    /// Makes sure that [`inject`](Self::inject) loses the writes from now on.
+    pub(super) async fn stop_saving(&mut self, store: &Store) {
+        let master = master(store).await;
+        if matches!(self.fault, Fault::ForcedFailover | Fault::Partition) {
+            master.wait_for_replicas(2).await;
+        }
+        match (self.fault, store, &mut self.partition) {
+            (Fault::RestartFromSnapshot, ..) => {
+                master.query::<()>(&["SET", SAVED, "1"]).await;
+                master.query::<()>(&["SAVE"]).await;
+            }
+            (Fault::SentinelCrash | Fault::ClusterCrash, Store::Replicated(deployment), _) => {
+                self.stale_replicas = Some(deployment.stop_replication(FENCED).await);
+            }
+            (Fault::ForcedFailover, ..) => {
+                // A sentinel promotes only a replica that replies, so the replicas keep running.
+                let deny = ["ACL", "SETUSER", "default", "-psync", "-sync"];
+                master.query::<()>(&deny).await;
+                let kill = ["CLIENT", "KILL", "TYPE", "replica"];
+                master.query::<u64>(&kill).await;
+            }
+            (.., Some(partition)) => partition.cut_off_master().await,
+            _ => {}
+        }
+    }
+
+    /// Injects the fault, and returns once there is a master again.
+    pub(super) async fn inject(&mut self, store: &mut Store) {
+        match (self.fault, &mut *store, &self.partition) {
+            (Fault::Flush, Store::Server(server, _), _) => server.query(&["FLUSHALL"]).await,
+            (_, Store::Server(server, _), _) => {
+                server.restart().await;
+                let has_snapshot: bool = server.query(&["DEL", SAVED]).await;
+                assert_eq!(has_snapshot, self.fault == Fault::RestartFromSnapshot);
+            }
+            (Fault::SentinelCrash | Fault::ClusterCrash, Store::Replicated(deployment), _) => {
+                let stale = self.stale_replicas.take().unwrap();
+                deployment.fail_over_to_stale(FENCED, stale).await;
+            }
+            (.., Some(partition)) => partition.fail_over(group(store)).await,
+            _ => group(store).fail_over().await,
+        }
+    }
+}
+
+/// Returns the current master of [`FENCED`].
+pub(super) async fn master(store: &Store) -> &Server {
+    match store {
+        Store::Server(server, _) => server,
+        Store::Replicated(deployment) => &deployment.servers()[deployment.master_of(FENCED).await],
+        Store::Local(_) => panic!("the local store has no master"),
+    }
+}
+
+pub(super) fn group(store: &Store) -> &Group {
+    match store {
+        Store::Replicated(Deployment::Group(group)) => group,
+        _ => panic!("the store has no sentinels"),
+    }
+}
