@@ -43,7 +43,7 @@ pub use client::{Client, ClientBuilder};
 pub use error::{Answer, Error, Result};
 pub use lock::{
     FairMutex, JobOutcome, Leadership, Lease, Member, MultiLock, Mutex, MutexGuard, OldValue,
-    ReadGuard, RedLock, RwLock, guard,
+    ReadGuard, RedLock, RwLock, WriteGuard, guard,
 };
 pub use model::hold::HoldId;
 pub use model::job_status::RunOutcome;

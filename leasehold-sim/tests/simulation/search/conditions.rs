@@ -29,6 +29,8 @@ pub(super) struct Conditions {
     others: Vec<Fault>,
     /// A server may have lost a key during the time itself. An earlier loss has no lasting effect.
     may_lose_keys: bool,
+    /// Such a loss is one that a failover grace does not cover.
+    defeats_grace: bool,
     /// A delay has just ended, so a new connection replies while an old one is still silent.
     is_draining: bool,
     /// The time from the end of the last fault to the end of that time.
@@ -52,7 +54,7 @@ impl Conditions {
         faults.sort_by_key(|fault| fault.end);
         let may_lose_keys = faults.iter().any(|injected| match injected.fault {
             _ if injected.end < since => false,
-            Fault::DataLoss | Fault::Deletion | Fault::SecondMaster => true,
+            Fault::DataLoss | Fault::Flush | Fault::Deletion | Fault::SecondMaster => true,
             Fault::Failover => !plan.waits_for_replica,
             _ => false,
         });
@@ -67,6 +69,7 @@ impl Conditions {
             first_start: until,
             calm: until.saturating_sub(faults.last().map_or(since, |fault| fault.end)),
             may_lose_keys,
+            defeats_grace: defeats_grace(plan, &faults, since),
             round_trip: Duration::ZERO,
             rate: None,
             shares_bandwidth: false,
@@ -117,7 +120,7 @@ impl Conditions {
             AnomalyKind::Forgotten => self.may_lose_keys && self.has_any(&Fault::LOSING_WRITES),
             // Each server of a RedLock has its own client.
             AnomalyKind::Unreachable if is_disrupted => true,
-            AnomalyKind::Failed | AnomalyKind::Unreachable => {
+            AnomalyKind::Failed | AnomalyKind::InGrace | AnomalyKind::Unreachable => {
                 let is_tolerated = matches!(self.others[..], [] | [Fault::Minority]);
                 !is_tolerated || self.rate.is_some() || self.request_time(plan) > HARMLESS_DELAY
             }
@@ -158,7 +161,9 @@ impl Conditions {
     /// Returns `true` if a lock may have had two holders.
     pub(super) fn allow_two_holders(&self, plan: &Plan) -> bool {
         // A RedLock does not count a server that has restarted.
-        plan.topology != Topology::RedLock && self.may_lose_keys
+        plan.topology != Topology::RedLock
+            && self.may_lose_keys
+            && (!plan.has_grace() || self.defeats_grace)
     }
 
     /// Returns `true` if a holder must learn of a lost key without waiting for its next renewal.
@@ -253,4 +258,18 @@ impl Conditions {
             _ => false,
         }
     }
+}
+
+/// Returns `true` if a hold from `since` may have been lost in a way that a grace does not cover.
+fn defeats_grace(plan: &Plan, faults: &[Injected], since: Duration) -> bool {
+    let recent = || faults.iter().filter(|injected| injected.end >= since);
+    recent().any(|injected| match injected.fault {
+        Fault::Deletion | Fault::SecondMaster => true,
+        // The slot leaves its master's grace, which has to outlast the lost hold.
+        Fault::Migration => recent().any(|loss| {
+            Fault::LOSING_WRITES.contains(&loss.fault)
+                && (loss.start..loss.end + plan.grace()).contains(&injected.start)
+        }),
+        _ => false,
+    })
 }

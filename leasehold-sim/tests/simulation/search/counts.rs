@@ -22,6 +22,7 @@ const JOB_PERIOD: Duration = Duration::from_secs(4);
 pub(super) fn name(work: Work) -> String {
     match work {
         Work::Lock(lock) => locks::name(lock),
+        Work::Conversions => locks::name(Lock::ReadWrite),
         Work::Job | Work::Queries => format!("lock:{work:?}"),
         Work::Semaphore | Work::Latch | Work::Counter => format!("count:{work:?}"),
         Work::SharedOwner | Work::Upgrades => owners::PREFIX.to_owned(),

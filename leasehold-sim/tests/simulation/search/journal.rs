@@ -1,6 +1,7 @@
 //! What the workers and the nemesis record during a run, for the oracles to check after it.
 
 use std::cell::RefCell;
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use leasehold_sim::sim::Host;
@@ -9,6 +10,7 @@ use leasehold_test::history::event::nanos;
 use leasehold_test::history::{Event, EventKind, KILLED};
 
 use crate::world::link::Effect;
+use crate::world::marker::Era;
 use crate::world::timeline::note;
 
 thread_local! {
@@ -23,6 +25,8 @@ pub(super) struct Journal {
     pub(super) anomalies: Vec<Anomaly>,
     /// The keys that a [`Fault::Deletion`] has removed, and when.
     pub(super) deleted: Vec<(String, Duration)>,
+    /// The eras of the failover grace, in the order in which they began.
+    pub(super) eras: BTreeSet<Era>,
     calls: u64,
 }
 
@@ -46,6 +50,9 @@ pub(super) enum Fault {
     /// The same, but they keep only the writes for which a client has awaited the replica.
     Failover,
     DataLoss,
+    /// Removes all data, but closes no connection.
+    Flush,
+    Migration,
     /// Removes the keys of locks, but neither values nor counts.
     Deletion,
     SecondMaster,
@@ -55,8 +62,12 @@ pub(super) enum Fault {
 
 impl Fault {
     /// The faults after which a server may lack any recent write.
-    pub(super) const LOSING_WRITES: [Self; 3] =
-        [Self::Failover, Self::DataLoss, Self::SecondMaster];
+    pub(super) const LOSING_WRITES: [Self; 4] = [
+        Self::Failover,
+        Self::DataLoss,
+        Self::Flush,
+        Self::SecondMaster,
+    ];
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -93,6 +104,8 @@ pub(super) enum AnomalyKind {
     Outdated,
     /// A call has returned an error.
     Failed,
+    /// That error names a failover grace.
+    InGrace,
     /// A new client could not connect.
     Unreachable,
     /// A lock that has no other user was reported as busy. `is_one_owner` if all its calls share one.
@@ -109,6 +122,14 @@ pub(super) enum AnomalyKind {
 
 pub(super) fn take() -> Journal {
     JOURNAL.take()
+}
+
+pub(super) fn read<T>(reader: impl FnOnce(&Journal) -> T) -> T {
+    JOURNAL.with_borrow(reader)
+}
+
+pub(super) fn record_eras(eras: Vec<Era>) {
+    JOURNAL.with_borrow_mut(|journal| journal.eras.extend(eras));
 }
 
 pub(super) fn record_deletion(key: String) {

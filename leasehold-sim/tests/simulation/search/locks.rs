@@ -40,7 +40,7 @@ impl Method {
 }
 
 /// A guard of any kind.
-struct Held {
+pub(super) struct Held {
     lease: Lease,
     max_holders: u64,
     /// The lease is not renewed.
@@ -59,7 +59,7 @@ impl Held {
         }
     }
 
-    fn of<S: Side + Send + Sync + 'static>(guard: Guard<S>, max_holders: u64) -> Self {
+    pub(super) fn of<S: Side + Send + Sync + 'static>(guard: Guard<S>, max_holders: u64) -> Self {
         Self {
             max_holders,
             ..Self::exclusive(guard.lease(), guard.release())
@@ -147,25 +147,8 @@ async fn acquire_any(
     let name = &call.locks[0];
     let held = match lock {
         Lock::Mutex | Lock::Private => return lock_mutex(worker, lock, name, method).await,
-        Lock::Reentrant => {
-            let mutex = client.mutex(name).owner(&client.owner());
-            let guard = acquire!(method, &mutex);
-            let inner = mutex.lock().await?;
-            // If the first hold was lost, that call has waited for a new one.
-            if inner.hold_id() != guard.hold_id() {
-                assert!(guard.lease().loss().is_some(), "a valid hold was replaced");
-                report(
-                    AnomalyKind::Failed,
-                    call.started,
-                    format!("{name} was lost before its reentry"),
-                );
-                return Ok(Some(Held::of(inner, 1)));
-            }
-            if one_in(2) {
-                inner.release().await?;
-            }
-            Held::of(guard, 1)
-        }
+        Lock::MinHold => return lock_with_min_hold(worker, name, method).await,
+        Lock::Reentrant => return reenter(worker, call, method).await,
         Lock::Fair => Held::of(acquire!(method, client.fair_mutex(name)), 1),
         Lock::ReadWrite => return read_or_write(worker, name, method).await,
         Lock::Permits => {
@@ -211,6 +194,27 @@ async fn acquire_any(
     Ok(Some(held))
 }
 
+async fn reenter(worker: &Worker, call: &Call, method: Method) -> Result<Option<Held>> {
+    let (client, name) = (worker.client(), &call.locks[0]);
+    let mutex = client.mutex(name).owner(&client.owner());
+    let guard = acquire!(method, &mutex);
+    let inner = mutex.lock().await?;
+    // If the first hold was lost, that call has waited for a new one.
+    if inner.hold_id() != guard.hold_id() {
+        assert!(guard.lease().loss().is_some(), "a valid hold was replaced");
+        report(
+            AnomalyKind::Failed,
+            call.started,
+            format!("{name} was lost before its reentry"),
+        );
+        return Ok(Some(Held::of(inner, 1)));
+    }
+    if one_in(2) {
+        inner.release().await?;
+    }
+    Ok(Some(Held::of(guard, 1)))
+}
+
 async fn lock_mutex(
     worker: &Worker,
     lock: Lock,
@@ -252,6 +256,21 @@ async fn lock_mutex(
         }
     }
     Ok(Some(Held::of(acquire!(method, mutex), 1)))
+}
+
+async fn lock_with_min_hold(worker: &Worker, name: &str, method: Method) -> Result<Option<Held>> {
+    let plan = worker.plan();
+    let mutex = worker.client().mutex(name).wire(plan.wire).fenced();
+    let acquire = async {
+        let guard = acquire!(method, mutex.min_hold(plan.min_hold));
+        Ok(Some(Held::of(guard, 1)))
+    };
+    tokio::select! {
+        biased;
+        // A queue of callers that each wait for the minimum would look like a hang.
+        () = worker.over() => Ok(None),
+        result = acquire => result,
+    }
 }
 
 async fn read_or_write(worker: &Worker, name: &str, method: Method) -> Result<Option<Held>> {
@@ -314,7 +333,7 @@ async fn increment_value(worker: &Worker, call: &Call, method: Method) -> Result
     })))
 }
 
-async fn hold(worker: &Worker, lock: Lock, call: &Call, held: Held) {
+pub(super) async fn hold(worker: &Worker, lock: Lock, call: &Call, held: Held) {
     let Held {
         lease,
         max_holders,

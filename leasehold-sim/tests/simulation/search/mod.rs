@@ -1,10 +1,13 @@
 //! The random search: a seed chooses the servers, the clients' work and the faults.
 
 mod conditions;
+mod conversions;
 mod counts;
 mod crowd;
 mod draw;
 mod environment;
+mod grace;
+mod grace_plan;
 mod journal;
 mod locks;
 mod monitor;
@@ -22,16 +25,21 @@ use std::sync::Mutex;
 use leasehold_test::history::event;
 
 use crate::world::runner::{Simulation, number_in};
+pub(crate) use grace_plan::CONTROLS;
 use plan::Plan;
 
 const DEFAULT_SEEDS: u64 = 30;
+/// One for each turn of the topologies.
+const GRACE_SEEDS: u64 = 8;
+/// The runs with a failover grace are long, so `SEEDS` is divided by this for them.
+const GRACE_COST: u64 = 6;
 /// Every seed that is a multiple of this runs twice. The number of topologies is no factor of it.
 const REPEAT_EVERY: u64 = 7;
 
 #[test]
 fn no_seed_violates_a_guarantee() {
     let simulation = Simulation::new(|seed| run::run(Plan::new(seed)));
-    run_seeds(&simulation, DEFAULT_SEEDS, |seed| {
+    run_seeds(&simulation, DEFAULT_SEEDS, 1, |seed| {
         format!("{:?}", Plan::topology(seed))
     });
 }
@@ -39,7 +47,7 @@ fn no_seed_violates_a_guarantee() {
 #[test]
 fn no_owner_finds_its_own_lock_busy() {
     let simulation = Simulation::new(|seed| run::run(Plan::with_shared_owners(seed)));
-    run_seeds(&simulation, DEFAULT_SEEDS / 2, |seed| {
+    run_seeds(&simulation, DEFAULT_SEEDS / 2, 1, |seed| {
         format!("{:?}", Plan::topology_with_owners(seed))
     });
 }
@@ -47,20 +55,33 @@ fn no_owner_finds_its_own_lock_busy() {
 #[test]
 fn no_environment_leads_a_client_to_the_wrong_master() {
     let simulation = Simulation::new(environment::run);
-    run_seeds(&simulation, DEFAULT_SEEDS, |seed| {
+    run_seeds(&simulation, DEFAULT_SEEDS, 1, |seed| {
         format!("{:?}", environment::Fault::of(seed))
     });
 }
 
-/// Runs consecutive seeds from `SEED`: as many as `SEEDS` says, or for `SOAK` seconds.
-fn run_seeds(simulation: &Simulation, default_seeds: u64, category: fn(u64) -> String) {
+#[test]
+fn no_seed_violates_the_failover_grace() {
+    let simulation = Simulation::new(|seed| run::run(grace_plan::new(seed)));
+    run_seeds(&simulation, GRACE_SEEDS, GRACE_COST, |seed| {
+        format!("{:?}", grace_plan::topology(seed))
+    });
+}
+
+/// Runs a seed of the search for the failover grace with clients that lack the setting.
+pub(crate) async fn run_control(seed: u64) {
+    run::run(grace_plan::control(seed)).await;
+}
+
+/// Runs consecutive seeds from `SEED`: `SEEDS` divided by `cost`, or for `SOAK` seconds.
+fn run_seeds(simulation: &Simulation, default_seeds: u64, cost: u64, category: fn(u64) -> String) {
     let soak = number_in("SOAK");
     let (first, count) = match (number_in("SEED"), soak) {
         (None, None) => (1, default_seeds),
         (Some(seed), None) => (seed, 1),
         (seed, Some(_)) => (seed.unwrap_or_else(|| fastrand::u32(..).into()), u64::MAX),
     };
-    let count = number_in("SEEDS").unwrap_or(count);
+    let count = number_in("SEEDS").map_or(count, |seeds| seeds.div_ceil(cost));
     let seeds = (first..=u64::MAX).take(count.try_into().unwrap());
     eprintln!("the first seed is {first}");
     let started = event::now();

@@ -11,8 +11,9 @@ use super::draw::{any_scale, one_in, one_of, some_of, up_to};
 use super::journal::{ActiveFault, Fault, record_deletion};
 use super::plan::{ClientFault, Lock, Plan, Rhythm, ServerFault};
 use super::worker::{Shared, next_round};
-use super::{counts, crowd, locks};
+use super::{counts, crowd, grace, locks};
 use crate::world::deployment::{Topology, follow};
+use crate::world::environment::cut_off;
 use crate::world::link::{Effect, Scope};
 use crate::world::server::Server;
 use crate::world::trap::{Point, Trap};
@@ -48,11 +49,17 @@ pub(super) async fn run(shared: &Shared) {
             [ServerFault::RefuseWrites] => pace.max_gap = MAX_REFUSAL * 2,
             _ => {}
         }
+        let mut first = plan.has_grace().then(|| plan.server_faults[0]);
         while !plan.server_faults.is_empty() && pace.next_fault().await {
             if plan.rhythm == Rhythm::Rounds {
                 next_round().await;
             }
-            disturb_servers(shared, one_of(&plan.server_faults), pace.length()).await;
+            let fault = first.take().unwrap_or_else(|| one_of(&plan.server_faults));
+            disturb_servers(shared, fault, pace.length()).await;
+            // Otherwise few faults would find a lock that is held.
+            if plan.has_grace() && one_in(2) {
+                sleep(plan.grace()).await;
+            }
         }
     };
     tokio::join!(
@@ -205,6 +212,10 @@ async fn disturb_servers(shared: &Shared, fault: ServerFault, length: Duration) 
     let (master, replica) = deployment
         .roles(fastrand::usize(..deployment.shards.len()))
         .await;
+    if plan.has_grace() {
+        // The fault may remove a marker.
+        grace::record_eras(shared).await;
+    }
     if fault == ServerFault::SecondMaster {
         let _fault = ActiveFault::begin(Fault::SecondMaster, None);
         deployment.promote(replica.unwrap()).await;
@@ -219,26 +230,11 @@ async fn disturb_servers(shared: &Shared, fault: ServerFault, length: Duration) 
     let active = ActiveFault::begin(consequence(plan, fault), None);
     match fault {
         ServerFault::FlushScripts => return master.query(&["SCRIPT", "FLUSH"]).await,
-        ServerFault::DeleteKeys => {
-            // Some renewals then wait for the replica while their keys are deleted.
-            let lag = plan.lag_at_deletion();
-            let _lag = wire::impair(Scope::BetweenServers, Effect::Delay(lag));
-            sleep(lag).await;
-            let mut keys = locks::stored(master).await;
-            // A MultiLock can lose only some of its locks.
-            keys.retain(|_| !one_in(4));
-            for key in keys {
-                let () = master.query(&["DEL", &key]).await;
-                record_deletion(key);
-            }
-            return;
-        }
+        ServerFault::FlushAll => return master.query(&["FLUSHALL"]).await,
+        ServerFault::DeleteKeys => return delete_keys(plan, master).await,
         ServerFault::RefuseWrites => return refuse_writes(master).await,
-        ServerFault::Pause => {
-            master.set_paused(true);
-            sleep(length).await;
-            master.set_paused(false);
-        }
+        ServerFault::Pause => return pause(shared, master, replica, length).await,
+        ServerFault::CutOffMaster => cut_off_master(shared, master, replica.unwrap(), length).await,
         ServerFault::Restart => restart(shared, master, length).await,
         ServerFault::Failover => {
             // The replica misses the master's last writes.
@@ -268,6 +264,45 @@ async fn disturb_servers(shared: &Shared, fault: ServerFault, length: Duration) 
         }
     }
     deployment.settle().await;
+}
+
+async fn delete_keys(plan: &Plan, master: Server) {
+    // Some renewals then wait for the replica while their keys are deleted.
+    let lag = plan.lag_at_deletion();
+    let _lag = wire::impair(Scope::BetweenServers, Effect::Delay(lag));
+    sleep(lag).await;
+    let mut keys = locks::stored(master).await;
+    // A MultiLock can lose only some of its locks.
+    keys.retain(|_| !one_in(4));
+    for key in keys {
+        let () = master.query(&["DEL", &key]).await;
+        record_deletion(key);
+    }
+}
+
+async fn pause(shared: &Shared, master: Server, replica: Option<Server>, length: Duration) {
+    master.set_paused(true);
+    sleep(length).await;
+    // Without sentinels, a grace does not cover an old master that returns as a master.
+    let returns_as_master = shared.plan.has_grace()
+        && shared.plan.topology == Topology::Cluster
+        && replica.unwrap().info("replication", "role").await == "master";
+    let _fault = returns_as_master.then(|| ActiveFault::begin(Fault::SecondMaster, None));
+    master.set_paused(false);
+    shared.deployment.settle().await;
+}
+
+/// Separates `master`, one host and sometimes one sentinel from all others.
+async fn cut_off_master(shared: &Shared, master: Server, replica: Server, length: Duration) {
+    let deployment = &shared.deployment;
+    let mut minority = some_of(&deployment.sentinels, fastrand::usize(..2));
+    minority.push(master);
+    let mut hosts = shared.hosts.borrow().clone();
+    let inside = hosts.swap_remove(fastrand::usize(..hosts.len()));
+    let _partition = cut_off(deployment, &minority, inside, &hosts);
+    deployment.promote(replica).await;
+    // Only after the grace can both sides grant a lock.
+    sleep(length + shared.plan.grace() * fastrand::u32(..2)).await;
 }
 
 async fn refuse_writes(master: Server) {
@@ -350,6 +385,8 @@ async fn restart(shared: &Shared, master: Server, length: Duration) {
 fn consequence(plan: &Plan, fault: ServerFault) -> Fault {
     match (fault, plan.topology) {
         (ServerFault::FlushScripts, _) => Fault::FlushScripts,
+        (ServerFault::FlushAll, _) => Fault::Flush,
+        (ServerFault::Migration, _) => Fault::Migration,
         (ServerFault::RefuseWrites, _) => Fault::Outage,
         (ServerFault::Restart, _) if plan.is_durable => Fault::Outage,
         (ServerFault::Pause, Topology::RedLock) | (ServerFault::LastingOutage, _) => {
@@ -357,9 +394,9 @@ fn consequence(plan: &Plan, fault: ServerFault) -> Fault {
         }
         (ServerFault::DeleteKeys, _) => Fault::Deletion,
         (ServerFault::Restart | ServerFault::SecondMaster, _) => Fault::DataLoss,
-        (ServerFault::Failover, _)
+        (ServerFault::Failover | ServerFault::CutOffMaster, _)
         | (ServerFault::Pause, Topology::Sentinel | Topology::Cluster)
         | (ServerFault::Switchover, Topology::Sentinel) => Fault::Failover,
-        (ServerFault::Pause | ServerFault::Switchover | ServerFault::Migration, _) => Fault::Outage,
+        (ServerFault::Pause | ServerFault::Switchover, _) => Fault::Outage,
     }
 }

@@ -4,12 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use leasehold_sim::sim::Host;
+use leasehold_test::history::event::nanos;
 use leasehold_test::history::{self, Event, EventKind, History};
 
 use super::conditions::Conditions;
 use super::journal::{Anomaly, AnomalyKind, Fault, Injected, Journal};
-use super::locks;
 use super::plan::{Lock, Plan};
+use super::{grace, locks};
 
 /// Of two calls that start within this time, either may reach the server first.
 const CONCURRENT: Duration = Duration::from_millis(20);
@@ -27,7 +28,7 @@ pub(super) struct Oracles<'a> {
 
 impl Oracles<'_> {
     pub(super) fn violations(&self) -> Vec<String> {
-        let mut violations = vec![];
+        let mut violations = grace::repeated_eras(&self.journal);
         let mut check = |name: &str, checker: Checker, history: &History| {
             violations.extend(
                 checker(history)
@@ -57,7 +58,7 @@ impl Oracles<'_> {
             check("overruns", history::overruns, &history);
             // A MultiLock leaves a lock free while it waits for another.
             if !name.starts_with(&locks::name(Lock::Multi)) {
-                check("idle", history::idle, &history);
+                check("idle", history::idle, &self.for_idle(name, history.clone()));
             }
             check(
                 "overlaps",
@@ -79,13 +80,34 @@ impl Oracles<'_> {
                 description,
             } = anomaly;
             let conditions = Conditions::new(self.plan, &self.journal.faults, *host, *since, *at);
-            if !conditions.explain(anomaly, self.plan) {
+            if !conditions.explain(anomaly, self.plan) && !self.grace_explains(anomaly) {
                 violations.push(format!(
                     "{kind:?}: {host} at {at:.4?}: {description}; {conditions:?}"
                 ));
             }
         }
         violations
+    }
+
+    /// Returns `true` if a call was refused, or lost its place in a fair queue, during a grace.
+    fn grace_explains(&self, anomaly: &Anomaly) -> bool {
+        matches!(
+            anomaly.kind,
+            AnomalyKind::InGrace | AnomalyKind::Overtaken(_)
+        ) && grace::spans(self.plan, &self.journal)
+            .any(|grace| *grace.start() <= anomaly.at && anomaly.since <= *grace.end())
+    }
+
+    /// Accounts for the times in which `lock` has no holder, and yet must not be granted.
+    fn for_idle(&self, lock: &str, mut history: History) -> History {
+        if lock == locks::name(Lock::MinHold) {
+            for event in &mut history.events {
+                if let EventKind::Run { slack, .. } = &mut event.what {
+                    *slack += nanos(self.plan.min_hold);
+                }
+            }
+        }
+        grace::as_holds(self.plan, &self.journal, lock, history)
     }
 
     /// Returns the events of one lock, and those that concern all.
@@ -109,7 +131,8 @@ impl Oracles<'_> {
             let Some(token) = entry.token else { continue };
             let granted_at = Duration::from_nanos(entry.since);
             let has_two_masters = |injected: &Injected| {
-                matches!(injected.fault, Fault::SecondMaster | Fault::Failover)
+                (injected.fault == Fault::SecondMaster
+                    || (injected.fault == Fault::Failover && !self.plan.has_grace()))
                     && (injected.start..=injected.end).contains(&granted_at)
             };
             // One master would have granted the second hold only after the first had ended.

@@ -9,6 +9,7 @@ use leasehold_sim::{Client, ClientBuilder, Wire};
 
 use super::draw::{one_in, one_of, some_of};
 use crate::world::deployment::Topology;
+use crate::world::marker::GRACE_SLACK;
 
 /// The library's default.
 pub(super) const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
@@ -30,6 +31,9 @@ pub(super) struct Plan {
     pub(super) key_tracking: bool,
     /// Grants wait for the replica.
     pub(super) waits_for_replica: bool,
+    pub(super) grace: Grace,
+    /// The setting of [`Lock::MinHold`].
+    pub(super) min_hold: Duration,
     pub(super) wire: Wire,
     pub(super) is_fenced: bool,
     /// Each call lists the servers of a RedLock in another order.
@@ -51,6 +55,15 @@ pub(super) struct Plan {
     pub(super) server_faults: Vec<ServerFault>,
 }
 
+/// Whether the clients have a failover grace.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Grace {
+    Off,
+    On,
+    /// The oracles expect the setting, but the clients lack it.
+    Omitted,
+}
+
 /// When tasks make their calls.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Rhythm {
@@ -69,6 +82,8 @@ pub(super) enum Work {
     SharedOwner,
     /// Upgrades of one owner, beside its waiting writers.
     Upgrades,
+    /// Downgrades, reads and re-entries of a writer that has held its lock for a while.
+    Conversions,
     Job,
     Semaphore,
     Latch,
@@ -82,6 +97,8 @@ pub(super) enum Lock {
     Mutex,
     /// A mutex that only one task uses.
     Private,
+    /// A fenced mutex with a minimum hold time.
+    MinHold,
     Reentrant,
     Fair,
     ReadWrite,
@@ -108,8 +125,9 @@ pub(super) enum ClientFault {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum ServerFault {
+pub(crate) enum ServerFault {
     FlushScripts,
+    FlushAll,
     DeleteKeys,
     /// A master briefly refuses all writes, as it does without enough replicas.
     RefuseWrites,
@@ -120,6 +138,8 @@ pub(super) enum ServerFault {
     Migration,
     /// The address moves to the promoted replica, while the old master keeps running.
     SecondMaster,
+    /// The sentinels replace a master that only one host can reach.
+    CutOffMaster,
     /// A minority of a RedLock's servers fails for so long that the checkers expect progress.
     LastingOutage,
 }
@@ -357,7 +377,7 @@ impl Plan {
             || !matches!(self.client_faults[..], [] | [ClientFault::DelayHost])
     }
 
-    fn any(seed: u64, topology: Topology) -> Self {
+    pub(super) fn any(seed: u64, topology: Topology) -> Self {
         let ttl = Duration::from_secs(one_of(&[1, 3, 6, 12, 30]));
         let (work, crowd) = match topology {
             Topology::RedLock => (vec![Work::Lock(Lock::Quorum)], 0),
@@ -377,6 +397,8 @@ impl Plan {
             renewal_thread: !one_in(5),
             key_tracking: !one_in(5),
             waits_for_replica: topology.has_replicas() && one_in(3),
+            grace: Grace::Off,
+            min_hold: Duration::ZERO,
             wire: if one_in(2) {
                 Wire::Plain
             } else {
@@ -402,12 +424,29 @@ impl Plan {
     }
 
     pub(super) fn builder(&self) -> ClientBuilder {
-        Client::builder()
+        let builder = Client::builder()
             .ttl(self.ttl)
             .response_timeout(self.response_timeout)
             .renewal_thread(self.renewal_thread)
             .key_tracking(self.key_tracking)
-            .replicas(self.waits_for_replica.into())
+            .replicas(self.waits_for_replica.into());
+        match self.grace {
+            Grace::On => builder.failover_grace(self.longest_ttl()),
+            Grace::Off | Grace::Omitted => builder,
+        }
+    }
+
+    pub(super) fn has_grace(&self) -> bool {
+        self.grace != Grace::Off
+    }
+
+    /// Returns how long a new master grants nothing.
+    pub(super) fn grace(&self) -> Duration {
+        if self.has_grace() {
+            self.longest_ttl() + GRACE_SLACK
+        } else {
+            Duration::ZERO
+        }
     }
 
     /// Returns the TTL of some locks, so that one request can carry different ones.
@@ -427,7 +466,9 @@ impl Plan {
     pub(super) fn duration(&self) -> Duration {
         match self.rhythm {
             Rhythm::Rounds => ROUND * 40,
-            Rhythm::Random | Rhythm::Bursts => Duration::from_secs(30) + self.ttl * 3,
+            Rhythm::Random | Rhythm::Bursts => {
+                Duration::from_secs(30) + self.ttl * 3 + self.grace()
+            }
         }
     }
 

@@ -16,7 +16,7 @@ use super::journal::{self, AnomalyKind, Call};
 use super::oracles::Oracles;
 use super::plan::{Lock, Plan, Rhythm, ServerFault, Work};
 use super::worker::{Shared, Worker};
-use super::{counts, crowd, locks, monitor, nemesis, owners, upgrades};
+use super::{conversions, counts, crowd, grace, locks, monitor, nemesis, owners, upgrades};
 use crate::world::deployment::{Deployment, Topology};
 use crate::world::runner::fail;
 use crate::world::server::DURABLE;
@@ -47,15 +47,29 @@ pub(super) async fn run(plan: Plan) {
     let supervisors: JoinSet<_> = (0..plan.hosts)
         .map(|position| supervise(shared, position))
         .collect();
+    let eras = plan.has_grace().then(|| tokio::spawn(grace::watch(shared)));
     sleep(Duration::from_millis(500)).await;
+    if plan.has_grace() {
+        // The first use of a server starts a grace.
+        sleep(plan.grace()).await;
+        grace::expect_grant(shared, "before the faults").await;
+    }
     nemesis::run(shared).await;
     note!("the faults have ended");
     sleep(recovery + SLACK * 3).await;
+    if plan.has_grace() {
+        grace::expect_grant(shared, "after the last grace").await;
+    }
     shared.is_over.send_replace(true);
     let hosts = timeout(plan.duration() + recovery, supervisors.join_all()).await;
     let hosts = hosts
         .unwrap_or_else(|| fail(&format!("{plan:?}\nhang: a call did not finish")))
         .concat();
+    if let Some(eras) = eras {
+        // The last key may outlast its release.
+        sleep(plan.min_hold).await;
+        eras.abort();
+    }
     inspect_servers(shared).await;
     let oracles = Oracles {
         plan,
@@ -77,7 +91,7 @@ async fn set_up(plan: Plan) -> &'static Shared {
     if plan.topology == Topology::RedLock {
         // A new server does not count toward the quorum until then.
         sleep(plan.longest_ttl() + Duration::from_secs(2)).await;
-        if plan.is_durable {
+        if plan.is_durable && !plan.server_faults.contains(&ServerFault::FlushAll) {
             // Equal clocks would order the fencing tokens by themselves.
             let counter = format!("redisson_lock_token:{{{}}}", locks::name(Lock::Quorum));
             let () = deployment.servers()[0]
@@ -179,6 +193,7 @@ async fn repeat(worker: Worker, work: Work) {
                 owners::cycle(&worker, owner).await;
             }
             Work::Upgrades => upgrades::cycle(&worker, &worker.client().owner()).await,
+            Work::Conversions => conversions::cycle(&worker).await,
             Work::Job => counts::run_job(&worker).await,
             Work::Semaphore => counts::use_semaphore(&worker).await,
             Work::Latch => counts::count_down(&worker).await,

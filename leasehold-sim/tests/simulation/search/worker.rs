@@ -134,7 +134,11 @@ pub(super) async fn yield_a_few_times() {
 }
 
 fn on_error(call: &Call, error: &Error) {
-    call.report(AnomalyKind::Failed, &error.to_string());
+    let kind = match error.grace_remaining() {
+        Some(_) => AnomalyKind::InGrace,
+        None => AnomalyKind::Failed,
+    };
+    call.report(kind, &error.to_string());
     call.record(&EventKind::Failed {
         error: error.to_string(),
         retryable: error.is_retryable() || matches!(error, Error::Lost(_)),

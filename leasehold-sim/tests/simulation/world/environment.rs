@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use leasehold_sim::sim::Host;
 use leasehold_sim::sim::time::{sleep, timeout};
 
 use super::deployment::{CLUSTER_SETTINGS, Deployment, assign_slots, sentinel_settings};
@@ -66,6 +67,26 @@ pub(crate) fn partition(deployment: &Deployment, minority: &[Server]) -> Vec<Imp
                 Effect::Silence,
             ));
         }
+    }
+    impairments
+}
+
+/// Separates `minority` and the host `inside` from the other servers and from the hosts `outside`.
+pub(crate) fn cut_off(
+    deployment: &Deployment,
+    minority: &[Server],
+    inside: Host,
+    outside: &[Host],
+) -> Vec<Impairment> {
+    let mut impairments = partition(deployment, minority);
+    for server in [deployment.servers(), deployment.sentinels.clone()].concat() {
+        let hosts = if minority.contains(&server) {
+            outside
+        } else {
+            &[inside]
+        };
+        let silence = |host: &Host| wire::impair(Scope::Link(*host, server.port), Effect::Silence);
+        impairments.extend(hosts.iter().map(silence));
     }
     impairments
 }

@@ -1,0 +1,114 @@
+//! Observes the graces of a run, and ensures that the run has grants before and after them.
+
+use std::collections::BTreeSet;
+use std::ops::RangeInclusive;
+use std::time::Duration;
+
+use leasehold_sim::sim::time::{now, sleep, timeout};
+use leasehold_test::history::event::{ANY, nanos};
+use leasehold_test::history::{Event, EventKind, History};
+
+use super::journal::{self, Fault, Journal};
+use super::plan::Plan;
+use super::worker::Shared;
+use crate::world::marker;
+use crate::world::runner::fail;
+
+const INTERVAL: Duration = Duration::from_secs(1);
+/// The marker and the timers round to milliseconds.
+const ROUNDING: Duration = Duration::from_millis(2);
+
+/// Records the eras of all servers until it is canceled.
+pub(super) async fn watch(shared: &Shared) {
+    loop {
+        record_eras(shared).await;
+        sleep(INTERVAL).await;
+    }
+}
+
+pub(super) async fn record_eras(shared: &Shared) {
+    for server in shared.deployment.servers() {
+        journal::record_eras(marker::eras(server).await);
+    }
+}
+
+/// Waits for a grant that follows both the current time and every grace. Without one, the checks
+/// would pass for a client that grants nothing.
+pub(super) async fn expect_grant(shared: &Shared, when: &str) {
+    let (plan, started) = (&shared.plan, now());
+    let has_grant = |journal: &Journal| {
+        let ends = spans(plan, journal).map(|grace| *grace.end());
+        let earliest = nanos(ends.fold(started, Duration::max) - ROUNDING * 2);
+        let events = journal.events.iter().rev();
+        events
+            .take_while(|event| event.at > earliest)
+            .any(|event| matches!(event.what, EventKind::Acquired { .. }))
+    };
+    let granted = async {
+        while !journal::read(has_grant) {
+            sleep(INTERVAL / 4).await;
+        }
+    };
+    if timeout(plan.duration() * 4, granted).await.is_none() {
+        fail(&format!("{plan:?}\nno lock was granted {when}"));
+    }
+}
+
+/// Returns the times in which a master may grant nothing.
+pub(super) fn spans(
+    plan: &Plan,
+    journal: &Journal,
+) -> impl Iterator<Item = RangeInclusive<Duration>> {
+    let eras = journal.eras.iter();
+    eras.map(|era| era.start..=era.start + plan.grace() + ROUNDING)
+}
+
+/// Finds the eras that began again, although their master had kept its role and its marker.
+pub(super) fn repeated_eras(journal: &Journal) -> Vec<String> {
+    let mut ids = BTreeSet::new();
+    let mut repeats = 0;
+    let mut violations = vec![];
+    for era in &journal.eras {
+        let faults = journal.faults.iter();
+        let losses = faults.filter(|injected| injected.start <= era.start + ROUNDING);
+        // A migration can change the marker's key on two masters, at its start and at its end.
+        let allowed: usize = losses
+            .map(|injected| match injected.fault {
+                Fault::Flush => 1,
+                Fault::Migration => 3,
+                _ => 0,
+            })
+            .sum();
+        if !ids.insert(&era.id) {
+            repeats += 1;
+            if repeats > allowed {
+                violations.push(format!("eras: {era:?} has begun before"));
+            }
+        }
+    }
+    violations
+}
+
+/// Adds each grace to the history of `lock` as a shared hold, so that the lock is not free during it.
+pub(super) fn as_holds(plan: &Plan, journal: &Journal, lock: &str, history: History) -> History {
+    let mut events = history.events;
+    for (op, grace) in (0..).zip(spans(plan, journal)) {
+        let until = nanos(*grace.end());
+        let event = |at, what| Event {
+            at,
+            by: "grace".to_owned(),
+            lock: lock.to_owned(),
+            op,
+            what,
+        };
+        let acquired = EventKind::Acquired {
+            hold: format!("grace {op}"),
+            token: None,
+            until,
+            max_holders: ANY,
+        };
+        events.push(event(nanos(*grace.start()), acquired));
+        events.push(event(until, EventKind::Releasing { until }));
+    }
+    History::new(events)
+}
