@@ -5,6 +5,7 @@ mod dead_connections;
 mod denied_wait;
 mod deployments;
 mod fault_points;
+mod grace;
 mod master;
 mod memory;
 mod one_connection;
