@@ -234,3 +234,23 @@ fn a_wait_that_began_at_a_busy_lock_continues_through_a_grace() {
         });
     });
 }
+
+#[test]
+fn a_limited_wait_does_not_report_a_lock_that_was_busy_before_the_grace() {
+    simulate(async {
+        let server = Server::start("").await;
+        let app = connect(builder(TTL).key_tracking(false), &server.url()).await;
+        // The waiter sends no request after its first.
+        testing::set_slow_poll(&app.client, false);
+        let holder = connect(builder(TTL), &server.url()).await;
+        let _guard = holder.client.mutex("lock:x").lock().await.unwrap();
+        let mutex = app.client.mutex("lock:x");
+        let (result, ()) = tokio::join!(mutex.try_lock_for(secs(3)), async {
+            sleep(secs(1)).await;
+            let () = server.query(&["FLUSHALL"]).await;
+            app.client.mutex("lock:y").try_lock().await.unwrap_err();
+        });
+        let reported = result.unwrap_err().grace_remaining().unwrap() + now();
+        assert!(reported.abs_diff(grace_end(server, TTL).await) < millis(5));
+    });
+}
