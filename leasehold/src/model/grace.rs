@@ -42,8 +42,8 @@ pub(crate) enum Claim {
 pub(crate) fn check_lease(lease: Duration, limit: Duration, setting: &str) -> Result<()> {
     if lease > limit {
         return Err(Error::config(format!(
-            "lease of {lease:?} exceeds `{setting}` ({limit:?}); use a shorter lease, or raise the \
-             limit in every process that uses this lock"
+            "lease of {lease:?} exceeds `{setting}` ({limit:?}); use a shorter `ttl` or lease, or raise \
+             the limit in every process that uses this lock"
         )));
     }
     Ok(())

@@ -1,10 +1,11 @@
 //! The marker key, and the query that follows each acquire.
 
 use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
 
 use leasehold::Error;
 use leasehold_test::proxy::{Direction, Flow, Trigger};
-use leasehold_test::{Cluster, Proxy, Server, eventually, long_timeouts};
+use leasehold_test::{Cluster, LONG, Proxy, Server, eventually, long_timeouts};
 
 use super::{
     GRACE, MARKER, add_age, builder, connect, connect_after_grace, in_grace, promote_again,
@@ -146,4 +147,34 @@ async fn each_master_of_a_cluster_has_a_marker_in_a_slot_that_it_owns() {
     cluster.move_slot("leasehold:era{0}", other).await;
     in_grace(client.mutex(&near.unwrap()).try_lock().await);
     assert!(client.mutex(&far).try_lock().await.unwrap().is_some());
+}
+
+/// The marker of a prefix with a hash tag migrates with the locks, so neither node can use it.
+#[tokio::test]
+async fn a_hold_is_renewed_while_the_slot_of_its_marker_migrates() {
+    const MARKER: &str = "{app}:leasehold:era";
+    let cluster = Cluster::without_replicas(3, &[]).await;
+    let url = cluster.url();
+    let connect = async || builder().prefix("{app}:").connect(&url).await.unwrap();
+    connect().await.close().await;
+    let from = cluster.master_of(MARKER, None).await;
+    let to = (from + 1) % 3;
+    add_age(&cluster.servers[from], MARKER, GRACE).await;
+    let client = connect().await;
+    let mutex = client.mutex("held").fixed_lease(LONG);
+    let guard = mutex.lock().await.unwrap();
+    cluster.mark_migrating(MARKER, from, to).await;
+    for key in [MARKER, "{app}:held"] {
+        cluster.migrate(&[key.to_owned()], from, to).await;
+        let started = Instant::now();
+        guard.extend(LONG).await.unwrap();
+        // Each node may have become a master just now.
+        assert!(started.elapsed() >= Duration::from_secs(2));
+        guard.extend(LONG).await.unwrap();
+    }
+    let error = client.mutex("free").try_lock_for(Duration::ZERO).await;
+    let error = error.unwrap_err().to_string();
+    assert!(error.contains("until a migration has ended"), "{error}");
+    cluster.finish_migration(MARKER, from, to).await;
+    guard.release().await.unwrap();
 }

@@ -25,16 +25,16 @@ pub(super) fn key(prefix: &str) -> String {
     format!("{prefix}leasehold:era")
 }
 
-/// Returns a marker that the node with this reply to `CLUSTER NODES` serves, if it has any slot.
+/// Returns a marker that the node with this reply to `CLUSTER NODES` serves, in a slot that is not migrating.
 ///
 /// The tags have a fixed order, so that all clients choose the same one.
 pub(super) fn key_in_cluster(prefix: &str, nodes: &str) -> Option<String> {
     let untagged = key(prefix);
+    let slots = stable_slots(nodes);
     if hash_tag(&untagged) != untagged {
         // All of the client's locks are in the slot of its prefix.
-        return Some(untagged);
+        return slots.contains(&slot_of(&untagged)).then_some(untagged);
     }
-    let slots = stable_slots(nodes);
     if slots.is_empty() {
         return None;
     }
@@ -164,7 +164,8 @@ mod tests {
 
     #[test]
     fn the_tag_of_a_prefix_applies_to_its_marker() {
-        let key = key_in_cluster("{app}:", &nodes("7"));
-        assert_eq!(key.unwrap(), "{app}:leasehold:era");
+        let key = |claims: &str| key_in_cluster("{app}:", &nodes(claims));
+        assert_eq!(key("0-16383").unwrap(), "{app}:leasehold:era");
+        assert_eq!(key(&format!("0-16383 [{}->-1]", slot_of("app"))), None);
     }
 }

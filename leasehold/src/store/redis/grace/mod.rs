@@ -17,7 +17,7 @@ use self::marker::{QueryArgs, Reading};
 use super::connect::identity::Identity;
 use super::error::Subject;
 use super::io::lanes::Priority;
-use super::reply::string;
+use super::reply::{info_fields, string};
 use super::resp::{Commands, Value, cmd};
 use super::script::ScriptMode;
 use super::session::connection::Connection;
@@ -59,6 +59,8 @@ struct State {
     queried_at: Option<Timestamp>,
     /// The grace that this reading has found, and the time at which it ends.
     current: Option<(marker::Era, Timestamp)>,
+    /// The replication ID of a node without a marker, and when this client first read it.
+    unmarked_era: Option<(String, Timestamp)>,
 }
 
 impl FailoverGrace {
@@ -112,7 +114,13 @@ impl FailoverGrace {
         let server = &*session.connection.server;
         let reading = match trailer.and_then(Reading::parse) {
             Some(reading) => self.remember(reading, server, queued_at),
-            None => Box::pin(self.read(session, priority, deadline)).await?,
+            None => match Box::pin(self.read(session, priority, deadline)).await? {
+                Some(reading) => reading,
+                None => {
+                    return Box::pin(self.confirm_unmarked(session, claim, priority, deadline))
+                        .await;
+                }
+            },
         };
         // An era keeps aging on a replaced master, so the reports must be recent when its age is read.
         let read_at = Clock::Boot.now();
@@ -135,6 +143,38 @@ impl FailoverGrace {
             Box::pin(self.await_witnesses(server, reading.epoch, read_at, deadline)).await?;
         }
         Ok(())
+    }
+
+    /// Checks a reply of a cluster node that cannot keep a marker while a slot migrates.
+    ///
+    /// The age then counts from when this client first read the replication ID. That does not show
+    /// a flush, so it suffices only for a renewal, which has found its key.
+    async fn confirm_unmarked(
+        &self,
+        session: &Session,
+        claim: Claim,
+        priority: Priority,
+        deadline: Timestamp,
+    ) -> Result<()> {
+        if claim == Claim::Renewal {
+            let queued_at = Clock::Boot.now();
+            let request = cmd(&["INFO", "replication"]);
+            let key = marker::key(&self.settings.prefix);
+            let info = send(session, &request, &key, priority, deadline).await?;
+            let id = info_fields(&info).remove("master_replid");
+            let id = id.ok_or_else(|| Error::protocol("`INFO` has no `master_replid`"))?;
+            let era = &mut self.state.lock().unmarked_era;
+            era.take_if(|(known, _)| *known != id);
+            let (_, started) = era.get_or_insert_with(|| (id, Clock::Boot.now()));
+            let age = queued_at.since(*started);
+            if time_until_counted(claim, age, self.settings.longest_lease).is_zero() {
+                return Ok(());
+            }
+        }
+        Err(Error::unavailable(format!(
+            "{} has no slot for the marker of `failover_grace` until a migration has ended",
+            session.connection.server
+        )))
     }
 
     /// Reads the era, and starts it if possible. Fails if the setting cannot work on this server.
@@ -214,17 +254,19 @@ impl FailoverGrace {
     }
 
     /// Reads the era with requests of its own. They find the marker and load the script anew,
-    /// because either may be why an earlier query has failed.
+    /// because either may be why an earlier query has failed. Returns `None` without a marker.
     async fn read(
         &self,
         session: &Session,
         priority: Priority,
         deadline: Timestamp,
-    ) -> Result<Reading> {
+    ) -> Result<Option<Reading>> {
         let connection = &session.connection;
         let server = &*connection.server;
         self.check_support(connection)?;
-        let key = self.find_key(session, priority, deadline).await?;
+        let Some(key) = self.find_key(session, priority, deadline).await? else {
+            return Ok(None);
+        };
         let args = self.query_args(connection);
         let mut pipeline = Commands::default();
         if args.scripts == ScriptMode::Hash {
@@ -235,7 +277,7 @@ impl FailoverGrace {
         let reply = send(session, &pipeline, &key, priority, deadline).await?;
         let unexpected = || Error::protocol(format!("the era script returned {reply:?}"));
         let reading = Reading::parse(&reply).ok_or_else(unexpected)?;
-        Ok(self.remember(reading, server, queued_at))
+        Ok(Some(self.remember(reading, server, queued_at)))
     }
 
     async fn find_key(
@@ -243,11 +285,11 @@ impl FailoverGrace {
         session: &Session,
         priority: Priority,
         deadline: Timestamp,
-    ) -> Result<String> {
+    ) -> Result<Option<String>> {
         let prefix = &self.settings.prefix;
         let untagged = marker::key(prefix);
         if !session.connection.capabilities.is_cluster_node {
-            return Ok(untagged);
+            return Ok(Some(untagged));
         }
         let request = cmd(&["CLUSTER", "NODES"]);
         let nodes = send(session, &request, &untagged, priority, deadline).await?;
@@ -255,12 +297,7 @@ impl FailoverGrace {
         let mut state = self.state.lock();
         state.cluster_key.clone_from(&key);
         state.query = None;
-        key.ok_or_else(|| {
-            Error::unavailable(format!(
-                "{} has no slot in which `failover_grace` could store its marker",
-                session.connection.server
-            ))
-        })
+        Ok(key)
     }
 
     /// Records whether `reading` has found a grace, and reports a new one.
