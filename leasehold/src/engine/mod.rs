@@ -15,7 +15,7 @@
 //! | 4 | [`hold`] |
 //! | 3 | [`wait`], [`recovery`] |
 //! | 2 | [`send`] |
-//! | 1 | [`spec`], [`context`] |
+//! | 1 | [`spec`], [`context`], [`stall`] |
 
 mod acquire;
 pub(crate) mod admin;
@@ -31,6 +31,7 @@ pub(crate) mod redlock;
 mod release;
 mod send;
 mod spec;
+mod stall;
 mod state;
 pub(crate) mod value;
 mod wait;

@@ -21,10 +21,11 @@ use super::send::budget::Budget;
 use super::send::dispatch;
 use super::spec::kind::Kind;
 use super::spec::request::{AcquireRequest, WaitLimit};
+use super::stall::call::{Caller, restartable};
 use super::state::Engine;
 use crate::engine::hold::Until;
 use crate::error::{Error, Result};
-use crate::model::{Backoff, LeaseTerm};
+use crate::model::{Backoff, LeaseTerm, Timestamp, Ttl};
 use crate::store::{Clock, Outcome, RequestOptions};
 use crate::sync::{Mutex, task};
 
@@ -38,20 +39,20 @@ const ROUND_BACKOFF: Backoff =
 
 /// One lock of a MultiLock, or several mutexes that one request can acquire.
 #[derive(Clone)]
-pub(crate) struct Member<'a> {
-    pub(crate) engine: &'a Arc<Engine>,
+pub(crate) struct Member {
+    pub(crate) engine: Arc<Engine>,
     pub(crate) request: AcquireRequest,
     /// The caller's limit. Members can differ in their outage timeout.
     pub(crate) limit: WaitLimit,
 }
 
-impl Member<'_> {
+impl Member {
     fn name(&self) -> &str {
         self.engine.strip_prefix(&self.request.name)
     }
 
     fn is_same_lock(&self, other: &Self) -> bool {
-        Arc::ptr_eq(self.engine, other.engine) && self.request.name == other.request.name
+        Arc::ptr_eq(&self.engine, &other.engine) && self.request.name == other.request.name
     }
 
     fn must_yield(&self) -> bool {
@@ -65,7 +66,7 @@ impl Member<'_> {
         let is_simple =
             request.kind == Kind::Mutex && !request.settings.fenced && request.owner.is_none();
         is_simple.then(|| GroupKey {
-            engine: Arc::as_ptr(self.engine).addr(),
+            engine: Arc::as_ptr(&self.engine).addr(),
             slot: self.engine.shared.store.slot(&request.name),
             term: request.term,
             polling: request.polling.clone(),
@@ -73,7 +74,7 @@ impl Member<'_> {
     }
 
     async fn acquire(&self, limit: WaitLimit) -> Result<Option<Vec<OwnedHold>>, AcquireError> {
-        let grant = acquire_one(self.engine, &self.request, limit).await?;
+        let grant = acquire_one(&self.engine, &self.request, limit).await?;
         Ok(grant.map(|grant| std::iter::once(grant.hold).chain(grant.extra).collect()))
     }
 }
@@ -101,8 +102,16 @@ enum RoundFailure {
 /// Acquires all `members`, or returns `None` if any stays busy. Dropping the future releases them.
 ///
 /// The holds are in name order.
-pub(crate) async fn acquire(members: Vec<Member<'_>>) -> Result<Option<Vec<OwnedHold>>> {
-    let mut acquisition = MultiAcquisition::new(members)?;
+pub(crate) async fn acquire(members: Vec<Member>) -> Result<Option<Vec<OwnedHold>>> {
+    let mut started = None;
+    restartable(|caller| {
+        let acquisition = MultiAcquisition::new(members.clone(), caller, &mut started);
+        async move { acquire_all(acquisition?).await }
+    })
+    .await
+}
+
+async fn acquire_all(mut acquisition: MultiAcquisition) -> Result<Option<Vec<OwnedHold>>> {
     let mut acquired = acquisition.run().await;
     // A sharding proxy or a migrating slot rejects a request for several locks that would each
     // succeed alone. Any other cause recurs, with the right lock's name.
@@ -114,14 +123,15 @@ pub(crate) async fn acquire(members: Vec<Member<'_>>) -> Result<Option<Vec<Owned
     Ok(acquired?.then_some(acquisition.held))
 }
 
-struct MultiAcquisition<'a> {
+struct MultiAcquisition {
     /// Each distinct lock, in name order.
-    members: Vec<Member<'a>>,
+    members: Vec<Member>,
     /// The requests of a round. The first round groups the mutexes that can share one.
-    steps: Vec<Member<'a>>,
+    steps: Vec<Member>,
     /// The index of the step that the next round waits for first.
     blocked_on: usize,
     clock: Clock,
+    caller: Caller,
     /// A series of rounds in which a lease expires counts as an outage.
     budget: Budget,
     failed_rounds: u32,
@@ -130,14 +140,19 @@ struct MultiAcquisition<'a> {
     held: Vec<OwnedHold>,
 }
 
-impl<'a> MultiAcquisition<'a> {
-    fn new(mut listed: Vec<Member<'a>>) -> Result<Self> {
+impl MultiAcquisition {
+    /// Sets `started` unless the call is starting over.
+    fn new(
+        mut listed: Vec<Member>,
+        caller: Caller,
+        started: &mut Option<Timestamp>,
+    ) -> Result<Self> {
         listed.sort_by(|a, b| a.request.name.cmp(&b.request.name));
-        let mut members = Vec::<Member<'a>>::new();
-        let mut steps = Vec::<Member<'a>>::new();
+        let mut members = Vec::<Member>::new();
+        let mut steps = Vec::<Member>::new();
         let mut groups = HashMap::new();
         for member in listed {
-            let has_same_name = |other: &&Member<'a>| other.request.name == member.request.name;
+            let has_same_name = |other: &&Member| other.request.name == member.request.name;
             let mut same_name = members.iter().rev().take_while(has_same_name);
             match same_name.find(|other| other.is_same_lock(&member)) {
                 Some(duplicate) if duplicate.request == member.request => continue,
@@ -162,7 +177,8 @@ impl<'a> MultiAcquisition<'a> {
         let clock = first.engine.shared.clock;
         Ok(Self {
             clock,
-            budget: Budget::new(first.limit, clock.now()),
+            budget: Budget::new(first.limit, *started.get_or_insert_with(|| clock.now())),
+            caller,
             // Only the first step waits, so only it can let other clients go first.
             blocked_on: steps.iter().position(Member::must_yield).unwrap_or(0),
             members,
@@ -210,10 +226,14 @@ impl<'a> MultiAcquisition<'a> {
                     continue;
                 }
             }
+            let leases = self.steps.iter().map(|step| step.request.term.ttl());
+            let lease = leases.fold(first.request.term.ttl(), Ttl::min);
+            let unreturned = first.engine.stalls.watch_holds(&self.caller, lease);
             let Some(failure) = self.acquire_others().await.transpose() else {
                 return Ok(true);
             };
             self.release_all().await;
+            drop(unreturned);
             let (blocked_on, result) = match failure? {
                 RoundFailure::Busy(index) => {
                     self.budget.end_outage();
@@ -286,7 +306,7 @@ impl<'a> MultiAcquisition<'a> {
 
     /// Fails if `busy` is held by this very call, through another client of the same store. Further
     /// rounds could then never succeed.
-    async fn check_not_held_here(&self, busy: &Member<'a>) -> Result<()> {
+    async fn check_not_held_here(&self, busy: &Member) -> Result<()> {
         let shared = &busy.engine.shared;
         let specs = self.held.iter().map(|held| &held.hold().spec);
         for spec in specs.filter(|spec| spec.name == busy.request.name) {

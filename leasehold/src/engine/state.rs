@@ -16,6 +16,7 @@ use super::hold::slot::OwnerTable;
 use super::hold::watchdog::Watchdog;
 use super::recovery::{Recovery, release_unlisted};
 use super::spec::kind::Kind;
+use super::stall::monitor::StallMonitor;
 use super::wait::heartbeat::Heartbeats;
 use super::wait::queue::WaitQueues;
 use super::wait::quorum_lock::QuorumLocks;
@@ -27,7 +28,7 @@ use crate::model::{ClientId, HoldId, LockKind, Name, Owner, Ttl, Wire};
 use crate::op::Operation;
 use crate::store::recovery::{RecoveryDir, RecoveryFile};
 use crate::store::url::StoreUrl;
-use crate::store::{Purpose, SharedClientInfo, Store};
+use crate::store::{Clock, Purpose, SharedClientInfo, Store};
 
 /// How long a detached request is retried. Stores keep its idempotency key for twice as long.
 const DETACHED_TIMEOUT: Duration = Duration::from_secs(30);
@@ -59,6 +60,7 @@ pub(crate) struct Engine {
     pub(super) turns: Arc<Turns>,
     pub(super) subscriptions: Arc<Subscriptions>,
     pub(super) heartbeats: Arc<Heartbeats>,
+    pub(super) stalls: Arc<StallMonitor>,
     pub(super) owners: OwnerTable,
     pub(super) record: Arc<RecordRefresher>,
     pub(super) store_identity: StoreIdentity,
@@ -117,12 +119,17 @@ impl Engine {
             let _ = alive.changed().await;
             drop(detector);
         });
+        let heartbeats = Heartbeats::new(&shared, &subscriptions);
+        let stalls = Arc::<StallMonitor>::default();
+        let serve = serve_waiters(Arc::clone(&heartbeats), Arc::clone(&stalls), shared.clock);
+        shared.reaper.spawn(serve);
         Arc::new(Self {
             watchdog,
-            heartbeats: Heartbeats::start(&shared, &subscriptions),
+            heartbeats,
             recovery: config.recovery.map(|files| Recovery::start(&shared, files)),
             shared,
-            wait_queues: WaitQueues::default(),
+            wait_queues: WaitQueues::new(&stalls),
+            stalls,
             quorum_locks: QuorumLocks::default(),
             turns: Arc::default(),
             subscriptions,
@@ -298,6 +305,15 @@ impl Engine {
             return *defaults;
         }
         (Kind::of_mutex(self.default_wire), false)
+    }
+}
+
+/// Does what waiters cannot do for themselves while they are not polled, until the client is closed.
+async fn serve_waiters(heartbeats: Arc<Heartbeats>, stalls: Arc<StallMonitor>, clock: Clock) {
+    tokio::select! {
+        biased;
+        () = heartbeats.run() => {}
+        never = stalls.run(clock) => match never {},
     }
 }
 

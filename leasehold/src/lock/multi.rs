@@ -319,7 +319,7 @@ impl Member {
     }
 
     /// Validates the settings for a call that waits up to `wait`, or without limit.
-    fn validate(&self, wait: Option<WaitLimit>) -> Result<multi::Member<'_>> {
+    fn validate(&self, wait: Option<WaitLimit>) -> Result<multi::Member> {
         let options = self.options();
         if !options.min_hold.is_zero() {
             return Err(Error::config(format!(
@@ -340,7 +340,7 @@ impl Member {
             }
         };
         Ok(multi::Member {
-            engine: &options.engine,
+            engine: Arc::clone(&options.engine),
             request,
             limit: wait.unwrap_or_else(|| options.unbounded_wait()),
         })

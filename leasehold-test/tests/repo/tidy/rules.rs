@@ -77,7 +77,7 @@ const ENGINE_LEVELS: [&[&str]; 8] = [
     &["hold"],
     &["recovery", "wait"],
     &["send"],
-    &["context", "spec"],
+    &["context", "spec", "stall"],
 ];
 
 /// Finds the uses of the same or a higher level in the file at `path` below `engine/`.

@@ -16,6 +16,9 @@
 //!   from its [`OwnerCall`] can. A failover grace that has begun since makes it an error.
 //! - Only the head of a local queue sleeps, since only it receives the notifications.
 //!
+//! A call on which others can depend is [preempted](crate::engine::stall) if it is not polled. It
+//! then starts over in `Ready`, and keeps only its [`Budget`]'s start.
+//!
 //! Every call allocates this future, so the phases that an uncontended one skips are boxed.
 
 use std::ops::ControlFlow;
@@ -35,6 +38,7 @@ use crate::engine::hold::scope::is_in_scope;
 use crate::engine::send::budget::Budget;
 use crate::engine::send::own_releases::OwnReleases;
 use crate::engine::spec::request::{AcquireRequest, WaitLimit};
+use crate::engine::stall::call::{Caller, restartable};
 use crate::engine::state::Engine;
 use crate::error::{Error, Result};
 use crate::model::Timestamp;
@@ -70,31 +74,59 @@ pub(crate) fn acquire<'a>(
     request: &'a AcquireRequest,
     limit: WaitLimit,
 ) -> BoxFuture<'a, Result<Option<Grant>, AcquireError>> {
-    let call = Box::pin(async move {
-        engine.shared.shutdown.check()?;
-        let trace = AcquireTrace::start(&engine.shared, &request.name);
-        // The block keeps the result out of this future's state.
-        let diagnosis = {
-            let result = {
-                let mut acquisition =
-                    Acquisition::new(engine, request, Budget::new(limit, trace.started));
-                let run = pin!(acquisition.run());
-                let run = pin!(in_span(&trace.span, run));
-                engine.shared.shutdown.while_open(run).await
-            };
-            trace.finish(&result);
-            match result {
-                Err(AcquireError::Other(error)) => engine.shared.diagnose(error),
-                result => return Ok(require_token(engine, request, result?)?),
-            }
-        };
-        Err(diagnosis.await.into())
-    });
-    // Only a nested call pays for a second allocation.
+    let has_dependents =
+        request.owner.is_some() || (limit.may_wait() && request.kind.queues_locally());
+    let call: BoxFuture<'a, _> = if has_dependents {
+        Box::pin(report(engine, request, move |started| {
+            let mut first = Some(started);
+            restartable(move |caller| {
+                let now = first.take().unwrap_or_else(|| engine.shared.clock.now());
+                let (engine, request) = (Arc::clone(engine), request.clone());
+                async move {
+                    let budget = Budget::new(limit, started);
+                    Acquisition::new(&engine, &request, &caller, budget)
+                        .run(now)
+                        .await
+                }
+            })
+        }))
+    } else {
+        Box::pin(report(engine, request, move |started| async move {
+            let budget = Budget::new(limit, started);
+            Acquisition::new(engine, request, &Caller::none(), budget)
+                .run(started)
+                .await
+        }))
+    };
+    // Only a nested call pays for this allocation.
     if is_in_scope() {
         return Box::pin(watch_nested_wait(&engine.shared, request, call));
     }
     call
+}
+
+/// Runs the phases that `start` returns for the call's start time, and reports their result.
+async fn report<F: Future<Output = Result<Option<Grant>, AcquireError>>>(
+    engine: &Engine,
+    request: &AcquireRequest,
+    start: impl FnOnce(Timestamp) -> F,
+) -> Result<Option<Grant>, AcquireError> {
+    engine.shared.shutdown.check()?;
+    let trace = AcquireTrace::start(&engine.shared, &request.name);
+    // The block keeps the result out of this future's state.
+    let diagnosis = {
+        let result = {
+            let run = pin!(start(trace.started));
+            let run = pin!(in_span(&trace.span, run));
+            engine.shared.shutdown.while_open(run).await
+        };
+        trace.finish(&result);
+        match result {
+            Err(AcquireError::Other(error)) => engine.shared.diagnose(error),
+            result => return Ok(require_token(engine, request, result?)?),
+        }
+    };
+    Err(diagnosis.await.into())
 }
 
 /// A reentrant acquisition shares the token of the first one, which may have none.
@@ -122,12 +154,15 @@ fn require_token(
 pub(super) struct Acquisition<'a> {
     pub(super) engine: &'a Arc<Engine>,
     pub(super) request: &'a AcquireRequest,
+    caller: &'a Caller,
     pub(super) sender: Sender<'a>,
     pub(super) may_need_rollback: Option<InFlightGuard<&'a Reaper>>,
     pub(super) position: Position<'a>,
     pub(super) budget: Budget,
     pub(super) own_releases: OwnReleases,
     pub(super) seen: Seen,
+    /// The last request was a retry that has not counted against the budget.
+    pub(super) has_retried_after_stall: bool,
 }
 
 pub(super) enum Phase {
@@ -157,21 +192,27 @@ pub(super) enum Seen {
 }
 
 impl<'a> Acquisition<'a> {
-    fn new(engine: &'a Arc<Engine>, request: &'a AcquireRequest, budget: Budget) -> Self {
+    fn new(
+        engine: &'a Arc<Engine>,
+        request: &'a AcquireRequest,
+        caller: &'a Caller,
+        budget: Budget,
+    ) -> Self {
         Self {
             engine,
             request,
-            sender: Sender::new(engine, request, budget.limit),
+            caller,
+            sender: Sender::new(engine, request, caller, budget.limit),
             may_need_rollback: None,
             position: Position::new(engine, request),
             own_releases: OwnReleases::new(budget.limit),
             budget,
             seen: Seen::Nothing,
+            has_retried_after_stall: false,
         }
     }
 
-    async fn run(&mut self) -> Result<Option<Grant>, AcquireError> {
-        let mut now = self.budget.started;
+    async fn run(&mut self, mut now: Timestamp) -> Result<Option<Grant>, AcquireError> {
         let mut phase = self.choose(now);
         loop {
             phase = match phase {
@@ -216,7 +257,7 @@ impl<'a> Acquisition<'a> {
             Phase::Sending
         } else if self
             .position
-            .join_queue(now, owner.is_some_and(|call| call.has_sibling))
+            .join_queue(self.caller, self.budget.started, now)
         {
             Phase::Queued
         } else if let Some(busy_until) = self.position.follow_previous_head() {

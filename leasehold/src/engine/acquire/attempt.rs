@@ -71,7 +71,11 @@ impl<'a> Attempt<'a> {
     }
 
     /// Calls [`accept`], and rolls back if that fails.
-    pub(crate) fn accept(mut self, sent_at: Timestamp, token: Option<Token>) -> Result<Grant> {
+    pub(crate) fn accept(
+        mut self,
+        sent_at: Timestamp,
+        token: Option<Token>,
+    ) -> Result<Option<Grant>> {
         accept(self.engine, &mut self.pending, sent_at, token)
     }
 
@@ -147,20 +151,18 @@ pub(super) fn register(engine: &Engine, request: &AcquireRequest, spec: &mut Hol
 
 /// Turns the grant of a request sent at `sent_at` into holds that the watchdog renews.
 ///
-/// Fails if the client is closed, or with [`Error::Unavailable`] if the lease expired before the
-/// reply was read.
+/// Returns `None` if the lease expired before the reply was read. Fails if the client is closed.
 pub(super) fn accept(
     engine: &Arc<Engine>,
     pending: &mut PendingHold,
     sent_at: Timestamp,
     token: Option<Token>,
-) -> Result<Grant> {
+) -> Result<Option<Grant>> {
     debug_assert!(matches!(pending.stored, Stored::Hold), "there is no grant");
     let now = engine.shared.clock.now();
     let mut lease = Tracker::granted(pending.spec.term, sent_at);
     if lease.end(now).is_some() {
-        let message = "the lease expired before the reply arrived; use a longer lease";
-        return Err(Error::unavailable(message));
+        return Ok(None);
     }
     pending.share_in_flight();
     pending.stored = Stored::Accepted;
@@ -185,7 +187,12 @@ pub(super) fn accept(
         // Permits without a lease belong to the caller, who releases them explicitly.
         grant.hold.disarm();
     }
-    Ok(grant)
+    Ok(Some(grant))
+}
+
+/// Returns the error for a grant that [`accept`] has found expired.
+pub(crate) fn lease_expired() -> Error {
+    Error::unavailable("the lease expired before the reply arrived; use a longer lease")
 }
 
 /// Returns `true` if an acquisition should retry after the store rejected a request with `error`.

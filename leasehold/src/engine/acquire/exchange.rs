@@ -41,6 +41,8 @@ pub(super) enum Reply {
     /// A new hold, from a request that was sent at this time.
     Granted(Grant, Timestamp),
     Reentered(OwnedHold),
+    /// A grant whose lease has ended before the reply was read. It has been rolled back.
+    Expired,
     /// Any reply of the store but a grant.
     Refused(Acquired),
     /// The sender has learned nothing about the lock, and nothing has failed.

@@ -14,14 +14,13 @@
 //! By design, a forgotten hold and any other held mode, such as a read for a writer, do exclude it.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use futures_util::future::try_join_all;
 
 use super::attempt::{accept, prepare, register};
 use super::exchange::{Reply, SendOptions};
 use crate::engine::hold::pending::{PendingHold, Stored};
-use crate::engine::hold::send_queue::{Grace, Interrupted, Permit};
+use crate::engine::hold::send_queue::{Interrupted, Permit};
 use crate::engine::hold::slot::{Acquiring, Ids, LatestRequest, Releasing, RequestNumber, Slot};
 use crate::engine::recovery;
 use crate::engine::release::background::{release_after, roll_back};
@@ -31,6 +30,8 @@ use crate::engine::send::own_releases::OwnReleases;
 use crate::engine::spec::hold::HoldSpec;
 use crate::engine::spec::kind::Kind;
 use crate::engine::spec::request::{AcquireRequest, WaitLimit};
+use crate::engine::stall::Patience;
+use crate::engine::stall::call::Caller;
 use crate::engine::state::Engine;
 use crate::error::{Error, Result};
 use crate::model::grace::Claim;
@@ -38,8 +39,6 @@ use crate::model::{HoldId, Name, Owner, Timestamp};
 use crate::op::reply::Acquired;
 use crate::store::{RequestOptions, Response};
 
-/// How often a waiting call checks for a sibling that is no longer polled.
-const SIBLING_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 const SENDER_KEEPS_ID: &str = "nobody else gives up the ID of the caller that has the permit";
 
 pub(super) struct OwnerCall<'a> {
@@ -48,9 +47,10 @@ pub(super) struct OwnerCall<'a> {
     limit: WaitLimit,
     slot: Arc<Slot>,
     role: Role,
-    grace: Grace,
+    caller: &'a Caller,
+    patience: Patience,
     /// Another call of the owner was pending when this one began.
-    pub(super) has_sibling: bool,
+    has_sibling: bool,
     /// The write hold that the last read request named.
     parent: Option<HoldId>,
 }
@@ -70,12 +70,16 @@ impl<'a> OwnerCall<'a> {
         engine: &'a Arc<Engine>,
         request: &'a AcquireRequest,
         owner: &Owner,
+        caller: &'a Caller,
         limit: WaitLimit,
     ) -> Self {
         let slot = engine.owners.slot(owner, &request.name);
         let mut ids = slot.ids.lock();
         ids.calls += 1;
         let has_sibling = ids.calls > 1;
+        if has_sibling && !std::mem::replace(&mut ids.is_watched, true) {
+            engine.stalls.watch(&slot);
+        }
         drop(ids);
         Self {
             engine,
@@ -83,7 +87,8 @@ impl<'a> OwnerCall<'a> {
             limit,
             slot,
             role: Role::New,
-            grace: Grace::INITIAL,
+            caller,
+            patience: Patience::INITIAL,
             has_sibling,
             parent: None,
         }
@@ -121,26 +126,13 @@ impl<'a> OwnerCall<'a> {
         self.slot.ids.lock().holds(self.request.kind)
     }
 
-    /// Also returns if a sibling leaves its reply unread. That may be a grant, which nobody announces.
     pub(super) async fn until_request_is_due(&self) {
-        let clock = self.engine.shared.clock;
-        let unanswered = || match self.slot.ids.lock().acquiring(self.request.kind)?.latest {
-            LatestRequest::Sent(number) => Some(number),
-            LatestRequest::Needed | LatestRequest::Busy(..) => None,
-        };
         loop {
             let changed = self.slot.changed.notified();
             if self.is_request_due() {
                 return;
             }
-            let before = unanswered();
-            let next_check = clock.now().after(SIBLING_CHECK_INTERVAL);
-            if clock.timeout_at(next_check, changed).await.is_none()
-                && before.is_some()
-                && before == unanswered()
-            {
-                return;
-            }
+            changed.await;
         }
     }
 
@@ -154,7 +146,7 @@ impl<'a> OwnerCall<'a> {
         match self.send_in_order(options).await {
             Ok(reply) => Ok(reply),
             Err(Interrupted::Preempted) => {
-                self.grace.double();
+                self.patience.double();
                 Ok(Reply::Retry)
             }
             Err(Interrupted::Failed(error)) => Err(error),
@@ -167,7 +159,7 @@ impl<'a> OwnerCall<'a> {
         let last_before_permit = slot.ids.lock().last_request;
         let mut permit = slot
             .requests
-            .permit(shared, &self.request.name, &mut options.time, self.grace)
+            .permit(shared, &self.request.name, &mut options.time, self.patience)
             .await?;
         if let Some(entry) = self.enter()? {
             return self.increment(permit, entry, options.time).await;
@@ -319,6 +311,7 @@ impl<'a> OwnerCall<'a> {
         let acquiring = ids.acquiring(request.kind).expect(SENDER_KEEPS_ID);
         self.role.join(acquiring, Some(number));
         acquiring.latest = LatestRequest::Sent(number);
+        acquiring.sender = self.caller.clone();
         self.parent = self.parent_in(ids);
         ids.releasing()
     }
@@ -425,12 +418,13 @@ impl<'a> OwnerCall<'a> {
                 return Ok(Reply::Refused(busy));
             }
             Acquired::Held(token) => match accept(engine, &mut acquiring.pending, sent_at, token) {
-                Ok(mut grant) => {
+                Ok(Some(mut grant)) => {
                     ids.grant(grant.hold.hold());
                     grant.hold = grant.hold.into_entry(&self.slot);
                     self.slot.changed.notify_waiters();
                     return Ok(Reply::Granted(grant, sent_at));
                 }
+                Ok(None) => Ok(Reply::Expired),
                 Err(error) => Err(error),
             },
             other => Ok(Reply::Refused(other)),

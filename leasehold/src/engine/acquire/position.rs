@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use crate::engine::spec::kind::Kind;
 use crate::engine::spec::request::AcquireRequest;
+use crate::engine::stall::call::Caller;
 use crate::engine::state::Engine;
 use crate::engine::wait::queue::{QueueKey, Waiter};
 use crate::engine::wait::slow_poll::{Observation, UNPUBLISHED_RELEASE_POLL};
@@ -51,17 +52,19 @@ impl<'a> Position<'a> {
     }
 
     /// Joins the local queue if necessary. Returns `true` if this call must wait in it.
-    ///
-    /// A call that `has_sibling` gets a queue of its own, because that sibling may be the head, and
-    /// no longer be polled.
-    pub(super) fn join_queue(&mut self, now: Timestamp, has_sibling: bool) -> bool {
+    pub(super) fn join_queue(
+        &mut self,
+        caller: &Caller,
+        started: Timestamp,
+        now: Timestamp,
+    ) -> bool {
         let request = self.request;
         let join = || {
             let key = QueueKey::new(request, self.blocked_on);
-            if request.kind.queues_locally() && !has_sibling {
-                self.engine.wait_queues.join(key, now)
+            if request.kind.queues_locally() {
+                self.engine.wait_queues.join(key, caller, started, now)
             } else {
-                Waiter::alone(key)
+                Waiter::alone(key, started)
             }
         };
         self.waiter.get_or_insert_with(join).is_queued()

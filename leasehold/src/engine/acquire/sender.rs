@@ -6,6 +6,7 @@ use super::attempt::Attempt;
 use super::owner_call::OwnerCall;
 use crate::engine::hold::pending::PendingHold;
 use crate::engine::spec::request::{AcquireRequest, WaitLimit};
+use crate::engine::stall::call::Caller;
 use crate::engine::state::Engine;
 
 #[expect(clippy::large_enum_variant, reason = "most calls have no owner")]
@@ -19,10 +20,13 @@ impl<'a> Sender<'a> {
     pub(super) fn new(
         engine: &'a Arc<Engine>,
         request: &'a AcquireRequest,
+        caller: &'a Caller,
         limit: WaitLimit,
     ) -> Self {
         match &request.owner {
-            Some(owner) => Self::Owner(Box::new(OwnerCall::new(engine, request, owner, limit))),
+            Some(owner) => Self::Owner(Box::new(OwnerCall::new(
+                engine, request, owner, caller, limit,
+            ))),
             None => Self::Alone(None),
         }
     }

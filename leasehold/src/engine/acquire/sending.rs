@@ -4,13 +4,14 @@ use std::ops::ControlFlow;
 use std::time::Duration;
 
 use super::acquisition::{AcquireError, Acquisition, Phase, Seen};
-use super::attempt::{Attempt, Grant, is_transient};
+use super::attempt::{Attempt, Grant, is_transient, lease_expired};
 use super::exchange::{Reply, SendOptions};
 use super::mistakes::warn_of_missing_semaphore;
 use super::owner_call::OwnerCall;
 use super::sender::Sender;
 use crate::engine::context::reaper::InFlightGuard;
 use crate::engine::send::own_releases::OwnReleases;
+use crate::engine::stall::STALL_TIME;
 use crate::error::{Error, Result};
 use crate::model::Timestamp;
 use crate::model::grace::Claim;
@@ -43,7 +44,14 @@ impl Acquisition<'_> {
             }
             Ok(Reply::Refused(reply)) => self.on_refusal(reply, now)?,
             Ok(Reply::Retry) => Phase::Ready,
-            Err(AcquireError::Other(error)) if is_transient(&error) => self.on_failure(now, error),
+            Ok(Reply::Expired) => self.on_late_failure(now, lease_expired()),
+            Err(AcquireError::Other(error)) if is_transient(&error) => {
+                if self.now().since(options.time.deadline) >= STALL_TIME {
+                    self.on_late_failure(now, error)
+                } else {
+                    self.on_failure(now, error)
+                }
+            }
             Err(error) => return Err(error),
         };
         if !self.sender.is_unresolved() {
@@ -106,9 +114,8 @@ impl Acquisition<'_> {
         // Dropping the attempt releases whatever it holds, and a retry uses new IDs.
         let ended = current.take_if(|_| !matches!(reply, Acquired::Busy(_) | Acquired::Missing));
         Ok(match (reply, ended) {
-            (Acquired::Held(token), Some(attempt)) => {
-                Reply::Granted(attempt.accept(now, token)?, now)
-            }
+            (Acquired::Held(token), Some(attempt)) => (attempt.accept(now, token)?)
+                .map_or(Reply::Expired, |grant| Reply::Granted(grant, now)),
             _ => Reply::Refused(reply),
         })
     }
@@ -134,6 +141,7 @@ impl Acquisition<'_> {
     fn on_busy(&mut self, reply: Acquired, sent_at: Timestamp) -> Phase {
         self.seen = Seen::Busy;
         self.budget.end_outage();
+        self.has_retried_after_stall = false;
         let may_wait = self.budget.may_wait(self.now());
         if let Acquired::OtherBusy(index) = reply {
             let has_moved = may_wait && self.position.move_to(index);
@@ -165,8 +173,21 @@ impl Acquisition<'_> {
         released.ok_or_else(|| Error::Timeout(deadline.since(sent_at)))
     }
 
-    /// Handles a transient error, and shares an outage with the queued waiters.
-    pub(super) fn on_failure(&mut self, sent_at: Timestamp, error: Error) -> Phase {
+    /// Handles a failure whose cause may be that this call was not polled, which is no outage.
+    ///
+    /// A slow store looks the same, so only the first such failure in a row is disregarded.
+    fn on_late_failure(&mut self, sent_at: Timestamp, error: Error) -> Phase {
+        if std::mem::replace(&mut self.has_retried_after_stall, true) {
+            return self.on_failure(sent_at, error);
+        }
+        self.give_up_uncounted_grant(&error);
+        self.budget.end_outage();
+        self.position.on_idle();
+        Phase::Ready
+    }
+
+    /// Rolls back the ID of a request that has failed with `error`, if a failover grace requires it.
+    fn give_up_uncounted_grant(&mut self, error: &Error) {
         let is_in_grace = error.grace_remaining().is_some();
         // Any failed request may have been granted during a grace. A retry with its ID would return
         // the token of that grant, which an old master may have exceeded since.
@@ -175,7 +196,12 @@ impl Acquisition<'_> {
         if (is_in_grace || may_have_early_token) && self.sender.give_up_if_unresolved() {
             self.own_releases = OwnReleases::new(self.budget.limit);
         }
-        if is_in_grace {
+    }
+
+    /// Handles a transient error, and shares an outage with the queued waiters.
+    pub(super) fn on_failure(&mut self, sent_at: Timestamp, error: Error) -> Phase {
+        self.give_up_uncounted_grant(&error);
+        if error.grace_remaining().is_some() {
             self.position.on_idle();
         } else if let Some(waiter) = &self.position.waiter {
             waiter.on_failure(

@@ -16,6 +16,8 @@ use crate::engine::release::owned_hold::OwnedHold;
 use crate::engine::send::budget::Budget;
 use crate::engine::send::replaced::is_replaced;
 use crate::engine::spec::request::{AcquireRequest, WaitLimit};
+use crate::engine::stall::Patience;
+use crate::engine::stall::call::Preemptible;
 use crate::engine::state::Engine;
 use crate::error::{Error, Result};
 use crate::model::lease::LossReason;
@@ -57,6 +59,7 @@ pub(crate) async fn campaign(
     engine.shared.telemetry.leader_gauge(&request.name);
     let clock = engine.shared.clock;
     let budget = Budget::new(limit, clock.now());
+    let mut patience = Patience::INITIAL;
     loop {
         if limit.may_wait() {
             terms
@@ -71,9 +74,18 @@ pub(crate) async fn campaign(
             WaitLimit::Unbounded { outage } => (outage, true),
             WaitLimit::NoWait { .. } | WaitLimit::Timeout(_) => (engine.shared.call_timeout, false),
         };
-        match Elected::start(grant.hold, terms, value, timeout).await {
-            Err(Error::Lost(_)) if may_retry => {}
-            result => return result.map(Some),
+        let elected = Preemptible::new(patience, |caller| {
+            let unreturned = engine.stalls.watch_holds(&caller, request.term.ttl());
+            let (terms, value) = (Arc::clone(terms), value.to_owned());
+            async move {
+                let _unreturned = unreturned;
+                Elected::start(grant.hold, &terms, &value, timeout).await
+            }
+        });
+        match elected.await {
+            None => patience.double(),
+            Some(Err(Error::Lost(_))) if may_retry => {}
+            Some(result) => return result.map(Some),
         }
     }
 }

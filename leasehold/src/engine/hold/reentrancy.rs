@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::granted::Hold;
-use super::send_queue::{Grace, Interrupted};
+use super::send_queue::Interrupted;
 use super::slot::Slot;
 use crate::engine::context::retry::Retry;
 use crate::engine::context::shared::Shared;
@@ -17,6 +17,7 @@ use crate::engine::recovery;
 use crate::engine::send::budget::RequestTime;
 use crate::engine::send::dispatch::{self, AcquireArgs};
 use crate::engine::send::replaced::is_replaced;
+use crate::engine::stall::Patience;
 use crate::error::{Error, Result};
 use crate::model::lease::LossReason;
 use crate::model::{LeaseTerm, Timestamp};
@@ -147,15 +148,15 @@ impl ReentrantHold {
     ) -> Result<()> {
         let mut deadline = shared.clock.now().after(timeout);
         let mut retry = Retry::default();
-        let mut grace = Grace::INITIAL;
+        let mut patience = Patience::INITIAL;
         loop {
             match self
-                .decrement_in_order(shared, deadline, grace, count)
+                .decrement_in_order(shared, deadline, patience, count)
                 .await
             {
                 Ok(()) => return Ok(()),
                 Err(Interrupted::Preempted) => {
-                    grace.double();
+                    patience.double();
                     deadline = shared.clock.now().after(timeout);
                 }
                 Err(Interrupted::Failed(error)) if error.is_retryable() => {
@@ -183,7 +184,7 @@ impl ReentrantHold {
         &self,
         shared: &Arc<Shared>,
         deadline: Timestamp,
-        grace: Grace,
+        patience: Patience,
         count: Count,
     ) -> Result<(), Interrupted> {
         if !self.is_held() {
@@ -196,7 +197,7 @@ impl ReentrantHold {
         let mut permit = self
             .slot
             .requests
-            .permit(shared, self.hold.name(), &mut time, grace)
+            .permit(shared, self.hold.name(), &mut time, patience)
             .await?;
         if count == Count::Doubted {
             self.replace_count(None);

@@ -1,7 +1,8 @@
 //! Lets callers send one at a time, in order, without depending on any of them being polled.
 //!
 //! While the sender waits for its request, the queue owns that future. A caller behind it wakes the
-//! sender, and *preempts* it if that has no effect: it drops the request, as a cancellation would.
+//! sender, and [preempts](crate::engine::stall) it if that has no effect. It drops only the request,
+//! because the next sender uses the same hold ID.
 //!
 //! Invariants:
 //!
@@ -12,36 +13,19 @@
 use std::any::Any;
 use std::collections::BTreeMap;
 use std::future::poll_fn;
-use std::task::{Context, Poll, Waker};
-use std::time::Duration;
+use std::task::{Context, Poll};
 
 use futures_util::FutureExt;
 
 use crate::engine::context::shared::Shared;
 use crate::engine::send::budget::RequestTime;
+use crate::engine::stall::{Patience, STALL_TIME, Suspended};
 use crate::error::{Error, Result};
 use crate::model::{Name, Timestamp};
 use crate::sync::Mutex;
 
-/// How long after it was woken a caller counts as no longer polled, the first time.
-const STALL_TIME: Duration = Duration::from_millis(100);
-/// Bounds how long a caller that stalls repeatedly delays the others.
-const MAX_GRACE: Duration = Duration::from_secs(5);
 /// With more queued callers than this, each checks the sender less often.
 const FREQUENT_CHECKERS: usize = 64;
-
-/// How long a caller may go without being polled. It doubles with each preemption, so that callers
-/// that are merely slow stop preempting each other.
-#[derive(Clone, Copy)]
-pub(in crate::engine) struct Grace(Duration);
-
-impl Grace {
-    pub(in crate::engine) const INITIAL: Self = Self(STALL_TIME);
-
-    pub(in crate::engine) fn double(&mut self) {
-        self.0 = (self.0 * 2).min(MAX_GRACE);
-    }
-}
 
 type Ticket = u64;
 
@@ -55,19 +39,18 @@ struct State {
     successes: u64,
     /// `None` only while nobody is queued.
     sender: Option<(Ticket, Activity)>,
-    queued: BTreeMap<Ticket, Suspended>,
+    queued: BTreeMap<Ticket, Waiting>,
 }
 
 enum Activity {
     Running,
-    Suspended(Suspended),
+    Waiting(Waiting),
 }
 
-struct Suspended {
-    waker: Waker,
-    grace: Grace,
-    /// When a timer or another caller wakes it, or has done so.
-    woken_at: Option<Timestamp>,
+/// A caller that waits for the permit, or for the reply to its request.
+struct Waiting {
+    caller: Suspended,
+    patience: Patience,
     request: Option<Box<dyn Any + Send>>,
 }
 
@@ -81,38 +64,27 @@ impl State {
     /// Drops the sender's request, and wakes the next caller.
     fn advance(&mut self) {
         self.sender = self.queued.pop_first().map(|(ticket, next)| {
-            next.waker.wake_by_ref();
-            (ticket, Activity::Suspended(next))
+            next.caller.wake();
+            (ticket, Activity::Waiting(next))
         });
     }
 
     /// Preempts the stalled senders before `caller`.
     fn preempt_stalled(&mut self, caller: Ticket, now: Timestamp) {
-        while let Some((ticket, Activity::Suspended(sender))) = &mut self.sender
+        while let Some((ticket, Activity::Waiting(sender))) = &mut self.sender
             && *ticket != caller
+            && sender.caller.probe(sender.patience, now)
         {
-            if sender.woken_at.is_none_or(|woken_at| woken_at > now) {
-                sender.waker.wake_by_ref();
-                sender.woken_at = Some(now);
-            }
-            if sender
-                .woken_at
-                .is_some_and(|woken_at| now.since(woken_at) < sender.grace.0)
-            {
-                return;
-            }
             self.advance();
         }
     }
 
     /// Returns `true` if the queue waits for its sender to be polled, not for the store.
     fn is_sender_late(&self, now: Timestamp) -> bool {
-        let Some((_, Activity::Suspended(sender))) = &self.sender else {
+        let Some((_, Activity::Waiting(sender))) = &self.sender else {
             return false;
         };
-        sender
-            .woken_at
-            .is_some_and(|woken_at| now.since(woken_at) >= STALL_TIME)
+        sender.caller.overdue_by(now) >= STALL_TIME
     }
 
     /// Makes `ticket` the running sender if no other caller is ahead of it.
@@ -128,12 +100,12 @@ impl State {
 
 impl SendQueue {
     /// Returns `Err` if the permit is not valid yet.
-    fn take_ticket(&self, grace: Grace) -> Result<Permit<'_>, Permit<'_>> {
+    fn take_ticket(&self, patience: Patience) -> Result<Permit<'_>, Permit<'_>> {
         let mut state = self.0.lock();
         state.last_ticket += 1;
         let permit = Permit {
             queue: self,
-            grace,
+            patience,
             has_succeeded: false,
             ticket: state.last_ticket,
         };
@@ -152,9 +124,9 @@ impl SendQueue {
         shared: &Shared,
         name: &Name,
         time: &mut RequestTime,
-        grace: Grace,
+        patience: Patience,
     ) -> Result<Permit<'_>, Interrupted> {
-        let permit = match self.take_ticket(grace) {
+        let permit = match self.take_ticket(patience) {
             Ok(permit) => return Ok(permit),
             Err(permit) => permit,
         };
@@ -187,7 +159,7 @@ impl From<Error> for Interrupted {
 pub(in crate::engine) struct Permit<'a> {
     queue: &'a SendQueue,
     has_succeeded: bool,
-    grace: Grace,
+    patience: Patience,
     ticket: Ticket,
 }
 
@@ -218,10 +190,9 @@ impl Permit<'_> {
                 if state.try_start(self.ticket) {
                     return Poll::Ready(Ok(()));
                 }
-                let caller = Suspended {
-                    waker: context.waker().clone(),
-                    grace: self.grace,
-                    woken_at: Some(next_check),
+                let caller = Waiting {
+                    caller: Suspended::new(context, Some(next_check)),
+                    patience: self.patience,
                     request: None,
                 };
                 state.queued.insert(self.ticket, caller);
@@ -276,20 +247,19 @@ impl Permit<'_> {
             state.activity(self.ticket),
             Some(Activity::Running)
         ));
-        let sender = Suspended {
-            waker: context.waker().clone(),
-            grace: self.grace,
-            woken_at: None,
+        let sender = Waiting {
+            caller: Suspended::new(context, None),
+            patience: self.patience,
             request: Some(request),
         };
-        state.sender = Some((self.ticket, Activity::Suspended(sender)));
+        state.sender = Some((self.ticket, Activity::Waiting(sender)));
     }
 
     /// Returns the request, unless the sender was preempted.
     fn resume(&self) -> Option<Box<dyn Any + Send>> {
         let mut state = self.queue.0.lock();
         match std::mem::replace(state.activity(self.ticket)?, Activity::Running) {
-            Activity::Suspended(sender) => sender.request,
+            Activity::Waiting(sender) => sender.request,
             Activity::Running => unreachable!("a future is polled by one thread at a time"),
         }
     }

@@ -33,8 +33,10 @@ use crate::engine::send::budget::RequestTime;
 use crate::engine::send::dispatch;
 use crate::engine::spec::hold::HoldSpec;
 use crate::engine::spec::kind::Kind;
+use crate::engine::stall::call::Caller;
+use crate::engine::stall::monitor::Contended;
 use crate::error::Result;
-use crate::model::{HoldId, Name, Owner};
+use crate::model::{HoldId, Name, Owner, Timestamp};
 use crate::op::reply::Acquired;
 use crate::store::RequestOptions;
 use crate::sync::Mutex;
@@ -86,6 +88,21 @@ impl Slot {
     }
 }
 
+/// A reply that its sender leaves unread may be a grant, which nobody announces to the other calls.
+impl Contended for Slot {
+    fn blockers(&self, _: Timestamp) -> Option<Vec<Caller>> {
+        let mut ids = self.ids.lock();
+        ids.is_watched = ids.calls > 1;
+        let senders = ids.states.iter().filter_map(|state| match state {
+            State::Acquiring(it) if matches!(it.latest, LatestRequest::Sent(_)) => {
+                Some(it.sender.clone())
+            }
+            State::Acquiring(_) | State::Held(_) | State::Releasing(_) => None,
+        });
+        ids.is_watched.then(|| senders.collect())
+    }
+}
+
 impl Drop for Slot {
     fn drop(&mut self) {
         let mut slots = self.table.0.lock();
@@ -103,6 +120,8 @@ pub(in crate::engine) struct Ids {
     states: Vec<State>,
     /// The calls that have neither returned nor been canceled.
     pub(in crate::engine) calls: usize,
+    /// The stall monitor watches this slot.
+    pub(in crate::engine) is_watched: bool,
     pub(in crate::engine) last_request: RequestNumber,
 }
 
@@ -120,6 +139,8 @@ pub(in crate::engine) struct Acquiring {
     /// The calls that rely on this ID. The last one to leave gives it up.
     pub(in crate::engine) callers: usize,
     pub(in crate::engine) latest: LatestRequest,
+    /// The call that has sent the latest request.
+    pub(in crate::engine) sender: Caller,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -268,6 +289,7 @@ impl Ids {
             pending,
             callers: 0,
             latest: LatestRequest::Needed,
+            sender: Caller::none(),
         })));
     }
 

@@ -15,6 +15,7 @@ use super::node::Nodes;
 use crate::engine::acquire::mistakes::{check_self_deadlock, watch_nested_wait};
 use crate::engine::send::budget::Budget;
 use crate::engine::spec::request::WaitLimit;
+use crate::engine::stall::call::{Caller, restartable};
 use crate::engine::wait::queue::{QueueKey, Waiter};
 use crate::error::{Error, Result};
 
@@ -27,7 +28,12 @@ pub(crate) async fn acquire(
 ) -> Result<Option<Arc<QuorumHold>>> {
     distinct::check_before_round(nodes).await?;
     let first = &nodes.all[0];
-    let run = pin!(acquire_in_order(nodes, node_timeout, limit));
+    let started = nodes.clock.now();
+    let run = pin!(restartable(|caller| {
+        let nodes = Arc::clone(nodes);
+        let budget = Budget::new(limit, started);
+        async move { acquire_in_order(&nodes, &caller, node_timeout, budget).await }
+    }));
     let answers = match watch_nested_wait(&first.engine.shared, &first.request, run).await {
         Err(Error::NoQuorum(answers)) => answers,
         result => return result,
@@ -43,19 +49,18 @@ pub(crate) async fn acquire(
 /// A queued call whose time is up runs a round of its own, unless the head has just seen the lock busy.
 async fn acquire_in_order(
     nodes: &Arc<Nodes>,
+    caller: &Caller,
     node_timeout: Duration,
-    limit: WaitLimit,
+    mut budget: Budget,
 ) -> Result<Option<Arc<QuorumHold>>> {
     let engine = &nodes.all[0].engine;
     let request = &nodes.all[0].request;
-    let mut budget = Budget::new(limit, nodes.clock.now());
+    let now = nodes.clock.now();
     let join = || {
-        nodes
-            .lock
-            .queues
-            .join(QueueKey::new(request, &request.name), budget.started)
+        let key = QueueKey::new(request, &request.name);
+        nodes.lock.queues.join(key, caller, budget.started, now)
     };
-    let mut waiter = limit.may_wait().then(join);
+    let mut waiter = budget.may_wait(now).then(join);
     let mut _inbox = None;
     if let Some(waiter) = waiter.as_mut().filter(|waiter| waiter.is_queued()) {
         check_self_deadlock(engine, request, &request.name);
@@ -85,5 +90,7 @@ async fn acquire_in_order(
         budget.begin_outage(since);
     }
     let head = waiter.filter(Waiter::is_head);
-    Driver::new(nodes, node_timeout, budget, head).run().await
+    Driver::new(nodes, caller, node_timeout, budget, head)
+        .run()
+        .await
 }

@@ -14,6 +14,8 @@ use super::maintain::QuorumHold;
 use super::node::Nodes;
 use super::voting::Voting;
 use crate::engine::send::budget::Budget;
+use crate::engine::stall::call::Caller;
+use crate::engine::stall::monitor::UnreturnedHolds;
 use crate::engine::wait::queue::Waiter;
 use crate::engine::wait::slow_poll::UNPUBLISHED_RELEASE_POLL;
 use crate::error::{Answer, Result};
@@ -22,10 +24,13 @@ use crate::model::Token;
 /// The order of the fields makes a canceled call roll back before the next one becomes the head.
 pub(super) struct Driver<'a> {
     nodes: &'a Arc<Nodes>,
+    caller: &'a Caller,
     node_timeout: Duration,
     machine: Machine,
     events: Vec<Event>,
     voting: Voting<'a>,
+    /// Exists during a round.
+    unreturned: Option<Arc<UnreturnedHolds>>,
     /// `None` until the call has to wait.
     listener: Option<Listener<'a>>,
     /// `None` unless the call is the head of the local queue.
@@ -35,6 +40,7 @@ pub(super) struct Driver<'a> {
 impl<'a> Driver<'a> {
     pub(super) fn new(
         nodes: &'a Arc<Nodes>,
+        caller: &'a Caller,
         node_timeout: Duration,
         budget: Budget,
         head: Option<Waiter<'a>>,
@@ -51,10 +57,12 @@ impl<'a> Driver<'a> {
         };
         Self {
             nodes,
+            caller,
             node_timeout,
             machine: Machine::new(settings, budget),
             events: vec![],
             voting: Voting::new(nodes),
+            unreturned: None,
             listener: None,
             head,
         }
@@ -134,7 +142,12 @@ impl<'a> Driver<'a> {
         let nodes = self.nodes;
         let timeout = self.node_timeout;
         match action {
-            Action::Vote(server, delay) => self.voting.request(server, delay),
+            Action::Vote(server, delay) => {
+                let stalls = &nodes.all[0].engine.stalls;
+                let watch = || stalls.watch_holds(self.caller, nodes.term().ttl());
+                self.unreturned.get_or_insert_with(watch);
+                self.voting.request(server, delay);
+            }
             Action::FailFast(server) => self.voting.fail_fast(server),
             Action::CountSilent(server) => nodes.all[server].counters.count(&Answer::Silent),
             Action::Store(server, token) => {
@@ -144,6 +157,7 @@ impl<'a> Driver<'a> {
             Action::RollBack => {
                 let checked = self.check_distinct();
                 self.voting = Voting::new(nodes);
+                self.unreturned = None;
                 checked.await?;
             }
             Action::Listen => {

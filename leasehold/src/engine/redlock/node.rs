@@ -10,7 +10,7 @@ use tracing::Instrument;
 
 use super::machine::{Found, Link};
 use super::vote::{PendingVote, RoundSlot, Vote};
-use crate::engine::acquire::attempt::{Attempt, Grant, is_transient};
+use crate::engine::acquire::attempt::{Attempt, Grant, is_transient, lease_expired};
 use crate::engine::acquire::trace::AcquireTrace;
 use crate::engine::context::retry::{Retry, retry};
 use crate::engine::send::dispatch;
@@ -51,9 +51,11 @@ impl Nodes {
         } = &**sorted[0];
         let clock = engine.shared.clock;
         Self {
-            lock: engine
-                .quorum_locks
-                .get((request.name.clone(), request.kind, ids), clock),
+            lock: engine.quorum_locks.get(
+                (request.name.clone(), request.kind, ids),
+                clock,
+                &engine.stalls,
+            ),
             clock,
             all,
             verified_distinct: AtomicBool::new(false),
@@ -235,7 +237,8 @@ impl Node {
                 .into_result()
             {
                 Ok(Acquired::Held(token)) => {
-                    return attempt.accept(sent_at, token).map(Some);
+                    let grant = attempt.accept(sent_at, token)?;
+                    return grant.ok_or_else(lease_expired).map(Some);
                 }
                 Ok(_) => return Ok(None),
                 Err(error) if !is_transient(&error) => return Err(error),

@@ -1,9 +1,8 @@
 //! Groups a client's callers that wait for one value, so that they cost the store as much as one.
 //!
 //! A task reads the value and the lock for the whole group. If the lock is free, the first caller
-//! that sees this makes the one *attempt* to acquire it. A caller that is no longer polled
-//! delays the others only if it has begun that attempt, and then until the first poll after the
-//! call timeout.
+//! that sees this makes the one *attempt* to acquire it. Only then do the others depend
+//! on it, so the client [preempts](crate::engine::stall) an attempt that is no longer polled.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -11,6 +10,8 @@ use std::time::Duration;
 
 use tokio::sync::{Notify, watch};
 
+use crate::engine::stall::call::Caller;
+use crate::engine::stall::monitor::{Contended, StallMonitor};
 use crate::error::Result;
 use crate::model::{Name, Timestamp};
 use crate::op::value::Current;
@@ -51,8 +52,10 @@ struct State {
     /// The last reply has shown a holder.
     is_held: bool,
     held_until: Option<Timestamp>,
-    /// When the current attempt ends, even if its caller is no longer polled.
-    attempt_ends: Option<Timestamp>,
+    /// The caller that is making an attempt.
+    attempt: Option<Caller>,
+    /// The stall monitor watches this group.
+    is_watched: bool,
     /// Earlier readings precede the reply to the last acquire.
     first_for_attempt: u64,
 }
@@ -144,19 +147,36 @@ impl Group {
 
     /// Returns `true` if the caller may acquire the lock, which reading `number` has found free.
     /// The group's first attempt needs no reading, and has the number 0.
-    pub(super) fn begin_attempt(&self, number: u64, now: Timestamp, end: Timestamp) -> bool {
+    pub(super) fn begin_attempt(
+        self: &Arc<Self>,
+        number: u64,
+        caller: Caller,
+        stalls: &StallMonitor,
+    ) -> bool {
         let mut state = self.state.lock();
-        let is_free = number >= state.first_for_attempt && state.attempt_ends <= Some(now);
-        if is_free {
-            state.attempt_ends = Some(end);
+        if number < state.first_for_attempt || state.attempt.is_some() {
+            return false;
         }
-        is_free
+        state.attempt = Some(caller);
+        if !std::mem::replace(&mut state.is_watched, true) {
+            stalls.watch(self);
+        }
+        true
     }
 
-    pub(super) fn end_attempt(&self, end: Timestamp) {
+    pub(super) fn end_attempt(&self) {
         let mut state = self.state.lock();
-        // Another attempt may have replaced this one.
-        state.attempt_ends.take_if(|current| *current == end);
+        state.attempt = None;
         state.first_for_attempt = state.sent + 1;
+    }
+}
+
+impl Contended for Group {
+    fn blockers(&self, _: Timestamp) -> Option<Vec<Caller>> {
+        let mut state = self.state.lock();
+        state.is_watched = state.attempt.is_some();
+        let has_others = state.waiters.values().sum::<usize>() > 1;
+        let attempt = state.attempt.as_ref()?;
+        Some(Vec::from_iter(has_others.then(|| attempt.clone())))
     }
 }

@@ -14,6 +14,8 @@ use crate::engine::acquire::attempt::is_transient;
 use crate::engine::acquire::mistakes::check_self_deadlock;
 use crate::engine::context::shared::Shared;
 use crate::engine::spec::request::{AcquireRequest, WaitLimit};
+use crate::engine::stall::Patience;
+use crate::engine::stall::call::Preemptible;
 use crate::engine::state::Engine;
 use crate::engine::wait::slow_poll::Observation;
 use crate::engine::wait::subscriptions::{Poller, Subscription, TTL_RESOLUTION};
@@ -36,6 +38,7 @@ pub(super) struct ValueWaiter<'a> {
     known: Stored,
     /// The readings up to this number may be older than that.
     joined_after: u64,
+    patience: Patience,
 }
 
 impl<'a> ValueWaiter<'a> {
@@ -58,37 +61,26 @@ impl<'a> ValueWaiter<'a> {
             readings,
             known,
             joined_after,
+            patience: Patience::INITIAL,
         }
     }
 
     /// Acquires the lock, unless it is busy or another waiter has acted on reading `number`.
-    pub(super) async fn try_acquire(&self, number: u64) -> Result<Option<(ValueHold, Found)>> {
-        let shared = &self.engine.shared;
-        let group = &*self.group;
-        let sent_at = shared.clock.now();
-        let end = shared.call_deadline();
-        if !group.begin_attempt(number, sent_at, end) {
-            return Ok(None);
-        }
-        let mut attempt = GroupAttempt {
-            group,
-            end,
-            read_at: sent_at,
-        };
-        let result = ValueHold::acquire(self.engine, self.request, WaitLimit::NO_WAIT).await;
-        match &result {
-            Ok(Some((hold, _))) => {
-                group.mark_held();
-                attempt.read_at = hold.owned.hold().deadline();
+    pub(super) async fn try_acquire(&mut self, number: u64) -> Result<Option<(ValueHold, Found)>> {
+        let attempt = Preemptible::new(self.patience, |caller| {
+            let (engine, group) = (Arc::clone(self.engine), Arc::clone(&self.group));
+            let request = self.request.clone();
+            async move {
+                if !group.begin_attempt(number, caller, &engine.stalls) {
+                    return Ok(None);
+                }
+                attempt(&engine, &request, &group).await
             }
-            // Otherwise the waiters would find out about the outage one after another.
-            Err(error) if is_transient(error) => {
-                group.publish(group.begin_read(sent_at), None, Err(error.clone()));
-            }
-            Ok(None) => group.mark_held(),
-            Err(_) => {}
-        }
-        result
+        });
+        attempt.await.unwrap_or_else(|| {
+            self.patience.double();
+            Ok(None)
+        })
     }
 
     /// Waits for a reading that is new to the caller. Returns `None` if even the poll is overdue,
@@ -159,17 +151,43 @@ impl Drop for ValueWaiter<'_> {
     }
 }
 
+/// Runs the attempt that the caller has begun, and tells the group what it has found.
+async fn attempt(
+    engine: &Arc<Engine>,
+    request: &AcquireRequest,
+    group: &Group,
+) -> Result<Option<(ValueHold, Found)>> {
+    let sent_at = engine.shared.clock.now();
+    let mut attempt = GroupAttempt {
+        group,
+        read_at: sent_at,
+    };
+    let result = ValueHold::acquire(engine, request, WaitLimit::NO_WAIT).await;
+    match &result {
+        Ok(Some((hold, _))) => {
+            group.mark_held();
+            attempt.read_at = hold.owned.hold().deadline();
+        }
+        // Otherwise the waiters would find out about the outage one after another.
+        Err(error) if is_transient(error) => {
+            group.publish(group.begin_read(sent_at), None, Err(error.clone()));
+        }
+        Ok(None) => group.mark_held(),
+        Err(_) => {}
+    }
+    result
+}
+
 /// Ends an attempt, also if its caller is canceled.
 struct GroupAttempt<'a> {
     group: &'a Group,
-    end: Timestamp,
     /// When the other waiters need to know the state of the lock.
     read_at: Timestamp,
 }
 
 impl Drop for GroupAttempt<'_> {
     fn drop(&mut self) {
-        self.group.end_attempt(self.end);
+        self.group.end_attempt();
         self.group.read_by(self.read_at);
     }
 }

@@ -24,7 +24,7 @@ use crate::op::fair::{self, WaiterState};
 use crate::op::queue;
 use crate::store::{Outcome, Purpose, RequestOptions};
 use crate::sync::Mutex;
-use crate::sync::task::{self, JoinSet};
+use crate::sync::task::JoinSet;
 use crate::telemetry::log;
 
 /// The maximum number of waiters per request, which limits how long a script blocks the server.
@@ -120,17 +120,14 @@ fn repeat_at(sent_at: Timestamp, waiter_ttl: Duration) -> Timestamp {
 }
 
 impl Heartbeats {
-    /// Starts the heartbeat task, which runs until the client is closed.
-    pub(crate) fn start(shared: &Arc<Shared>, subscriptions: &Arc<Subscriptions>) -> Arc<Self> {
-        let heartbeats = Arc::new(Self {
+    pub(crate) fn new(shared: &Arc<Shared>, subscriptions: &Arc<Subscriptions>) -> Arc<Self> {
+        Arc::new(Self {
             shared: Arc::clone(shared),
             subscriptions: Arc::clone(subscriptions),
             queues: Mutex::default(),
             successors: Mutex::default(),
             queue_added: Notify::new(),
-        });
-        task::spawn(Arc::clone(&heartbeats).run());
-        heartbeats
+        })
     }
 
     /// Starts sending heartbeats for a waiter that the store has enqueued.
@@ -178,7 +175,8 @@ impl Heartbeats {
         self.queues.lock().len()
     }
 
-    async fn run(self: Arc<Self>) {
+    /// Sends the heartbeats until the client is closed.
+    pub(crate) async fn run(self: Arc<Self>) {
         let clock = self.shared.clock;
         let mut requests = JoinSet::new();
         loop {

@@ -1,8 +1,10 @@
 //! The local wait queues. Of a client's waiters for one busy lock, only the head sends requests.
 //!
 //! Callers of a semaphore send their own requests until a reply says that it is exhausted. Readers,
-//! latch waiters and fair waiters always do, so each has a private queue. So does a call whose owner
-//! has another call pending.
+//! latch waiters and fair waiters always do, so each has a private queue.
+//!
+//! While a waiter depends on the head, or on another sender, the client's [`StallMonitor`] watches
+//! the queue. A waiter that it preempts leaves as a canceled one does.
 //!
 //! Most callers are alone, and their first request is granted. They only leave their key in the
 //! table. The queue is created when a second caller arrives, or when the first one has to wait.
@@ -19,6 +21,9 @@ use super::subscriptions::Subscription;
 use crate::engine::send::budget::Budget;
 use crate::engine::spec::kind::Kind;
 use crate::engine::spec::request::AcquireRequest;
+use crate::engine::stall::STALL_TIME;
+use crate::engine::stall::call::Caller;
+use crate::engine::stall::monitor::{Contended, StallMonitor};
 use crate::error::{Error, Result};
 use crate::model::{Backoff, Name, Timestamp};
 use crate::store::Clock;
@@ -28,10 +33,17 @@ use crate::sync::{Mutex, MutexGuard};
 const MAX_REPLY_AGE: Duration = Duration::from_millis(250);
 /// How many queued waiters a grant of permits admits. Their number doubles with each round trip.
 const ADMITTED_PER_GRANT: usize = 2;
+/// How often the monitor probes a head that is waiting for a release.
+const IDLE_PROBE_INTERVAL: Duration = Duration::from_secs(1);
+/// How many queued waiters it also probes for each that has ignored a probe. A run of stalled waiters
+/// then takes a time that is logarithmic in its length.
+const PROBES_PER_LATE_WAITER: usize = 4;
 
 /// All wait queues of a client.
-#[derive(Default)]
-pub(crate) struct WaitQueues(Mutex<HashMap<QueueKey, Entry>>);
+pub(crate) struct WaitQueues {
+    entries: Mutex<HashMap<QueueKey, Entry>>,
+    stalls: Arc<StallMonitor>,
+}
 
 /// Identifies a queue. Each wait strategy has its own, so that a slow poller delays no other
 /// waiter.
@@ -68,6 +80,7 @@ impl Hash for QueueKey {
 
 struct Entry {
     queue: Option<Arc<Mutex<Queue>>>,
+    first: (Ticket, Caller),
     created_at: Timestamp,
     waiters: usize,
 }
@@ -77,29 +90,50 @@ impl Entry {
         let request = HeadRequest::Pending {
             since: self.created_at,
         };
-        Arc::clone(self.queue.get_or_insert_with(|| Queue::new(request)))
+        let create = || Queue::new(self.first.clone(), request);
+        Arc::clone(self.queue.get_or_insert_with(create))
     }
 }
 
-/// A waiter's position in its queue.
-type Ticket = u64;
-
-const FIRST_TICKET: Ticket = 0;
+/// A waiter's position in its queue. A call that starts over after a preemption keeps its position.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct Ticket {
+    call_started: Timestamp,
+    /// Counts the waiters that have joined the queue before.
+    serial: u64,
+}
 
 #[derive(Default)]
 struct Queue {
-    next_ticket: Ticket,
+    last_serial: u64,
     head: Option<Ticket>,
     head_was_newest: bool,
     /// The head borrows this, and returns it when it leaves.
     head_state: HeadState,
-    /// The waiters that may not send, each with the signal that wakes it.
-    queued: BTreeMap<Ticket, Arc<Notify>>,
+    /// The head and the admitted waiters.
+    senders: BTreeMap<Ticket, Caller>,
+    /// The waiters that may not send.
+    queued: BTreeMap<Ticket, Queued>,
     head_request: HeadRequest,
     /// When the latest request was sent that found the lock busy, or acquired it exclusively.
     seen_busy_at: Option<Timestamp>,
     /// A request found the semaphore exhausted, and the head has not been granted permits since.
     is_exhausted: bool,
+    /// Exists while the monitor watches this queue.
+    watch: Option<Watch>,
+}
+
+struct Queued {
+    signal: Arc<Notify>,
+    caller: Caller,
+}
+
+#[derive(Default)]
+struct Watch {
+    /// The head at the last probe, and the time of that probe.
+    probed: Option<(Option<Ticket>, Timestamp)>,
+    /// How many queued waiters that probe has included. It is 0 unless a waiter has ignored one.
+    lookahead: usize,
 }
 
 /// What one head passes on to the next.
@@ -126,12 +160,35 @@ enum HeadRequest {
 
 impl Queue {
     /// Creates the queue whose head is the first caller.
-    fn new(head_request: HeadRequest) -> Arc<Mutex<Self>> {
+    fn new(first: (Ticket, Caller), head_request: HeadRequest) -> Arc<Mutex<Self>> {
         Arc::new(Mutex::new(Self {
-            head: Some(FIRST_TICKET),
+            head: Some(first.0),
+            senders: [first].into(),
             head_request,
             ..Self::default()
         }))
+    }
+
+    fn head_caller(&self) -> Option<&Caller> {
+        self.senders.get(&self.head?)
+    }
+
+    /// Returns `true` if a sender that is not polled could keep another waiter from a free lock.
+    fn has_dependent_waiter(&self) -> bool {
+        !self.queued.is_empty() || (self.is_exhausted && self.senders.len() > 1)
+    }
+
+    /// Returns the senders, and the first `lookahead` queued waiters.
+    fn front(&self, lookahead: usize) -> impl Iterator<Item = &Caller> {
+        let queued = self.queued.values().take(lookahead);
+        (self.senders.values()).chain(queued.map(|queued| &queued.caller))
+    }
+
+    /// Makes a waiter that has been taken from `queued` a sender.
+    fn admit(&mut self, (ticket, queued): (Ticket, Queued)) -> Ticket {
+        self.senders.insert(ticket, queued.caller);
+        queued.signal.notify_one();
+        ticket
     }
 
     fn failing_since(&self) -> Option<Timestamp> {
@@ -143,9 +200,11 @@ impl Queue {
 
     /// Returns the error that keeps a waiter from concluding that the lock is busy, if any.
     fn store_error(&self, now: Timestamp) -> Option<Error> {
+        // A head that is not polled may have its reply.
+        let is_polled = || (self.head_caller()).is_none_or(|head| head.overdue_by(now).is_zero());
         match &self.head_request {
             HeadRequest::Failing { error, .. } => Some(error.clone()),
-            HeadRequest::Pending { since } if now.since(*since) >= MAX_REPLY_AGE => {
+            HeadRequest::Pending { since } if now.since(*since) >= MAX_REPLY_AGE && is_polled() => {
                 Some(Error::Timeout(now.since(*since)))
             }
             HeadRequest::Idle | HeadRequest::Pending { .. } => None,
@@ -157,7 +216,7 @@ impl Queue {
         let was_failing = self.failing_since().is_some();
         self.head_request = request;
         if self.failing_since().is_some() != was_failing {
-            self.queued.values().for_each(|signal| signal.notify_one());
+            (self.queued.values()).for_each(|queued| queued.signal.notify_one());
         }
     }
 
@@ -165,49 +224,96 @@ impl Queue {
     ///
     /// If callers with timeouts arrive faster than the lock can serve them, the oldest is always
     /// about to be canceled, and every request would be wasted. So after a head was canceled
-    /// with a request in flight, the newest waiter goes first, but never twice in a row.
+    /// with a request in flight, the newest waiter goes first, but never twice in a row. That does
+    /// not apply to a head that has stalled.
     fn promote_next(&mut self) {
         let was_canceled = matches!(self.head_request, HeadRequest::Pending { .. });
         if was_canceled {
             self.head_request = HeadRequest::Idle;
         }
-        self.head_was_newest = was_canceled && !self.head_was_newest;
+        let has_stalled = self.watch.as_ref().is_some_and(|watch| watch.lookahead > 0);
+        self.head_was_newest = was_canceled && !has_stalled && !self.head_was_newest;
         let next = if self.head_was_newest {
             self.queued.pop_last()
         } else {
             self.queued.pop_first()
         };
-        self.head = next.map(|(ticket, signal)| {
-            signal.notify_one();
-            ticket
-        });
+        self.head = next.map(|next| self.admit(next));
+    }
+}
+
+impl Contended for Mutex<Queue> {
+    fn blockers(&self, now: Timestamp) -> Option<Vec<Caller>> {
+        let mut queue = self.lock();
+        let mut watch = queue
+            .watch
+            .take()
+            .filter(|_| queue.has_dependent_waiter())?;
+        let is_late = |caller: &&Caller| caller.overdue_by(now) >= STALL_TIME;
+        let late = queue.front(watch.lookahead).filter(is_late).count();
+        watch.lookahead = late * PROBES_PER_LATE_WAITER;
+        let is_known_to_wait = late == 0
+            && !matches!(queue.head_request, HeadRequest::Pending { .. })
+            && (watch.probed).is_some_and(|(head, at)| {
+                head == queue.head && now.since(at) < IDLE_PROBE_INTERVAL
+            });
+        let mut blockers = vec![];
+        if !is_known_to_wait {
+            watch.probed = Some((queue.head, now));
+            blockers.extend(queue.front(watch.lookahead).cloned());
+        }
+        queue.watch = Some(watch);
+        Some(blockers)
     }
 }
 
 impl WaitQueues {
+    pub(crate) fn new(stalls: &Arc<StallMonitor>) -> Self {
+        Self {
+            entries: Mutex::default(),
+            stalls: Arc::clone(stalls),
+        }
+    }
+
     /// Adds a waiter to the queue for `key`. A caller of a semaphore need not wait for the head,
     /// unless the semaphore is exhausted or earlier callers are still queued.
-    pub(crate) fn join(&self, key: QueueKey, now: Timestamp) -> Waiter<'_> {
+    pub(crate) fn join(
+        &self,
+        key: QueueKey,
+        caller: &Caller,
+        call_started: Timestamp,
+        now: Timestamp,
+    ) -> Waiter<'_> {
+        let mut waiter = Waiter::alone(key, call_started);
         let existing = {
-            let mut queues = self.0.lock();
-            let entry = queues.entry(key.clone()).or_insert(Entry {
-                queue: None,
-                created_at: now,
-                waiters: 0,
-            });
+            let mut entries = self.entries.lock();
+            let entry = entries
+                .entry(waiter.queue.key.clone())
+                .or_insert_with(|| Entry {
+                    queue: None,
+                    first: (waiter.queue.ticket, caller.clone()),
+                    created_at: now,
+                    waiters: 0,
+                });
             entry.waiters += 1;
             (entry.waiters > 1).then(|| entry.queue())
         };
-        let mut waiter = Waiter::alone(key);
         waiter.queue.table = Some(self);
-        waiter.queue.queue = existing.map(OnceLock::from).unwrap_or_default();
-        let Some(queue) = waiter.queue.queue.get() else {
+        let Some(existing) = existing else {
             return waiter;
         };
-        let mut queue = queue.lock();
-        queue.next_ticket += 1;
-        waiter.ticket = queue.next_ticket;
+        let mut queue = waiter.queue.queue.get_or_init(|| existing).lock();
+        queue.last_serial += 1;
+        waiter.queue.ticket.serial = queue.last_serial;
         waiter.role = Role::Admitted;
+        queue.senders.insert(waiter.queue.ticket, caller.clone());
+        // This waiter's time may be up before the monitor's first probe.
+        if let (None, HeadRequest::Pending { since }) = (&queue.watch, &queue.head_request)
+            && now.since(*since) >= STALL_TIME
+            && let Some(head) = queue.head_caller()
+        {
+            head.wake(now);
+        }
         let has_backlog = queue.is_exhausted || !queue.queued.is_empty();
         let finds_permits =
             !waiter.queue.key.kind.is_exclusive() && queue.head.is_some() && !has_backlog;
@@ -220,14 +326,13 @@ impl WaitQueues {
 
     #[cfg(feature = "test-util")]
     pub(crate) fn len(&self) -> usize {
-        self.0.lock().len()
+        self.entries.lock().len()
     }
 }
 
 /// A caller's place in a queue.
 pub(crate) struct Waiter<'a> {
     queue: Membership<'a>,
-    ticket: Ticket,
     role: Role,
 }
 
@@ -236,15 +341,26 @@ struct Membership<'a> {
     /// `None` for a private queue, and after leaving.
     table: Option<&'a WaitQueues>,
     key: QueueKey,
+    ticket: Ticket,
     /// Unset until the first caller needs it.
     queue: OnceLock<Arc<Mutex<Queue>>>,
 }
 
 impl Membership<'_> {
     fn lock(&self) -> MutexGuard<'_, Queue> {
-        let shared = || Some(self.table?.0.lock().get_mut(&self.key)?.queue());
-        let find = || shared().unwrap_or_else(|| Queue::new(HeadRequest::Idle));
-        self.queue.get_or_init(find).lock()
+        let shared = || Some(self.table?.entries.lock().get_mut(&self.key)?.queue());
+        let private = || Queue::new((self.ticket, Caller::none()), HeadRequest::Idle);
+        (self.queue.get_or_init(|| shared().unwrap_or_else(private))).lock()
+    }
+
+    /// Starts the monitor's watch of the locked `queue` if that needs one.
+    fn watch(&self, queue: &mut Queue) {
+        if let (None, Some(table), Some(shared)) = (&queue.watch, self.table, self.queue.get())
+            && queue.has_dependent_waiter()
+        {
+            queue.watch = Some(Watch::default());
+            table.stalls.watch(shared);
+        }
     }
 
     fn lock_if_used(&self) -> Option<MutexGuard<'_, Queue>> {
@@ -257,7 +373,7 @@ impl Membership<'_> {
             return false;
         }
         if let Some(table) = self.table {
-            let mut queues = table.0.lock();
+            let mut queues = table.entries.lock();
             // The entry API would need a clone of the key.
             match queues.remove_entry(&self.key) {
                 Some((key, entry)) if entry.queue.is_some() => drop(queues.insert(key, entry)),
@@ -271,7 +387,8 @@ impl Membership<'_> {
 impl Drop for Membership<'_> {
     fn drop(&mut self) {
         if let Some(table) = self.table
-            && let hash_map::Entry::Occupied(mut entry) = table.0.lock().entry(self.key.clone())
+            && let hash_map::Entry::Occupied(mut entry) =
+                table.entries.lock().entry(self.key.clone())
         {
             entry.get_mut().waiters -= 1;
             // `self.queue` keeps the subscription alive until the table is unlocked.
@@ -292,14 +409,17 @@ enum Role {
 
 impl Waiter<'_> {
     /// Returns the head of a private queue.
-    pub(crate) fn alone(key: QueueKey) -> Self {
+    pub(crate) fn alone(key: QueueKey, call_started: Timestamp) -> Self {
         Self {
             queue: Membership {
                 table: None,
                 key,
+                ticket: Ticket {
+                    call_started,
+                    serial: 0,
+                },
                 queue: OnceLock::new(),
             },
-            ticket: FIRST_TICKET,
             role: Role::Head(HeadState::default()),
         }
     }
@@ -309,13 +429,19 @@ impl Waiter<'_> {
         debug_assert!(matches!(self.role, Role::Admitted));
         let mut queue = self.queue.lock();
         self.role = if queue.head.is_none() {
-            queue.head = Some(self.ticket);
+            queue.head = Some(self.queue.ticket);
             Role::Head(std::mem::take(&mut queue.head_state))
         } else {
             let signal = Arc::new(Notify::new());
-            queue.queued.insert(self.ticket, Arc::clone(&signal));
+            let queued = Queued {
+                signal: Arc::clone(&signal),
+                caller: (queue.senders.remove(&self.queue.ticket))
+                    .expect("an admitted waiter is a sender"),
+            };
+            queue.queued.insert(self.queue.ticket, queued);
             Role::Queued(signal)
         };
+        self.queue.watch(&mut queue);
     }
 
     pub(crate) fn is_queued(&self) -> bool {
@@ -338,10 +464,10 @@ impl Waiter<'_> {
                 let mut queue = self.queue.lock();
                 if now >= deadline {
                     return queue.store_error(now).map_or(Ok(false), Err);
-                } else if queue.head == Some(self.ticket) {
+                } else if queue.head == Some(self.queue.ticket) {
                     self.role = Role::Head(std::mem::take(&mut queue.head_state));
                     break;
-                } else if !queue.queued.contains_key(&self.ticket) {
+                } else if !queue.queued.contains_key(&self.queue.ticket) {
                     self.role = Role::Admitted;
                     break;
                 }
@@ -435,8 +561,9 @@ impl Waiter<'_> {
 
     /// Lets every queued waiter send its own requests.
     pub(crate) fn admit_all(&self) {
-        for signal in std::mem::take(&mut self.queue.lock().queued).values() {
-            signal.notify_one();
+        let mut queue = self.queue.lock();
+        for waiter in std::mem::take(&mut queue.queued) {
+            queue.admit(waiter);
         }
     }
 
@@ -452,6 +579,7 @@ impl Waiter<'_> {
         let mut queue = self.queue.lock();
         queue.seen_busy_at = queue.seen_busy_at.max(Some(sent_at));
         queue.is_exhausted = true;
+        self.queue.watch(&mut queue);
         drop(queue);
         if matches!(self.role, Role::Admitted) {
             self.enqueue();
@@ -477,9 +605,10 @@ impl Waiter<'_> {
             queue.is_exhausted = !self.is_head();
         } else {
             // One grant usually means one released permit. Two in a row suggest more.
-            let admitted = std::iter::from_fn(|| queue.queued.pop_first());
-            for (_, signal) in admitted.take(ADMITTED_PER_GRANT) {
-                signal.notify_one();
+            for _ in 0..ADMITTED_PER_GRANT {
+                if let Some(waiter) = queue.queued.pop_first() {
+                    queue.admit(waiter);
+                }
             }
         }
     }
@@ -491,11 +620,12 @@ impl Drop for Waiter<'_> {
             return;
         }
         let mut queue = self.queue.lock();
-        queue.queued.remove(&self.ticket);
+        queue.queued.remove(&self.queue.ticket);
+        queue.senders.remove(&self.queue.ticket);
         if let Role::Head(state) = &mut self.role {
             std::mem::swap(&mut queue.head_state, state);
         }
-        if queue.head == Some(self.ticket) {
+        if queue.head == Some(self.queue.ticket) {
             queue.promote_next();
         }
     }

@@ -10,6 +10,7 @@ use super::rotation::Rotation;
 use super::subscriptions::Subscription;
 use crate::engine::context::prune::prune_if_full;
 use crate::engine::spec::kind::Kind;
+use crate::engine::stall::monitor::StallMonitor;
 use crate::model::{ClientId, Name, Timestamp};
 use crate::store::Clock;
 use crate::sync::Mutex;
@@ -25,7 +26,12 @@ pub(crate) type Inbox = Mutex<Vec<Subscription>>;
 pub(crate) struct QuorumLocks(Mutex<HashMap<QuorumKey, Arc<QuorumLock>>>);
 
 impl QuorumLocks {
-    pub(crate) fn get(&self, key: QuorumKey, clock: Clock) -> Arc<QuorumLock> {
+    pub(crate) fn get(
+        &self,
+        key: QuorumKey,
+        clock: Clock,
+        stalls: &Arc<StallMonitor>,
+    ) -> Arc<QuorumLock> {
         let now = clock.now();
         let mut locks = self.0.lock();
         // A program may create a handle for each call, and must still keep its place.
@@ -34,7 +40,7 @@ impl QuorumLocks {
         });
         let create = || QuorumLock {
             clock,
-            queues: WaitQueues::default(),
+            queues: WaitQueues::new(stalls),
             rotation: Mutex::new(Rotation::new(now)),
             inbox: Mutex::default(),
             released: watch::Sender::new(()),

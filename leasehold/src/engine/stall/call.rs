@@ -1,0 +1,152 @@
+//! A call that another task can cancel while its caller does not poll it.
+//!
+//! Invariants:
+//!
+//! - One mutex covers each poll of the call's future, and its drop. A call is thus never preempted
+//!   while it runs, and it starts over or is canceled only after its rollback has been submitted.
+//! - The poll that returns a result also drops the future, so no result is ever revoked.
+//! - Other tasks only try to lock that mutex, so they may hold a lock that the future needs.
+
+use std::pin::Pin;
+use std::sync::{Arc, Weak};
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+use futures_util::future::BoxFuture;
+
+use super::{Patience, Suspended};
+use crate::model::{Timestamp, Ttl};
+use crate::sync::Mutex;
+
+/// Runs the future from `start`, and another one after each preemption.
+pub(in crate::engine) async fn restartable<T: 'static, F>(mut start: impl FnMut(Caller) -> F) -> T
+where
+    F: Future<Output = T> + Send + 'static,
+{
+    let mut patience = Patience::INITIAL;
+    loop {
+        if let Some(output) = Preemptible::new(patience, &mut start).await {
+            return output;
+        }
+        patience.double();
+    }
+}
+
+/// A future that returns `None` if it was preempted.
+pub(in crate::engine) struct Preemptible<T>(Arc<Mutex<Call<T>>>);
+
+struct Call<T> {
+    future: Option<BoxFuture<'static, T>>,
+    suspended: Option<Suspended>,
+}
+
+impl<T: 'static> Preemptible<T> {
+    pub(in crate::engine) fn new<F>(patience: Patience, start: impl FnOnce(Caller) -> F) -> Self
+    where
+        F: Future<Output = T> + Send + 'static,
+    {
+        Self(Arc::new_cyclic(|call: &Weak<Mutex<Call<T>>>| {
+            let call = Weak::clone(call);
+            Mutex::new(Call {
+                future: Some(Box::pin(start(Caller { call, patience }))),
+                suspended: None,
+            })
+        }))
+    }
+}
+
+impl<T> Future for Preemptible<T> {
+    type Output = Option<T>;
+
+    fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<T>> {
+        let call = &mut *self.0.lock();
+        let Some(future) = &mut call.future else {
+            return Poll::Ready(None);
+        };
+        let output = future.as_mut().poll(context);
+        if output.is_pending() {
+            call.suspended = Some(Suspended::new(context, None));
+        } else {
+            call.future = None;
+        }
+        output.map(Some)
+    }
+}
+
+impl<T> Drop for Preemptible<T> {
+    fn drop(&mut self) {
+        // A probe may share the call at this moment, and the rollback must not wait for it.
+        self.0.lock().future = None;
+    }
+}
+
+/// Erases the type of a call's result.
+trait AnyCall: Send + Sync {
+    fn overdue_by(&self, now: Timestamp) -> Option<Duration>;
+    fn probe(&self, patience: Patience, now: Timestamp);
+    fn wake(&self, now: Timestamp);
+}
+
+impl<T> AnyCall for Mutex<Call<T>> {
+    fn overdue_by(&self, now: Timestamp) -> Option<Duration> {
+        Some(self.try_lock()?.suspended.as_ref()?.overdue_by(now))
+    }
+
+    fn probe(&self, patience: Patience, now: Timestamp) {
+        if let Some(mut call) = self.try_lock()
+            && let Some(suspended) = &mut call.suspended
+            && suspended.probe(patience, now)
+        {
+            call.future = None;
+        }
+    }
+
+    fn wake(&self, now: Timestamp) {
+        self.probe(Patience(Duration::MAX), now);
+    }
+}
+
+/// Lets others find out whether a [`Preemptible`] call is polled, and preempt it.
+#[derive(Clone)]
+pub(crate) struct Caller {
+    call: Weak<dyn AnyCall>,
+    patience: Patience,
+}
+
+impl Caller {
+    /// Returns the caller of a call that cannot be preempted.
+    pub(in crate::engine) fn none() -> Self {
+        Self {
+            call: Weak::<Mutex<Call<()>>>::new(),
+            patience: Patience::INITIAL,
+        }
+    }
+
+    /// Returns this caller with a patience of at least one `lease`.
+    pub(super) fn with_patience_of(&self, lease: Ttl) -> Self {
+        Self {
+            call: Weak::clone(&self.call),
+            patience: self.patience.max(Patience(lease.as_duration())),
+        }
+    }
+
+    /// Returns for how long the caller has ignored a probe.
+    pub(in crate::engine) fn overdue_by(&self, now: Timestamp) -> Duration {
+        let overdue_by = || self.call.upgrade()?.overdue_by(now);
+        overdue_by().unwrap_or_default()
+    }
+
+    /// Probes the caller without preempting it.
+    pub(in crate::engine) fn wake(&self, now: Timestamp) {
+        if let Some(call) = self.call.upgrade() {
+            call.wake(now);
+        }
+    }
+
+    /// Probes the caller, and preempts it if it has stalled. That needs any lock that its future does.
+    pub(super) fn probe(&self, now: Timestamp) {
+        if let Some(call) = self.call.upgrade() {
+            call.probe(self.patience, now);
+        }
+    }
+}
