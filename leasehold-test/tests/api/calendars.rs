@@ -374,7 +374,7 @@ async fn the_retries_of_a_restarted_command_keep_their_period() {
         let mutex = world.client.mutex("job").fixed_lease(busy_for);
         let _hold = mutex.lock().await.unwrap().forget();
         let job = world.client.job("job", HOUR);
-        let started = cli_support::try_start_job(&job, Duration::ZERO, || Some(MINUTE)).await;
+        let started = cli_support::try_start_job(&job, Duration::ZERO, |_| Some(MINUTE)).await;
         assert_eq!(started.unwrap().is_ok(), runs, "{busy_for:?}");
     }
 }

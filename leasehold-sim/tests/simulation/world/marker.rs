@@ -25,10 +25,10 @@ pub(crate) async fn eras(server: Server) -> Vec<Era> {
     for key in keys.await.unwrap_or_default() {
         let fields = server.try_query(&["HGETALL", &key]).await;
         let fields: BTreeMap<String, String> = fields.unwrap_or_default();
-        for (field, value) in &fields {
-            if let Some(scope) = field.strip_prefix("start:") {
+        for (scope, value) in &fields {
+            if let Some((start, _cause)) = value.split_once(' ') {
                 eras.push(Era {
-                    start: Duration::from_millis(value.parse().unwrap()) - START,
+                    start: Duration::from_millis(start.parse().unwrap()) - START,
                     id: format!("{} {scope}", fields["replid"]),
                 });
             }

@@ -182,7 +182,9 @@ async fn wait_for_a_grace(capture: &Capture) {
     eventually("the gauge is cleared", async || gauge() == 0.0).await;
     let events = capture.traces.named("failover_grace");
     assert_eq!(events.len(), 1, "{events:?}");
-    assert_eq!(events[0]["remaining_ms"], "4000");
+    // The reading that has started the era need not be the first one that the client processes.
+    let remaining: u64 = events[0]["remaining_ms"].parse().unwrap();
+    assert!((1..=4000).contains(&remaining), "{events:?}");
     assert!(events[0]["cause"].contains("first use"), "{events:?}");
     client.close().await;
 }
