@@ -10,7 +10,15 @@ const WEEK_SECS: u64 = 7 * 24 * 3600;
 /// The lengths that [`duration`] gives a month and a year.
 pub(crate) const MONTH: Duration = Duration::from_secs(2_630_016);
 const YEAR: Duration = Duration::from_secs(31_557_600);
-const NOT_FOR_JOBS: [&str; 6] = ["lease", "min_hold", "kind", "permits", "plain", "shared"];
+const NOT_FOR_JOBS: [&str; 7] = [
+    "lease",
+    "min_hold",
+    "kind",
+    "permits",
+    "plain",
+    "shared",
+    "prefer_writers",
+];
 
 #[derive(Debug, Args)]
 #[command(group = ArgGroup::new("schedule").args(["cron", "once_per"]))]

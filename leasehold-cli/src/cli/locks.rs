@@ -42,6 +42,13 @@ pub(crate) struct Run {
     #[command(flatten)]
     pub(crate) flock: FlockArgs,
 
+    /// Make new shared runs wait while this one waits
+    ///
+    /// Requires -x or --kind write. Without it, shared runs that keep overlapping delay this run
+    /// indefinitely. If leasehold is killed while it waits, they wait for up to 10s more.
+    #[arg(long, hide_short_help = true)]
+    pub(crate) prefer_writers: bool,
+
     #[command(flatten)]
     pub(crate) job: JobArgs,
 

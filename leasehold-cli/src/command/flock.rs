@@ -13,7 +13,7 @@ use std::time::Duration;
 use leasehold::{Client, Error, LockKind, Member, MultiLock};
 use tokio::time::{Instant, sleep_until};
 
-use super::locks::{AnyGuard, AnyLock};
+use super::locks::{AnyGuard, AnyLock, rw_lock};
 use crate::config::{Kind, Run, WaitLimit};
 
 /// How often to retry a rejected request if no lock has changed its kind. Either the holder has
@@ -79,9 +79,9 @@ pub(super) async fn acquire(
 fn locks(client: &Client, task: &Run, other_kind: &[&String]) -> AnyLock {
     let spec = &task.locks;
     let member = |name: &String| {
-        let (mut mutex, mut rw_lock) = (client.mutex(name), client.rw_lock(name));
+        let (mut mutex, rw_lock) = (client.mutex(name), rw_lock(client, spec, name));
         if spec.fenced {
-            (mutex, rw_lock) = (mutex.fenced(), rw_lock.fenced());
+            mutex = mutex.fenced();
         }
         match (spec.kind == Kind::Read, other_kind.contains(&name)) {
             (true, false) => Member::Read(rw_lock),

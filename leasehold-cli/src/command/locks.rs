@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use leasehold::{
     ActiveRun, Client, Error, HoldId, LeaderGuard, Lease, LockKind, Member, MultiGuard, MultiLock,
-    MutexGuard, Permit, PermitSemaphore, ReadGuard, RedLock, RedLockGuard, Token, Wire, WriteGuard,
+    MutexGuard, Permit, PermitSemaphore, ReadGuard, RedLock, RedLockGuard, RwLock, Token, Wire,
+    WriteGuard,
 };
 use tokio::time::{Instant, sleep};
 
@@ -53,7 +54,7 @@ macro_rules! acquire_within {
 impl AnyLock {
     pub(super) fn new(client: &Client, spec: &LockSpec, lease: LeaseMode) -> Self {
         let (names, fenced) = (spec.names.iter(), spec.fenced);
-        let rw_lock = |name: &String| client.rw_lock(name);
+        let rw_lock = |name: &String| rw_lock(client, spec, name);
         let locks = match spec.kind {
             Kind::Permit(permits) => {
                 let semaphore = client.permit_semaphore(&spec.names[0]);
@@ -72,10 +73,7 @@ impl AnyLock {
                 if fenced { mutex.fenced() } else { mutex }
             })),
             Kind::Read => MultiLock::of(names.map(|name| Member::Read(rw_lock(name)))),
-            Kind::Write => MultiLock::of(names.map(|name| {
-                let lock = rw_lock(name);
-                Member::Write(if fenced { lock.fenced() } else { lock })
-            })),
+            Kind::Write => MultiLock::of(names.map(|name| Member::Write(rw_lock(name)))),
         };
         Self::multi(locks, lease)
     }
@@ -281,6 +279,18 @@ impl AnyGuard {
             Self::Leader(guard) => drop(guard),
         }
     }
+}
+
+/// Returns the read-write lock `name`, with the settings of `spec`.
+pub(super) fn rw_lock(client: &Client, spec: &LockSpec, name: &str) -> RwLock {
+    let mut lock = client.rw_lock(name);
+    if spec.fenced {
+        lock = lock.fenced();
+    }
+    if spec.prefer_writers {
+        lock = lock.prefer_writers();
+    }
+    lock
 }
 
 /// Adopts a hold that `acquire` or `run` created, detecting the kind of lock.

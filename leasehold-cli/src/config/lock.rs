@@ -29,6 +29,8 @@ pub(crate) struct LockSpec {
     pub(crate) kind: Kind,
     /// Whether each hold gets a fencing token.
     pub(crate) fenced: bool,
+    /// Whether new readers wait while a write lock is requested.
+    pub(crate) prefer_writers: bool,
 }
 
 /// The kind of lock to acquire, and its mode.
@@ -76,6 +78,7 @@ impl LockSpec {
             names,
             kind,
             fenced,
+            prefer_writers: false,
         };
         Ok(locks)
     }

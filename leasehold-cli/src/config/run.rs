@@ -76,6 +76,10 @@ impl TryFrom<cli::Run> for Run {
         if run.flock.shared {
             args.kind = Some(cli::Kind::Read);
         }
+        let may_write = args.kind == Some(cli::Kind::Write) || (run.flock.exclusive && !has_kind);
+        if run.prefer_writers && !may_write {
+            return Err("--prefer-writers requires -x or --kind write, without --plain".into());
+        }
         let explicit = run.flock.shared || run.flock.exclusive;
         let (mode, wait_limit) = match (JobSpec::new(&run.job)?, run.names.len()) {
             (Some(job), 1) => {
@@ -101,7 +105,10 @@ impl TryFrom<cli::Run> for Run {
             max_hold: run.max_hold,
             min_hold: min_hold.transpose()?.unwrap_or_default(),
             label,
-            locks: LockSpec::new(run.names, &run.lock_args)?,
+            locks: LockSpec {
+                prefer_writers: run.prefer_writers,
+                ..LockSpec::new(run.names, &run.lock_args)?
+            },
             busy: busy_exit(run.wait_args.conflict_exit_code),
             inherit: !run.flock.close,
             signals_command_only: run.signals.signal_cmd_only,
@@ -125,6 +132,7 @@ impl TryFrom<cli::Elect> for Run {
                 names: vec![elect.name],
                 kind: Kind::Mutex(Wire::Redisson),
                 fenced: true,
+                prefer_writers: false,
             },
             mode: Mode::Elect(elect.value.unwrap_or_else(host_name)),
             wait_limit: WaitLimit::Unbounded,

@@ -7,6 +7,7 @@ use crate::support::{Fixture, Process, ProcessOutput, SHORT_WAIT, alive, eventua
 on_each_store![
     the_same_arguments_have_the_same_outcome,
     a_waiter_acquires_the_lock_after_a_holder_of_the_other_mode,
+    a_run_that_prefers_writers_makes_new_shared_runs_wait,
     shared_and_exclusive_runs_never_overlap,
     several_locks_may_be_held_in_different_modes,
     an_explicit_kind_still_rejects_the_other_kind,
@@ -132,6 +133,31 @@ fn a_waiter_acquires_the_lock_after_a_holder_of_the_other_mode(fixture: &Fixture
         fixture.exec(&["release", "job", "--hold", acquired.stdout.trim()]);
         let result = waiter.wait();
         assert_eq!(result.code, 0, "{kind}: {result:?}");
+    }
+}
+
+fn a_run_that_prefers_writers_makes_new_shared_runs_wait(fixture: &Fixture) {
+    for options in [&["-x"][..], &["--kind", "write"]] {
+        let reader = fixture.exec(&["acquire", "job", "--kind", "read", "--lease", "1h"]);
+        let writer = fixture.run(&[options, &["--prefer-writers"]].concat(), "true");
+        eventually("a new shared run is refused", || {
+            fixture.run(&["-s", "-n"], "true").wait().code == 75
+        });
+        fixture.exec(&["release", "job", "--hold", reader.stdout.trim()]);
+        let result = writer.wait();
+        assert_eq!(result.code, 0, "{options:?}: {result:?}");
+        assert_eq!(fixture.run(&["-s", "-n"], "true").wait().code, 0);
+    }
+}
+
+#[test]
+fn prefer_writers_is_rejected_unless_the_run_can_be_a_writer() {
+    let fixture = Fixture::local();
+    for options in ["-n", "-s", "--kind fair", "-x --plain", "-x --once-per 1h"] {
+        let options = Vec::from_iter(options.split(' ').chain(["--prefer-writers"]));
+        let result = fixture.run(&options, "true").wait();
+        assert_eq!(result.code, 64, "{options:?}: {result:?}");
+        assert!(result.stderr.contains("--prefer-writers"), "{result:?}");
     }
 }
 
