@@ -8,6 +8,7 @@
 
 mod owners;
 mod release;
+mod stalls;
 mod subscriptions;
 
 use std::sync::Arc;

@@ -126,8 +126,7 @@ impl RedLock {
     /// # Cancel safety
     ///
     /// This method is cancel safe. If the future is dropped, the lock is released in the background
-    /// on any server that granted it. A waiting future that is kept but no longer polled blocks the
-    /// later waiters that use the same clients.
+    /// on any server that granted it.
     #[doc(alias = "acquire")]
     pub async fn lock(&self) -> Result<RedLockGuard> {
         let guard = self.acquire(None).await?;

@@ -15,6 +15,7 @@ mod red_lock;
 mod semaphores;
 mod single_flight;
 mod slow_links;
+mod stalled_callers;
 mod support;
 mod turns;
 mod upgrade;

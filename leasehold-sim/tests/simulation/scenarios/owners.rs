@@ -234,12 +234,12 @@ fn a_release_that_is_polled_late_reports_only_a_real_loss() {
 }
 
 #[test]
-fn a_queued_call_takes_over_the_grant_of_a_sibling_that_is_no_longer_polled() {
+fn a_queued_call_does_not_wait_for_the_grant_of_a_sibling_that_is_no_longer_polled() {
     simulate(async {
         let (server, app, owner) = start().await;
         let other = app.client.mutex("x");
         let _hold = other.lock().await.unwrap().forget();
-        let _head = app.host.spawn(async move { other.lock().await });
+        let _head = app.host.spawn(async move { drop(other.lock().await) });
         sleep(millis(10)).await;
         let mutex = app.client.mutex("x").owner(&owner);
         let mut queued = pin!(mutex.lock());

@@ -88,7 +88,7 @@ impl<'a> OwnerCall<'a> {
             slot,
             role: Role::New,
             caller,
-            patience: Patience::INITIAL,
+            patience: caller.patience(),
             has_sibling,
             parent: None,
         }
@@ -311,7 +311,10 @@ impl<'a> OwnerCall<'a> {
         let acquiring = ids.acquiring(request.kind).expect(SENDER_KEEPS_ID);
         self.role.join(acquiring, Some(number));
         acquiring.latest = LatestRequest::Sent(number);
-        acquiring.sender = self.caller.clone();
+        // A sibling that needs the permit should preempt this call first, because that keeps the ID.
+        let mut patience = self.patience;
+        patience.double();
+        acquiring.sender = self.caller.with_patience(patience);
         self.parent = self.parent_in(ids);
         ids.releasing()
     }

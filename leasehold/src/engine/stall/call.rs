@@ -15,7 +15,7 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 
 use super::{Patience, Suspended};
-use crate::model::{Timestamp, Ttl};
+use crate::model::Timestamp;
 use crate::sync::Mutex;
 
 /// Runs the future from `start`, and another one after each preemption.
@@ -122,11 +122,15 @@ impl Caller {
         }
     }
 
-    /// Returns this caller with a patience of at least one `lease`.
-    pub(super) fn with_patience_of(&self, lease: Ttl) -> Self {
+    pub(in crate::engine) fn patience(&self) -> Patience {
+        self.patience
+    }
+
+    /// Returns this caller with at least this `patience`.
+    pub(in crate::engine) fn with_patience(&self, patience: Patience) -> Self {
         Self {
             call: Weak::clone(&self.call),
-            patience: self.patience.max(Patience(lease.as_duration())),
+            patience: self.patience.max(patience),
         }
     }
 

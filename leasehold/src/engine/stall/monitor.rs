@@ -5,8 +5,8 @@ use std::sync::{Arc, Weak};
 
 use tokio::sync::Notify;
 
-use super::STALL_TIME;
 use super::call::Caller;
+use super::{Patience, STALL_TIME};
 use crate::model::{Timestamp, Ttl};
 use crate::store::Clock;
 use crate::sync::Mutex;
@@ -49,7 +49,8 @@ impl StallMonitor {
         caller: &Caller,
         lease: Ttl,
     ) -> Arc<UnreturnedHolds> {
-        let holds = Arc::new(UnreturnedHolds(caller.with_patience_of(lease)));
+        let caller = caller.with_patience(Patience(lease.as_duration()));
+        let holds = Arc::new(UnreturnedHolds(caller));
         self.watch(&holds);
         holds
     }

@@ -1,0 +1,364 @@
+//! Calls whose futures are kept, but no longer polled.
+
+use std::any::Any;
+use std::future::poll_fn;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
+use std::task::Poll;
+use std::time::Duration;
+
+use futures_util::FutureExt;
+use futures_util::future::{BoxFuture, join_all, try_join_all};
+use leasehold_sim::sim::time::{now, sleep, timeout};
+use leasehold_sim::{Client, Error, MultiLock, RedLock, Wire};
+
+use super::support::{App, millis, secs};
+use crate::world::link::Effect;
+use crate::world::runner::simulate;
+use crate::world::server::{DURABLE, Server};
+use crate::world::wire::Impairment;
+
+const TTL: Duration = secs(30);
+const ROUND_TRIP: Duration = millis(10);
+
+/// Releases the lock when it is dropped.
+type Guard = Box<dyn Any + Send>;
+type Call = BoxFuture<'static, Result<Option<Guard>, Error>>;
+
+/// The kinds of call that share a local queue.
+#[derive(Clone, Copy, Debug)]
+enum Kind {
+    Mutex,
+    Plain,
+    Reentrant,
+    Write,
+    PreferredWrite,
+    Permit,
+    Multi,
+    Candidate,
+    RedLock,
+    FencedRedLock,
+}
+
+impl Kind {
+    const ALL: [Self; 10] = [
+        Self::Mutex,
+        Self::Plain,
+        Self::Reentrant,
+        Self::Write,
+        Self::PreferredWrite,
+        Self::Permit,
+        Self::Multi,
+        Self::Candidate,
+        Self::RedLock,
+        Self::FencedRedLock,
+    ];
+}
+
+/// One client of each server.
+struct Process {
+    apps: Vec<App>,
+    _links: Vec<Impairment>,
+}
+
+impl Process {
+    /// Connects two processes to the same three servers.
+    async fn pair() -> (Self, Self) {
+        let servers = join_all((0..3).map(|_| Server::start(DURABLE))).await;
+        // A new server's votes count only after the longest lease.
+        sleep(TTL * 3).await;
+        (Self::connect(&servers).await, Self::connect(&servers).await)
+    }
+
+    async fn connect(servers: &[Server]) -> Self {
+        let mut apps = vec![];
+        for server in servers {
+            apps.push(App::connect(Client::builder(), &server.url()).await);
+        }
+        // The servers then issue different tokens, so a fenced RedLock needs a second round trip.
+        let delay =
+            |(app, extra): (&App, u64)| app.impair(Effect::Delay(ROUND_TRIP + millis(extra)));
+        let _links = apps.iter().zip(0..).map(delay).collect();
+        Self { apps, _links }
+    }
+
+    fn client(&self) -> &Client {
+        &self.apps[0].client
+    }
+
+    fn call(&self, kind: Kind, name: &str, wait: Duration) -> Call {
+        macro_rules! call {
+            ($lock:expr, $method:ident $(, $argument:expr)?) => {{
+                let lock = $lock;
+                Box::pin(async move {
+                    let guard = lock.$method($($argument,)? wait).await?;
+                    Ok(guard.map(|guard| Box::new(guard) as Guard))
+                })
+            }};
+        }
+        let client = self.client();
+        let red_lock = || RedLock::new(self.apps.iter().map(|app| &app.client), name);
+        match kind {
+            Kind::Mutex => call!(client.mutex(name), try_lock_for),
+            Kind::Plain => call!(client.mutex(name).wire(Wire::Plain), try_lock_for),
+            Kind::Reentrant => call!(client.mutex(name).owner(&client.owner()), try_lock_for),
+            Kind::Write => call!(client.rw_lock(name), try_write_for),
+            Kind::PreferredWrite => call!(client.rw_lock(name).prefer_writers(), try_write_for),
+            Kind::Permit => call!(client.permit_semaphore(name).size(1), try_acquire_for),
+            Kind::Multi => {
+                // Fenced locks need a request each.
+                let members = [name.to_owned(), format!("{name}:2")];
+                let members = members.map(|name| client.mutex(&name).fenced());
+                call!(MultiLock::of(members), try_lock_for)
+            }
+            Kind::Candidate => call!(client.election(name), try_campaign_for, "me"),
+            Kind::RedLock => call!(red_lock(), try_lock_for),
+            Kind::FencedRedLock => call!(red_lock().fenced(), try_lock_for),
+        }
+    }
+
+    /// Acquires the lock, and fails if that takes longer than `limit`.
+    async fn acquire(&self, kind: Kind, name: &str, limit: Duration) -> Guard {
+        let guard = self.call(kind, name, limit).await.unwrap();
+        guard.unwrap_or_else(|| panic!("{name} is still busy after {limit:?}"))
+    }
+
+    /// Starts a call that waits for an hour, and stops polling it after `time`.
+    async fn stall(&self, kind: Kind, name: &str, time: Duration) -> Call {
+        let mut call = self.call(kind, name, secs(3600));
+        assert!(timeout(time, &mut call).await.is_none(), "{name}");
+        call
+    }
+}
+
+async fn poll_once(call: &mut (impl Future + Unpin)) {
+    let is_pending = poll_fn(|context| Poll::Ready(call.poll_unpin(context).is_pending()));
+    assert!(is_pending.await);
+}
+
+/// Checks that each call gets the lock once it is polled again.
+async fn resume(calls: Vec<Call>) {
+    let resumed = calls
+        .into_iter()
+        .map(async |call| call.await.map(|guard| guard.is_some()));
+    assert!(!try_join_all(resumed).await.unwrap().contains(&false));
+}
+
+#[test]
+fn a_live_waiter_gets_a_released_lock_behind_ten_stalled_ones() {
+    simulate(async {
+        let (process, other) = Process::pair().await;
+        for kind in Kind::ALL {
+            let name = &format!("{kind:?}");
+            let held = other.acquire(kind, name, secs(1)).await;
+            let mut stalled = vec![];
+            for _ in 0..10 {
+                stalled.push(process.stall(kind, name, millis(1)).await);
+            }
+            drop(held);
+            let guard = process.acquire(kind, name, secs(2)).await;
+            // A grant that was not read is not a second hold.
+            let mut all = join_all(stalled.iter_mut().map(|call| timeout(secs(3), call))).await;
+            assert!(all.drain(..).all(|result| result.is_none()), "{name}");
+            drop(guard);
+            resume(stalled).await;
+        }
+    });
+}
+
+#[test]
+fn a_takeover_rolls_back_the_grant_that_a_stalled_head_has_not_read() {
+    simulate(async {
+        let (process, other) = Process::pair().await;
+        for kind in Kind::ALL {
+            let name = &format!("{kind:?}");
+            // This loads the scripts.
+            drop(process.acquire(kind, name, secs(1)).await);
+            sleep(secs(1)).await;
+            let mut stalled = process.stall(kind, name, ROUND_TRIP / 2).await;
+            sleep(secs(1)).await;
+            let busy = other.call(kind, name, Duration::ZERO).await.unwrap();
+            assert!(busy.is_none(), "{name}");
+            let guard = process.acquire(kind, name, secs(1)).await;
+            assert!(timeout(secs(3), &mut stalled).await.is_none(), "{name}");
+            drop(guard);
+            resume(vec![stalled]).await;
+        }
+    });
+}
+
+#[test]
+fn a_call_that_stalls_at_any_point_keeps_a_lock_for_one_ttl_at_most() {
+    simulate(async {
+        let (process, other) = Process::pair().await;
+        for kind in [Kind::Multi, Kind::Candidate, Kind::FencedRedLock] {
+            let name = &format!("{kind:?}");
+            drop(process.acquire(kind, name, secs(1)).await);
+            sleep(secs(1)).await;
+            // The first reply is a grant, and the call needs a second one.
+            let stalled = process.stall(kind, name, ROUND_TRIP * 3 / 2).await;
+            let started = now();
+            drop(other.acquire(kind, name, TTL + secs(1)).await);
+            assert!(now() - started > TTL - secs(1), "{name}");
+            resume(vec![stalled]).await;
+        }
+    });
+}
+
+#[test]
+fn a_stall_that_outlasts_the_lease_and_the_wait_is_no_outage() {
+    simulate(async {
+        let (process, _) = Process::pair().await;
+        // The first call of each kind finds its script missing, and the second one gets a grant.
+        for (kind, round) in Kind::ALL
+            .into_iter()
+            .flat_map(|kind| [(kind, 1), (kind, 2)])
+        {
+            let mut call = process.call(kind, &format!("{kind:?}:{round}"), secs(1));
+            poll_once(&mut call).await;
+            sleep(TTL * 2).await;
+            let result = call.await.map(|guard| guard.is_some());
+            assert!(matches!(result, Ok(true)), "{kind:?}, {round}: {result:?}");
+        }
+        let mutex = process.client().mutex("x");
+        let mut call = Box::pin(mutex.lock());
+        poll_once(&mut call).await;
+        sleep(TTL * 2).await;
+        call.await.unwrap().release().await.unwrap();
+    });
+}
+
+#[test]
+fn a_short_wait_behind_a_stalled_head_does_not_blame_the_store() {
+    simulate(async {
+        let (process, other) = Process::pair().await;
+        let _held = other.acquire(Kind::Mutex, "x", secs(1)).await;
+        for wait in (10..400).step_by(30).map(millis) {
+            let _stalled = process.stall(Kind::Mutex, "x", ROUND_TRIP / 2).await;
+            sleep(secs(1)).await;
+            let result = process.call(Kind::Mutex, "x", wait).await;
+            assert!(matches!(result, Ok(None)), "{wait:?}: {:?}", result.err());
+        }
+    });
+}
+
+#[test]
+fn a_thousand_stalled_waiters_take_little_longer_than_ten() {
+    simulate(async {
+        let (process, _) = Process::pair().await;
+        let mut stalled = Vec::from_iter((0..1000).map(|_| process.call(Kind::Mutex, "x", TTL)));
+        for call in &mut stalled {
+            poll_once(call).await;
+        }
+        process.acquire(Kind::Mutex, "x", secs(2)).await;
+    });
+}
+
+#[test]
+fn live_waiters_keep_their_order_and_a_resumed_one_keeps_its_position() {
+    simulate(async {
+        let (process, other) = Process::pair().await;
+        let held = other.acquire(Kind::Mutex, "x", secs(1)).await;
+        let stalled = process.stall(Kind::Mutex, "x", ROUND_TRIP / 2).await;
+        let spawn = |call: Call| process.apps[0].host.spawn(call.map(|_| now()));
+        let mut calls = vec![];
+        for _ in 0..4 {
+            calls.push(spawn(process.call(Kind::Mutex, "x", TTL)));
+            sleep(millis(1)).await;
+        }
+        sleep(secs(3)).await;
+        // The first live waiter has become the head.
+        calls.insert(1, spawn(stalled));
+        sleep(secs(1)).await;
+        drop(held);
+        let served_at = try_join_all(calls).await.unwrap();
+        assert!(served_at.is_sorted_by(|a, b| a < b), "{served_at:?}");
+    });
+}
+
+#[test]
+fn a_caller_that_is_only_slow_gets_a_contended_lock() {
+    simulate(async {
+        let (process, _) = Process::pair().await;
+        let mutex = process.client().mutex("x");
+        let _rival = process.apps[0].host.spawn(async move {
+            loop {
+                let _guard = mutex.lock().await.unwrap();
+                sleep(millis(20)).await;
+            }
+        });
+        let mut slow = process.call(Kind::Mutex, "x", secs(60));
+        let result = loop {
+            sleep(secs(1)).await;
+            if let Some(result) = (&mut slow).now_or_never() {
+                break result;
+            }
+        };
+        assert!(result.unwrap().is_some());
+    });
+}
+
+#[test]
+fn the_second_call_of_an_owner_does_not_overtake_earlier_waiters() {
+    simulate(async {
+        let (process, other) = Process::pair().await;
+        let (client, host) = (process.client(), process.apps[0].host);
+        for _ in 0..5 {
+            let held = other.acquire(Kind::Mutex, "x", secs(1)).await;
+            let owned = client.mutex("x").owner(&client.owner());
+            let mut calls = vec![];
+            for mutex in [vec![client.mutex("x"); 5], vec![owned; 2]].concat() {
+                calls.push(host.spawn(async move { mutex.lock().await.map(|_| now()).unwrap() }));
+                sleep(millis(50)).await;
+            }
+            drop(held);
+            let served_at = try_join_all(calls).await.unwrap();
+            assert!(served_at[5..].iter().all(|at| *at > served_at[4]));
+        }
+    });
+}
+
+#[test]
+fn only_the_head_is_polled_while_the_lock_is_busy() {
+    simulate(async {
+        let (process, other) = Process::pair().await;
+        let (client, host) = (process.client(), process.apps[0].host);
+        let _held = other.acquire(Kind::Mutex, "x", secs(1)).await;
+        let _head = host.spawn(process.call(Kind::Mutex, "x", secs(3600)).map(drop));
+        sleep(secs(1)).await;
+        let polls = Arc::new(AtomicU32::new(0));
+        let owned = client.mutex("x").owner(&client.owner());
+        let mut tasks = vec![];
+        for mutex in [vec![client.mutex("x"); 500], vec![owned; 500]].concat() {
+            let mut call = Box::pin(async move { drop(mutex.lock().await) });
+            let polls = Arc::clone(&polls);
+            tasks.push(host.spawn(poll_fn(move |context| {
+                polls.fetch_add(1, Ordering::Relaxed);
+                call.poll_unpin(context)
+            })));
+        }
+        sleep(secs(20)).await;
+        assert_eq!(polls.load(Ordering::Relaxed), 1000);
+    });
+}
+
+#[test]
+fn a_stalled_attempt_to_compute_a_value_does_not_block_the_other_callers() {
+    simulate(async {
+        let (process, _) = Process::pair().await;
+        let compute = |name: String| {
+            let mutex = process.client().value_mutex(&name);
+            let compute = async |_| Ok::<_, ()>(b"value".to_vec());
+            Box::pin(async move { mutex.get_or_compute(compute).await.unwrap().unwrap() })
+        };
+        compute("scripts".to_owned()).await;
+        // The call stalls during its read, and during its acquire.
+        for time in [ROUND_TRIP / 2, ROUND_TRIP * 3 / 2] {
+            let name = format!("{time:?}");
+            let mut stalled = compute(name.clone());
+            assert!(timeout(time, &mut stalled).await.is_none());
+            assert!(timeout(secs(1), compute(name)).await.is_some(), "{time:?}");
+            assert_eq!(stalled.await, b"value");
+        }
+    });
+}
