@@ -1,11 +1,12 @@
 //! The marker key, and the query that follows each acquire.
 
 use std::sync::{Arc, Mutex};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use leasehold::Error;
 use leasehold_test::proxy::{Direction, Flow, Trigger};
 use leasehold_test::{Cluster, LONG, Proxy, Server, eventually, long_timeouts};
+use tokio::time::Instant;
 
 use super::{
     GRACE, MARKER, add_age, builder, connect, connect_after_grace, in_grace, promote_again,
