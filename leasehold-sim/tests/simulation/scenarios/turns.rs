@@ -12,6 +12,7 @@ use super::support::{millis, secs};
 use crate::world::link::{Effect, Scope};
 use crate::world::runner::{reseed, simulate};
 use crate::world::server::Server;
+use crate::world::timeline::note;
 use crate::world::wire;
 
 /// The shortest turn of a client.
@@ -154,6 +155,7 @@ async fn assert_none_starves(server: Server, workloads: &[Workload]) {
         cycles.collect::<BTreeSet<_>>().len()
     });
     let counts = join_all(clients).await;
+    note!("served in {counts:?} cycles");
     assert!(
         counts.iter().all(|&count| count >= CYCLES as usize / 6),
         "served in {counts:?} cycles with {workloads:?}"
