@@ -20,7 +20,7 @@ impl Acquisition<'_> {
     pub(super) fn must_yield(&self) -> bool {
         let turns = &self.engine.turns;
         self.request.kind.queues_locally()
-            && turns.on_ready(self.position.blocked_on, || self.now())
+            && turns.is_due_to_yield(self.position.blocked_on, || self.now())
             && self.budget.failing_since().is_none()
             && self.position.failing_since().is_none()
             && !self.sender.is_unresolved()
@@ -28,6 +28,8 @@ impl Acquisition<'_> {
 
     /// Waits until the other clients have had their turns, or peeks after a pause without a release.
     pub(super) async fn yield_turn(&mut self) -> Phase {
+        let name = self.position.blocked_on;
+        self.engine.turns.on_yield(name);
         if let Some(waiter) = self
             .position
             .waiter
@@ -39,7 +41,6 @@ impl Acquisition<'_> {
             return Phase::Ready;
         }
         let shared = &self.engine.shared;
-        let name = self.position.blocked_on;
         let _yielding = shared.counters.count_yield();
         self.position.history.has_paused = true;
         let pauses = pin!(self.pause_after_each_release());
@@ -70,16 +71,13 @@ impl Acquisition<'_> {
         let turns = &self.engine.turns;
         let name = self.position.blocked_on;
         let subscription = self.position.subscribe(None);
-        let releases = subscription
-            .as_deref()
-            .map_or(0, Subscription::messages_from_other_clients);
-        let is_notified = releases > 0;
-        if is_notified {
-            turns.on_other_releases(name, releases, shared.clock.now());
+        let now = shared.clock.now();
+        match subscription.map(|subscription| subscription.messages_from_other_clients()) {
+            None => turns.on_assumed_release(name, now),
+            Some(0) => turns.on_possible_release(name, now),
+            Some(releases) => turns.on_other_releases(name, releases, now),
         }
-        // A call that polls must assume a release.
-        let mut follows_release = is_notified || subscription.is_none();
-        while let Some(pause) = turns.next_pause(name, shared.clock.now(), follows_release) {
+        while let Some(pause) = turns.pause(name) {
             let subscription = self
                 .position
                 .waiter
@@ -93,7 +91,6 @@ impl Acquisition<'_> {
                 Some(releases) = OptionFuture::from(released) => releases,
                 next = self.peek_after(pause) => return next,
             };
-            follows_release = true;
             turns.on_other_releases(name, releases, shared.clock.now());
         }
         Phase::Sending

@@ -4,15 +4,28 @@
 //! client. The reply to a release tells how many other clients are subscribed. While there are any,
 //! this client uses the lock for one *turn*, and then *yields* for one turn of each of them. A
 //! client that yields acquires only if the lock is still free after a pause without notifications.
-//! The pause grows until distant clients get their turn.
+//! The pause [grows](allowance) until distant clients get their turn.
 //!
-//! The turns on a semaphore can overlap, so their time says little. There, a yield also ends once
-//! the others have released as often as their turns would need.
+//! | [`Phase`] | Is followed by | When |
+//! |---|---|---|
+//! | `Joining` | `Using` | This client acquires. |
+//! | `Joining` | `Yielding` | A call returns to a semaphore at once. |
+//! | `Joining`, `Using` | `Yielding` | A release ends this client's turn. |
+//! | `Yielding` | `Served` | Each other client has had a turn, or a [`semaphore`] enough releases. |
+//! | `Yielding` | `Using` | This client acquires after a pause, so the yield is *incomplete*. |
+//! | `Served` | `Yielding` | The reply to a release reports further clients. |
+//! | `Served` | `Using` | This client acquires. |
 //!
-//! None of this affects mutual exclusion, and the store keeps no state for it.
+//! Only the methods whose names start with `on_` change the table. None of this affects mutual
+//! exclusion, and the store keeps no state for it.
+
+mod allowance;
+mod semaphore;
 
 use std::time::Duration;
 
+use self::allowance::{Allowance, MIN_ALLOWANCE};
+use self::semaphore::PermitUse;
 use super::sparse::SparseMap;
 use crate::engine::context::prune::prune_if_full;
 use crate::engine::spec::kind::Kind;
@@ -26,20 +39,9 @@ const JITTER_MARGIN: Duration = Duration::from_millis(5);
 /// How long a client hands a lock between its tasks without publishing. It learns of other waiters
 /// only from `PUBLISH`, and they count turns by its notifications.
 pub(crate) const MAX_SILENCE: Duration = Duration::from_millis(20);
-/// The *allowance* is the time that a yielding client gives the others, beyond its own round trips.
-const MIN_ALLOWANCE: Duration = Duration::from_millis(2);
-const MAX_ALLOWANCE: Duration = Duration::from_millis(128);
-/// The allowance halves after this many complete yields in a row for each other client. While a
-/// distant client starves, only one of the nearby ones has an incomplete yield in each cycle.
-const COMPLETE_YIELDS_PER_CLIENT: u32 = 2;
 /// After an incomplete yield, a client lengthens its turn until the lock has been busy for this many
 /// allowances. That limits the cost of a subscriber that never acquires the lock.
 const ALLOWANCES_PER_TURN: u32 = 4;
-/// A yield raises a semaphore's allowance to at least this much for each turn that it has timed.
-const ALLOWANCE_PER_BUSY_TURN: Duration = Duration::from_millis(4);
-/// For this many round trips, the turns on a semaphore pass without being counted: while a client
-/// subscribes again, while a waiter that has its permit unsubscribes, and during the next acquire.
-const UNCOUNTED_ROUND_TRIPS: u32 = 3;
 /// A lock counts as contended for this long after a release that other clients waited for.
 const CONTENTION_TTL: Duration = Duration::from_secs(1);
 /// An entry that was not used for this long may be evicted.
@@ -60,6 +62,8 @@ pub(crate) struct WaitHistory {
 
 #[derive(Debug)]
 struct Turn {
+    phase: Phase,
+    sharing: Sharing,
     /// When the current turn began, whichever client has it. Moves forward by any time for which
     /// a client had the lock out of turn.
     ///
@@ -71,125 +75,222 @@ struct Turn {
     /// The time of this client's last grant or release, or of another's release during a yield.
     last_used: Timestamp,
     other_clients: u32,
-    /// `None` for an exclusive lock.
-    permit_use: Option<PermitUse>,
     round_trip: Duration,
-    /// Doubles when a yield ends before every other client has had a turn: one may be far away.
-    learned_allowance: Duration,
-    /// The consecutive yields in which every other client had a turn.
-    complete_yields: u32,
-    yielding: Option<Yield>,
+    allowance: Allowance,
 }
 
-/// What this client has seen of a semaphore.
-#[derive(Debug, Default)]
-struct PermitUse {
-    /// Its grants in the first [`TURN`] of its latest turn. Zero if it has had no grant since it
-    /// learned of the other clients.
-    grants: u32,
-    /// How many further requests of the same size would have succeeded.
-    spare: u32,
+#[derive(Clone, Copy, Debug)]
+enum Phase {
+    /// This client has learned of the others from a release, and has not acquired since.
+    Joining,
+    /// It is this client's turn.
+    Using,
+    /// Some other client has not had its turn yet.
+    Yielding(Yield),
+    /// Every other client has had its turn, and the next grant starts that of this client.
+    Served(Yield),
 }
 
 #[derive(Debug)]
+enum Sharing {
+    Exclusive,
+    Semaphore(PermitUse),
+}
+
+/// What a client has seen since the end of its turn.
+#[derive(Clone, Copy, Debug)]
 struct Yield {
     started: Timestamp,
     /// The turns that other clients have completed.
     turns: u32,
     /// The releases of other clients.
     releases: u32,
-    /// When this client acquired the lock without a pause, if it still holds it.
-    bypassed_at: Option<Timestamp>,
+    holder: Holder,
 }
 
-impl Yield {
-    fn new(started: Timestamp) -> Self {
-        Self {
+/// Who uses the lock during a yield.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Holder {
+    Others,
+    /// This client acquired the lock at this time without a pause, and still holds it.
+    OutOfTurn(Timestamp),
+}
+
+impl Phase {
+    fn yielding_since(started: Timestamp) -> Self {
+        Self::Yielding(Yield {
             started,
             turns: 0,
             releases: 0,
-            bypassed_at: None,
-        }
+            holder: Holder::Others,
+        })
     }
 
-    /// Returns the counted releases, plus those of [`UNCOUNTED_ROUND_TRIPS`] at the same rate.
-    fn estimate_releases(&self, now: Timestamp, round_trip: Duration) -> f64 {
-        let uncounted = round_trip * UNCOUNTED_ROUND_TRIPS;
-        f64::from(self.releases) * (1.0 + uncounted.div_duration_f64(now.since(self.started)))
+    fn may_precede(&self, next: &Self) -> bool {
+        match (self, next) {
+            (Self::Joining | Self::Using, Self::Yielding(next)) => next.turns == 0,
+            (Self::Joining | Self::Yielding(_) | Self::Served(_), Self::Using)
+            | (Self::Yielding(_), Self::Served(_))
+            | (Self::Served(_), Self::Yielding(_)) => true,
+            _ => false,
+        }
     }
 }
 
 impl Turn {
-    /// The minimum grows with the number of clients, because only about one of them doubles its
-    /// allowance in each cycle. A semaphore's does not, because a longer pause would leave its free
-    /// permits unused.
-    fn allowance(&self) -> Duration {
-        let minimum = if self.permit_use.is_none() {
-            MIN_ALLOWANCE * self.other_clients
-        } else {
-            MIN_ALLOWANCE
-        };
-        self.learned_allowance.max(minimum).min(MAX_ALLOWANCE)
+    fn enter(&mut self, next: Phase) {
+        debug_assert!(self.phase.may_precede(&next), "{next:?} after {self:?}");
+        self.phase = next;
     }
 
-    /// Starts the next turn and returns `true` if the current one has lasted for `length`. The
-    /// holder and the yielding clients call this at the same releases, so they roughly agree on a
-    /// turn of the normal length.
-    fn advance(&mut self, now: Timestamp, length: Duration) -> bool {
-        let is_over = now.since(self.started) >= length;
-        if is_over {
-            self.started = now;
-        }
-        is_over
-    }
-
-    /// Adapts the allowance and the next turn's length to the result of a yield.
-    fn adapt(&mut self, is_complete: bool) {
-        if !is_complete {
-            // A semaphore may have had free permits during the turns of the others.
-            let busy_time = match &self.yielding {
-                Some(yielding) if self.permit_use.is_none() => TURN * yielding.turns,
-                _ => Duration::ZERO,
-            };
-            let length = (self.allowance() * ALLOWANCES_PER_TURN).saturating_sub(busy_time);
-            self.length = length.max(TURN);
-            self.learned_allowance = self.allowance() * 2;
-            self.complete_yields = 0;
-            return;
-        }
-        self.length = TURN;
-        self.complete_yields += 1;
-        if self.complete_yields / COMPLETE_YIELDS_PER_CLIENT >= self.other_clients {
-            self.learned_allowance = self.allowance() / 2;
-            self.complete_yields = 0;
+    /// Ends or resumes a yield, after its turns or the number of clients have changed.
+    fn compare_turns_with_clients(&mut self) {
+        match self.phase {
+            Phase::Yielding(yielded) if yielded.turns >= self.other_clients => {
+                self.enter(Phase::Served(yielded));
+            }
+            Phase::Served(yielded) if yielded.turns < self.other_clients => {
+                self.enter(Phase::Yielding(yielded));
+            }
+            _ => {}
         }
     }
 
     fn is_yielding(&self) -> bool {
-        let yielding = self.yielding.as_ref();
-        yielding.is_some_and(|yielding| yielding.turns < self.other_clients)
+        matches!(self.phase, Phase::Yielding(_))
+    }
+
+    fn least_allowance(&self) -> Duration {
+        match self.sharing {
+            Sharing::Exclusive => Allowance::for_clients(self.other_clients),
+            // A longer pause would leave the free permits unused.
+            Sharing::Semaphore(_) => MIN_ALLOWANCE,
+        }
+    }
+
+    fn pause(&self) -> Duration {
+        self.round_trip + self.allowance.get(self.least_allowance())
+    }
+
+    fn on_release(&mut self, now: Timestamp) {
+        let margin = JITTER_MARGIN.saturating_sub(now.since(self.last_used));
+        self.last_used = now;
+        match &mut self.phase {
+            Phase::Joining | Phase::Using => {
+                if now.since(self.started) >= self.length + margin {
+                    self.enter(Phase::yielding_since(now));
+                    self.started = now.after(self.round_trip);
+                }
+            }
+            Phase::Yielding(yielded) | Phase::Served(yielded) => {
+                if let Holder::OutOfTurn(acquired_at) = yielded.holder {
+                    yielded.holder = Holder::Others;
+                    let latest = now.after(self.round_trip);
+                    self.started = self.started.after(now.since(acquired_at)).min(latest);
+                }
+            }
+        }
+    }
+
+    fn on_grant(&mut self, sent_at: Timestamp, history: WaitHistory) {
+        let unused = sent_at.since(self.last_used);
+        self.last_used = self.last_used.max(sent_at);
+        // Notifications name no sender, so less than a turn serves only a sole client.
+        let has_served_sole_client = self.other_clients == 1 && history.has_seen_other_client;
+        match &mut self.phase {
+            Phase::Joining | Phase::Using => self.continue_turn(sent_at, unused, history),
+            Phase::Yielding(yielded) if !history.has_paused => {
+                yielded.holder = Holder::OutOfTurn(sent_at);
+            }
+            &mut Phase::Yielding(yielded) if !has_served_sole_client => {
+                self.on_incomplete_yield(yielded);
+                self.start_turn(sent_at);
+            }
+            Phase::Yielding(_) | Phase::Served(_) => {
+                self.on_complete_yield();
+                self.start_turn(sent_at);
+            }
+        }
+    }
+
+    fn continue_turn(&mut self, sent_at: Timestamp, unused: Duration, history: WaitHistory) {
+        // Other clients' holds and long gaps neither count toward this turn nor restart it.
+        if history.has_seen_other_client || unused >= self.length {
+            self.started = self.started.after(unused);
+        }
+        if let Phase::Joining = self.phase {
+            self.enter(Phase::Using);
+        } else if let Sharing::Semaphore(permits) = &mut self.sharing {
+            permits.on_further_grant(sent_at.since(self.started));
+        }
+    }
+
+    fn start_turn(&mut self, sent_at: Timestamp) {
+        self.enter(Phase::Using);
+        self.started = sent_at.before(self.round_trip);
+        if let Sharing::Semaphore(permits) = &mut self.sharing {
+            permits.on_first_grant();
+        }
+    }
+
+    fn on_complete_yield(&mut self) {
+        self.length = TURN;
+        let least = self.least_allowance();
+        self.allowance.on_complete_yield(least, self.other_clients);
+    }
+
+    fn on_incomplete_yield(&mut self, yielded: Yield) {
+        let busy_time = match self.sharing {
+            Sharing::Exclusive => TURN * yielded.turns,
+            // A semaphore may have had free permits during the turns of the others.
+            Sharing::Semaphore(_) => Duration::ZERO,
+        };
+        let least = self.least_allowance();
+        let length = self.allowance.get(least) * ALLOWANCES_PER_TURN;
+        self.length = length.saturating_sub(busy_time).max(TURN);
+        self.allowance.on_incomplete_yield(least);
+    }
+
+    fn on_other_releases(&mut self, count: u32, now: Timestamp) {
+        let (Phase::Yielding(yielded) | Phase::Served(yielded)) = &mut self.phase else {
+            return;
+        };
+        self.last_used = now;
+        yielded.holder = Holder::Others;
+        yielded.releases = yielded.releases.saturating_add(count);
+        if let Sharing::Semaphore(permits) = &self.sharing {
+            let affordable = semaphore::affordable_allowance(yielded, self.other_clients);
+            self.allowance.raise_to(affordable);
+            if permits.has_served(self.other_clients, yielded, self.round_trip, now) {
+                yielded.turns = self.other_clients;
+                self.compare_turns_with_clients();
+            }
+        }
+        self.count_turn(now);
+    }
+
+    /// Counts another client's turn if it has lasted long enough. The holder applies the same rule
+    /// at the same releases, so they roughly agree on a turn of the normal length.
+    fn count_turn(&mut self, now: Timestamp) {
+        if let Phase::Yielding(yielded) = &mut self.phase
+            && yielded.holder == Holder::Others
+            && now.since(self.started) >= TURN
+        {
+            yielded.turns += 1;
+            self.started = now;
+            self.compare_turns_with_clients();
+        }
     }
 }
 
 impl Turns {
     /// Records that a release is about to be sent. Returns `false` if this client's turn is over.
     pub(crate) fn on_release(&self, name: &Name, now: Timestamp) -> bool {
-        let mut turns = self.0.lock_if_used();
-        let Some(turn) = turns.as_mut().and_then(|turns| turns.get_mut(name)) else {
-            return true;
-        };
-        let margin = JITTER_MARGIN.saturating_sub(now.since(turn.last_used));
-        turn.last_used = now;
-        if let Some(yielding) = &mut turn.yielding {
-            if let Some(acquired_at) = yielding.bypassed_at.take() {
-                let latest = now.after(turn.round_trip);
-                turn.started = turn.started.after(now.since(acquired_at)).min(latest);
-            }
-        } else if turn.advance(now, turn.length + margin) {
-            turn.yielding = Some(Yield::new(now));
-            turn.started = now.after(turn.round_trip);
-        }
-        !turn.is_yielding()
+        let continues = self.update(name, |turn| {
+            turn.on_release(now);
+            !turn.is_yielding()
+        });
+        continues.unwrap_or(true)
     }
 
     /// Records that the release sent at `sent_at` notified `other_clients`.
@@ -211,20 +312,23 @@ impl Turns {
         let now = now();
         prune_if_full(&mut turns, |turn| now.since(turn.last_used) < ENTRY_TTL);
         let turn = turns.entry(name.clone()).or_insert_with(|| Turn {
+            phase: Phase::Joining,
+            sharing: match kind.permits() {
+                Some(_) => Sharing::Semaphore(PermitUse::default()),
+                None => Sharing::Exclusive,
+            },
             started: sent_at,
             length: TURN,
             last_used: sent_at,
             other_clients,
-            permit_use: kind.permits().map(|_| PermitUse::default()),
             round_trip: Duration::ZERO,
-            learned_allowance: Duration::ZERO,
-            complete_yields: 0,
-            yielding: None,
+            allowance: Allowance::default(),
         });
         // A reply may be read late, so one sample raises the estimate only gradually.
         let limit = turn.round_trip * 2 + MIN_ALLOWANCE;
         turn.round_trip = now.since(sent_at).min(limit);
         turn.other_clients = other_clients;
+        turn.compare_turns_with_clients();
     }
 
     /// Records that the request sent at `sent_at` acquired the lock.
@@ -232,126 +336,83 @@ impl Turns {
     /// That ends an unfinished yield only if the caller has paused for this lock. A `try_lock`, or
     /// a multi-lock that waited for another member, gave the other clients no chance.
     pub(crate) fn on_grant(&self, name: &Name, sent_at: Timestamp, history: WaitHistory) {
-        let mut turns = self.0.lock_if_used();
-        let Some(turn) = turns.as_mut().and_then(|turns| turns.get_mut(name)) else {
-            return;
-        };
-        let unused = sent_at.since(turn.last_used);
-        turn.last_used = turn.last_used.max(sent_at);
-        let is_complete = !turn.is_yielding();
-        match &mut turn.yielding {
-            Some(_) if is_complete || history.has_paused => {
-                // Notifications name no sender, so less than a turn serves only a sole client.
-                let is_served = turn.other_clients == 1 && history.has_seen_other_client;
-                turn.adapt(is_complete || is_served);
-                turn.yielding = None;
-                if let Some(permit_use) = &mut turn.permit_use {
-                    permit_use.grants = 0;
-                }
-                turn.started = sent_at.before(turn.round_trip);
-            }
-            Some(yielding) => yielding.bypassed_at = Some(sent_at),
-            // Other clients' holds and long gaps neither count toward this turn nor restart it.
-            None if history.has_seen_other_client || unused >= turn.length => {
-                turn.started = turn.started.after(unused);
-            }
-            None => {}
-        }
-        if let (Some(permit_use), None) = (&mut turn.permit_use, &turn.yielding)
-            && (permit_use.grants == 0 || sent_at.since(turn.started) < TURN)
-        {
-            permit_use.grants = permit_use.grants.saturating_add(1);
-        }
+        self.update(name, |turn| turn.on_grant(sent_at, history));
     }
 
-    /// Records that other clients have released the lock `count` times.
+    /// Records that other clients have released the lock `count` times, which may end a turn.
     pub(crate) fn on_other_releases(&self, name: &Name, count: u32, now: Timestamp) {
-        let mut turns = self.0.lock();
-        if let Some(turn) = turns.get_mut(name)
-            && let Some(yielding) = &mut turn.yielding
-        {
-            turn.last_used = now;
-            yielding.bypassed_at = None;
-            yielding.releases = yielding.releases.saturating_add(count);
-            let Some(permit_use) = &turn.permit_use else {
-                return;
-            };
-            // A semaphore that stays busy can afford the pauses that a distant client needs.
-            let affordable = ALLOWANCE_PER_BUSY_TURN * yielding.turns;
-            let needed = MIN_ALLOWANCE * turn.other_clients;
-            turn.learned_allowance = turn.learned_allowance.max(affordable.min(needed));
-            // The others presumably need as many holds for a turn as this client.
-            let waiting = turn.other_clients.saturating_sub(permit_use.spare);
-            let expected = waiting.saturating_mul(permit_use.grants.max(1));
-            // One with shorter holds still gets the time of a turn.
-            let has_had_turns = now.since(yielding.started) >= TURN
-                && yielding.estimate_releases(now, turn.round_trip) >= expected.into();
-            if waiting == 0 || has_had_turns {
-                yielding.turns = turn.other_clients;
+        self.update(name, |turn| turn.on_other_releases(count, now));
+    }
+
+    /// Records that a call that polls has woken. It sees no releases, so it must assume one.
+    pub(crate) fn on_assumed_release(&self, name: &Name, now: Timestamp) {
+        self.update(name, |turn| turn.count_turn(now));
+    }
+
+    /// Records that this client may have missed a notification, as it does between its calls.
+    ///
+    /// Only the last turn may end without one. An earlier turn must not: its release would count
+    /// again, and skip a client.
+    pub(crate) fn on_possible_release(&self, name: &Name, now: Timestamp) {
+        self.update(name, |turn| {
+            if let Phase::Yielding(yielded) = turn.phase
+                && yielded.turns + 1 == turn.other_clients
+            {
+                turn.count_turn(now);
             }
-        }
+        });
     }
 
     /// Records that a semaphore could have granted this client's last request `spare` more times.
     pub(crate) fn on_spare_permits(&self, name: &Name, spare: u32) {
-        if let Some(turn) = self.0.lock().get_mut(name)
-            && let Some(permit_use) = &mut turn.permit_use
-        {
-            permit_use.spare = spare;
-        }
+        self.update(name, |turn| {
+            if let Sharing::Semaphore(permits) = &mut turn.sharing {
+                permits.set_spare(spare);
+            }
+        });
     }
 
-    /// Returns how long a waiter must pause. `follows_release` says whether another client has just
-    /// released the lock, which may end that client's turn.
-    pub(crate) fn next_pause(
-        &self,
-        name: &Name,
-        now: Timestamp,
-        follows_release: bool,
-    ) -> Option<Duration> {
-        let mut turns = self.0.lock();
-        let turn = turns.get_mut(name).filter(|turn| turn.is_yielding())?;
-        let yielding = turn.yielding.as_ref()?;
-        // A client misses notifications between its calls, so the last turn may end without one. An
-        // earlier turn must not: its release would count again, and skip a client.
-        let may_end = follows_release || yielding.turns + 1 == turn.other_clients;
-        if may_end && yielding.bypassed_at.is_none() && turn.advance(now, TURN) {
-            turn.yielding.as_mut()?.turns += 1;
-        }
-        let pause = turn.round_trip + turn.allowance();
-        turn.is_yielding().then_some(pause)
+    /// Records that a call yields, because [`is_due_to_yield`](Self::is_due_to_yield) told it to.
+    pub(crate) fn on_yield(&self, name: &Name) {
+        self.update(name, |turn| {
+            if let Phase::Joining = turn.phase {
+                turn.enter(Phase::yielding_since(turn.last_used));
+            }
+        });
     }
 
-    /// Records that a call is ready to send its acquire. Returns `true` if it must yield instead.
-    ///
-    /// A client that returns to a semaphore right after the release from which it learned of the
-    /// others has had its turn, because they count that release.
-    pub(crate) fn on_ready(&self, name: &Name, now: impl FnOnce() -> Timestamp) -> bool {
-        let mut turns = self.0.lock_if_used();
-        let Some(turn) = turns.as_mut().and_then(|turns| turns.get_mut(name)) else {
-            return false;
+    /// Returns `true` if a call that is ready to send its acquire must yield instead.
+    pub(crate) fn is_due_to_yield(&self, name: &Name, now: impl FnOnce() -> Timestamp) -> bool {
+        let is_due = |turn: &Turn| match (turn.phase, &turn.sharing) {
+            // A client that returns right after the release from which it learned of the others has
+            // had its turn, because they count that release.
+            (Phase::Joining, Sharing::Semaphore(_)) => now().since(turn.last_used) < TURN,
+            _ => turn.is_yielding(),
         };
-        if let (Some(PermitUse { grants: 0, .. }), None) = (&turn.permit_use, &turn.yielding)
-            && now().since(turn.last_used) < TURN
-        {
-            turn.yielding = Some(Yield::new(turn.last_used));
-        }
-        turn.is_yielding()
+        self.read(name, is_due).unwrap_or(false)
+    }
+
+    /// Returns how long a waiter must pause, if this client is yielding.
+    pub(crate) fn pause(&self, name: &Name) -> Option<Duration> {
+        self.read(name, |turn| turn.is_yielding().then(|| turn.pause()))?
     }
 
     pub(crate) fn is_yielding(&self, name: &Name) -> bool {
-        self.has_turn_that(name, Turn::is_yielding)
+        self.read(name, Turn::is_yielding).unwrap_or(false)
     }
 
     /// Returns `true` if other clients were recently waiting for the lock.
     pub(crate) fn is_contended(&self, name: &Name, now: impl FnOnce() -> Timestamp) -> bool {
         let is_recent = |turn: &Turn| now().since(turn.last_used) < CONTENTION_TTL;
-        self.has_turn_that(name, is_recent)
+        self.read(name, is_recent).unwrap_or(false)
     }
 
-    fn has_turn_that(&self, name: &Name, condition: impl FnOnce(&Turn) -> bool) -> bool {
-        let turns = self.0.lock_if_used();
-        turns.is_some_and(|turns| turns.get(name).is_some_and(condition))
+    fn read<T>(&self, name: &Name, query: impl FnOnce(&Turn) -> T) -> Option<T> {
+        self.0.lock_if_used()?.get(name).map(query)
+    }
+
+    fn update<T>(&self, name: &Name, change: impl FnOnce(&mut Turn) -> T) -> Option<T> {
+        self.0.lock_if_used()?.get_mut(name).map(change)
     }
 }
 
@@ -375,6 +436,18 @@ mod tests {
         continues
     }
 
+    /// Records another client's release at `millis`, and returns the pause that follows it.
+    fn notify(turns: &Turns, name: &Name, millis: u64) -> Option<Duration> {
+        turns.on_other_releases(name, 1, at(millis));
+        turns.pause(name)
+    }
+
+    /// Records that a call that polls wakes at `millis`, and returns its pause.
+    fn poll(turns: &Turns, name: &Name, millis: u64) -> Option<Duration> {
+        turns.on_assumed_release(name, at(millis));
+        turns.pause(name)
+    }
+
     #[test]
     fn a_client_yields_for_one_turn_of_each_other_client() {
         let turns = Turns::default();
@@ -384,12 +457,9 @@ mod tests {
         assert!(!release(&turns, &name, 54, 2));
         // One long hold is one turn, and many short ones are another.
         for millis in [54, 5_000, 5_010, 5_049] {
-            assert_eq!(
-                turns.next_pause(&name, at(millis), true),
-                Some(MIN_ALLOWANCE * 2)
-            );
+            assert_eq!(poll(&turns, &name, millis), Some(MIN_ALLOWANCE * 2));
         }
-        assert_eq!(turns.next_pause(&name, at(5_050), true), None);
+        assert_eq!(poll(&turns, &name, 5_050), None);
     }
 
     #[test]
@@ -404,7 +474,7 @@ mod tests {
         let waiter = Turns::default();
         release(&waiter, &name, 0, 1);
         assert!(!release(&waiter, &name, 53, 1));
-        assert_eq!(waiter.next_pause(&name, at(end.unwrap()), true), None);
+        assert_eq!(poll(&waiter, &name, end.unwrap()), None);
     }
 
     #[test]
@@ -413,7 +483,7 @@ mod tests {
         let name = Name::new("a").unwrap();
         release(&turns, &name, 0, 1);
         assert!(!release(&turns, &name, 60, 0));
-        assert_eq!(turns.next_pause(&name, at(60), true), None);
+        assert_eq!(poll(&turns, &name, 60), None);
         assert!(turns.0.lock().is_empty());
     }
 
@@ -425,7 +495,7 @@ mod tests {
         let pauses = (1..10).map(|round| {
             let now = round * 2_000;
             release(&turns, &name, now, 1);
-            let pause = turns.next_pause(&name, at(now), true).unwrap();
+            let pause = poll(&turns, &name, now).unwrap();
             turns.on_grant(&name, at(now).after(pause), PAUSED);
             pause.as_millis()
         });
@@ -440,7 +510,7 @@ mod tests {
             let turns = Turns::default();
             turns.on_notified(&name, kind, 100_000, at(0), || at(2));
             turns.on_release(&name, at(50));
-            let pause = turns.next_pause(&name, at(50), false).unwrap();
+            let pause = turns.pause(&name).unwrap();
             assert_eq!(pause.as_millis(), millis, "{kind:?}");
         }
     }
@@ -452,13 +522,13 @@ mod tests {
         release(&turns, &name, 0, 1);
         assert!(!release(&turns, &name, 50, 1));
         turns.on_grant(&name, at(51), WaitHistory::default());
-        assert_eq!(turns.next_pause(&name, at(200), true), Some(MIN_ALLOWANCE));
+        assert_eq!(poll(&turns, &name, 200), Some(MIN_ALLOWANCE));
         assert!(!release(&turns, &name, 500, 1));
-        assert_eq!(turns.next_pause(&name, at(540), true), Some(MIN_ALLOWANCE));
+        assert_eq!(poll(&turns, &name, 540), Some(MIN_ALLOWANCE));
         // The time between such holds does count.
         turns.on_grant(&name, at(541), WaitHistory::default());
         release(&turns, &name, 542, 1);
-        assert_eq!(turns.next_pause(&name, at(550), true), None);
+        assert_eq!(poll(&turns, &name, 550), None);
     }
 
     #[test]
@@ -472,8 +542,8 @@ mod tests {
         assert!(!turns.on_release(&name, at(50)));
         turns.on_grant(&name, at(50), WaitHistory::default());
         turns.on_release(&name, at(100));
-        assert!(turns.next_pause(&name, at(179), true).is_some());
-        assert_eq!(turns.next_pause(&name, at(180), true), None);
+        assert!(poll(&turns, &name, 179).is_some());
+        assert_eq!(poll(&turns, &name, 180), None);
     }
 
     #[test]
@@ -482,7 +552,7 @@ mod tests {
         let name = Name::new("a").unwrap();
         release(&turns, &name, 0, 1);
         assert!(!release(&turns, &name, 50, 1));
-        assert_eq!(turns.next_pause(&name, at(100), true), None);
+        assert_eq!(poll(&turns, &name, 100), None);
         turns.on_grant(&name, at(110), WaitHistory::default());
         assert!(release(&turns, &name, 159, 1));
         assert!(!release(&turns, &name, 164, 1));
@@ -495,8 +565,7 @@ mod tests {
         release(&turns, &name, 0, 1);
         release(&turns, &name, 50, 1);
         turns.on_grant(&name, at(51), WaitHistory::default());
-        turns.on_other_releases(&name, 1, at(100));
-        assert_eq!(turns.next_pause(&name, at(100), true), None);
+        assert_eq!(notify(&turns, &name, 100), None);
     }
 
     #[test]
@@ -525,7 +594,7 @@ mod tests {
         assert!(release(&turns, &name, 10_511, 1));
         assert!(!release(&turns, &name, 10_516, 1));
         // The other client's turn counts at its normal length.
-        assert_eq!(turns.next_pause(&name, at(10_566), true), None);
+        assert_eq!(poll(&turns, &name, 10_566), None);
         turns.on_grant(&name, at(10_566), PAUSED);
         assert!(!release(&turns, &name, 10_616, 1));
     }
@@ -536,8 +605,8 @@ mod tests {
         let name = Name::new("a").unwrap();
         release(&turns, &name, 0, 25);
         release(&turns, &name, 50, 25);
-        turns.next_pause(&name, at(100), true);
-        turns.next_pause(&name, at(150), true);
+        poll(&turns, &name, 100);
+        poll(&turns, &name, 150);
         // Four allowances are 200 ms, of which two turns have used half.
         turns.on_grant(&name, at(200), PAUSED);
         assert!(release(&turns, &name, 299, 25));
@@ -551,7 +620,7 @@ mod tests {
         turns.on_notified(&name, Kind::Permits(1), 25, at(0), || at(0));
         for start in (1..=10).map(|second| second * 1_000) {
             turns.on_release(&name, at(start));
-            turns.next_pause(&name, at(start + 50), true);
+            poll(&turns, &name, start + 50);
             turns.on_grant(&name, at(start + 100), PAUSED);
         }
         assert!(turns.on_release(&name, at(10_611)));
@@ -587,15 +656,14 @@ mod tests {
     #[test]
     fn only_a_prompt_return_to_a_semaphore_yields_after_the_first_release() {
         let name = Name::new("a").unwrap();
-        let pause_at = |kind, millis| {
+        let yields_at = |kind, millis| {
             let turns = Turns::default();
             turns.on_notified(&name, kind, 10, at(0), || at(0));
-            turns.on_ready(&name, || at(millis));
-            turns.next_pause(&name, at(millis), false)
+            turns.is_due_to_yield(&name, || at(millis))
         };
-        assert_eq!(pause_at(Kind::Permits(1), 49), Some(MIN_ALLOWANCE));
-        assert_eq!(pause_at(Kind::Permits(1), 50), None);
-        assert_eq!(pause_at(Kind::Mutex, 0), None);
+        assert!(yields_at(Kind::Permits(1), 49));
+        assert!(!yields_at(Kind::Permits(1), 50));
+        assert!(!yields_at(Kind::Mutex, 0));
     }
 
     #[test]
@@ -603,14 +671,9 @@ mod tests {
         let turns = Turns::default();
         let name = Name::new("a").unwrap();
         turns.on_notified(&name, Kind::Permits(1), 8, at(0), || at(0));
-        assert!(turns.on_ready(&name, || at(0)));
-        let pauses = [50, 100, 150, 200, 250, 300].map(|millis| {
-            turns.on_other_releases(&name, 1, at(millis));
-            turns
-                .next_pause(&name, at(millis), true)
-                .unwrap()
-                .as_millis()
-        });
+        turns.on_yield(&name);
+        let pauses = [50, 100, 150, 200, 250, 300]
+            .map(|millis| notify(&turns, &name, millis).unwrap().as_millis());
         assert_eq!(pauses, [2, 4, 8, 12, 16, 16]);
     }
 
