@@ -240,11 +240,7 @@ impl Turn {
     }
 
     fn on_incomplete_yield(&mut self, yielded: Yield) {
-        let busy_time = match self.sharing {
-            Sharing::Exclusive => TURN * yielded.turns,
-            // A semaphore may have had free permits during the turns of the others.
-            Sharing::Semaphore(_) => Duration::ZERO,
-        };
+        let busy_time = TURN * yielded.turns;
         let least = self.least_allowance();
         let length = self.allowance.get(least) * ALLOWANCES_PER_TURN;
         self.length = length.saturating_sub(busy_time).max(TURN);
@@ -611,20 +607,6 @@ mod tests {
         turns.on_grant(&name, at(200), PAUSED);
         assert!(release(&turns, &name, 299, 25));
         assert!(!release(&turns, &name, 304, 25));
-    }
-
-    #[test]
-    fn the_turns_of_the_others_do_not_shorten_a_long_turn_of_a_semaphore() {
-        let turns = Turns::default();
-        let name = Name::new("a").unwrap();
-        turns.on_notified(&name, Kind::Permits(1), 25, at(0), || at(0));
-        for start in (1..=10).map(|second| second * 1_000) {
-            turns.on_release(&name, at(start));
-            poll(&turns, &name, start + 50);
-            turns.on_grant(&name, at(start + 100), PAUSED);
-        }
-        assert!(turns.on_release(&name, at(10_611)));
-        assert!(!turns.on_release(&name, at(10_616)));
     }
 
     /// Returns after how many releases a yield to ten clients of a semaphore ends. They come every
