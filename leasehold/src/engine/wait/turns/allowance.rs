@@ -19,12 +19,6 @@ pub(super) struct Allowance {
 }
 
 impl Allowance {
-    /// Returns the least allowance of an exclusive lock. It grows with the number of clients,
-    /// because only about one of them doubles its allowance in each cycle.
-    pub(super) fn for_clients(other_clients: u32) -> Duration {
-        MIN_ALLOWANCE * other_clients
-    }
-
     pub(super) fn get(&self, least: Duration) -> Duration {
         self.learned.max(least).min(MAX_ALLOWANCE)
     }

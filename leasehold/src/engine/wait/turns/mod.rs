@@ -162,7 +162,8 @@ impl Turn {
 
     fn least_allowance(&self) -> Duration {
         match self.sharing {
-            Sharing::Exclusive => Allowance::for_clients(self.other_clients),
+            // Only about one of the clients doubles its allowance in each cycle.
+            Sharing::Exclusive => MIN_ALLOWANCE * self.other_clients,
             // A longer pause would leave the free permits unused.
             Sharing::Semaphore(_) => MIN_ALLOWANCE,
         }
@@ -255,8 +256,8 @@ impl Turn {
         yielded.holder = Holder::Others;
         yielded.releases = yielded.releases.saturating_add(count);
         if let Sharing::Semaphore(permits) = &self.sharing {
-            let affordable = semaphore::affordable_allowance(yielded, self.other_clients);
-            self.allowance.raise_to(affordable);
+            self.allowance
+                .raise_to(semaphore::affordable_allowance(yielded));
             if permits.has_served(self.other_clients, yielded, self.round_trip, now) {
                 yielded.turns = self.other_clients;
                 self.compare_turns_with_clients();
@@ -649,14 +650,14 @@ mod tests {
     }
 
     #[test]
-    fn the_pause_on_a_semaphore_grows_to_that_of_a_mutex_while_it_stays_busy() {
+    fn the_pause_on_a_semaphore_grows_while_it_stays_busy() {
         let turns = Turns::default();
         let name = Name::new("a").unwrap();
         turns.on_notified(&name, Kind::Permits(1), 8, at(0), || at(0));
         turns.on_yield(&name);
         let pauses = [50, 100, 150, 200, 250, 300]
             .map(|millis| notify(&turns, &name, millis).unwrap().as_millis());
-        assert_eq!(pauses, [2, 4, 8, 12, 16, 16]);
+        assert_eq!(pauses, [2, 4, 8, 12, 16, 20]);
     }
 
     #[test]

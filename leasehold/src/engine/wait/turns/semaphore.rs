@@ -5,7 +5,6 @@
 
 use std::time::Duration;
 
-use super::allowance::Allowance;
 use super::{TURN, Yield};
 use crate::model::Timestamp;
 
@@ -60,6 +59,6 @@ impl PermitUse {
 }
 
 /// Returns the allowance that a semaphore can afford, because it has stayed busy during `yielded`.
-pub(super) fn affordable_allowance(yielded: &Yield, other_clients: u32) -> Duration {
-    (ALLOWANCE_PER_BUSY_TURN * yielded.turns).min(Allowance::for_clients(other_clients))
+pub(super) fn affordable_allowance(yielded: &Yield) -> Duration {
+    ALLOWANCE_PER_BUSY_TURN * yielded.turns
 }
