@@ -20,7 +20,7 @@ impl Acquisition<'_> {
     pub(super) fn must_yield(&self) -> bool {
         let turns = &self.engine.turns;
         self.request.kind.queues_locally()
-            && turns.is_due_to_yield(self.position.blocked_on, || self.now())
+            && turns.is_yielding(self.position.blocked_on)
             && self.budget.failing_since().is_none()
             && self.position.failing_since().is_none()
             && !self.sender.is_unresolved()
@@ -28,8 +28,6 @@ impl Acquisition<'_> {
 
     /// Waits until the other clients have had their turns, or peeks after a pause without a release.
     pub(super) async fn yield_turn(&mut self) -> Phase {
-        let name = self.position.blocked_on;
-        self.engine.turns.on_yield(name);
         if let Some(waiter) = self
             .position
             .waiter
@@ -41,6 +39,7 @@ impl Acquisition<'_> {
             return Phase::Ready;
         }
         let shared = &self.engine.shared;
+        let name = self.position.blocked_on;
         let _yielding = shared.counters.count_yield();
         self.position.history.has_paused = true;
         let pauses = pin!(self.pause_after_each_release());

@@ -8,13 +8,14 @@
 //!
 //! | [`Phase`] | Is followed by | When |
 //! |---|---|---|
-//! | `Joining` | `Using` | This client acquires. |
-//! | `Joining` | `Yielding` | A call returns to a semaphore at once. |
-//! | `Joining`, `Using` | `Yielding` | A release ends this client's turn. |
+//! | No entry | `Using`, or `Yielding` for a semaphore | A release notifies other clients. |
+//! | `Using` | `Yielding` | A release ends this client's turn. |
 //! | `Yielding` | `Served` | Each other client has had a turn, or a [`semaphore`] enough releases. |
 //! | `Yielding` | `Using` | This client acquires after a pause, so the yield is *incomplete*. |
 //! | `Served` | `Yielding` | The reply to a release reports further clients. |
 //! | `Served` | `Using` | This client acquires. |
+//!
+//! A release that notifies no other client removes the entry, in any phase.
 //!
 //! Only the methods whose names start with `on_` change the table. None of this affects mutual
 //! exclusion, and the store keeps no state for it.
@@ -81,8 +82,6 @@ struct Turn {
 
 #[derive(Clone, Copy, Debug)]
 enum Phase {
-    /// This client has learned of the others from a release, and has not acquired since.
-    Joining,
     /// It is this client's turn.
     Using,
     /// Some other client has not had its turn yet.
@@ -128,8 +127,8 @@ impl Phase {
 
     fn may_precede(&self, next: &Self) -> bool {
         match (self, next) {
-            (Self::Joining | Self::Using, Self::Yielding(next)) => next.turns == 0,
-            (Self::Joining | Self::Yielding(_) | Self::Served(_), Self::Using)
+            (Self::Using, Self::Yielding(next)) => next.turns == 0,
+            (Self::Yielding(_) | Self::Served(_), Self::Using)
             | (Self::Yielding(_), Self::Served(_))
             | (Self::Served(_), Self::Yielding(_)) => true,
             _ => false,
@@ -138,6 +137,28 @@ impl Phase {
 }
 
 impl Turn {
+    /// Creates the state for a client whose release from `sent_at` has found other clients waiting.
+    fn new(kind: Kind, other_clients: u32, sent_at: Timestamp) -> Self {
+        let (sharing, phase) = match kind.permits() {
+            None => (Sharing::Exclusive, Phase::Using),
+            // The others already count that release as this client's turn.
+            Some(_) => (
+                Sharing::Semaphore(PermitUse::default()),
+                Phase::yielding_since(sent_at),
+            ),
+        };
+        Self {
+            phase,
+            sharing,
+            started: sent_at,
+            length: TURN,
+            last_used: sent_at,
+            other_clients,
+            round_trip: Duration::ZERO,
+            allowance: Allowance::default(),
+        }
+    }
+
     fn enter(&mut self, next: Phase) {
         debug_assert!(self.phase.may_precede(&next), "{next:?} after {self:?}");
         self.phase = next;
@@ -177,7 +198,7 @@ impl Turn {
         let margin = JITTER_MARGIN.saturating_sub(now.since(self.last_used));
         self.last_used = now;
         match &mut self.phase {
-            Phase::Joining | Phase::Using => {
+            Phase::Using => {
                 if now.since(self.started) >= self.length + margin {
                     self.enter(Phase::yielding_since(now));
                     self.started = now.after(self.round_trip);
@@ -199,7 +220,7 @@ impl Turn {
         // Notifications name no sender, so less than a turn serves only a sole client.
         let has_served_sole_client = self.other_clients == 1 && history.has_seen_other_client;
         match &mut self.phase {
-            Phase::Joining | Phase::Using => self.continue_turn(sent_at, unused, history),
+            Phase::Using => self.continue_turn(sent_at, unused, history),
             Phase::Yielding(yielded) if !history.has_paused => {
                 yielded.holder = Holder::OutOfTurn(sent_at);
             }
@@ -219,9 +240,7 @@ impl Turn {
         if history.has_seen_other_client || unused >= self.length {
             self.started = self.started.after(unused);
         }
-        if let Phase::Joining = self.phase {
-            self.enter(Phase::Using);
-        } else if let Sharing::Semaphore(permits) = &mut self.sharing {
+        if let Sharing::Semaphore(permits) = &mut self.sharing {
             permits.on_further_grant(sent_at.since(self.started));
         }
     }
@@ -308,19 +327,9 @@ impl Turns {
         let mut turns = self.0.lock();
         let now = now();
         prune_if_full(&mut turns, |turn| now.since(turn.last_used) < ENTRY_TTL);
-        let turn = turns.entry(name.clone()).or_insert_with(|| Turn {
-            phase: Phase::Joining,
-            sharing: match kind.permits() {
-                Some(_) => Sharing::Semaphore(PermitUse::default()),
-                None => Sharing::Exclusive,
-            },
-            started: sent_at,
-            length: TURN,
-            last_used: sent_at,
-            other_clients,
-            round_trip: Duration::ZERO,
-            allowance: Allowance::default(),
-        });
+        let turn = turns
+            .entry(name.clone())
+            .or_insert_with(|| Turn::new(kind, other_clients, sent_at));
         // A reply may be read late, so one sample raises the estimate only gradually.
         let limit = turn.round_trip * 2 + MIN_ALLOWANCE;
         turn.round_trip = now.since(sent_at).min(limit);
@@ -367,26 +376,6 @@ impl Turns {
                 permits.set_spare(spare);
             }
         });
-    }
-
-    /// Records that a call yields, because [`is_due_to_yield`](Self::is_due_to_yield) told it to.
-    pub(crate) fn on_yield(&self, name: &Name) {
-        self.update(name, |turn| {
-            if let Phase::Joining = turn.phase {
-                turn.enter(Phase::yielding_since(turn.last_used));
-            }
-        });
-    }
-
-    /// Returns `true` if a call that is ready to send its acquire must yield instead.
-    pub(crate) fn is_due_to_yield(&self, name: &Name, now: impl FnOnce() -> Timestamp) -> bool {
-        let is_due = |turn: &Turn| match (turn.phase, &turn.sharing) {
-            // A client that returns right after the release from which it learned of the others has
-            // had its turn, because they count that release.
-            (Phase::Joining, Sharing::Semaphore(_)) => now().since(turn.last_used) < TURN,
-            _ => turn.is_yielding(),
-        };
-        self.read(name, is_due).unwrap_or(false)
     }
 
     /// Returns how long a waiter must pause, if this client is yielding.
@@ -637,16 +626,15 @@ mod tests {
     }
 
     #[test]
-    fn only_a_prompt_return_to_a_semaphore_yields_after_the_first_release() {
+    fn only_the_client_of_a_semaphore_yields_after_its_first_release() {
         let name = Name::new("a").unwrap();
-        let yields_at = |kind, millis| {
+        let yields = |kind| {
             let turns = Turns::default();
             turns.on_notified(&name, kind, 10, at(0), || at(0));
-            turns.is_due_to_yield(&name, || at(millis))
+            turns.is_yielding(&name)
         };
-        assert!(yields_at(Kind::Permits(1), 49));
-        assert!(!yields_at(Kind::Permits(1), 50));
-        assert!(!yields_at(Kind::Mutex, 0));
+        assert!(yields(Kind::Permits(1)));
+        assert!(!yields(Kind::Mutex));
     }
 
     #[test]
@@ -654,7 +642,6 @@ mod tests {
         let turns = Turns::default();
         let name = Name::new("a").unwrap();
         turns.on_notified(&name, Kind::Permits(1), 8, at(0), || at(0));
-        turns.on_yield(&name);
         let pauses = [50, 100, 150, 200, 250, 300]
             .map(|millis| notify(&turns, &name, millis).unwrap().as_millis());
         assert_eq!(pauses, [2, 4, 8, 12, 16, 20]);
