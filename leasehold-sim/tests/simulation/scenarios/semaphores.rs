@@ -14,8 +14,6 @@ use crate::world::server::Server;
 use crate::world::timeline::note;
 use crate::world::wire;
 
-const ROUND_TRIP: Duration = millis(10);
-
 /// Without jitter, all permits would be released together.
 fn with_jitter(hold: Duration) -> Duration {
     hold.mul_f64(0.9 + fastrand::f64() / 5.0)
@@ -24,11 +22,13 @@ fn with_jitter(hold: Duration) -> Duration {
 #[derive(Clone, Copy, Debug)]
 struct Workload {
     near_clients: usize,
+    round_trip: Duration,
     /// These have 50 ms more.
     distant_clients: usize,
     permits: u32,
     hold: Duration,
     run: Duration,
+    min_use: f64,
     min_share: f64,
 }
 
@@ -72,8 +72,8 @@ impl Workload {
     fn check(self, has_leases: bool) {
         simulate(async move {
             let server = Server::start("").await;
-            let mut round_trips = vec![ROUND_TRIP; self.near_clients];
-            round_trips.extend(vec![ROUND_TRIP + millis(50); self.distant_clients]);
+            let mut round_trips = vec![self.round_trip; self.near_clients];
+            round_trips.extend(vec![self.round_trip + millis(50); self.distant_clients]);
             let clients = round_trips
                 .iter()
                 .map(|time| self.run_client(server, has_leases, *time));
@@ -82,30 +82,34 @@ impl Workload {
             let count = u32::try_from(holds.len()).unwrap();
             let share = f64::from(holds.iter().min().unwrap() * count) / total;
             // Such a client needs one round trip to acquire, and one to release.
-            let ideal =
-                self.run.div_duration_f64(self.hold + ROUND_TRIP * 2) * f64::from(self.permits);
+            let ideal = self.run.div_duration_f64(self.hold + self.round_trip * 2)
+                * f64::from(self.permits);
             let used = total / ideal;
             let result = format!("use {used:.2}, smallest share {share:.2}: {holds:?}");
             note!("{result}");
-            assert!(used >= 0.85 && share >= self.min_share, "{result}");
+            assert!(used >= self.min_use && share >= self.min_share, "{result}");
         });
     }
 }
 
 const CROWDED: Workload = Workload {
     near_clients: 30,
+    round_trip: millis(10),
     distant_clients: 0,
     permits: 16,
     hold: millis(100),
     run: secs(15),
+    min_use: 0.85,
     min_share: 0.6,
 };
 const SHORT_HOLDS: Workload = Workload {
     near_clients: 20,
+    round_trip: millis(10),
     distant_clients: 1,
     permits: 4,
     hold: millis(50),
     run: secs(15),
+    min_use: 0.85,
     min_share: 0.6,
 };
 const LONG_HOLDS: Workload = Workload {
@@ -122,6 +126,67 @@ fn thirty_clients_use_sixteen_leased_permits() {
 #[test]
 fn thirty_clients_use_sixteen_counted_permits() {
     CROWDED.check(false);
+}
+
+#[test]
+fn permits_that_have_fallen_out_of_use_are_used_again() {
+    Workload {
+        near_clients: 24,
+        round_trip: millis(2),
+        run: secs(8),
+        min_use: 0.9,
+        ..CROWDED
+    }
+    .check(false);
+}
+
+#[test]
+fn clients_with_long_round_trips_use_the_permits() {
+    Workload {
+        near_clients: 24,
+        round_trip: millis(20),
+        hold: millis(60),
+        run: secs(6),
+        min_use: 0.88,
+        ..CROWDED
+    }
+    .check(false);
+}
+
+#[test]
+fn five_clients_with_short_holds_use_four_permits() {
+    Workload {
+        near_clients: 5,
+        round_trip: millis(2),
+        permits: 4,
+        hold: millis(20),
+        run: secs(5),
+        min_use: 0.77,
+        ..CROWDED
+    }
+    .check(false);
+}
+
+#[test]
+fn a_distant_client_gets_a_permit_in_the_first_cycles() {
+    Workload {
+        run: secs(6),
+        min_share: 0.3,
+        ..LONG_HOLDS
+    }
+    .check(false);
+}
+
+#[test]
+fn a_distant_client_shares_a_single_permit() {
+    Workload {
+        near_clients: 12,
+        permits: 1,
+        run: secs(12),
+        min_share: 0.4,
+        ..LONG_HOLDS
+    }
+    .check(false);
 }
 
 #[test]
@@ -208,16 +273,19 @@ fn a_burst_does_not_wait_for_clients_that_have_left() {
     simulate(async {
         // The holds alone take 60 and 30 ms.
         assert!(burst_time(8, &[millis(20)]).await < millis(90));
-        assert!(burst_time(4, &[millis(5); 2]).await < millis(55));
+        assert!(burst_time(4, &[millis(5); 2]).await < millis(47));
     });
 }
 
-#[test]
-fn a_client_with_short_holds_gets_whole_turns_beside_long_ones() {
-    simulate(async {
-        let server = Server::start("").await;
-        let count_holds = async |time| {
-            let client = connect(server, 4).await;
+/// Returns each client's holds in ten seconds. A client has a round trip and a hold time, in
+/// milliseconds.
+async fn count_holds(permits: u32, clients: &[(u64, u64)]) -> Vec<u32> {
+    let server = Server::start("").await;
+    let count = async |&(round_trip, time)| {
+        let host = Host::start();
+        let _link = wire::impair(Scope::Host(host), Effect::Delay(millis(round_trip)));
+        let holds = host.spawn(async move {
+            let client = connect(server, permits).await;
             let end = now() + secs(10);
             let mut holds = 0;
             while now() < end {
@@ -225,9 +293,26 @@ fn a_client_with_short_holds_gets_whole_turns_beside_long_ones() {
                 holds += 1;
             }
             holds
-        };
-        let holds = join_all([2, 500, 500, 500, 500].map(count_holds)).await;
-        note!("holds: {holds:?}");
+        });
+        holds.await.unwrap()
+    };
+    let holds = join_all(clients.iter().map(count)).await;
+    note!("holds: {holds:?}");
+    holds
+}
+
+#[test]
+fn a_client_with_short_holds_gets_whole_turns_of_a_single_permit() {
+    simulate(async {
+        let holds = count_holds(1, &[(2, 2), (1, 200)]).await;
+        assert!(holds[0] > 3 * holds[1], "{holds:?}");
+    });
+}
+
+#[test]
+fn a_client_with_short_holds_gets_whole_turns_beside_long_ones() {
+    simulate(async {
+        let holds = count_holds(4, &[(0, 2), (0, 500), (0, 500), (0, 500), (0, 500)]).await;
         assert!(holds[0] > 4 * holds[1..].iter().sum::<u32>(), "{holds:?}");
     });
 }
