@@ -13,6 +13,7 @@ mod overload;
 mod owners;
 mod red_lock;
 mod semaphores;
+mod silent_release;
 mod single_flight;
 mod slow_links;
 mod stalled_callers;
