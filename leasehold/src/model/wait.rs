@@ -23,8 +23,7 @@ use crate::error::{Error, Result};
 ///
 /// Turns do not bound a wait. While other clients keep the lock busy, a client can starve if its
 /// round trip is over 130 ms longer than theirs. Tens of milliseconds can be enough if they wait
-/// between their holds, if many share a semaphore, or if each has several tasks on a plain lock. A
-/// `FairMutex` has no such limit.
+/// between their holds, or if many share a semaphore. A `FairMutex` has no such limit.
 ///
 /// A `RedLock`'s client can also starve if it lists the servers in another order, or if the first
 /// server's reply arrives over 5 ms after a majority for some clients but not for others. So can a

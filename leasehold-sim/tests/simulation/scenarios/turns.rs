@@ -237,6 +237,21 @@ fn the_pauses_of_many_clients_do_not_overtake_a_waiter() {
 }
 
 #[test]
+fn the_polls_for_a_plain_lock_do_not_overtake_a_waiter() {
+    simulate(async {
+        // The next task polls while its own client holds the lock.
+        let workload = |round_trip| Workload {
+            kind: Kind::Plain,
+            tasks: 3,
+            rest: millis(13),
+            ..Workload::new(round_trip, 35)
+        };
+        let workloads = [38, 36, 41, 67, 60, 38].map(workload);
+        assert_none_starves(Server::start("").await, &workloads).await;
+    });
+}
+
+#[test]
 fn the_slow_polls_of_many_clients_do_not_overtake_a_waiter() {
     simulate(async {
         let server = Server::start("").await;
@@ -379,12 +394,10 @@ fn no_client_starves_at_random_distances_and_hold_times() {
             reseed(round);
             let kind = fastrand::choice(Kind::LEASED).unwrap();
             let nearest = millis(1) + random_time([2, 40, 150]);
-            // Several tasks on a plain lock are among the documented limits of turns.
-            let most_tasks = if matches!(kind, Kind::Plain) { 1 } else { 3 };
             let random_workload = || Workload {
                 kind,
                 round_trip: nearest,
-                tasks: fastrand::choice([1, 1, most_tasks]).unwrap(),
+                tasks: fastrand::choice([1, 1, 3]).unwrap(),
                 hold: millis(2) + random_time([10, 60, 300]),
                 rest: random_time([0, 60, 300]),
                 release: fastrand::choice([Release::Await, Release::Drop]).unwrap(),

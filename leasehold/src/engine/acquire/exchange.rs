@@ -15,6 +15,7 @@ pub(super) struct SendOptions {
     /// The TTL with which a busy lock must record the caller as a waiter.
     pub(super) enqueue: Option<WaiterTtl>,
     pub(super) is_hand_off: bool,
+    pub(super) optimistic: bool,
     pub(super) track: bool,
 }
 
@@ -24,6 +25,7 @@ impl SendOptions {
         let is_ordered = self.is_hand_off || pending.queue().is_some();
         RequestOptions {
             is_hand_off: self.is_hand_off,
+            optimistic: self.optimistic,
             is_awaited: true,
             purpose: if is_ordered {
                 Purpose::Call

@@ -125,6 +125,14 @@ impl<'a> Position<'a> {
         is_hand_off
     }
 
+    /// Returns `true` if this client takes turns with others, so that a request must not be optimistic.
+    ///
+    /// If a shortcut finds the lock busy, the store sends the script a round trip later. That second
+    /// acquire could follow the release that ends this client's turn, and overtake the other clients.
+    pub(super) fn takes_turns(&self) -> bool {
+        self.engine.turns.has_other_clients(self.blocked_on)
+    }
+
     /// Returns `true` if the lock's holder has not been publishing, so that the next request should
     /// make the store report a change of the key.
     pub(super) fn must_track(&self) -> bool {

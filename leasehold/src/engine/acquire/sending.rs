@@ -73,13 +73,15 @@ impl Acquisition<'_> {
         self.may_need_rollback = Some(InFlightGuard::new(&shared.reaper));
         shared.shutdown.check()?;
         self.own_releases.before_request(shared, self.request);
+        let is_hand_off = self.position.on_request(now);
         Ok(SendOptions {
             time: self.budget.for_request(shared, now),
             enqueue: self
                 .request
                 .waiter_ttl
                 .filter(|_| self.budget.may_wait(now)),
-            is_hand_off: self.position.on_request(now),
+            is_hand_off,
+            optimistic: is_hand_off || !self.position.takes_turns(),
             track: self.position.must_track(),
         })
     }

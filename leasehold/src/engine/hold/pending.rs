@@ -82,10 +82,10 @@ impl PendingHold {
             !matches!(self.stored, Stored::Hold | Stored::Accepted),
             "a granted ID is never sent again"
         );
-        // Later requests follow a busy lock or a lost reply.
-        if let Stored::NotAsked = self.stored {
-            options.optimistic = true;
-            self.stored = Stored::Nothing;
+        // Only the first request may be optimistic. Later ones follow a busy lock or a lost reply.
+        match self.stored {
+            Stored::NotAsked => self.stored = Stored::Nothing,
+            _ => options.optimistic = false,
         }
         let ttl = self.spec.initial_ttl();
         if self.extra.is_empty() {

@@ -231,11 +231,9 @@ impl Node {
         let mut retry = Retry::default();
         let deadline = sent_at.after(shared.call_timeout);
         loop {
-            let error = match attempt
-                .send(None, attempt.options(deadline))
-                .await
-                .into_result()
-            {
+            let mut options = attempt.options(deadline);
+            options.optimistic = true;
+            let error = match attempt.send(None, options).await.into_result() {
                 Ok(Acquired::Held(token)) => {
                     let grant = attempt.accept(sent_at, token)?;
                     return grant.ok_or_else(lease_expired).map(Some);

@@ -387,6 +387,11 @@ impl Turns {
         self.read(name, Turn::is_yielding).unwrap_or(false)
     }
 
+    /// Returns `true` if other clients were waiting at this client's last release.
+    pub(crate) fn has_other_clients(&self, name: &Name) -> bool {
+        self.read(name, |_| ()).is_some()
+    }
+
     /// Returns `true` if other clients were recently waiting for the lock.
     pub(crate) fn is_contended(&self, name: &Name, now: impl FnOnce() -> Timestamp) -> bool {
         let is_recent = |turn: &Turn| now().since(turn.last_used) < CONTENTION_TTL;
