@@ -153,6 +153,7 @@ impl Conditions {
                     || !self.is_usable(plan)
                     || request > lead.min(MAX_FAIR_ROUND_TRIP).min(plan.ttl / 2)
             }
+            AnomalyKind::Blocked => is_disrupted || self.is_slow(),
             AnomalyKind::KeptDead => self.has_any(&[Fault::Block, Fault::Pause]),
             AnomalyKind::Unbounded => false,
         }

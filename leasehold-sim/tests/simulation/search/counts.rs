@@ -1,16 +1,19 @@
 //! The work whose effects are counted: semaphores, latches, counters and the runs of a job.
 
+use std::convert::Infallible;
 use std::time::Duration;
 
-use leasehold_sim::sim::time::timeout;
+use leasehold_sim::sim::time::{now, sleep, timeout};
 use leasehold_sim::{Client, Result, RunOutcome};
 use leasehold_test::history::EventKind;
 
 use super::draw::any_scale;
 use super::journal::{AnomalyKind, Call, report};
-use super::locks::{self, PERMITS, watch_lease};
+use super::locks::{self, Method, PERMITS, watch_lease};
 use super::owners;
 use super::plan::{Lock, Work};
+use super::progress::MAX_TAKEOVERS;
+use super::stalls::{self, Caller, SAMPLE_INTERVAL};
 use super::worker::{Worker, attempt_for};
 
 const SEMAPHORE_SIZE: u32 = 3;
@@ -96,10 +99,36 @@ async fn update(
 pub(super) async fn use_semaphore(worker: &Worker) {
     let semaphore = worker.client().semaphore(&name(Work::Semaphore));
     // Permits can leak, so an unlimited wait might never end.
-    let acquire = semaphore.try_acquire_for(any_scale(Duration::from_secs(4), 6));
+    let has_stalls = worker.plan().stalling_tasks > 0;
+    let wait = any_scale(Duration::from_secs(if has_stalls { 16 } else { 4 }), 6);
+    let acquire = async {
+        let call = Call::start(vec![name(Work::Semaphore)]);
+        let caller = Caller::new(worker, &call, Method::TryFor(wait), None);
+        tokio::select! {
+            biased;
+            result = caller.poll(semaphore.try_acquire_for(wait)) => result,
+            never = watch_permits(worker, &call), if has_stalls && !worker.may_stall() => match never {},
+        }
+    };
     if update(worker, Work::Semaphore, -1, acquire).await {
         worker.think().await;
         update(worker, Work::Semaphore, 1, semaphore.release_if_exists(1)).await;
+    }
+}
+
+/// Reports each time that the semaphore has had permits for too long while `call` waits.
+async fn watch_permits(worker: &Worker, call: &Call) -> Infallible {
+    let has_permits = |server| stalls::read::<i64>(server, &["GET", &call.locks[0]]) > Some(0);
+    let mut since = now();
+    loop {
+        sleep(SAMPLE_INTERVAL).await;
+        let servers = worker.shared.deployment.servers();
+        if !servers.into_iter().any(has_permits) {
+            since = now();
+        } else if now() > since + MAX_TAKEOVERS + SAMPLE_INTERVAL {
+            call.report(AnomalyKind::Blocked, "does not take a permit");
+            since = now();
+        }
     }
 }
 
@@ -122,7 +151,8 @@ pub(super) async fn increment(worker: &Worker) {
 pub(super) async fn run_job(worker: &Worker) {
     let job = worker.client().job(&name(Work::Job), JOB_PERIOD);
     let call = Call::start(vec![name(Work::Job)]);
-    let Some(Ok((run, guard))) = worker.attempt(&call, job.try_start()).await else {
+    let caller = Caller::new(worker, &call, Method::Try, None);
+    let Some(Ok((run, guard))) = caller.attempt(caller.poll(job.try_start())).await else {
         return;
     };
     let earlier = worker

@@ -1,7 +1,7 @@
 //! What the workers and the nemesis record during a run, for the oracles to check after it.
 
 use std::cell::RefCell;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use leasehold_sim::sim::Host;
@@ -9,6 +9,7 @@ use leasehold_sim::sim::time::now;
 use leasehold_test::history::event::nanos;
 use leasehold_test::history::{Event, EventKind, KILLED};
 
+use super::stalls::{Role, Sighting, Stall};
 use crate::world::link::Effect;
 use crate::world::marker::Era;
 use crate::world::timeline::note;
@@ -27,7 +28,19 @@ pub(super) struct Journal {
     pub(super) deleted: Vec<(String, Duration)>,
     /// The eras of the failover grace, in the order in which they began.
     pub(super) eras: BTreeSet<Era>,
+    /// In the order in which they began.
+    pub(super) stalls: Vec<Stall>,
+    /// In chronological order.
+    pub(super) sightings: Vec<Sighting>,
+    /// The roles of the calls on a read-write lock.
+    pub(super) roles: BTreeMap<u64, Role>,
     calls: u64,
+}
+
+impl Journal {
+    pub(super) fn role(&self, op: u64) -> Role {
+        self.roles.get(&op).copied().unwrap_or_default()
+    }
 }
 
 /// A fault, as far as the oracles need to know it.
@@ -112,6 +125,8 @@ pub(super) enum AnomalyKind {
     FalseBusy { is_one_owner: bool },
     /// A waiter for a fair lock was passed by one that came this much later.
     Overtaken(Duration),
+    /// A call has kept waiting for a semaphore that had permits.
+    Blocked,
     /// A client keeps a connection that has stopped replying.
     KeptDead,
     /// A client has closed a command connection. `had_spare` if it had a second one.
@@ -126,6 +141,10 @@ pub(super) fn take() -> Journal {
 
 pub(super) fn read<T>(reader: impl FnOnce(&Journal) -> T) -> T {
     JOURNAL.with_borrow(reader)
+}
+
+pub(super) fn write<T>(writer: impl FnOnce(&mut Journal) -> T) -> T {
+    JOURNAL.with_borrow_mut(writer)
 }
 
 pub(super) fn record_eras(eras: Vec<Era>) {
@@ -175,7 +194,7 @@ fn record_for(lock: &str, op: u64, what: EventKind) {
 pub(super) struct Call {
     pub(super) locks: Vec<String>,
     pub(super) started: Duration,
-    op: u64,
+    pub(super) op: u64,
 }
 
 impl Call {

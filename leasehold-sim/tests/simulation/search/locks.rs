@@ -15,6 +15,7 @@ use leasehold_test::history::event::{ANY, nanos};
 use super::draw::{any_scale, one_in, some_of};
 use super::journal::{AnomalyKind, Call, report};
 use super::plan::{Lock, Plan, Rhythm};
+use super::stalls::{Caller, Role};
 use super::worker::Worker;
 use crate::world::deployment::Topology;
 use crate::world::server::Server;
@@ -67,19 +68,21 @@ impl Held {
     }
 }
 
-/// Acquires a guard by `$method`, or returns from the function. The handles share no trait.
+/// Acquires a guard by the method of `$caller`, or returns from the function. The handles share no trait.
 macro_rules! acquire {
-    ($method:expr, $handle:expr) => {
-        acquire!($method, $handle, lock, try_lock, try_lock_for)
+    ($caller:expr, $handle:expr) => {
+        acquire!($caller, $handle, lock, try_lock, try_lock_for)
     };
-    ($method:expr, $handle:expr, $wait:ident, $try:ident, $try_for:ident $(, $value:expr)?) => {{
+    ($caller:expr, $handle:expr, $wait:ident, $try:ident, $try_for:ident $(, $value:expr)?) => {{
         let handle = $handle;
-        let guard = match $method {
-            Method::Wait => Some(handle.$wait($($value)?).await?),
-            Method::Try => handle.$try($($value)?).await?,
-            Method::TryFor(wait) => handle.$try_for($($value,)? wait).await?,
+        let call = async {
+            match $caller.method {
+                Method::Wait => handle.$wait($($value)?).await.map(Some),
+                Method::Try => handle.$try($($value)?).await,
+                Method::TryFor(wait) => handle.$try_for($($value,)? wait).await,
+            }
         };
-        let Some(guard) = guard else { return Ok(None) };
+        let Some(guard) = $caller.poll(Box::pin(call)).await? else { return Ok(None) };
         guard
     }};
 }
@@ -115,10 +118,8 @@ pub(super) async fn cycle(worker: &Worker, lock: Lock) {
     call.record(&EventKind::Acquiring {
         method: format!("{method:?}"),
     });
-    match worker
-        .attempt(&call, acquire_any(worker, lock, &call, method))
-        .await
-    {
+    let caller = Caller::new(worker, &call, method, Some(lock));
+    match caller.attempt(acquire_any(&caller, lock)).await {
         Some(Some(held)) => hold(worker, lock, &call, held).await,
         Some(None) => {
             call.record(&EventKind::Busy);
@@ -137,36 +138,36 @@ pub(super) async fn cycle(worker: &Worker, lock: Lock) {
     }
 }
 
-async fn acquire_any(
-    worker: &Worker,
-    lock: Lock,
-    call: &Call,
-    method: Method,
-) -> Result<Option<Held>> {
+async fn acquire_any(caller: &Caller<'_>, lock: Lock) -> Result<Option<Held>> {
+    let Caller { worker, call, .. } = *caller;
     let client = worker.client();
     let name = &call.locks[0];
     let held = match lock {
-        Lock::Mutex | Lock::Private => return lock_mutex(worker, lock, name, method).await,
-        Lock::MinHold => return lock_with_min_hold(worker, name, method).await,
-        Lock::Reentrant => return reenter(worker, call, method).await,
-        Lock::Fair => Held::of(acquire!(method, client.fair_mutex(name)), 1),
-        Lock::ReadWrite => return read_or_write(worker, name, method).await,
+        Lock::Mutex | Lock::Private => return lock_mutex(caller, lock, name).await,
+        Lock::MinHold => return lock_with_min_hold(caller, name).await,
+        Lock::Reentrant => return reenter(caller).await,
+        Lock::Fair => {
+            let guard = acquire!(caller, client.fair_mutex(name));
+            caller.identify(guard.hold_id());
+            Held::of(guard, 1)
+        }
+        Lock::ReadWrite => return read_or_write(caller, name).await,
         Lock::Permits => {
             let semaphore = client.permit_semaphore(name).size(PERMITS);
             Held::of(
-                acquire!(method, semaphore, acquire, try_acquire, try_acquire_for),
+                acquire!(caller, semaphore, acquire, try_acquire, try_acquire_for),
                 PERMITS,
             )
         }
         Lock::Multi => {
-            let guard = acquire!(method, client.multi_lock(&call.locks));
+            let guard = acquire!(caller, client.multi_lock(&call.locks));
             Held::exclusive(guard.lease(), guard.release())
         }
-        Lock::Value => return increment_value(worker, call, method).await,
+        Lock::Value => return increment_value(caller).await,
         Lock::Election => {
             let election = client.election(name);
             let guard = acquire!(
-                method,
+                caller,
                 election,
                 campaign,
                 try_campaign,
@@ -187,17 +188,18 @@ async fn acquire_any(
                 .ttl(worker.plan().any_ttl())
                 .longest_lease(worker.plan().longest_ttl())
                 .wire(wire);
-            let guard = acquire!(method, if is_fenced { lock.fenced() } else { lock });
+            let guard = acquire!(caller, if is_fenced { lock.fenced() } else { lock });
             Held::exclusive(guard.lease(), guard.release())
         }
     };
     Ok(Some(held))
 }
 
-async fn reenter(worker: &Worker, call: &Call, method: Method) -> Result<Option<Held>> {
+async fn reenter(caller: &Caller<'_>) -> Result<Option<Held>> {
+    let Caller { worker, call, .. } = *caller;
     let (client, name) = (worker.client(), &call.locks[0]);
     let mutex = client.mutex(name).owner(&client.owner());
-    let guard = acquire!(method, &mutex);
+    let guard = acquire!(caller, &mutex);
     let inner = mutex.lock().await?;
     // If the first hold was lost, that call has waited for a new one.
     if inner.hold_id() != guard.hold_id() {
@@ -215,19 +217,15 @@ async fn reenter(worker: &Worker, call: &Call, method: Method) -> Result<Option<
     Ok(Some(Held::of(guard, 1)))
 }
 
-async fn lock_mutex(
-    worker: &Worker,
-    lock: Lock,
-    name: &str,
-    method: Method,
-) -> Result<Option<Held>> {
+async fn lock_mutex(caller: &Caller<'_>, lock: Lock, name: &str) -> Result<Option<Held>> {
+    let worker = caller.worker;
     let plan = worker.plan();
     let mut mutex = worker.client().mutex(name).wire(plan.wire);
     if plan.is_fenced {
         mutex = mutex.fenced();
     }
     if lock == Lock::Mutex && one_in(4) {
-        let guard = acquire!(method, mutex.fixed_lease(plan.any_ttl()));
+        let guard = acquire!(caller, mutex.fixed_lease(plan.any_ttl()));
         return Ok(Some(Held {
             is_fixed: true,
             ..Held::of(guard, 1)
@@ -236,7 +234,7 @@ async fn lock_mutex(
     let mutex = mutex.ttl(plan.any_ttl());
     if lock == Lock::Private && !plan.is_fenced && one_in(4) {
         let started = now();
-        let guard = acquire!(method, &mutex);
+        let guard = acquire!(caller, &mutex);
         let id = guard.hold_id().clone();
         guard.release().await?;
         // Only a fault can have brought the hold back.
@@ -255,14 +253,15 @@ async fn lock_mutex(
             }
         }
     }
-    Ok(Some(Held::of(acquire!(method, mutex), 1)))
+    Ok(Some(Held::of(acquire!(caller, mutex), 1)))
 }
 
-async fn lock_with_min_hold(worker: &Worker, name: &str, method: Method) -> Result<Option<Held>> {
+async fn lock_with_min_hold(caller: &Caller<'_>, name: &str) -> Result<Option<Held>> {
+    let worker = caller.worker;
     let plan = worker.plan();
     let mutex = worker.client().mutex(name).wire(plan.wire).fenced();
     let acquire = async {
-        let guard = acquire!(method, mutex.min_hold(plan.min_hold));
+        let guard = acquire!(caller, mutex.min_hold(plan.min_hold));
         Ok(Some(Held::of(guard, 1)))
     };
     tokio::select! {
@@ -273,22 +272,25 @@ async fn lock_with_min_hold(worker: &Worker, name: &str, method: Method) -> Resu
     }
 }
 
-async fn read_or_write(worker: &Worker, name: &str, method: Method) -> Result<Option<Held>> {
+async fn read_or_write(caller: &Caller<'_>, name: &str) -> Result<Option<Held>> {
+    let worker = caller.worker;
     let lock = worker.client().rw_lock(name).ttl(worker.plan().any_ttl());
     let lock = if one_in(3) {
+        caller.set_role(Role::PreferredWriter);
         lock.prefer_writers()
     } else {
         lock
     };
     let converts = one_in(4);
     if one_in(3) {
-        let writer = acquire!(method, lock, write, try_write, try_write_for);
+        let writer = acquire!(caller, lock, write, try_write, try_write_for);
         if converts {
             return Ok(Some(Held::of(writer.downgrade().await?, ANY)));
         }
         return Ok(Some(Held::of(writer, 1)));
     }
-    let reader = acquire!(method, lock, read, try_read, try_read_for);
+    caller.set_role(Role::Reader);
+    let reader = acquire!(caller, lock, read, try_read, try_read_for);
     if converts && let Some(writer) = reader.try_upgrade().await? {
         return Ok(Some(Held::of(writer, 1)));
     }
@@ -296,10 +298,11 @@ async fn read_or_write(worker: &Worker, name: &str, method: Method) -> Result<Op
 }
 
 /// Acquires the lock of a number, which the release increments.
-async fn increment_value(worker: &Worker, call: &Call, method: Method) -> Result<Option<Held>> {
+async fn increment_value(caller: &Caller<'_>) -> Result<Option<Held>> {
+    let Caller { worker, call, .. } = *caller;
     let committed = &worker.shared.committed;
     let highest_before = committed.lock().unwrap().0;
-    let guard = acquire!(method, worker.client().value_mutex(&call.locks[0]));
+    let guard = acquire!(caller, worker.client().value_mutex(&call.locks[0]));
     let read = guard
         .value()
         .map_or(0, |bytes| u64::from_be_bytes(bytes[..].try_into().unwrap()));

@@ -15,7 +15,9 @@ mod nemesis;
 mod oracles;
 mod owners;
 mod plan;
+mod progress;
 mod run;
+mod stalls;
 mod upgrades;
 mod worker;
 

@@ -10,6 +10,8 @@ use leasehold_test::history::{self, Event, EventKind, History};
 use super::conditions::Conditions;
 use super::journal::{Anomaly, AnomalyKind, Fault, Injected, Journal};
 use super::plan::{Lock, Plan};
+use super::progress::{MAX_TAKEOVERS, Progress};
+use super::stalls::WAITER_TTL;
 use super::{grace, locks};
 
 /// Of two calls that start within this time, either may reach the server first.
@@ -22,6 +24,8 @@ type Checker = fn(&History) -> Vec<String>;
 pub(super) struct Oracles<'a> {
     pub(super) plan: &'a Plan,
     pub(super) journal: Journal,
+    /// The number of a RedLock's servers, or 1.
+    pub(super) voters: usize,
     /// Every host that has run, by its name in the events.
     pub(super) hosts: BTreeMap<String, Host>,
 }
@@ -48,7 +52,7 @@ impl Oracles<'_> {
             check("counts", history::miscounts, &all);
         }
         let names: BTreeSet<_> = all.events.iter().map(|event| &event.lock).collect();
-        for name in names {
+        for name in &names {
             let history = self.history_of(name);
             check(
                 "disorder",
@@ -56,15 +60,19 @@ impl Oracles<'_> {
                 &self.without_tied_tokens(history.clone()),
             );
             check("overruns", history::overruns, &history);
-            // A MultiLock leaves a lock free while it waits for another.
-            if !name.starts_with(&locks::name(Lock::Multi)) {
-                check("idle", history::idle, &self.for_idle(name, history.clone()));
-            }
             check(
                 "overlaps",
                 history::overlaps,
                 &self.without_lost_grants(history),
             );
+        }
+        // A MultiLock leaves a lock free while it waits for another.
+        let multi = locks::name(Lock::Multi);
+        for name in names.iter().filter(|name| !name.starts_with(&multi)) {
+            violations.extend(self.idle(name, self.history_of(name)));
+        }
+        if self.plan.stalling_tasks > 0 {
+            violations.extend(self.idle(&multi, self.history_of_multi_locks()));
         }
         for anomaly in self
             .journal
@@ -96,6 +104,32 @@ impl Oracles<'_> {
             AnomalyKind::InGrace | AnomalyKind::Overtaken(_)
         ) && grace::spans(self.plan, &self.journal)
             .any(|grace| *grace.start() <= anomaly.at && anomaly.since <= *grace.end())
+    }
+
+    fn idle(&self, lock: &str, history: History) -> Vec<String> {
+        let progress = Progress {
+            journal: &self.journal,
+            lock,
+            voters: self.voters,
+        };
+        let found = progress.idle(&self.for_idle(lock, history));
+        found.iter().map(|found| format!("idle: {found}")).collect()
+    }
+
+    /// Returns the events of all MultiLocks as those of one lock. Any two of them have a common member.
+    fn history_of_multi_locks(&self) -> History {
+        let name = locks::name(Lock::Multi);
+        let mut events = self.journal.events.clone();
+        events.retain(|event| event.lock.is_empty() || event.lock.starts_with(&name));
+        for event in &mut events {
+            match &mut event.what {
+                // Rounds wait for each other for seconds.
+                EventKind::Run { slack, .. } => *slack = nanos(MAX_TAKEOVERS),
+                _ if event.lock.is_empty() => {}
+                _ => event.lock.clone_from(&name),
+            }
+        }
+        History::new(events)
     }
 
     /// Accounts for the times in which `lock` has no holder, and yet must not be granted.
@@ -179,6 +213,14 @@ impl Oracles<'_> {
         history
     }
 
+    /// Returns `true` if a fair waiter has stalled for so long that its place or its grant can expire.
+    fn may_lose_place(&self, op: u64) -> bool {
+        let stalls = self.journal.stalls.iter().filter(|stall| stall.op == op);
+        let time: Duration = stalls.map(|stall| stall.end - stall.start).sum();
+        // Its last heartbeat can be a third of the waiter TTL old when its turn comes.
+        time > (WAITER_TTL / 2).min(self.plan.ttl * 9 / 10)
+    }
+
     /// Finds the calls that acquired the fair lock after a call that began later.
     fn overtaken_waiters(&self) -> Vec<Anomaly> {
         let mut history = self.history_of(&locks::name(Lock::Fair));
@@ -195,7 +237,9 @@ impl Oracles<'_> {
         let mut latest_served = Duration::ZERO;
         for entry in history.entries() {
             let since = Duration::from_nanos(entry.requested_at);
-            if let Some(lead) = latest_served.checked_sub(since + CONCURRENT) {
+            if let Some(lead) = latest_served.checked_sub(since + CONCURRENT)
+                && !self.may_lose_place(entry.op)
+            {
                 anomalies.push(Anomaly {
                     kind: AnomalyKind::Overtaken(lead),
                     host: self.hosts[&entry.by],

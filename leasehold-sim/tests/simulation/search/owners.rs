@@ -16,6 +16,7 @@ use leasehold_sim::{Error, HoldId, Lease, Member, MultiLock, Owner, Result};
 use super::draw::{any_scale, one_in, one_of};
 use super::journal::{AnomalyKind, Call, report};
 use super::locks::{Method, acquire};
+use super::stalls::Caller;
 use super::worker::{Worker, yield_a_few_times};
 use crate::world::timeline::note;
 
@@ -139,7 +140,9 @@ impl Round<'_> {
         if self.has_rival {
             let _span = self.rivals.begin();
             let rival = self.worker.client().owner();
-            let _entry = self.acquire(&rival, self.modes[0], Method::Try).await;
+            let call = Call::start(vec![self.name.clone()]);
+            let caller = Caller::new(self.worker, &call, Method::Try, None);
+            let _entry = self.acquire(&rival, self.modes[0], &caller).await;
             if one_in(4) {
                 sleep(LONG_HOLD).await;
             }
@@ -168,8 +171,9 @@ impl Round<'_> {
         let has_met_read = self.reads.watch();
         let has_met_rival = self.rivals.watch();
         let follows_read = || mode == Mode::Write && has_met_read();
+        let caller = Caller::new(self.worker, &call, method, None);
         let acquired = self
-            .acquire(self.owner, mode, method)
+            .acquire(self.owner, mode, &caller)
             .map(|result| match result {
                 Err(Error::Config(_)) if follows_read() => Ok(None),
                 result => result,
@@ -193,7 +197,12 @@ impl Round<'_> {
         }
     }
 
-    async fn acquire(&self, owner: &Owner, mode: Mode, method: Method) -> Result<Option<Entry>> {
+    async fn acquire(
+        &self,
+        owner: &Owner,
+        mode: Mode,
+        caller: &Caller<'_>,
+    ) -> Result<Option<Entry>> {
         let client = self.worker.client();
         let ttl = self.worker.plan().any_ttl();
         let mut rw_lock = client.rw_lock(&self.name).owner(owner).ttl(ttl);
@@ -209,18 +218,18 @@ impl Round<'_> {
         Ok(Some(match member {
             _ if one_in(5) => {
                 let second = client.mutex(&format!("{}:second", self.name)).owner(owner);
-                let guard = acquire!(method, MultiLock::of([member, second.into()]));
+                let guard = acquire!(caller, MultiLock::of([member, second.into()]));
                 Entry {
                     id: guard.holds()[0].hold.clone(),
                     lease: guard.lease(),
                     release: guard.release().boxed(),
                 }
             }
-            Member::Mutex(mutex) => Entry::of(acquire!(method, mutex)),
-            Member::Fair(mutex) => Entry::of(acquire!(method, mutex)),
-            Member::Read(lock) => Entry::of(acquire!(method, lock, read, try_read, try_read_for)),
+            Member::Mutex(mutex) => Entry::of(acquire!(caller, mutex)),
+            Member::Fair(mutex) => Entry::of(acquire!(caller, mutex)),
+            Member::Read(lock) => Entry::of(acquire!(caller, lock, read, try_read, try_read_for)),
             Member::Write(lock) => {
-                Entry::of(acquire!(method, lock, write, try_write, try_write_for))
+                Entry::of(acquire!(caller, lock, write, try_write, try_write_for))
             }
             other => unreachable!("{other:?}"),
         }))

@@ -41,6 +41,8 @@ pub(super) struct Plan {
     pub(super) work: Vec<Work>,
     /// The number of tasks per host for each kind of work.
     pub(super) tasks: u32,
+    /// The number of further tasks, which stop polling most of their acquire calls.
+    pub(super) stalling_tasks: u32,
     pub(super) rhythm: Rhythm,
     /// Every call is canceled after this time, as in a request handler.
     pub(super) patience: Option<Duration>,
@@ -212,6 +214,8 @@ impl Plan {
     pub(super) fn new(seed: u64) -> Self {
         let mut plan = Self::any(seed, Self::topology(seed));
         match fastrand::u32(..9) {
+            // Five is no factor of the number of topologies.
+            _ if seed % 5 == 3 => plan.stall_callers(),
             0..4 if plan.topology == Topology::RedLock => plan.split_votes(),
             _ if plan.topology == Topology::RedLock => {}
             0 => plan.load_renewals(),
@@ -362,6 +366,30 @@ impl Plan {
         self.server_faults = vec![ServerFault::LastingOutage];
     }
 
+    /// Adds callers that stall. Most of these plans have no fault that would excuse a long wait.
+    fn stall_callers(&mut self) {
+        self.stalling_tasks = one_of(&[1, 3, 3, 10]);
+        self.tasks = self.tasks.min(2);
+        self.crowd = self.crowd.min(1);
+        if self.topology != Topology::RedLock {
+            let mut work = WORK.to_vec();
+            work.retain(|work| self.stalling_tasks_for(*work) > 0);
+            self.work = some_of(&work, if self.stalling_tasks > 3 { 2 } else { 4 });
+        }
+        if !one_in(3) {
+            self.patience = None;
+            self.client_faults.clear();
+            self.server_faults.clear();
+        }
+    }
+
+    pub(super) fn stalling_tasks_for(&self, work: Work) -> u32 {
+        match work {
+            Work::Lock(_) | Work::Semaphore | Work::Job => self.stalling_tasks,
+            _ => 0,
+        }
+    }
+
     pub(super) fn has_faults(&self) -> bool {
         !self.client_faults.is_empty() || !self.server_faults.is_empty()
     }
@@ -407,6 +435,7 @@ impl Plan {
             is_fenced: one_in(2),
             work,
             tasks: one_of(&[1, 2, 2, 5]),
+            stalling_tasks: 0,
             rhythm: if one_in(2) {
                 Rhythm::Bursts
             } else {

@@ -74,6 +74,7 @@ pub(super) async fn run(plan: Plan) {
     let oracles = Oracles {
         plan,
         journal: journal::take(),
+        voters: shared.deployment.urls().len(),
         hosts: hosts
             .into_iter()
             .map(|host| (host.to_string(), host))
@@ -152,7 +153,7 @@ async fn program(shared: &'static Shared, has_crowd: bool) {
         tasks.spawn(crowd::hold(worker(0)));
     }
     for work in &plan.work {
-        for number in 0..plan.tasks {
+        for number in 0..plan.tasks + plan.stalling_tasks_for(*work) {
             tasks.spawn(repeat(worker(number), *work));
         }
     }

@@ -47,6 +47,10 @@ impl Worker {
         &self.clients[0]
     }
 
+    pub(super) fn may_stall(&self) -> bool {
+        self.number >= self.plan().tasks
+    }
+
     pub(super) fn is_over(&self) -> bool {
         *self.shared.is_over.borrow()
     }
