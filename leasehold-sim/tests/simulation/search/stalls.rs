@@ -286,16 +286,18 @@ impl Drop for ActiveStall {
     }
 }
 
-/// Returns `true` if `grant` was in the store well before a stall from `start`, and during another.
+/// Returns `true` if `grant` was sighted by a stall that began well before `start`, and still lasts.
 fn belongs_to_earlier_stall(grant: &Entry, start: Duration) -> bool {
     journal::read(|journal| {
         let sightings = journal.sightings.iter().rev();
         sightings
             .take_while(|sighting| sighting.at + SAMPLE_INTERVAL > start)
             .any(|sighting| {
+                let earlier = &journal.stalls[sighting.stall];
                 sighting.obstacle == Obstacle::Grant
                     && sighting.entry == *grant
-                    && journal.stalls[sighting.stall].start + SIMULTANEOUS < start
+                    && earlier.start + SIMULTANEOUS < start
+                    && start < earlier.end
             })
     })
 }
