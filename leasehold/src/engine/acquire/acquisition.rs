@@ -38,6 +38,7 @@ use crate::engine::hold::scope::is_in_scope;
 use crate::engine::send::budget::Budget;
 use crate::engine::send::own_releases::OwnReleases;
 use crate::engine::spec::request::{AcquireRequest, WaitLimit};
+use crate::engine::stall::Patience;
 use crate::engine::stall::call::{Caller, restartable};
 use crate::engine::state::Engine;
 use crate::error::{Error, Result};
@@ -161,8 +162,8 @@ pub(super) struct Acquisition<'a> {
     pub(super) budget: Budget,
     pub(super) own_releases: OwnReleases,
     pub(super) seen: Seen,
-    /// The last request was a retry that has not counted against the budget.
-    pub(super) has_retried_after_stall: bool,
+    /// How long after its request's deadline a failure must be read to count as a stall.
+    pub(super) patience: Patience,
 }
 
 pub(super) enum Phase {
@@ -208,7 +209,7 @@ impl<'a> Acquisition<'a> {
             own_releases: OwnReleases::new(budget.limit),
             budget,
             seen: Seen::Nothing,
-            has_retried_after_stall: false,
+            patience: Patience::INITIAL,
         }
     }
 

@@ -192,7 +192,7 @@ pub(super) fn accept(
 
 /// Returns the error for a grant that [`accept`] has found expired.
 pub(crate) fn lease_expired() -> Error {
-    Error::unavailable("the lease expired before the reply arrived; use a longer lease")
+    Error::unavailable("the lease expired before the reply was read; use a longer lease")
 }
 
 /// Returns `true` if an acquisition should retry after the store rejected a request with `error`.

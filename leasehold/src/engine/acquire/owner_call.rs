@@ -141,8 +141,9 @@ impl<'a> OwnerCall<'a> {
         self.request.downgrades.clone().or_else(own_writer)
     }
 
-    /// Re-enters the owner's hold, or sends an acquire request for the slot's ID.
-    pub(super) async fn send(&mut self, options: SendOptions) -> Result<Reply> {
+    /// Re-enters the owner's hold, or sends an acquire request for the slot's ID. The wait for the
+    /// owner's earlier requests can extend the deadline in `options`.
+    pub(super) async fn send(&mut self, options: &mut SendOptions) -> Result<Reply> {
         match self.send_in_order(options).await {
             Ok(reply) => Ok(reply),
             Err(Interrupted::Preempted) => {
@@ -153,7 +154,7 @@ impl<'a> OwnerCall<'a> {
         }
     }
 
-    async fn send_in_order(&mut self, mut options: SendOptions) -> Result<Reply, Interrupted> {
+    async fn send_in_order(&mut self, options: &mut SendOptions) -> Result<Reply, Interrupted> {
         let shared = &self.engine.shared;
         let slot = Arc::clone(&self.slot);
         let last_before_permit = slot.ids.lock().last_request;
@@ -161,6 +162,7 @@ impl<'a> OwnerCall<'a> {
             .requests
             .permit(shared, &self.request.name, &mut options.time, self.patience)
             .await?;
+        let options = *options;
         if let Some(entry) = self.enter()? {
             return self.increment(permit, entry, options.time).await;
         }

@@ -11,7 +11,7 @@ use super::owner_call::OwnerCall;
 use super::sender::Sender;
 use crate::engine::context::reaper::InFlightGuard;
 use crate::engine::send::own_releases::OwnReleases;
-use crate::engine::stall::STALL_TIME;
+use crate::engine::stall::Patience;
 use crate::error::{Error, Result};
 use crate::model::Timestamp;
 use crate::model::grace::Claim;
@@ -23,8 +23,8 @@ impl Acquisition<'_> {
         &mut self,
         now: Timestamp,
     ) -> Result<ControlFlow<Grant, Phase>, AcquireError> {
-        let options = self.begin_request(now)?;
-        let next = match self.exchange(now, options).await {
+        let mut options = self.begin_request(now)?;
+        let next = match self.exchange(now, &mut options).await {
             Ok(Reply::Granted(grant, sent_at)) => {
                 self.position.on_grant(sent_at);
                 if self.position.history.has_paused {
@@ -44,10 +44,19 @@ impl Acquisition<'_> {
             }
             Ok(Reply::Refused(reply)) => self.on_refusal(reply, now)?,
             Ok(Reply::Retry) => Phase::Ready,
-            Ok(Reply::Expired) => self.on_late_failure(now, lease_expired()),
+            Ok(Reply::Expired) => {
+                // Only a stall leaves a reply unread until its deadline. Before that, the cause may
+                // also be a store that is slower than the lease.
+                if self.patience == Patience::INITIAL || self.now() >= options.time.deadline {
+                    self.on_stall(&lease_expired())
+                } else {
+                    self.on_failure(now, lease_expired())
+                }
+            }
             Err(AcquireError::Other(error)) if is_transient(&error) => {
-                if self.now().since(options.time.deadline) >= STALL_TIME {
-                    self.on_late_failure(now, error)
+                let delay = self.now().since(options.time.deadline);
+                if self.patience.is_exceeded_by(delay) {
+                    self.on_stall(&error)
                 } else {
                     self.on_failure(now, error)
                 }
@@ -89,7 +98,7 @@ impl Acquisition<'_> {
     async fn exchange(
         &mut self,
         now: Timestamp,
-        options: SendOptions,
+        options: &mut SendOptions,
     ) -> Result<Reply, AcquireError> {
         let engine = self.engine;
         let request = self.request;
@@ -143,7 +152,7 @@ impl Acquisition<'_> {
     fn on_busy(&mut self, reply: Acquired, sent_at: Timestamp) -> Phase {
         self.seen = Seen::Busy;
         self.budget.end_outage();
-        self.has_retried_after_stall = false;
+        self.patience = Patience::INITIAL;
         let may_wait = self.budget.may_wait(self.now());
         if let Acquired::OtherBusy(index) = reply {
             let has_moved = may_wait && self.position.move_to(index);
@@ -175,14 +184,10 @@ impl Acquisition<'_> {
         released.ok_or_else(|| Error::Timeout(deadline.since(sent_at)))
     }
 
-    /// Handles a failure whose cause may be that this call was not polled, which is no outage.
-    ///
-    /// A slow store looks the same, so only the first such failure in a row is disregarded.
-    fn on_late_failure(&mut self, sent_at: Timestamp, error: Error) -> Phase {
-        if std::mem::replace(&mut self.has_retried_after_stall, true) {
-            return self.on_failure(sent_at, error);
-        }
-        self.give_up_uncounted_grant(&error);
+    /// Retries after a failure that this call has read late, which is no outage.
+    fn on_stall(&mut self, error: &Error) -> Phase {
+        self.patience.double();
+        self.give_up_uncounted_grant(error);
         self.budget.end_outage();
         self.position.on_idle();
         Phase::Ready
