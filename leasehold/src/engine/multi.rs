@@ -228,7 +228,10 @@ impl MultiAcquisition {
             }
             let leases = self.steps.iter().map(|step| step.request.term.ttl());
             let lease = leases.fold(first.request.term.ttl(), Ttl::min);
-            let unreturned = first.engine.stalls.watch_holds(&self.caller, lease);
+            let unreturned = first
+                .engine
+                .stalls
+                .watch_holds(&self.caller, lease.as_duration());
             let Some(failure) = self.acquire_others().await.transpose() else {
                 return Ok(true);
             };

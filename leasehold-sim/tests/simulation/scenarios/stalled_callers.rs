@@ -229,6 +229,62 @@ fn a_stall_that_outlasts_the_lease_and_the_wait_is_no_outage() {
 }
 
 #[test]
+fn several_stalls_in_a_row_are_no_outage() {
+    simulate(async {
+        let (process, _) = Process::pair().await;
+        for kind in Kind::ALL {
+            let mut call = process.call(kind, &format!("{kind:?}"), secs(1));
+            for _ in 0..4 {
+                poll_once(&mut call).await;
+                sleep(TTL * 2).await;
+            }
+            let result = call.await.map(|guard| guard.is_some());
+            assert!(matches!(result, Ok(true)), "{kind:?}: {result:?}");
+        }
+    });
+}
+
+#[test]
+fn a_caller_that_is_always_late_learns_of_an_outage() {
+    simulate(async {
+        let (process, _) = Process::pair().await;
+        let _silence = process.apps[0].impair(Effect::Delay(secs(3600)));
+        let mut call = process.call(Kind::Mutex, "x", secs(1));
+        let polled_slowly = async {
+            loop {
+                match (&mut call).now_or_never() {
+                    Some(result) => break result,
+                    None => sleep(secs(3)).await,
+                }
+            }
+        };
+        let result = timeout(secs(30), polled_slowly).await.unwrap();
+        assert!(result.is_err_and(|error| error.is_retryable()));
+    });
+}
+
+#[test]
+fn a_stalled_call_loses_no_permit_without_a_lease() {
+    simulate(async {
+        let (process, _) = Process::pair().await;
+        let semaphore = process.client().semaphore("x");
+        semaphore.try_set_permits(3).await.unwrap();
+        // This loads the script.
+        assert!(semaphore.try_acquire().await.unwrap());
+        let mut waiting = Box::pin(semaphore.try_acquire_for(secs(1)));
+        let mut trying = Box::pin(semaphore.try_acquire());
+        poll_once(&mut waiting).await;
+        poll_once(&mut trying).await;
+        // The store has forgotten both requests by then.
+        sleep(secs(120)).await;
+        assert!(waiting.await.unwrap());
+        drop(trying);
+        sleep(secs(1)).await;
+        assert_eq!(semaphore.available_permits().await.unwrap(), 1);
+    });
+}
+
+#[test]
 fn a_short_wait_behind_a_stalled_head_does_not_blame_the_store() {
     simulate(async {
         let (process, other) = Process::pair().await;

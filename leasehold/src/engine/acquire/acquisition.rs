@@ -40,6 +40,7 @@ use crate::engine::send::own_releases::OwnReleases;
 use crate::engine::spec::request::{AcquireRequest, WaitLimit};
 use crate::engine::stall::Patience;
 use crate::engine::stall::call::{Caller, restartable};
+use crate::engine::stall::monitor::UnreturnedHolds;
 use crate::engine::state::Engine;
 use crate::error::{Error, Result};
 use crate::model::Timestamp;
@@ -75,8 +76,9 @@ pub(crate) fn acquire<'a>(
     request: &'a AcquireRequest,
     limit: WaitLimit,
 ) -> BoxFuture<'a, Result<Option<Grant>, AcquireError>> {
-    let has_dependents =
-        request.owner.is_some() || (limit.may_wait() && request.kind.queues_locally());
+    let has_dependents = request.owner.is_some()
+        || request.kind.takes_unleased_permits()
+        || (limit.may_wait() && request.kind.queues_locally());
     let call: BoxFuture<'a, _> = if has_dependents {
         Box::pin(report(engine, request, move |started| {
             let mut first = Some(started);
@@ -155,9 +157,11 @@ fn require_token(
 pub(super) struct Acquisition<'a> {
     pub(super) engine: &'a Arc<Engine>,
     pub(super) request: &'a AcquireRequest,
-    caller: &'a Caller,
+    pub(super) caller: &'a Caller,
     pub(super) sender: Sender<'a>,
     pub(super) may_need_rollback: Option<InFlightGuard<&'a Reaper>>,
+    /// Exists while the call may have permits without a lease.
+    pub(super) unreturned: Option<Arc<UnreturnedHolds>>,
     pub(super) position: Position<'a>,
     pub(super) budget: Budget,
     pub(super) own_releases: OwnReleases,
@@ -205,6 +209,7 @@ impl<'a> Acquisition<'a> {
             caller,
             sender: Sender::new(engine, request, caller, budget.limit),
             may_need_rollback: None,
+            unreturned: None,
             position: Position::new(engine, request),
             own_releases: OwnReleases::new(budget.limit),
             budget,

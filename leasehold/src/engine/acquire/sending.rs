@@ -16,6 +16,7 @@ use crate::error::{Error, Result};
 use crate::model::Timestamp;
 use crate::model::grace::Claim;
 use crate::model::lease::LossReason;
+use crate::op::count::IDEMPOTENCY_TTL;
 use crate::op::reply::Acquired;
 
 impl Acquisition<'_> {
@@ -65,6 +66,7 @@ impl Acquisition<'_> {
         };
         if !self.sender.is_unresolved() {
             self.may_need_rollback = None;
+            self.unreturned = None;
         }
         Ok(ControlFlow::Continue(next))
     }
@@ -81,6 +83,11 @@ impl Acquisition<'_> {
         }
         self.may_need_rollback = Some(InFlightGuard::new(&shared.reaper));
         shared.shutdown.check()?;
+        if self.request.kind.takes_unleased_permits() {
+            // Such permits never expire, and a rollback needs the store's record of the request.
+            let watch = || (self.engine.stalls).watch_holds(self.caller, IDEMPOTENCY_TTL / 2);
+            self.unreturned.get_or_insert_with(watch);
+        }
         self.own_releases.before_request(shared, self.request);
         let is_hand_off = self.position.on_request(now);
         Ok(SendOptions {

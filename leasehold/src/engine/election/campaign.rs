@@ -75,7 +75,9 @@ pub(crate) async fn campaign(
             WaitLimit::NoWait { .. } | WaitLimit::Timeout(_) => (engine.shared.call_timeout, false),
         };
         let elected = Preemptible::new(patience, |caller| {
-            let unreturned = engine.stalls.watch_holds(&caller, request.term.ttl());
+            let unreturned = engine
+                .stalls
+                .watch_holds(&caller, request.term.ttl().as_duration());
             let (terms, value) = (Arc::clone(terms), value.to_owned());
             async move {
                 let _unreturned = unreturned;

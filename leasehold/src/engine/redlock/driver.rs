@@ -144,7 +144,7 @@ impl<'a> Driver<'a> {
         match action {
             Action::Vote(server, delay) => {
                 let stalls = &nodes.all[0].engine.stalls;
-                let watch = || stalls.watch_holds(self.caller, nodes.term().ttl());
+                let watch = || stalls.watch_holds(self.caller, nodes.term().ttl().as_duration());
                 self.unreturned.get_or_insert_with(watch);
                 self.voting.request(server, delay);
             }

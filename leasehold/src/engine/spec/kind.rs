@@ -52,6 +52,10 @@ impl Kind {
         }
     }
 
+    pub(in crate::engine) fn takes_unleased_permits(self) -> bool {
+        matches!(self, Self::Semaphore(_))
+    }
+
     /// Returns `true` if every holder publishes its release. Otherwise waiters must also poll.
     pub(in crate::engine) fn publishes_release(self) -> bool {
         match self {

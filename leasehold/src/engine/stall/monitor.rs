@@ -2,12 +2,13 @@
 
 use std::convert::Infallible;
 use std::sync::{Arc, Weak};
+use std::time::Duration;
 
 use tokio::sync::Notify;
 
 use super::call::Caller;
 use super::{Patience, STALL_TIME};
-use crate::model::{Timestamp, Ttl};
+use crate::model::Timestamp;
 use crate::store::Clock;
 use crate::sync::Mutex;
 
@@ -40,16 +41,16 @@ impl StallMonitor {
         self.added.notify_one();
     }
 
-    /// Preempts `caller` if it stalls for one `lease` before the result is dropped.
+    /// Preempts `caller` if it stalls for `limit` before the result is dropped.
     ///
     /// The watchdog renews a hold from its grant on, so a call that needs further replies before it
     /// returns could otherwise keep a lock forever. Any client may be waiting for that lock.
     pub(in crate::engine) fn watch_holds(
         &self,
         caller: &Caller,
-        lease: Ttl,
+        limit: Duration,
     ) -> Arc<UnreturnedHolds> {
-        let caller = caller.with_patience(Patience(lease.as_duration()));
+        let caller = caller.with_patience(Patience(limit));
         let holds = Arc::new(UnreturnedHolds(caller));
         self.watch(&holds);
         holds
