@@ -1,0 +1,195 @@
+//! What the waiters of one queue share: their order, the head, and what its requests have found.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::sync::Notify;
+
+use crate::engine::stall::STALL_TIME;
+use crate::engine::stall::call::Caller;
+use crate::engine::stall::monitor::Contended;
+use crate::engine::wait::subscriptions::Subscription;
+use crate::error::Error;
+use crate::model::Timestamp;
+use crate::sync::Mutex;
+
+/// After this long without a reply, a waiter that times out reports an error instead of "busy".
+const MAX_REPLY_AGE: Duration = Duration::from_millis(250);
+/// How often the monitor probes a head that is waiting for a release.
+const IDLE_PROBE_INTERVAL: Duration = Duration::from_secs(1);
+/// How many queued waiters it also probes for each that has ignored a probe. A run of stalled waiters
+/// then takes a time that is logarithmic in its length.
+const PROBES_PER_LATE_WAITER: usize = 4;
+
+/// A waiter's position in its queue. A call that starts over after a preemption keeps its position.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Ticket {
+    pub(super) call_started: Timestamp,
+    /// Counts the waiters that have joined the queue before.
+    pub(super) serial: u64,
+}
+
+#[derive(Default)]
+pub(super) struct Queue {
+    pub(super) last_serial: u64,
+    pub(super) head: Option<Ticket>,
+    head_was_newest: bool,
+    /// The head borrows this, and returns it when it leaves.
+    pub(super) head_state: HeadState,
+    /// The head and the admitted waiters.
+    pub(super) senders: BTreeMap<Ticket, Caller>,
+    /// The waiters that may not send.
+    pub(super) queued: BTreeMap<Ticket, Queued>,
+    pub(super) head_request: HeadRequest,
+    /// When the latest request was sent that found the lock busy, or acquired it exclusively.
+    pub(super) seen_busy_at: Option<Timestamp>,
+    /// A request found the semaphore exhausted, and the head has not been granted permits since.
+    pub(super) is_exhausted: bool,
+    /// Exists while the monitor watches this queue.
+    pub(super) watch: Option<Watch>,
+}
+
+pub(super) struct Queued {
+    pub(super) signal: Arc<Notify>,
+    pub(super) caller: Caller,
+}
+
+#[derive(Default)]
+pub(super) struct Watch {
+    /// The head at the last probe, and the time of that probe.
+    probed: Option<(Option<Ticket>, Timestamp)>,
+    /// How many queued waiters that probe has included. It is 0 unless a waiter has ignored one.
+    lookahead: usize,
+}
+
+/// What one head passes on to the next.
+#[derive(Default)]
+pub(super) struct HeadState {
+    pub(super) subscription: Option<Box<Subscription>>,
+    /// The previous head found the lock busy or acquired it, with a lease that ends at this time.
+    pub(super) busy_until: Option<Timestamp>,
+}
+
+/// The state of the head's latest request, from which the other waiters infer the store's health.
+#[derive(Debug, Default)]
+pub(super) enum HeadRequest {
+    #[default]
+    Idle,
+    Pending {
+        since: Timestamp,
+    },
+    Failing {
+        since: Timestamp,
+        error: Error,
+    },
+}
+
+impl Queue {
+    /// Creates the queue whose head is the first caller.
+    pub(super) fn new(first: (Ticket, Caller), head_request: HeadRequest) -> Arc<Mutex<Self>> {
+        Arc::new(Mutex::new(Self {
+            head: Some(first.0),
+            senders: [first].into(),
+            head_request,
+            ..Self::default()
+        }))
+    }
+
+    pub(super) fn head_caller(&self) -> Option<&Caller> {
+        self.senders.get(&self.head?)
+    }
+
+    /// Returns `true` if a sender that is not polled could keep another waiter from a free lock.
+    pub(super) fn has_dependent_waiter(&self) -> bool {
+        !self.queued.is_empty() || (self.is_exhausted && self.senders.len() > 1)
+    }
+
+    /// Returns the senders, and the first `lookahead` queued waiters.
+    fn front(&self, lookahead: usize) -> impl Iterator<Item = &Caller> {
+        let queued = self.queued.values().take(lookahead);
+        (self.senders.values()).chain(queued.map(|queued| &queued.caller))
+    }
+
+    /// Makes a waiter that has been taken from `queued` a sender.
+    pub(super) fn admit(&mut self, (ticket, queued): (Ticket, Queued)) -> Ticket {
+        self.senders.insert(ticket, queued.caller);
+        queued.signal.notify_one();
+        ticket
+    }
+
+    pub(super) fn failing_since(&self) -> Option<Timestamp> {
+        match self.head_request {
+            HeadRequest::Failing { since, .. } => Some(since),
+            HeadRequest::Idle | HeadRequest::Pending { .. } => None,
+        }
+    }
+
+    /// Returns the error that keeps a waiter from concluding that the lock is busy, if any.
+    pub(super) fn store_error(&self, now: Timestamp) -> Option<Error> {
+        // A head that is not polled may have its reply.
+        let is_polled = || (self.head_caller()).is_none_or(|head| head.overdue_by(now).is_zero());
+        match &self.head_request {
+            HeadRequest::Failing { error, .. } => Some(error.clone()),
+            HeadRequest::Pending { since } if now.since(*since) >= MAX_REPLY_AGE && is_polled() => {
+                Some(Error::Timeout(now.since(*since)))
+            }
+            HeadRequest::Idle | HeadRequest::Pending { .. } => None,
+        }
+    }
+
+    /// Wakes the queued waiters if requests start or stop failing.
+    pub(super) fn set_head_request(&mut self, request: HeadRequest) {
+        let was_failing = self.failing_since().is_some();
+        self.head_request = request;
+        if self.failing_since().is_some() != was_failing {
+            (self.queued.values()).for_each(|queued| queued.signal.notify_one());
+        }
+    }
+
+    /// Picks the next head, normally the oldest waiter.
+    ///
+    /// If callers with timeouts arrive faster than the lock can serve them, the oldest is always
+    /// about to be canceled, and every request would be wasted. So after a head was canceled
+    /// with a request in flight, the newest waiter goes first, but never twice in a row. That does
+    /// not apply to a head that has stalled.
+    pub(super) fn promote_next(&mut self) {
+        let was_canceled = matches!(self.head_request, HeadRequest::Pending { .. });
+        if was_canceled {
+            self.head_request = HeadRequest::Idle;
+        }
+        let has_stalled = self.watch.as_ref().is_some_and(|watch| watch.lookahead > 0);
+        self.head_was_newest = was_canceled && !has_stalled && !self.head_was_newest;
+        let next = if self.head_was_newest {
+            self.queued.pop_last()
+        } else {
+            self.queued.pop_first()
+        };
+        self.head = next.map(|next| self.admit(next));
+    }
+}
+
+impl Contended for Mutex<Queue> {
+    fn blockers(&self, now: Timestamp) -> Option<Vec<Caller>> {
+        let mut queue = self.lock();
+        let mut watch = queue
+            .watch
+            .take()
+            .filter(|_| queue.has_dependent_waiter())?;
+        let is_late = |caller: &&Caller| caller.overdue_by(now) >= STALL_TIME;
+        let late = queue.front(watch.lookahead).filter(is_late).count();
+        watch.lookahead = late * PROBES_PER_LATE_WAITER;
+        let is_known_to_wait = late == 0
+            && !matches!(queue.head_request, HeadRequest::Pending { .. })
+            && (watch.probed).is_some_and(|(head, at)| {
+                head == queue.head && now.since(at) < IDLE_PROBE_INTERVAL
+            });
+        let mut blockers = vec![];
+        if !is_known_to_wait {
+            watch.probed = Some((queue.head, now));
+            blockers.extend(queue.front(watch.lookahead).cloned());
+        }
+        queue.watch = Some(watch);
+        Some(blockers)
+    }
+}

@@ -1,0 +1,255 @@
+//! One caller's role in its queue, from joining until its grant or cancellation.
+
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use tokio::sync::Notify;
+
+use super::state::{HeadRequest, HeadState, Queued, Ticket};
+use super::{Membership, QueueKey};
+use crate::engine::send::budget::Budget;
+use crate::engine::wait::subscriptions::Subscription;
+use crate::error::{Error, Result};
+use crate::model::Timestamp;
+use crate::store::Clock;
+
+/// How many queued waiters a grant of permits admits. Their number doubles with each round trip.
+const ADMITTED_PER_GRANT: usize = 2;
+
+/// A caller's place in a queue.
+pub(crate) struct Waiter<'a> {
+    pub(super) queue: Membership<'a>,
+    pub(super) role: Role,
+}
+
+pub(super) enum Role {
+    /// Sends requests, and waits for notifications on behalf of the queue.
+    Head(HeadState),
+    /// Sends requests beside the head, until one finds the semaphore exhausted.
+    Admitted,
+    Queued(Arc<Notify>),
+}
+
+impl Waiter<'_> {
+    /// Returns the head of a private queue.
+    pub(crate) fn alone(key: QueueKey, call_started: Timestamp) -> Self {
+        Self {
+            queue: Membership {
+                table: None,
+                key,
+                ticket: Ticket {
+                    call_started,
+                    serial: 0,
+                },
+                queue: OnceLock::new(),
+            },
+            role: Role::Head(HeadState::default()),
+        }
+    }
+
+    /// Takes this waiter's position in the queue, or becomes the head if there is none.
+    pub(crate) fn enqueue(&mut self) {
+        debug_assert!(matches!(self.role, Role::Admitted));
+        let mut queue = self.queue.lock();
+        self.role = if queue.head.is_none() {
+            queue.head = Some(self.queue.ticket);
+            Role::Head(std::mem::take(&mut queue.head_state))
+        } else {
+            let signal = Arc::new(Notify::new());
+            let queued = Queued {
+                signal: Arc::clone(&signal),
+                caller: (queue.senders.remove(&self.queue.ticket))
+                    .expect("an admitted waiter is a sender"),
+            };
+            queue.queued.insert(self.queue.ticket, queued);
+            Role::Queued(signal)
+        };
+        self.queue.watch(&mut queue);
+    }
+
+    pub(crate) fn is_queued(&self) -> bool {
+        matches!(self.role, Role::Queued(_))
+    }
+
+    pub(crate) fn is_head(&self) -> bool {
+        matches!(self.role, Role::Head(_))
+    }
+
+    /// Waits until this waiter may send requests. Returns `false` at the end of its wait.
+    ///
+    /// Fails instead if the store is not replying to the head then, or if the head's requests have
+    /// failed for longer than `budget` allows.
+    pub(crate) async fn admitted(&mut self, clock: Clock, budget: &Budget) -> Result<bool> {
+        let deadline = budget.wait_end();
+        while let Role::Queued(signal) = &self.role {
+            let wake_at = {
+                let now = clock.now();
+                let mut queue = self.queue.lock();
+                if now >= deadline {
+                    return queue.store_error(now).map_or(Ok(false), Err);
+                } else if queue.head == Some(self.queue.ticket) {
+                    self.role = Role::Head(std::mem::take(&mut queue.head_state));
+                    break;
+                } else if !queue.queued.contains_key(&self.queue.ticket) {
+                    self.role = Role::Admitted;
+                    break;
+                }
+                let outage_end = queue
+                    .failing_since()
+                    .map_or(Timestamp::NEVER, |since| budget.outage_end(since));
+                if let Some(error) = queue.store_error(now)
+                    && now >= outage_end
+                {
+                    return Err(error);
+                }
+                outage_end.min(deadline)
+            };
+            clock.timeout_at(wake_at, signal.notified()).await;
+        }
+        Ok(true)
+    }
+
+    /// Returns `true` if a request that this queue sent at or after `time` saw the lock held.
+    pub(crate) fn has_seen_busy_since(&self, time: Timestamp) -> bool {
+        self.queue.lock().seen_busy_at >= Some(time)
+    }
+
+    /// Returns the queue's subscription to `channel`, calling `subscribe` if it has none. Returns
+    /// `None` unless this waiter is the head.
+    pub(crate) fn subscription(
+        &mut self,
+        channel: String,
+        subscribe: impl FnOnce(String) -> Subscription,
+    ) -> Option<&mut Subscription> {
+        let slot = &mut self.head_state()?.subscription;
+        // A fair lock's channel changes with the hold ID.
+        slot.take_if(|subscription| subscription.channel() != channel);
+        Some(slot.get_or_insert_with(|| Box::new(subscribe(channel))))
+    }
+
+    /// Returns the queue's subscription, if it has one and this waiter is the head.
+    pub(crate) fn current_subscription(&mut self) -> Option<&mut Subscription> {
+        self.head_state()?.subscription.as_deref_mut()
+    }
+
+    fn head_state(&mut self) -> Option<&mut HeadState> {
+        match &mut self.role {
+            Role::Head(state) => Some(state),
+            Role::Admitted | Role::Queued(_) => None,
+        }
+    }
+
+    /// Tells the next head that it can wait for a notification without sending a request first.
+    pub(crate) fn set_busy_until(&mut self, until: Timestamp) {
+        if self.queue.key.kind.is_exclusive()
+            && let Some(state) = self.head_state()
+        {
+            state.busy_until = Some(until);
+        }
+    }
+
+    /// Takes what the previous head left with [`set_busy_until`](Self::set_busy_until).
+    pub(crate) fn take_busy_until(&mut self) -> Option<Timestamp> {
+        self.head_state()?.busy_until.take()
+    }
+
+    /// Returns when the head's requests started failing, if they are.
+    pub(crate) fn failing_since(&self) -> Option<Timestamp> {
+        self.queue.lock_if_used()?.failing_since()
+    }
+
+    /// Records that a request is about to be sent. Its reply supersedes earlier notifications.
+    pub(crate) fn on_request(&mut self, now: Timestamp) {
+        let Some(state) = self.head_state() else {
+            return;
+        };
+        state.busy_until = None;
+        if let Some(subscription) = &mut state.subscription {
+            subscription.mark_seen();
+        }
+        // A retry does not end an outage. Only a reply does.
+        if let Some(mut queue) = self.queue.lock_if_used()
+            && queue.failing_since().is_none()
+        {
+            queue.head_request = HeadRequest::Pending { since: now };
+        }
+    }
+
+    /// Records that no request is pending or failing.
+    pub(crate) fn on_idle(&self) {
+        if self.is_head() {
+            self.queue.lock().set_head_request(HeadRequest::Idle);
+        }
+    }
+
+    /// Lets every queued waiter send its own requests.
+    pub(crate) fn admit_all(&self) {
+        let mut queue = self.queue.lock();
+        for waiter in std::mem::take(&mut queue.queued) {
+            queue.admit(waiter);
+        }
+    }
+
+    pub(crate) fn on_failure(&self, error: Error, since: Timestamp) {
+        if self.is_head() {
+            let failing = HeadRequest::Failing { since, error };
+            self.queue.lock().set_head_request(failing);
+        }
+    }
+
+    /// Records that the request sent at `sent_at` found the lock busy.
+    pub(crate) fn on_busy(&mut self, sent_at: Timestamp) {
+        let mut queue = self.queue.lock();
+        queue.seen_busy_at = queue.seen_busy_at.max(Some(sent_at));
+        queue.is_exhausted = true;
+        self.queue.watch(&mut queue);
+        drop(queue);
+        if matches!(self.role, Role::Admitted) {
+            self.enqueue();
+        }
+    }
+
+    /// Leaves the queue, because the request sent at `sent_at` acquired the lock for `ttl`.
+    pub(crate) fn on_grant(mut self, sent_at: Timestamp, ttl: Duration) {
+        if self.queue.leave_if_unused() {
+            return;
+        }
+        self.on_idle();
+        let mut queue = self.queue.lock();
+        if self.queue.key.kind.is_exclusive() {
+            queue.seen_busy_at = queue.seen_busy_at.max(Some(sent_at));
+            drop(queue);
+            self.set_busy_until(sent_at.after(ttl));
+            if let Some(subscription) = self.current_subscription() {
+                subscription.skip_own_notifications();
+            }
+        } else if queue.is_exhausted {
+            // Any other waiter may have taken the permit that the head is waiting for.
+            queue.is_exhausted = !self.is_head();
+        } else {
+            // One grant usually means one released permit. Two in a row suggest more.
+            for _ in 0..ADMITTED_PER_GRANT {
+                if let Some(waiter) = queue.queued.pop_first() {
+                    queue.admit(waiter);
+                }
+            }
+        }
+    }
+}
+
+impl Drop for Waiter<'_> {
+    fn drop(&mut self) {
+        if self.queue.leave_if_unused() {
+            return;
+        }
+        let mut queue = self.queue.lock();
+        queue.queued.remove(&self.queue.ticket);
+        queue.senders.remove(&self.queue.ticket);
+        if let Role::Head(state) = &mut self.role {
+            std::mem::swap(&mut queue.head_state, state);
+        }
+        if queue.head == Some(self.queue.ticket) {
+            queue.promote_next();
+        }
+    }
+}
