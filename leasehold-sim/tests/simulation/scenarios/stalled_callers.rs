@@ -57,6 +57,7 @@ impl Kind {
 
 /// One client of each server.
 struct Process {
+    servers: Vec<Server>,
     apps: Vec<App>,
     _links: Vec<Impairment>,
 }
@@ -79,7 +80,11 @@ impl Process {
         let delay =
             |(app, extra): (&App, u64)| app.impair(Effect::Delay(ROUND_TRIP + millis(extra)));
         let _links = apps.iter().zip(0..).map(delay).collect();
-        Self { apps, _links }
+        Self {
+            servers: servers.to_vec(),
+            apps,
+            _links,
+        }
     }
 
     fn client(&self) -> &Client {
@@ -188,7 +193,7 @@ fn a_takeover_rolls_back_the_grant_that_a_stalled_head_has_not_read() {
 }
 
 #[test]
-fn a_call_that_stalls_at_any_point_keeps_a_lock_for_one_ttl_at_most() {
+fn a_call_that_stalls_after_its_first_grant_keeps_it_for_one_ttl() {
     simulate(async {
         let (process, other) = Process::pair().await;
         for kind in [Kind::Multi, Kind::Candidate, Kind::FencedRedLock] {
@@ -202,6 +207,46 @@ fn a_call_that_stalls_at_any_point_keeps_a_lock_for_one_ttl_at_most() {
             assert!(now() - started > TTL - secs(1), "{name}");
             resume(vec![stalled]).await;
         }
+    });
+}
+
+#[test]
+fn a_job_that_stalls_before_its_run_is_run_by_another_replica() {
+    simulate(async {
+        let (process, other) = Process::pair().await;
+        let job = |process: &Process, name: &str| process.client().job(name, secs(365 * 86_400));
+        drop(job(&process, "scripts").try_start().await.unwrap());
+        // The call reads, acquires, reads again and claims.
+        for round_trips in 0..4 {
+            let name = &format!("job:{round_trips}");
+            let (first, second) = (job(&process, name), job(&other, name));
+            let mut stalled = Box::pin(first.try_start());
+            let time = ROUND_TRIP * round_trips + ROUND_TRIP / 2;
+            assert!(timeout(time, &mut stalled).await.is_none(), "{name}");
+            sleep(TTL + secs(1)).await;
+            let started = second.try_start().await.unwrap();
+            assert!(started.is_ok(), "{name}");
+            assert!(stalled.await.unwrap().is_err(), "{name}");
+        }
+    });
+}
+
+#[test]
+fn a_reentry_that_stalls_after_a_failure_does_not_keep_the_lock() {
+    simulate(async {
+        let (process, other) = Process::pair().await;
+        let client = process.client();
+        let mutex = client.mutex("x").owner(&client.owner());
+        let guard = mutex.lock().await.unwrap();
+        let server = process.servers[0];
+        server.set_config("min-replicas-to-write", "1").await;
+        let mut stalled = Box::pin(mutex.lock());
+        // The call spends nearly all of this time between its retries.
+        assert!(timeout(secs(2), &mut stalled).await.is_none());
+        server.set_config("min-replicas-to-write", "0").await;
+        drop(guard);
+        drop(other.acquire(Kind::Mutex, "x", TTL + secs(1)).await);
+        stalled.await.unwrap().release().await.unwrap();
     });
 }
 
@@ -254,11 +299,11 @@ fn a_caller_that_is_always_late_learns_of_an_outage() {
             loop {
                 match (&mut call).now_or_never() {
                     Some(result) => break result,
-                    None => sleep(secs(3)).await,
+                    None => sleep(secs(10)).await,
                 }
             }
         };
-        let result = timeout(secs(30), polled_slowly).await.unwrap();
+        let result = timeout(secs(120), polled_slowly).await.unwrap();
         assert!(result.is_err_and(|error| error.is_retryable()));
     });
 }

@@ -24,6 +24,7 @@
 use std::ops::ControlFlow;
 use std::pin::pin;
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 
@@ -38,7 +39,7 @@ use crate::engine::hold::scope::is_in_scope;
 use crate::engine::send::budget::Budget;
 use crate::engine::send::own_releases::OwnReleases;
 use crate::engine::spec::request::{AcquireRequest, WaitLimit};
-use crate::engine::stall::Patience;
+use crate::engine::stall::STALL_TIME;
 use crate::engine::stall::call::{Caller, restartable};
 use crate::engine::stall::monitor::UnreturnedHolds;
 use crate::engine::state::Engine;
@@ -160,14 +161,15 @@ pub(super) struct Acquisition<'a> {
     pub(super) caller: &'a Caller,
     pub(super) sender: Sender<'a>,
     pub(super) may_need_rollback: Option<InFlightGuard<&'a Reaper>>,
-    /// Exists while the call may have permits without a lease.
+    /// Exists while the call may have something that would not expire if it stalled.
     pub(super) unreturned: Option<Arc<UnreturnedHolds>>,
     pub(super) position: Position<'a>,
     pub(super) budget: Budget,
     pub(super) own_releases: OwnReleases,
     pub(super) seen: Seen,
-    /// How long after its request's deadline a failure must be read to count as a stall.
-    pub(super) patience: Patience,
+    /// How late a failure must be read to count as a stall. It doubles each time, without a limit, so
+    /// that a caller that is always late still learns of an outage.
+    pub(super) stall_threshold: Duration,
 }
 
 pub(super) enum Phase {
@@ -214,7 +216,7 @@ impl<'a> Acquisition<'a> {
             own_releases: OwnReleases::new(budget.limit),
             budget,
             seen: Seen::Nothing,
-            patience: Patience::INITIAL,
+            stall_threshold: STALL_TIME,
         }
     }
 

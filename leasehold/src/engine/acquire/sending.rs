@@ -11,7 +11,7 @@ use super::owner_call::OwnerCall;
 use super::sender::Sender;
 use crate::engine::context::reaper::InFlightGuard;
 use crate::engine::send::own_releases::OwnReleases;
-use crate::engine::stall::Patience;
+use crate::engine::stall::STALL_TIME;
 use crate::error::{Error, Result};
 use crate::model::Timestamp;
 use crate::model::grace::Claim;
@@ -45,18 +45,12 @@ impl Acquisition<'_> {
             }
             Ok(Reply::Refused(reply)) => self.on_refusal(reply, now)?,
             Ok(Reply::Retry) => Phase::Ready,
-            Ok(Reply::Expired) => {
-                // Only a stall leaves a reply unread until its deadline. Before that, the cause may
-                // also be a store that is slower than the lease.
-                if self.patience == Patience::INITIAL || self.now() >= options.time.deadline {
-                    self.on_stall(&lease_expired())
-                } else {
-                    self.on_failure(now, lease_expired())
-                }
+            Ok(Reply::Expired) if self.may_have_stalled(now, options.time.deadline) => {
+                self.on_stall(&lease_expired())
             }
+            Ok(Reply::Expired) => self.on_failure(now, lease_expired()),
             Err(AcquireError::Other(error)) if is_transient(&error) => {
-                let delay = self.now().since(options.time.deadline);
-                if self.patience.is_exceeded_by(delay) {
+                if self.now().since(options.time.deadline) >= self.stall_threshold {
                     self.on_stall(&error)
                 } else {
                     self.on_failure(now, error)
@@ -67,6 +61,9 @@ impl Acquisition<'_> {
         if !self.sender.is_unresolved() {
             self.may_need_rollback = None;
             self.unreturned = None;
+        } else if self.sender.owner().is_some_and(OwnerCall::has_entry) {
+            // The entry keeps the hold renewed, also after the owner's last guard is dropped.
+            self.preempt_after(self.request.term.ttl().as_duration());
         }
         Ok(ControlFlow::Continue(next))
     }
@@ -85,8 +82,7 @@ impl Acquisition<'_> {
         shared.shutdown.check()?;
         if self.request.kind.takes_unleased_permits() {
             // Such permits never expire, and a rollback needs the store's record of the request.
-            let watch = || (self.engine.stalls).watch_holds(self.caller, IDEMPOTENCY_TTL / 2);
-            self.unreturned.get_or_insert_with(watch);
+            self.preempt_after(IDEMPOTENCY_TTL / 2);
         }
         self.own_releases.before_request(shared, self.request);
         let is_hand_off = self.position.on_request(now);
@@ -100,6 +96,12 @@ impl Acquisition<'_> {
             optimistic: is_hand_off || !self.position.takes_turns(),
             track: self.position.must_track(),
         })
+    }
+
+    /// Makes the client preempt this call if it stalls for `limit` while it may have the lock.
+    fn preempt_after(&mut self, limit: Duration) {
+        let watch = || self.engine.stalls.watch_holds(self.caller, limit);
+        self.unreturned.get_or_insert_with(watch);
     }
 
     async fn exchange(
@@ -159,7 +161,7 @@ impl Acquisition<'_> {
     fn on_busy(&mut self, reply: Acquired, sent_at: Timestamp) -> Phase {
         self.seen = Seen::Busy;
         self.budget.end_outage();
-        self.patience = Patience::INITIAL;
+        self.stall_threshold = STALL_TIME;
         let may_wait = self.budget.may_wait(self.now());
         if let Acquired::OtherBusy(index) = reply {
             let has_moved = may_wait && self.position.move_to(index);
@@ -191,9 +193,18 @@ impl Acquisition<'_> {
         released.ok_or_else(|| Error::Timeout(deadline.since(sent_at)))
     }
 
+    /// Returns `true` if a stall may be why the grant of a request from `sent_at` has expired.
+    ///
+    /// Only a stall leaves a reply unread until its `deadline`. Before that, the cause may also be a
+    /// store that is slower than the lease, so only the first such grant is disregarded.
+    fn may_have_stalled(&self, sent_at: Timestamp, deadline: Timestamp) -> bool {
+        let is_first = self.stall_threshold == STALL_TIME;
+        is_first || self.now() >= deadline.max(sent_at.after(self.stall_threshold))
+    }
+
     /// Retries after a failure that this call has read late, which is no outage.
     fn on_stall(&mut self, error: &Error) -> Phase {
-        self.patience.double();
+        self.stall_threshold = self.stall_threshold.saturating_mul(2);
         self.give_up_uncounted_grant(error);
         self.budget.end_outage();
         self.position.on_idle();

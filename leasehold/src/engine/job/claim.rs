@@ -7,38 +7,30 @@ use super::report::Reporter;
 use crate::engine::release::owned_hold::OwnedHold;
 use crate::model::job_status::RunOutcome;
 
-/// The mutex of a run whose claim is in flight.
-///
-/// The work has not started, so dropping this records the run as interrupted, and another caller
-/// can resume it. That write does nothing if the store has not executed the claim.
-pub(super) struct PendingClaim<'a> {
-    hold: OwnedHold,
-    reporter: Reporter<'a>,
-    /// `None` once the claim has a result.
-    on_cancel: Option<Recorder>,
+/// Makes the release of `hold` record its run as interrupted, so that another caller can resume it.
+/// That write does nothing if the store has not executed the claim.
+pub(super) fn interrupt_on_release(hold: &mut OwnedHold, recorder: Recorder) {
+    recorder.set_outcome(RunOutcome::Interrupted);
+    hold.before_release = Some(Arc::new(recorder));
 }
 
+/// Reports a claim as canceled if it is dropped before it has a result.
+pub(super) struct PendingClaim<'a>(Option<Reporter<'a>>);
+
 impl<'a> PendingClaim<'a> {
-    pub(super) fn new(hold: OwnedHold, reporter: Reporter<'a>, recorder: Recorder) -> Self {
-        Self {
-            hold,
-            reporter,
-            on_cancel: Some(recorder),
-        }
+    pub(super) fn new(reporter: Reporter<'a>) -> Self {
+        Self(Some(reporter))
     }
 
-    pub(super) fn finish(mut self) -> OwnedHold {
-        self.on_cancel = None;
-        self.hold.take()
+    pub(super) fn finish(mut self) {
+        self.0 = None;
     }
 }
 
 impl Drop for PendingClaim<'_> {
     fn drop(&mut self) {
-        if let Some(recorder) = self.on_cancel.take() {
-            self.reporter.canceled_claim();
-            recorder.set_outcome(RunOutcome::Interrupted);
-            self.hold.before_release = Some(Arc::new(recorder));
+        if let Some(reporter) = &self.0 {
+            reporter.canceled_claim();
         }
     }
 }

@@ -7,6 +7,7 @@
 //!
 //! Step 1 keeps a caller with nothing to run from making the mutex busy for one that has. A caller
 //! that is told to stop tries to finish step 4, because the claim would otherwise have no run.
+//! A caller that is not polled for one TTL during steps 3 or 4 gives up the mutex, and starts over.
 
 mod claim;
 pub(super) mod recorder;
@@ -17,7 +18,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use self::claim::PendingClaim;
+use self::claim::{PendingClaim, interrupt_on_release};
 use self::recorder::Recorder;
 pub(crate) use self::report::Reported;
 use self::report::Reporter;
@@ -27,6 +28,7 @@ use super::context::stop::Stop;
 use super::hold::Hold;
 use super::hold::client_record::host_name;
 use super::release::owned_hold::OwnedHold;
+use super::send::budget::Budget;
 use super::spec::request::{AcquireRequest, WaitLimit};
 use super::state::Engine;
 use crate::error::{Error, Refusal, Result};
@@ -140,7 +142,10 @@ impl Job<'_> {
             };
             let first_limit = limit();
             let result = match due.await {
-                Ok(Ok(due)) => self.start(due, first_limit).await.map(Ok),
+                Ok(Ok(due)) => match self.start(due, first_limit).await.transpose() {
+                    Some(started) => started.map(Ok),
+                    None => continue,
+                },
                 Ok(Err(Skipped {
                     plan: Plan::RetryIn(delay),
                     starts_in,
@@ -212,7 +217,8 @@ impl Job<'_> {
             };
             due.hold.hold().set_stop(stop);
             match stop.limit(shared, self.start(due, UNBOUNDED)).await {
-                Ok(started) => return Ok(Some(started)),
+                Ok(Some(started)) => return Ok(Some(started)),
+                Ok(None) => {}
                 Err(error) if stop.is_requested() && error.is_retryable() => return Ok(None),
                 Err(error) => self.back_off(error).await?,
             }
@@ -262,33 +268,29 @@ impl Job<'_> {
             }
             other => other,
         };
-        let grant = match planner.plan() {
+        let locked = match planner.plan() {
             _ if self.has_passed(wanted, planner) => None,
             Plan::StandBy if !limit.may_wait() => None,
-            Plan::Run | Plan::Repeat(_) | Plan::StandBy => {
-                acquire(self.engine, &self.mutex, limit).await?
-            }
+            Plan::Run | Plan::Repeat(_) | Plan::StandBy => self.acquire_and_read(limit).await?,
             Plan::RetryIn(_) | Plan::Done | Plan::Overlapped | Plan::TooLate => None,
         };
-        let Some(grant) = grant else {
+        let waiting_since = planner.progress.now;
+        let Some((hold, planner)) = locked else {
             let mut skipped = Skipped::new(planner);
             skipped.starts_in = (skipped.starts_in).saturating_sub(clock.now().since(asked_at));
             return Ok(Err(skipped));
         };
-        let waiting_since = planner.progress.now;
-        let planner = self.read(limit).await?;
         self.report().abandoned_runs(&planner.record, waiting_since);
         let is_wanted = !self.has_passed(wanted, &planner);
         let Some(run) = planner.due_run(host_name()).filter(|_| is_wanted) else {
             // Nothing ran under the lock, and an unconfirmed release continues in the background.
-            let _ = grant.hold.release().await;
+            let _ = hold.release().await;
             return Ok(Err(Skipped::new(&planner)));
         };
         let is_first = planner.plan() == Plan::Run;
         if is_first {
             self.report().first_run(&planner);
         }
-        let hold = grant.hold;
         let read_at = clock.now();
         Ok(Ok(Due {
             run,
@@ -297,6 +299,31 @@ impl Job<'_> {
             is_first,
             has_record: planner.has_record,
         }))
+    }
+
+    /// Acquires the mutex, and reads the store under it. Returns `None` if the mutex stays busy.
+    async fn acquire_and_read(&self, limit: WaitLimit) -> Result<Option<(OwnedHold, Planner<'_>)>> {
+        let clock = self.engine.shared.clock;
+        let budget = Budget::new(limit, clock.now());
+        loop {
+            let remaining = budget.remaining_limit(clock.now());
+            let Some(grant) = acquire(self.engine, &self.mutex, remaining).await? else {
+                return Ok(None);
+            };
+            if let Some((hold, planner)) = self.keep_during(grant.hold, self.read(limit)).await {
+                return Ok(Some((hold, planner?)));
+            }
+        }
+    }
+
+    /// Returns `None` if the caller has stalled during `step`, so that `hold` was released.
+    async fn keep_during<T>(
+        &self,
+        hold: OwnedHold,
+        step: impl Future<Output = T>,
+    ) -> Option<(OwnedHold, T)> {
+        let ttl = self.mutex.term.ttl().as_duration();
+        self.engine.stalls.keep_during(hold, ttl, step).await
     }
 
     /// Returns `true` if the `wanted` period is over, and warns unless it is known to be claimed.
@@ -338,8 +365,8 @@ impl Job<'_> {
         Ok(planner)
     }
 
-    /// Claims the period, and starts to record the run.
-    async fn start(&self, due: Due, limit: WaitLimit) -> Result<Started> {
+    /// Claims the period, and starts to record the run. Returns `None` if the caller has stalled.
+    async fn start(&self, mut due: Due, limit: WaitLimit) -> Result<Option<Started>> {
         let run = due.run;
         let hold = Arc::clone(due.hold.hold());
         let recorder = |is_stored| {
@@ -351,17 +378,22 @@ impl Job<'_> {
                 is_stored,
             )
         };
-        let pending = PendingClaim::new(due.hold, self.report(), recorder(due.has_record));
-        let is_recorded = self.claim(&hold, &run, due.is_first, limit).await;
-        let mut owned = pending.finish();
+        interrupt_on_release(&mut due.hold, recorder(due.has_record));
+        let pending = PendingClaim::new(self.report());
+        let claim = self.claim(&hold, &run, due.is_first, limit);
+        let Some((mut owned, is_recorded)) = self.keep_during(due.hold, claim).await else {
+            return Ok(None);
+        };
+        pending.finish();
+        owned.before_release = None;
         let recorder = Arc::new(recorder(is_recorded?));
         owned.before_release = Some(Arc::<Recorder>::clone(&recorder));
         hold.check_not_lost()?;
-        Ok(Started {
+        Ok(Some(Started {
             run,
             hold: owned,
             recorder,
-        })
+        }))
     }
 
     /// Records the claim, and returns whether the store has accepted the record of the run too.

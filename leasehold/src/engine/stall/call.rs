@@ -84,7 +84,6 @@ impl<T> Drop for Preemptible<T> {
 trait AnyCall: Send + Sync {
     fn overdue_by(&self, now: Timestamp) -> Option<Duration>;
     fn probe(&self, patience: Patience, now: Timestamp);
-    fn wake(&self, now: Timestamp);
 }
 
 impl<T> AnyCall for Mutex<Call<T>> {
@@ -99,10 +98,6 @@ impl<T> AnyCall for Mutex<Call<T>> {
         {
             call.future = None;
         }
-    }
-
-    fn wake(&self, now: Timestamp) {
-        self.probe(Patience(Duration::MAX), now);
     }
 }
 
@@ -142,9 +137,7 @@ impl Caller {
 
     /// Probes the caller without preempting it.
     pub(in crate::engine) fn wake(&self, now: Timestamp) {
-        if let Some(call) = self.call.upgrade() {
-            call.wake(now);
-        }
+        self.with_patience(Patience(Duration::MAX)).probe(now);
     }
 
     /// Probes the caller, and preempts it if it has stalled. That needs any lock that its future does.

@@ -25,10 +25,6 @@ pub(super) struct Patience(Duration);
 impl Patience {
     pub(super) const INITIAL: Self = Self(STALL_TIME);
 
-    pub(super) fn is_exceeded_by(self, delay: Duration) -> bool {
-        delay >= self.0
-    }
-
     pub(super) fn double(&mut self) {
         self.0 = (self.0 * 2).min(MAX_PATIENCE);
     }
@@ -59,7 +55,7 @@ impl Suspended {
             self.wake();
             self.woken_at = Some(now);
         }
-        patience.is_exceeded_by(self.overdue_by(now))
+        self.overdue_by(now) >= patience.0
     }
 
     /// Returns how long ago the caller was woken, or zero if it was not.

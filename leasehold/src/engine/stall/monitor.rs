@@ -4,9 +4,9 @@ use std::convert::Infallible;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use tokio::sync::Notify;
+use tokio::sync::{Notify, oneshot};
 
-use super::call::Caller;
+use super::call::{Caller, Preemptible};
 use super::{Patience, STALL_TIME};
 use crate::model::Timestamp;
 use crate::store::Clock;
@@ -54,6 +54,32 @@ impl StallMonitor {
         let holds = Arc::new(UnreturnedHolds(caller));
         self.watch(&holds);
         holds
+    }
+
+    /// Keeps `hold` until `work` completes. If the caller stalls for `limit` before that, this drops
+    /// `hold` at once, and returns `None` at the next poll.
+    pub(in crate::engine) async fn keep_during<H: Send + 'static, T>(
+        &self,
+        hold: H,
+        limit: Duration,
+        work: impl Future<Output = T>,
+    ) -> Option<(H, T)> {
+        let (is_working, has_worked) = oneshot::channel::<()>();
+        let mut keeper = Preemptible::new(Patience::INITIAL, |caller| {
+            let unreturned = self.watch_holds(&caller, limit);
+            async move {
+                let _ = has_worked.await;
+                drop(unreturned);
+                hold
+            }
+        });
+        let output = tokio::select! {
+            biased;
+            _ = &mut keeper => return None,
+            output = work => output,
+        };
+        drop(is_working);
+        Some((keeper.await?, output))
     }
 
     pub(in crate::engine) async fn run(&self, clock: Clock) -> Infallible {

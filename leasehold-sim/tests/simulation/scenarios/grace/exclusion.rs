@@ -22,6 +22,8 @@ enum Fault {
     Restart,
     Flush,
     Crash,
+    /// The master is frozen until the sentinels have replaced it, and then resumes.
+    Hang,
     /// The sentinels replace a master that works, and the holder reaches none of them.
     Switchover,
     /// Only the holder reaches the old master.
@@ -61,6 +63,9 @@ async fn lose_lock(builder: ClientBuilder, topology: Topology, fault: Fault) -> 
     let new = replica.unwrap_or(old);
     if let Some(replica) = replica {
         servers.promote(replica).await;
+        if fault == Fault::Hang {
+            old.set_paused(false);
+        }
         // The rival learns of the new master.
         sleep(secs(2)).await;
     }
@@ -93,11 +98,12 @@ async fn inject(fault: Fault, servers: &Deployment, holder: &App, rival: &App) -
             servers.switch_over(master, replica.unwrap()).await;
             return impairments;
         }
-        Fault::Restart | Fault::Flush | Fault::Crash => {}
+        Fault::Restart | Fault::Flush | Fault::Crash | Fault::Hang => {}
     }
     let silence = holder.impair(Effect::Silence);
     match fault {
         Fault::Flush => master.query(&["FLUSHALL"]).await,
+        Fault::Hang => master.set_paused(true),
         _ => master.kill(),
     }
     if fault == Fault::Restart {
@@ -129,6 +135,11 @@ fn a_failover_behind_one_address_gives_two_holders_only_without_the_grace() {
 #[test]
 fn a_sentinel_failover_gives_two_holders_only_without_the_grace() {
     assert_grace_prevents_two_holders(Topology::Sentinel, Fault::Crash);
+}
+
+#[test]
+fn a_hung_sentinel_master_gives_two_holders_only_without_the_grace() {
+    assert_grace_prevents_two_holders(Topology::Sentinel, Fault::Hang);
 }
 
 #[test]
