@@ -79,7 +79,10 @@ impl LeaseTerm {
 /// Why a hold was lost.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum LossReason {
-    Expired,
+    FixedLeaseEnded,
+    MaxHoldReached,
+    /// The lease expired although the client should have renewed it.
+    NotRenewed,
     /// A caller's request found that the store no longer has the hold.
     NotInStore,
     /// The watchdog found that the store no longer has the hold.
@@ -92,10 +95,11 @@ pub(crate) enum LossReason {
 impl LossReason {
     pub(crate) const fn message(self) -> &'static str {
         match self {
-            Self::Expired => {
-                "the lease expired (typical causes: the work outlasted a fixed lease or the \
-                 maximum hold time, or a server outage, a paused process or, without the renewal \
-                 thread, a blocked runtime prevented renewal)"
+            Self::FixedLeaseEnded => "its fixed lease expired before it was released",
+            Self::MaxHoldReached => "the lease expired because `max_hold` was reached",
+            Self::NotRenewed => {
+                "the lease expired because no renewal succeeded in time (typical causes: a server \
+                 outage, a paused process or, without the renewal thread, a blocked runtime)"
             }
             Self::NotInStore => {
                 "it is no longer in the store (typical causes: a force-unlock, a deleted or \
@@ -171,9 +175,22 @@ impl Tracker {
     /// Returns how the hold ended, if it has by `now`. Records an expiry, which is final.
     pub(crate) fn end(&mut self, now: Timestamp) -> Option<End> {
         if self.end.is_none() && now >= self.deadline {
-            self.end = Some(End::Lost(LossReason::Expired));
+            self.end = Some(End::Lost(self.cause_of_expiry()));
         }
         self.end
+    }
+
+    fn cause_of_expiry(&self) -> LossReason {
+        let LeaseTerm::Renewed { ttl, max_hold } = self.term else {
+            return LossReason::FixedLeaseEnded;
+        };
+        // If the next request was still meant to renew the lease, that request has failed.
+        let next_request = self.confirmed_at.after(ttl.period());
+        if max_hold.is_some_and(|limit| next_request >= self.acquired_at.after(limit)) {
+            LossReason::MaxHoldReached
+        } else {
+            LossReason::NotRenewed
+        }
     }
 
     pub(crate) fn state(&mut self, now: Timestamp) -> LeaseState {
@@ -368,6 +385,23 @@ mod tests {
         lease.confirm(at(110), None, at(110));
         lease.reenter(renewed().term(), at(105), at(111));
         assert_eq!(lease.due(Duration::MAX), at(115));
+    }
+
+    #[test]
+    fn an_expiry_is_due_to_max_hold_only_if_no_renewal_was_missed() {
+        let term = LeaseTerm::Renewed {
+            ttl: Ttl::DEFAULT,
+            max_hold: Some(SECOND * 25),
+        };
+        let cause = |renewals: &[u32]| {
+            let mut lease = Tracker::granted(term, at(100));
+            for &time in renewals {
+                lease.confirm(at(time), Some(Ttl::DEFAULT), at(time));
+            }
+            lease.end(at(200)).and_then(End::loss)
+        };
+        assert_eq!(cause(&[110]), Some(LossReason::NotRenewed));
+        assert_eq!(cause(&[110, 120]), Some(LossReason::MaxHoldReached));
     }
 
     #[test]

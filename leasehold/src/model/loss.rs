@@ -16,7 +16,8 @@ pub enum Loss {
     /// The lease expired.
     ///
     /// The work outlasted a fixed lease or the maximum hold time, or no renewal succeeded in time.
-    /// [`Lease::renewal_error`](crate::Lease::renewal_error) tells why renewals failed.
+    /// [`Lease::renewal_error`](crate::Lease::renewal_error) tells why renewals failed. The `lost`
+    /// event and the error of `with` or `release` name the cause.
     Expired,
     /// The store no longer had the lock, although its lease had not expired.
     ///
@@ -31,16 +32,21 @@ pub enum Loss {
 impl Loss {
     const fn message(self) -> &'static str {
         match self {
-            Self::Expired => LossReason::Expired.message(),
+            Self::Expired => {
+                "the lease expired (the work outlasted a fixed lease or `max_hold`, or no renewal \
+                 succeeded in time)"
+            }
             Self::Removed => LossReason::NotInStore.message(),
             Self::ClientClosed => LossReason::ClientClosed.message(),
         }
     }
 
-    /// Drops the detail of which request detected the loss.
+    /// Drops the cause of an expiry, and which request has detected a removal.
     pub(crate) const fn of(reason: LossReason) -> Self {
         match reason {
-            LossReason::Expired => Self::Expired,
+            LossReason::FixedLeaseEnded | LossReason::MaxHoldReached | LossReason::NotRenewed => {
+                Self::Expired
+            }
             LossReason::NotInStore | LossReason::MissingAtRenewal | LossReason::NoMajority => {
                 Self::Removed
             }

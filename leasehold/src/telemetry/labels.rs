@@ -94,12 +94,26 @@ label! {
 impl From<LossReason> for LossLabel {
     fn from(reason: LossReason) -> Self {
         match reason {
-            LossReason::Expired => Self::Expired,
+            LossReason::FixedLeaseEnded | LossReason::MaxHoldReached | LossReason::NotRenewed => {
+                Self::Expired
+            }
             LossReason::NotInStore | LossReason::MissingAtRenewal | LossReason::NoMajority => {
                 Self::KeyMissing
             }
             LossReason::ClientClosed => Self::Closed,
         }
+    }
+}
+
+/// Returns the `cause` of the `lost` event, which refines its [`LossLabel`].
+pub(super) const fn loss_cause(reason: LossReason) -> &'static str {
+    match reason {
+        LossReason::FixedLeaseEnded => "fixed_lease",
+        LossReason::MaxHoldReached => "max_hold",
+        LossReason::NotRenewed => "not_renewed",
+        LossReason::NotInStore | LossReason::MissingAtRenewal => "removed",
+        LossReason::NoMajority => "no_majority",
+        LossReason::ClientClosed => "closed",
     }
 }
 

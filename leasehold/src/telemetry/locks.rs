@@ -11,6 +11,7 @@ use tracing::{Span, debug_span};
 
 use super::labels::{
     AcquireOutcome, CONFIG_TARGET, LossLabel, ReleaseOutcome, ReleasedBy, TARGET, WakeCause, event,
+    loss_cause,
 };
 use super::metrics::{Metrics, Presence, VoteCounters, count_job_runs, set_job_times};
 use super::relay::{emit, relay};
@@ -218,6 +219,7 @@ impl Telemetry {
                 hold = id.as_str(),
                 store = this.store,
                 reason = label.as_str(),
+                cause = loss_cause(reason),
                 "lock lost: {}",
                 reason.message()
             );
