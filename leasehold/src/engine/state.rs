@@ -29,6 +29,7 @@ use crate::op::Operation;
 use crate::store::recovery::{RecoveryDir, RecoveryFile};
 use crate::store::url::StoreUrl;
 use crate::store::{Clock, Purpose, SharedClientInfo, Store};
+use crate::telemetry::HAS_METRICS;
 
 /// How long a detached request is retried. Stores keep its idempotency key for twice as long.
 const DETACHED_TIMEOUT: Duration = Duration::from_secs(30);
@@ -102,10 +103,8 @@ impl Engine {
             config.key_tracking,
             subscriptions.reconnects(),
         ));
-        if cfg!(feature = "metrics")
-            && let Some(address) = config.url.as_ref().and_then(StoreUrl::address)
-        {
-            report_connection(&shared, address);
+        if HAS_METRICS && let Some(address) = config.url.as_ref().and_then(StoreUrl::address) {
+            report_connection(&shared, &address);
         }
         let record = RecordRefresher::new(&shared, config.client_info);
         let watchdog = Watchdog::start(&shared, &record, &subscriptions);

@@ -117,7 +117,6 @@ pub(super) const fn loss_cause(reason: LossReason) -> &'static str {
     }
 }
 
-#[cfg(feature = "metrics")]
 label! {
     /// A server's result for a RedLock request.
     VoteLabel {

@@ -14,6 +14,7 @@ use super::labels::{
     loss_cause,
 };
 use super::metrics::{Metrics, Presence, VoteCounters, count_job_runs, set_job_times};
+use super::recorder::HAS_METRICS;
 use super::relay::{emit, relay};
 use crate::error::Error;
 use crate::model::job_status::RunOutcome;
@@ -83,7 +84,7 @@ impl Telemetry {
         outcome: AcquireOutcome,
         waited: impl FnOnce() -> Duration,
     ) {
-        if span.is_disabled() && !cfg!(feature = "metrics") {
+        if span.is_disabled() && !HAS_METRICS {
             return;
         }
         let waited = waited();
@@ -134,7 +135,7 @@ impl Telemetry {
     }
 
     pub(crate) fn hold_ended(self: &Arc<Self>, held_for: impl FnOnce() -> Option<Duration>) {
-        if cfg!(feature = "metrics") {
+        if HAS_METRICS {
             let (this, held_for) = (Arc::clone(self), held_for());
             relay(move || {
                 this.metrics.add_holds(-1.0);
@@ -151,7 +152,7 @@ impl Telemetry {
             .labeled_names
             .lock()
             .unwrap_or_else(PoisonError::into_inner);
-        if cfg!(feature = "metrics") && names.len() < MAX_LABELED_NAMES {
+        if HAS_METRICS && names.len() < MAX_LABELED_NAMES {
             names.insert(name.clone());
         }
         if names.contains(name) {

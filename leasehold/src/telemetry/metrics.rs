@@ -1,10 +1,9 @@
-//! Records metrics with the application's recorder. Requires the `metrics` feature.
+//! The names, labels and descriptions of the metrics.
 
 use std::time::Duration;
 
-use metrics::{Counter, Gauge, Histogram, Unit, counter, gauge, histogram};
-
 use super::labels::{AcquireOutcome, LossLabel, VoteLabel, WakeCause};
+use super::recorder::{Counter, Gauge, HAS_METRICS, Histogram, Unit};
 use super::relay::relay;
 use crate::error::Answer;
 
@@ -47,17 +46,18 @@ impl Metrics {
         for reason in LossLabel::ALL {
             losses(store, reason).increment(0);
         }
-        counter!(RECOVERED, "store" => store).increment(0);
+        Counter::new(RECOVERED, &[("store", store)]).increment(0);
         Self {
-            waits: AcquireOutcome::ALL
-                .map(|outcome| histogram!(WAIT, "store" => store, "outcome" => outcome.as_str())),
-            waiters: gauge!(WAITERS, "store" => store),
-            holds: gauge!(HOLDS, "store" => store),
-            hold_time: histogram!(HOLD_TIME, "store" => store),
-            margin: histogram!(MARGIN, "store" => store),
+            waits: AcquireOutcome::ALL.map(|outcome| {
+                Histogram::new(WAIT, &[("store", store), ("outcome", outcome.as_str())])
+            }),
+            waiters: Gauge::new(WAITERS, &[("store", store)]),
+            holds: Gauge::new(HOLDS, &[("store", store)]),
+            hold_time: Histogram::new(HOLD_TIME, &[("store", store)]),
+            margin: Histogram::new(MARGIN, &[("store", store)]),
             store,
             wakes: WakeCause::ALL
-                .map(|cause| counter!(WAKES, "store" => store, "cause" => cause.as_str())),
+                .map(|cause| Counter::new(WAKES, &[("store", store), ("cause", cause.as_str())])),
         }
     }
 
@@ -86,7 +86,7 @@ impl Metrics {
     }
 
     pub(super) fn recovered(&self) {
-        counter!(RECOVERED, "store" => self.store).increment(1);
+        Counter::new(RECOVERED, &[("store", self.store)]).increment(1);
     }
 
     pub(super) fn woken(&self, cause: WakeCause) {
@@ -95,16 +95,19 @@ impl Metrics {
 }
 
 fn losses(store: &'static str, reason: LossLabel) -> Counter {
-    counter!(LOSSES, "store" => store, "reason" => reason.as_str())
+    Counter::new(LOSSES, &[("store", store), ("reason", reason.as_str())])
 }
 
 pub(super) fn count_reconnect(connection: &'static str) {
-    counter!(RECONNECTS, "connection" => connection).increment(1);
+    Counter::new(RECONNECTS, &[("connection", connection)]).increment(1);
 }
 
 pub(super) fn count_job_runs(store: &'static str, lock: &str, outcome: &'static str, runs: u64) {
-    let lock = lock.to_owned();
-    counter!(JOB_RUNS, "store" => store, "lock" => lock, "outcome" => outcome).increment(runs);
+    Counter::new(
+        JOB_RUNS,
+        &[("store", store), ("lock", lock), ("outcome", outcome)],
+    )
+    .increment(runs);
 }
 
 pub(super) fn set_job_times(store: &'static str, lock: &str, times: [Option<u64>; 3]) {
@@ -112,7 +115,7 @@ pub(super) fn set_job_times(store: &'static str, lock: &str, times: [Option<u64>
         .into_iter()
         .zip(times)
     {
-        let gauge = gauge!(name, "store" => store, "lock" => lock.to_owned());
+        let gauge = Gauge::new(name, &[("store", store), ("lock", lock)]);
         if let Some(time) = time {
             gauge.set(Duration::from_millis(time));
         }
@@ -121,35 +124,38 @@ pub(super) fn set_job_times(store: &'static str, lock: &str, times: [Option<u64>
 
 /// Adds one to a gauge while it is set. Several clients can share the gauge.
 pub(crate) struct Presence {
-    gauge: Gauge,
+    /// `None` only during the drop.
+    gauge: Option<Gauge>,
     is_set: bool,
 }
 
 impl Presence {
-    pub(crate) fn connected(server: String) -> Self {
-        Self::new(gauge!(CONNECTED, "server" => server))
+    pub(crate) fn connected(server: &str) -> Self {
+        Self::new(Gauge::new(CONNECTED, &[("server", server)]))
     }
 
-    pub(crate) fn in_grace(server: String) -> Self {
-        Self::new(gauge!(GRACE, "server" => server))
+    pub(crate) fn in_grace(server: &str) -> Self {
+        Self::new(Gauge::new(GRACE, &[("server", server)]))
     }
 
     pub(super) fn leader(store: &'static str, lock: &str) -> Self {
-        Self::new(gauge!(LEADER, "store" => store, "lock" => lock.to_owned()))
+        Self::new(Gauge::new(LEADER, &[("store", store), ("lock", lock)]))
     }
 
     fn new(gauge: Gauge) -> Self {
         // Some recorders export only the series that have been written.
-        gauge.increment(0);
+        gauge.increment(0.0);
         Self {
-            gauge,
+            gauge: Some(gauge),
             is_set: false,
         }
     }
 
     pub(crate) fn set(&mut self, is_set: bool) {
-        if std::mem::replace(&mut self.is_set, is_set) != is_set {
-            let gauge = self.gauge.clone();
+        if HAS_METRICS
+            && std::mem::replace(&mut self.is_set, is_set) != is_set
+            && let Some(gauge) = self.gauge.clone()
+        {
             relay(move || gauge.increment(if is_set { 1.0 } else { -1.0 }));
         }
     }
@@ -158,8 +164,10 @@ impl Presence {
 impl Drop for Presence {
     fn drop(&mut self) {
         self.set(false);
-        let gauge = std::mem::replace(&mut self.gauge, Gauge::noop());
-        relay(move || drop(gauge));
+        // Dropping the last handle can run code of the recorder.
+        if let Some(gauge) = self.gauge.take().filter(|_| HAS_METRICS) {
+            relay(move || drop(gauge));
+        }
     }
 }
 
@@ -171,7 +179,14 @@ impl VoteCounters {
     pub(super) fn new(store: &'static str, index: usize) -> Self {
         Self(VoteLabel::ALL.map(|vote| {
             let server = (index + 1).to_string();
-            counter!(VOTES, "store" => store, "server" => server, "answer" => vote.as_str())
+            Counter::new(
+                VOTES,
+                &[
+                    ("store", store),
+                    ("server", &server),
+                    ("answer", vote.as_str()),
+                ],
+            )
         }))
     }
 
@@ -188,57 +203,57 @@ impl VoteCounters {
 }
 
 fn describe() {
-    metrics::describe_histogram!(
+    Histogram::describe(
         WAIT,
         Unit::Seconds,
-        "Duration of lock acquisition calls, by outcome"
+        "Duration of lock acquisition calls, by outcome",
     );
-    metrics::describe_gauge!(WAITERS, Unit::Count, "Calls currently waiting for a lock");
-    metrics::describe_gauge!(HOLDS, Unit::Count, "Locks currently held");
-    metrics::describe_histogram!(
+    Gauge::describe(WAITERS, Unit::Count, "Calls currently waiting for a lock");
+    Gauge::describe(HOLDS, Unit::Count, "Locks currently held");
+    Histogram::describe(
         MARGIN,
         Unit::Seconds,
-        "Time remaining on a lease when its renewal was confirmed"
+        "Time remaining on a lease when its renewal was confirmed",
     );
-    metrics::describe_counter!(LOSSES, Unit::Count, "Locks lost, by reason");
-    metrics::describe_counter!(RECOVERED, Unit::Count, "Locks of dead processes released");
-    metrics::describe_counter!(WAKES, Unit::Count, "Waiter wakeups, by cause");
-    metrics::describe_counter!(
+    Counter::describe(LOSSES, Unit::Count, "Locks lost, by reason");
+    Counter::describe(RECOVERED, Unit::Count, "Locks of dead processes released");
+    Counter::describe(WAKES, Unit::Count, "Waiter wakeups, by cause");
+    Counter::describe(
         VOTES,
         Unit::Count,
-        "Results of RedLock acquire requests, by server"
+        "Results of RedLock acquire requests, by server",
     );
-    metrics::describe_gauge!(
+    Gauge::describe(
         CONNECTED,
         Unit::Count,
-        "Clients that are connected to every master"
+        "Clients that are connected to every master",
     );
-    metrics::describe_gauge!(
+    Gauge::describe(
         GRACE,
         Unit::Count,
-        "Clients with a master in its failover grace"
+        "Clients with a master in its failover grace",
     );
-    metrics::describe_gauge!(
+    Gauge::describe(
         LEADER,
         Unit::Count,
-        "Whether this process leads an election"
+        "Whether this process leads an election",
     );
-    metrics::describe_counter!(JOB_RUNS, Unit::Count, "Runs of a job, by outcome");
-    metrics::describe_gauge!(
+    Counter::describe(JOB_RUNS, Unit::Count, "Runs of a job, by outcome");
+    Gauge::describe(
         JOB_SUCCESS,
         Unit::Seconds,
-        "Unix time of a job's last success"
+        "Unix time of a job's last success",
     );
-    metrics::describe_gauge!(
+    Gauge::describe(
         JOB_OVERDUE,
         Unit::Seconds,
-        "Unix time at which a whole period has passed without a success"
+        "Unix time at which a whole period has passed without a success",
     );
-    metrics::describe_gauge!(
+    Gauge::describe(
         JOB_FAILURE,
         Unit::Seconds,
-        "Unix time at which a job's latest run was last seen to have failed"
+        "Unix time at which a job's latest run was last seen to have failed",
     );
-    metrics::describe_histogram!(HOLD_TIME, Unit::Seconds, "Time for which locks were held");
-    metrics::describe_counter!(RECONNECTS, Unit::Count, "Reconnections, by connection type");
+    Histogram::describe(HOLD_TIME, Unit::Seconds, "Time for which locks were held");
+    Counter::describe(RECONNECTS, Unit::Count, "Reconnections, by connection type");
 }

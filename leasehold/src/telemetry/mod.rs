@@ -7,8 +7,8 @@
 mod connections;
 mod labels;
 mod locks;
-#[cfg_attr(not(feature = "metrics"), path = "no_metrics.rs")]
 mod metrics;
+mod recorder;
 mod relay;
 
 pub(crate) use connections::{
@@ -17,4 +17,5 @@ pub(crate) use connections::{
 pub(crate) use labels::{AcquireOutcome, ReleaseOutcome, ReleasedBy, WakeCause};
 pub(crate) use locks::{RenewSpan, Telemetry, in_span};
 pub(crate) use metrics::{Presence, VoteCounters};
+pub(crate) use recorder::HAS_METRICS;
 pub(crate) use relay::{emit, log, relay};

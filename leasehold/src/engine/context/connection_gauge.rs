@@ -11,9 +11,9 @@ use crate::telemetry::Presence;
 
 const INTERVAL: Duration = Duration::from_millis(500);
 
-pub(in crate::engine) fn report_connection(shared: &Arc<Shared>, address: String) {
+pub(in crate::engine) fn report_connection(shared: &Arc<Shared>, address: &str) {
     let client = Arc::clone(shared);
-    let mut in_grace = (shared.longest_lease).map(|_| Presence::in_grace(address.clone()));
+    let mut in_grace = (shared.longest_lease).map(|_| Presence::in_grace(address));
     let mut connected = Presence::connected(address);
     let mut sample = move |store: &Store| {
         connected.set(store.is_fully_connected());
