@@ -63,6 +63,6 @@ async fn an_upgrade_does_not_reuse_the_hold_id_of_a_refused_writer() {
     let preferred = lock.prefer_writers();
     tokio::select! {
         result = preferred.try_write_for(leasehold_test::LONG) => panic!("{result:?}"),
-        () = upgrade => {}
+        () = step("the upgrade", upgrade) => {}
     }
 }

@@ -193,7 +193,9 @@ async fn sentinels_need_three_different_ids() {
         sentinels.set(&[2], |report| report.id = id.map(|_| 2));
         let client = builder().lazy().connect(&sentinels.url()).await.unwrap();
         sentinels.are_known().await;
-        let error = client.mutex("x").lock().await.unwrap_err();
+        let error = leasehold_test::step("the error", client.mutex("x").lock())
+            .await
+            .unwrap_err();
         let is_named = error.to_string().contains(expected);
         assert!(matches!(error, Error::Config(_)) && is_named, "{error}");
         client.close().await;
