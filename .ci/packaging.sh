@@ -34,7 +34,7 @@ part_oldest() (
     cargo remove --quiet --dev axum rusqlite
     RUSTC_BOOTSTRAP=1 cargo generate-lockfile -Z direct-minimal-versions
     CARGO_PROFILE_DEV_DEBUG=false cargo test --locked --target-dir "$target" \
-        --features calendar,metrics,serde --test platform
+        --features calendar,metrics,metrics-0_25,serde --test platform
 )
 
 # Checks that the CLI installed under ROOT holds its lock while a job runs.

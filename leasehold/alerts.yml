@@ -32,6 +32,25 @@ groups:
         annotations:
           summary: Calls to acquire a lock fail.
 
+      # Raise the limit if your work holds a lock for longer. Elections and jobs do not count.
+      - alert: LeaseholdOldHold
+        expr: leasehold_oldest_hold_seconds > 60
+        for: 1m
+        annotations:
+          summary: "{{ $labels.instance }} has held a lock for {{ $value | humanizeDuration }}, and may hang."
+          description: >
+            `leasehold ls --sort age` lists the oldest holds and their processes. The waiting
+            clients log the lock and its holder as `long_wait`.
+
+      - alert: LeaseholdLongWait
+        expr: leasehold_longest_wait_seconds > 5
+        for: 1m
+        annotations:
+          summary: A call of {{ $labels.instance }} has waited {{ $value | humanizeDuration }} for a lock.
+          description: >
+            The event `long_wait` in its log names the lock and its holder. Either that holder
+            hangs, or the lock has too many callers.
+
       # While a replica waits for the job, this fires until five minutes after the next run starts.
       # The last term is for a process with new labels that only calls the `try_` methods.
       - alert: LeaseholdJobFailed

@@ -218,6 +218,41 @@ async fn axum_orders_rejects_only_the_locked_order() {
 }
 
 #[tokio::test]
+async fn prometheus_serves_histograms_and_gauges_over_http() {
+    let (server, port) = (Server::start().await, Port::reserve());
+    let address = format!("127.0.0.1:{}", port.number());
+    let mut example = command("prometheus", Some(&server.url()));
+    let mut child = example
+        .arg(&address)
+        .stdout(Stdio::piped())
+        .spawn()
+        .unwrap();
+    let mut lines = BufReader::new(child.stdout.take().unwrap()).lines();
+    within("the first order", lines.next_line())
+        .await
+        .unwrap()
+        .unwrap();
+
+    let mut stream = TcpStream::connect(&address).await.unwrap();
+    stream
+        .write_all(b"GET /metrics HTTP/1.0\r\n\r\n")
+        .await
+        .unwrap();
+    let mut page = String::new();
+    within("the page", stream.read_to_string(&mut page))
+        .await
+        .unwrap();
+    for series in [
+        r#"leasehold_wait_seconds_bucket{store="redis",group="orders",outcome="held",le="0.1"}"#,
+        r#"leasehold_hold_seconds_bucket{store="redis",group="orders",le="0.1"} 0"#,
+        r#"leasehold_oldest_hold_seconds{store="redis",group="orders"}"#,
+        r#"leasehold_longest_wait_seconds{store="redis"} 0"#,
+    ] {
+        assert!(page.contains(series), "{series}: {page}");
+    }
+}
+
+#[tokio::test]
 async fn rotating_credentials_keeps_its_lock_after_a_rotation() {
     let server = Server::start().await;
     let file = server.directory().join("token");

@@ -23,7 +23,7 @@ async fn pttl(server: &Server, key: &str) -> i64 {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_record_is_refreshed_only_while_a_lock_is_held() {
+async fn a_record_is_refreshed_only_while_the_client_uses_locks() {
     let memory = Memory::new();
     let client = Client::builder().memory(&memory);
     let mutex = client.mutex("m");
@@ -38,7 +38,7 @@ async fn a_record_is_refreshed_only_while_a_lock_is_held() {
         mutex.lock().await.unwrap().release().await.unwrap();
         tokio::task::yield_now().await;
     }
-    assert_eq!(records(&client).unwrap(), 0, "short holds write nothing");
+    assert_eq!(records(&client).unwrap(), 1, "a short hold writes it");
     let guard = mutex.lock().await.unwrap();
     for _ in 0..100 {
         sleep(3 * SECOND).await;

@@ -6,14 +6,15 @@ use std::process::Command;
 use std::sync::Arc;
 use std::time::Duration;
 
-use leasehold::{Client, Memory, RedLock};
+use leasehold::{Client, Memory, Mutex, RedLock};
 use leasehold_test::{
     DURABLE, HolderProcess, LONG, Server, TTL, eventually, isolated_async, spawn, waiters_parked,
 };
-use serde_json::json;
+use serde_json::{Value, json};
 use tokio::time::sleep;
 
 use crate::recorder::Recorder;
+use crate::subscriber::Subscriber;
 
 const RULES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../leasehold/alerts.yml");
 const CENTURY: Duration = Duration::from_secs(100 * 365 * 24 * 3600);
@@ -37,18 +38,20 @@ fn assert_alerts(before: &Scrape, after: &Scrape, alerts: &[&str]) {
         json!({"series": name, "values": values})
     });
     let firing = |name| json!({"labels": format!("{{alertname=\"Leasehold{name}\"}}"), "value": 1});
-    let test = json!({
-        "rule_files": [RULES],
-        "tests": [{
-            "interval": "1m",
-            "input_series": Vec::from_iter(series),
-            "promql_expr_test": [{
-                "expr": r#"max by (alertname) (ALERTS{alertstate="firing"})"#,
-                "eval_time": "20m",
-                "exp_samples": Vec::from_iter(alerts.iter().map(firing)),
-            }],
+    run_promtool(&json!({
+        "interval": "1m",
+        "input_series": Vec::from_iter(series),
+        "promql_expr_test": [{
+            "expr": r#"max by (alertname) (ALERTS{alertstate="firing"})"#,
+            "eval_time": "20m",
+            "exp_samples": Vec::from_iter(alerts.iter().map(firing)),
         }],
-    });
+    }));
+}
+
+#[track_caller]
+fn run_promtool(test: &Value) {
+    let test = json!({"rule_files": [RULES], "tests": [test]});
     let file = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(&file, test.to_string()).unwrap();
     let output = Command::new("promtool")
@@ -167,6 +170,86 @@ async fn a_job_is_overdue_after_a_period_without_a_success() {
                 .unwrap();
             assert_alerts(&metrics.scrape(), &metrics.scrape(), alerts);
         }
+    })
+    .await;
+}
+
+/// Starts `tasks` that each hold `mutex` for `hold`, and then rest for `rest`.
+fn keep_busy(mutex: &Mutex, tasks: usize, hold: Duration, rest: Duration) {
+    for mutex in vec![mutex.clone(); tasks] {
+        spawn(async move {
+            while mutex.with(async |_| sleep(hold).await).await.is_ok() {
+                sleep(rest).await;
+            }
+        });
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_healthy_hour_causes_no_warning_and_no_alert() {
+    isolated_async(async {
+        let (metrics, traces, memory) = (record_metrics(), Subscriber::default(), Memory::new());
+        tracing::subscriber::set_global_default(traces.clone()).unwrap();
+        memory.set_time(std::time::UNIX_EPOCH);
+        let (second, minute) = (Duration::from_secs(1), Duration::from_secs(60));
+        for replica in 0..3 {
+            let client = Client::builder().memory(&memory);
+            keep_busy(&client.mutex("orders"), 4, second, second * 20);
+            keep_busy(
+                &client.mutex(&format!("import:{replica}")),
+                1,
+                second * 45,
+                minute,
+            );
+            let (election, job) = (client.election("e"), client.job("j", minute * 5));
+            spawn(async move {
+                let _leader = election.campaign("").await.unwrap();
+                pending::<()>().await;
+            });
+            let work = async move |_, _| sleep(minute * 3).await;
+            spawn(async move { job.run_until(pending::<()>(), work).await });
+        }
+        let mut scrapes = vec![];
+        // The rules take the first five minutes after the Unix epoch for a failure at time 0.
+        for _ in 0..=66 * 4 {
+            scrapes.push(metrics.scrape());
+            sleep(second * 15).await;
+        }
+        assert_eq!(traces.warnings(), [""; 0]);
+        let values = |name: &String| {
+            let value = |scrape: &Scrape| {
+                scrape
+                    .get(name)
+                    .map_or_else(|| "_".to_owned(), f64::to_string)
+            };
+            json!({"series": name, "values": Vec::from_iter(scrapes.iter().map(value)).join(" ")})
+        };
+        run_promtool(&json!({
+            "interval": "15s",
+            "input_series": Vec::from_iter(scrapes[66 * 4].keys().map(values)),
+            "promql_expr_test": [{
+                "expr": r#"max_over_time(ALERTS{alertstate="firing"}[1h])"#,
+                "eval_time": "66m",
+                "exp_samples": [],
+            }],
+        }));
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_hot_lock_and_a_hung_holder_each_fire_their_alert() {
+    isolated_async(async {
+        let (metrics, second) = (record_metrics(), Duration::from_secs(1));
+        let client = Client::memory();
+        let healthy = metrics.scrape();
+        let hung = client.mutex("hung").lock().await.unwrap();
+        sleep(second * 70).await;
+        assert_alerts(&healthy, &metrics.scrape(), &["OldHold"]);
+        drop(hung);
+        keep_busy(&client.mutex("hot"), 40, second / 5, Duration::ZERO);
+        sleep(second * 20).await;
+        assert_alerts(&healthy, &metrics.scrape(), &["LongWait"]);
     })
     .await;
 }

@@ -22,4 +22,7 @@ mod refusals;
 mod scenario;
 mod service;
 mod sharding;
+#[path = "../api/observing/subscriber.rs"]
+#[expect(dead_code, reason = "the `api` suite uses the rest")]
+mod subscriber;
 mod table;

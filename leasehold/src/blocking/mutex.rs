@@ -174,6 +174,11 @@ impl<O: Order> Mutex<O> {
         #[doc(alias = "outage_timeout")]
         pub fn outage(..);
 
+        /// Adds the label `group` with this value to the wait and hold metrics of this handle.
+        ///
+        /// See [`Mutex::metric_label`](crate::Mutex::metric_label).
+        pub fn metric_label(..);
+
         /// Sets whether waiters subscribe to release notifications (the default) or poll.
         #[doc(alias = "getSpinLock")]
         #[doc(alias = "RedissonSpinLock")]

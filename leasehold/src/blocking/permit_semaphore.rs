@@ -147,6 +147,11 @@ impl PermitSemaphore {
         /// Defaults to 30 s.
         pub fn outage(..);
 
+        /// Adds the label `group` with this value to the wait and hold metrics of this handle.
+        ///
+        /// See [`Mutex::metric_label`](crate::Mutex::metric_label).
+        pub fn metric_label(..);
+
         /// Sets whether waiters rely on notifications or poll the store.
         ///
         /// See the async [`PermitSemaphore::wait`](crate::PermitSemaphore::wait).

@@ -8,10 +8,11 @@
 //!
 //! | Level | Modules |
 //! |---|---|
-//! | 8 | [`admin`], [`election`], [`job`], [`multi`], [`redlock`], [`value`] |
-//! | 7 | [`acquire`](mod@acquire) |
-//! | 6 | [`release`] |
-//! | 5 | [`state`], whose [`Engine`] owns the state of the levels below |
+//! | 9 | [`admin`], [`election`], [`job`], [`multi`], [`redlock`], [`value`] |
+//! | 8 | [`acquire`](mod@acquire) |
+//! | 7 | [`release`] |
+//! | 6 | [`state`], whose [`Engine`] owns the state of the levels below |
+//! | 5 | [`incident`] |
 //! | 4 | [`hold`] |
 //! | 3 | [`wait`], [`recovery`] |
 //! | 2 | [`send`] |
@@ -22,6 +23,7 @@ pub(crate) mod admin;
 mod context;
 pub(crate) mod election;
 mod hold;
+mod incident;
 #[cfg(feature = "test-util")]
 pub(crate) mod introspect;
 pub(crate) mod job;
@@ -63,3 +65,5 @@ pub(crate) use spec::request::{AcquireRequest, MIN_REQUEST_TIME, WaitLimit};
 pub(crate) use spec::value::{Ending, ValueSettings};
 pub(crate) use state::{Engine, EngineConfig};
 pub(crate) use wait::subscriptions::Subscriptions;
+
+pub(crate) use crate::telemetry::MetricLabel;

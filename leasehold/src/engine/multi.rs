@@ -28,6 +28,7 @@ use crate::error::{Error, Result};
 use crate::model::{Backoff, LeaseTerm, Timestamp, Ttl};
 use crate::store::{Clock, Outcome, RequestOptions};
 use crate::sync::{Mutex, task};
+use crate::telemetry::MetricLabel;
 
 /// How long a round waits for one lock while it holds others. Callers that acquire the locks in
 /// another order may be waiting for those, so it is short and random.
@@ -70,6 +71,7 @@ impl Member {
             slot: self.engine.shared.store.slot(&request.name),
             term: request.term,
             polling: request.polling.clone(),
+            metric_label: request.settings.metric_label,
         })
     }
 
@@ -87,6 +89,7 @@ struct GroupKey {
     slot: u64,
     term: LeaseTerm,
     polling: Option<Backoff>,
+    metric_label: MetricLabel,
 }
 
 /// Why a round did not acquire all locks.

@@ -7,13 +7,14 @@ use std::time::Duration;
 
 use tokio::sync::oneshot;
 
-use super::context::connection_gauge::report_connection;
 use super::context::shared::Shared;
 use super::context::shutdown::ShutdownReason;
 use super::hold::client_record::RecordRefresher;
 use super::hold::disconnect::disconnect_after_close;
 use super::hold::slot::OwnerTable;
 use super::hold::watchdog::Watchdog;
+use super::incident::gauges::sample_gauges;
+use super::incident::waits::Waits;
 use super::recovery::{Recovery, release_unlisted};
 use super::spec::kind::Kind;
 use super::stall::monitor::StallMonitor;
@@ -29,7 +30,7 @@ use crate::op::Operation;
 use crate::store::recovery::{RecoveryDir, RecoveryFile};
 use crate::store::url::StoreUrl;
 use crate::store::{Clock, Purpose, SharedClientInfo, Store};
-use crate::telemetry::HAS_METRICS;
+use crate::telemetry::{HAS_METRICS, MetricLabel};
 
 /// How long a detached request is retried. Stores keep its idempotency key for twice as long.
 const DETACHED_TIMEOUT: Duration = Duration::from_secs(30);
@@ -62,6 +63,7 @@ pub(crate) struct Engine {
     pub(super) subscriptions: Arc<Subscriptions>,
     pub(super) heartbeats: Arc<Heartbeats>,
     pub(super) stalls: Arc<StallMonitor>,
+    pub(super) waits: Arc<Waits>,
     pub(super) owners: OwnerTable,
     pub(super) record: Arc<RecordRefresher>,
     pub(super) store_identity: StoreIdentity,
@@ -103,11 +105,13 @@ impl Engine {
             config.key_tracking,
             subscriptions.reconnects(),
         ));
-        if HAS_METRICS && let Some(address) = config.url.as_ref().and_then(StoreUrl::address) {
-            report_connection(&shared, &address);
-        }
         let record = RecordRefresher::new(&shared, config.client_info);
         let watchdog = Watchdog::start(&shared, &record, &subscriptions);
+        let waits = Waits::new(&shared, &watchdog);
+        if HAS_METRICS {
+            let address = config.url.as_ref().and_then(StoreUrl::address);
+            sample_gauges(&shared, &watchdog, &waits, address.as_deref());
+        }
         // Created outside the task, because a runtime can drop a task that it has never polled.
         let detector = ShutdownDetector {
             shared: Arc::downgrade(&shared),
@@ -120,7 +124,12 @@ impl Engine {
         });
         let heartbeats = Heartbeats::new(&shared, &subscriptions);
         let stalls = Arc::<StallMonitor>::default();
-        let serve = serve_waiters(Arc::clone(&heartbeats), Arc::clone(&stalls), shared.clock);
+        let serve = serve_waiters(
+            Arc::clone(&heartbeats),
+            Arc::clone(&stalls),
+            Arc::clone(&waits),
+            shared.clock,
+        );
         shared.reaper.spawn(serve);
         Arc::new(Self {
             watchdog,
@@ -129,6 +138,7 @@ impl Engine {
             shared,
             wait_queues: WaitQueues::new(&stalls),
             stalls,
+            waits,
             quorum_locks: QuorumLocks::default(),
             turns: Arc::default(),
             subscriptions,
@@ -284,6 +294,10 @@ impl Engine {
         self.default_ttl
     }
 
+    pub(crate) fn metric_label(&self, text: &str) -> MetricLabel {
+        self.shared.telemetry.metric_label(text)
+    }
+
     /// Rejects a lease that could outlast the failover grace.
     pub(crate) fn check_lease(&self, lease: Ttl) -> Result<()> {
         self.shared.check_lease(lease)
@@ -308,11 +322,17 @@ impl Engine {
 }
 
 /// Does what waiters cannot do for themselves while they are not polled, until the client is closed.
-async fn serve_waiters(heartbeats: Arc<Heartbeats>, stalls: Arc<StallMonitor>, clock: Clock) {
+async fn serve_waiters(
+    heartbeats: Arc<Heartbeats>,
+    stalls: Arc<StallMonitor>,
+    waits: Arc<Waits>,
+    clock: Clock,
+) {
     tokio::select! {
         biased;
         () = heartbeats.run() => {}
         never = stalls.run(clock) => match never {},
+        never = waits.run() => match never {},
     }
 }
 

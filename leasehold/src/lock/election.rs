@@ -385,7 +385,7 @@ impl Election {
     /// Checks `value` and every setting.
     fn request(&self, value: &str) -> Result<AcquireRequest> {
         check_value(value)?;
-        self.options.request(Kind::Mutex)
+        self.options.long_lived_request()
     }
 }
 

@@ -625,7 +625,7 @@ impl Job {
         }
         Ok(job::Job {
             engine: &self.options.engine,
-            mutex: self.options.request(Kind::Mutex)?,
+            mutex: self.options.long_lived_request()?,
             reported: &self.reported,
             rules: Rules {
                 schedule: Schedule::new(self.periods.clone(), self.offset)?,

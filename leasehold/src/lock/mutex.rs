@@ -267,6 +267,13 @@ impl<O: Order> Mutex<O> {
         #[doc(alias = "outage_timeout")]
         pub fn outage(..);
 
+        /// Adds the label `group` with this value to the wait and hold metrics of this handle.
+        ///
+        /// Use one value for all locks with the same purpose, such as `orders`, and not the name of
+        /// the lock. A client keeps its first 100 values. A handle with a later or an empty one has
+        /// no label. The [manual](crate::manual::observing#metrics) lists the metrics.
+        pub fn metric_label(..);
+
         /// Sets whether waiters subscribe to release notifications (the default) or poll.
         #[doc(alias = "getSpinLock")]
         #[doc(alias = "RedissonSpinLock")]

@@ -8,7 +8,7 @@ use futures_util::FutureExt;
 
 use super::ProvedSend;
 use crate::engine::shallow;
-use crate::engine::{self, AcquireRequest, Engine, Kind, OwnedHold, WaitLimit};
+use crate::engine::{self, AcquireRequest, Engine, Kind, MetricLabel, OwnedHold, WaitLimit};
 use crate::error::{Error, Result};
 use crate::model::{
     Backoff, HoldId, Identity, IdentityRef, LeaseTerm, Name, Owner, Ttl, WaiterTtl,
@@ -43,6 +43,7 @@ pub(crate) struct LockOptions {
     pub(crate) owner: Option<Owner>,
     pub(crate) fenced: bool,
     pub(crate) token_ttl: Option<Duration>,
+    metric_label: MetricLabel,
     _guards: ProvedSend,
 }
 
@@ -74,6 +75,7 @@ impl LockOptions {
             owner: None,
             fenced: false,
             token_ttl: None,
+            metric_label: MetricLabel::NONE,
             _guards: ProvedSend::default(),
         }
     }
@@ -85,6 +87,10 @@ impl LockOptions {
             lease: LeaseMode::Fixed(IDEMPOTENCY_TTL),
             ..Self::new(engine, name)
         }
+    }
+
+    pub(crate) fn set_metric_label(&mut self, label: &str) {
+        self.metric_label = self.engine.metric_label(label);
     }
 
     /// Returns the prefixed name, or an error if it is invalid.
@@ -233,6 +239,7 @@ impl LockOptions {
         // Readers get no token.
         request.settings.fenced = self.fenced && kind != Kind::Read;
         request.settings.token_ttl = self.checked_token_ttl()?;
+        request.settings.metric_label = self.metric_label;
         request.polling = self.polling.clone();
         request.owner = self.owner.clone();
         if kind == Kind::Fair {
@@ -241,6 +248,13 @@ impl LockOptions {
             request.waiter_ttl = Some(WaiterTtl::new(WRITE_INTENT_TTL)?);
         }
         engine::warn_of_shared_key(&self.engine, &request);
+        Ok(request)
+    }
+
+    /// Builds the request for the mutex of an election or a job.
+    pub(super) fn long_lived_request(&self) -> Result<AcquireRequest> {
+        let mut request = self.request(Kind::Mutex)?;
+        request.settings.is_long_lived = true;
         Ok(request)
     }
 

@@ -233,6 +233,11 @@ impl RedLock {
         #[doc(alias = "outage_timeout")]
         pub fn outage(..);
 
+        /// Adds the label `group` with this value to the wait and hold metrics of this handle.
+        ///
+        /// See [`Mutex::metric_label`](crate::Mutex::metric_label).
+        pub fn metric_label(..);
+
         /// Enables fencing: each acquisition gets a [`Token`](crate::Token) greater than all
         /// earlier ones.
         ///

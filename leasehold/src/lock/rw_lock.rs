@@ -270,6 +270,11 @@ impl RwLock {
         #[doc(alias = "outage_timeout")]
         pub fn outage(..);
 
+        /// Adds the label `group` with this value to the wait and hold metrics of this handle.
+        ///
+        /// See [`Mutex::metric_label`](crate::Mutex::metric_label).
+        pub fn metric_label(..);
+
         /// Sets whether waiters subscribe to release notifications (the default) or poll.
         pub fn wait(..);
 

@@ -173,6 +173,11 @@ impl Semaphore {
         /// [`Mutex::outage`](crate::Mutex::outage).
         pub fn outage(..);
 
+        /// Adds the label `group` with this value to the wait and hold metrics of this handle.
+        ///
+        /// See [`Mutex::metric_label`](crate::Mutex::metric_label).
+        pub fn metric_label(..);
+
         /// Sets whether waiters subscribe to notifications or poll. See
         /// [`Mutex::wait`](crate::Mutex::wait).
         pub fn wait(..);

@@ -31,6 +31,12 @@ macro_rules! setters {
             self.configure(|options| options.outage = longest)
         }
     };
+    (@metric_label $(#[$attr:meta])*) => {
+        $(#[$attr])*
+        pub fn metric_label(self, label: &str) -> Self {
+            self.configure(|options| options.set_metric_label(label))
+        }
+    };
     (@wait $(#[$attr:meta])*) => {
         $(#[$attr])*
         pub fn wait(self, wait: $crate::model::Wait) -> Self {

@@ -139,7 +139,7 @@ impl Status {
 /// record cannot be read, or if it has expired, as it can once another client has adopted the lock.
 /// Records are not verified, so use them only for diagnostics.
 ///
-/// The client writes the record when it connects, refreshes it while it holds a lock, and deletes
+/// The client writes the record when it connects, refreshes it while it uses locks, and deletes
 /// it on `close` unless a held or forgotten lock has yet to expire. Its TTL is at least one minute.
 /// The record of a killed process outlasts each lock that was more than about 3 s old, and then
 /// expires. A released lock that stays busy for its minimum hold time does not keep the record.

@@ -291,6 +291,11 @@ impl<T> ValueMutex<T> {
         /// Sets the [outage timeout](crate::Mutex::outage) of `lock`, `get` and single flight.
         pub fn outage(..);
 
+        /// Adds the label `group` with this value to the wait and hold metrics of this handle.
+        ///
+        /// See [`Mutex::metric_label`](crate::Mutex::metric_label).
+        pub fn metric_label(..);
+
         /// Requests a [fencing token](crate::Mutex::fenced), for writes to other resources.
         pub fn fenced(..);
 

@@ -43,6 +43,7 @@ pub mod cookbook {
         nightly_job,
         oauth_refresh,
         partitions,
+        prometheus,
         redlock,
         resumable_job,
         rotating_credentials,

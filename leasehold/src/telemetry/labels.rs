@@ -7,6 +7,14 @@ pub(super) const TARGET: &str = "leasehold";
 /// The target of the warnings about a program's settings and mistakes.
 pub(super) const CONFIG_TARGET: &str = "leasehold::config";
 
+/// The label that the application has given to a lock's metrics, as a number of its client.
+#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
+pub(crate) struct MetricLabel(pub(super) u8);
+
+impl MetricLabel {
+    pub(crate) const NONE: Self = Self(0);
+}
+
 /// Emits an event whose name and fields are stable. The name is also the value of `event`.
 macro_rules! event {
     ($level:ident, $name:ident, $($fields:tt)+) => {
@@ -25,7 +33,7 @@ pub(super) use event;
 macro_rules! label {
     ($(#[$doc:meta])* $name:ident { $($(#[$note:meta])* $variant:ident = $text:literal,)* }) => {
         $(#[$doc])*
-        #[derive(Clone, Copy, PartialEq, Eq, Debug)]
+        #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
         pub(crate) enum $name {
             $($(#[$note])* $variant,)*
         }
@@ -102,6 +110,14 @@ impl From<LossReason> for LossLabel {
             }
             LossReason::ClientClosed => Self::Closed,
         }
+    }
+}
+
+label! {
+    /// A gauge of which each client has its own value, and the process reports the largest.
+    Age {
+        LongestWait = "leasehold_longest_wait_seconds",
+        OldestHold = "leasehold_oldest_hold_seconds",
     }
 }
 

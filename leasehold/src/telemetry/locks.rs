@@ -6,14 +6,17 @@ use std::pin::Pin;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
+use tokio::sync::Notify;
 use tracing::field::Empty;
 use tracing::{Span, debug_span};
 
 use super::labels::{
-    AcquireOutcome, CONFIG_TARGET, LossLabel, ReleaseOutcome, ReleasedBy, TARGET, WakeCause, event,
-    loss_cause,
+    AcquireOutcome, CONFIG_TARGET, LossLabel, MetricLabel, ReleaseOutcome, ReleasedBy, TARGET,
+    WakeCause, event, loss_cause,
 };
-use super::metrics::{Metrics, Presence, VoteCounters, count_job_runs, set_job_times};
+use super::metrics::{
+    MAX_LABEL_VALUES, Metrics, Presence, VoteCounters, count_job_runs, set_job_times,
+};
 use super::recorder::HAS_METRICS;
 use super::relay::{emit, relay};
 use crate::error::Error;
@@ -21,14 +24,24 @@ use crate::model::job_status::RunOutcome;
 use crate::model::lease::LossReason;
 use crate::model::{HoldId, Name, millis};
 
-/// Limits the series of a client that has a job or an election per tenant.
-const MAX_LABELED_NAMES: usize = 100;
-
 #[derive(Debug)]
 pub(crate) struct Telemetry {
     store: &'static str,
-    metrics: Metrics,
+    pub(super) metrics: Metrics,
     labeled_names: Mutex<BTreeSet<Name>>,
+    /// Notified when a wait or a hold begins, if there are metrics.
+    activity: Notify,
+}
+
+/// What the store knows of the holder of a lock.
+#[derive(Default)]
+pub(crate) struct HolderInfo {
+    pub(crate) hold: Option<HoldId>,
+    pub(crate) age: Option<Duration>,
+    pub(crate) host: Option<String>,
+    pub(crate) pid: Option<u32>,
+    pub(crate) program: Option<String>,
+    pub(crate) label: Option<String>,
 }
 
 impl Telemetry {
@@ -38,7 +51,17 @@ impl Telemetry {
             store,
             metrics,
             labeled_names: Mutex::default(),
+            activity: Notify::new(),
         }
+    }
+
+    pub(crate) fn metric_label(&self, text: &str) -> MetricLabel {
+        self.metrics.label(text)
+    }
+
+    /// Waits until a wait or a hold has begun since the previous call.
+    pub(crate) async fn activity(&self) {
+        self.activity.notified().await;
     }
 
     pub(crate) fn acquire_span(&self, name: &Name) -> Span {
@@ -81,6 +104,7 @@ impl Telemetry {
     pub(crate) fn acquire_finished(
         &self,
         span: &Span,
+        label: MetricLabel,
         outcome: AcquireOutcome,
         waited: impl FnOnce() -> Duration,
     ) {
@@ -88,24 +112,36 @@ impl Telemetry {
             return;
         }
         let waited = waited();
-        self.metrics.acquire_finished(outcome, waited);
+        (self.metrics).with_series(label, |series| series.acquire_finished(outcome, waited));
         span.record("waited_ms", millis(waited));
         span.record("outcome", outcome.as_str());
     }
 
     /// Runs `wait`, and reports the caller as a waiter unless it completes at once.
-    pub(crate) async fn waiting<F: Future>(&self, name: &Name, mut wait: Pin<&mut F>) -> F::Output {
+    pub(crate) async fn waiting<F: Future>(
+        &self,
+        name: &Name,
+        label: MetricLabel,
+        mut wait: Pin<&mut F>,
+    ) -> F::Output {
         let mut waiter: Option<WaitSpan<'_>> = None;
         poll_fn(|context| {
             let entered = waiter.as_ref().map(|waiter| waiter.span.enter());
             let poll = wait.as_mut().poll(context);
             drop(entered);
             if poll.is_pending() && waiter.is_none() {
-                self.metrics.add_waiters(1.0);
+                self.metrics.with_series(label, |series| {
+                    series.add_waiters(1.0);
+                    self.activity.notify_one();
+                });
                 let span =
                     debug_span!(target: TARGET, "wait", lock = name.as_str(), store = self.store);
                 let metrics = &self.metrics;
-                waiter = Some(WaitSpan { metrics, span });
+                waiter = Some(WaitSpan {
+                    metrics,
+                    label,
+                    span,
+                });
             }
             poll
         })
@@ -130,18 +166,53 @@ impl Telemetry {
         emit(move || tracing::warn!(target: CONFIG_TARGET, event, lock, store, "{message}"));
     }
 
-    pub(crate) fn hold_started(&self) {
-        self.metrics.add_holds(1.0);
+    /// Warns that this client's calls have waited for `name` throughout the time `waited`.
+    pub(crate) fn long_wait(
+        &self,
+        name: &Name,
+        waited: Duration,
+        waiters: usize,
+        holder: &HolderInfo,
+    ) {
+        event!(
+            warn,
+            long_wait,
+            lock = name.as_str(),
+            store = self.store,
+            waited_ms = millis(waited),
+            waiters,
+            hold = holder.hold.as_ref().map(HoldId::as_str),
+            held_ms = holder.age.map(millis),
+            host = holder.host,
+            pid = holder.pid,
+            program = holder.program,
+            label = holder.label,
+            "calls have waited for this lock throughout a minute; its holder may hang, or it may \
+             have too many callers"
+        );
     }
 
-    pub(crate) fn hold_ended(self: &Arc<Self>, held_for: impl FnOnce() -> Option<Duration>) {
+    pub(crate) fn hold_started(&self, label: MetricLabel) {
+        self.metrics.with_series(label, |series| {
+            series.add_holds(1.0);
+            self.activity.notify_one();
+        });
+    }
+
+    pub(crate) fn hold_ended(
+        self: &Arc<Self>,
+        label: MetricLabel,
+        held_for: impl FnOnce() -> Option<Duration>,
+    ) {
         if HAS_METRICS {
             let (this, held_for) = (Arc::clone(self), held_for());
             relay(move || {
-                this.metrics.add_holds(-1.0);
-                if let Some(time) = held_for {
-                    this.metrics.held_for(time);
-                }
+                this.metrics.with_series(label, |series| {
+                    series.add_holds(-1.0);
+                    if let Some(time) = held_for {
+                        series.held_for(time);
+                    }
+                });
             });
         }
     }
@@ -152,7 +223,7 @@ impl Telemetry {
             .labeled_names
             .lock()
             .unwrap_or_else(PoisonError::into_inner);
-        if HAS_METRICS && names.len() < MAX_LABELED_NAMES {
+        if HAS_METRICS && names.len() < MAX_LABEL_VALUES.into() {
             names.insert(name.clone());
         }
         if names.contains(name) {
@@ -344,12 +415,13 @@ impl Drop for RenewSpan {
 /// A call that is waiting for a busy lock.
 struct WaitSpan<'a> {
     metrics: &'a Metrics,
+    label: MetricLabel,
     span: Span,
 }
 
 impl Drop for WaitSpan<'_> {
     fn drop(&mut self) {
-        self.metrics.add_waiters(-1.0);
+        (self.metrics).with_series(self.label, |series| series.add_waiters(-1.0));
     }
 }
 

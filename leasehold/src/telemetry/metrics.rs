@@ -1,8 +1,9 @@
 //! The names, labels and descriptions of the metrics.
 
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use super::labels::{AcquireOutcome, LossLabel, VoteLabel, WakeCause};
+use super::labels::{AcquireOutcome, Age, LossLabel, MetricLabel, VoteLabel, WakeCause};
 use super::recorder::{Counter, Gauge, HAS_METRICS, Histogram, Unit};
 use super::relay::relay;
 use crate::error::Answer;
@@ -25,40 +26,57 @@ const JOB_OVERDUE: &str = "leasehold_job_overdue_timestamp_seconds";
 const JOB_FAILURE: &str = "leasehold_job_failure_seen_timestamp_seconds";
 const HOLD_TIME: &str = "leasehold_hold_seconds";
 
+/// Limits the series of a client that has a job, an election or a label per tenant.
+pub(super) const MAX_LABEL_VALUES: u8 = 100;
+
 /// One client's metrics, registered once so that recording needs no lookup.
 ///
 /// Rare counters are looked up at each change: an exporter can drop an idle series, and a stored
 /// handle does not bring it back.
 #[derive(Debug)]
 pub(super) struct Metrics {
-    waits: [Histogram; AcquireOutcome::ALL.len()],
-    waiters: Gauge,
-    holds: Gauge,
-    hold_time: Histogram,
+    unlabeled: LockSeries,
+    /// The series of label 1 come first.
+    labeled: Mutex<Vec<Arc<LockSeries>>>,
     margin: Histogram,
     store: &'static str,
     wakes: [Counter; WakeCause::ALL.len()],
 }
 
-impl Metrics {
-    pub(super) fn new(store: &'static str) -> Self {
-        describe();
-        for reason in LossLabel::ALL {
-            losses(store, reason).increment(0);
+/// The wait and hold metrics of the locks with one label.
+#[derive(Debug)]
+pub(super) struct LockSeries {
+    store: &'static str,
+    /// Empty for the locks without a label.
+    label: String,
+    waits: [Histogram; AcquireOutcome::ALL.len()],
+    waiters: Gauge,
+    holds: Gauge,
+    hold_time: Histogram,
+}
+
+impl LockSeries {
+    fn new(store: &'static str, label: &str) -> Self {
+        let labels = lock_labels(store, label);
+        for age in Age::ALL {
+            Gauge::new(age.as_str(), &labels).increment(0.0);
         }
-        Counter::new(RECOVERED, &[("store", store)]).increment(0);
         Self {
-            waits: AcquireOutcome::ALL.map(|outcome| {
-                Histogram::new(WAIT, &[("store", store), ("outcome", outcome.as_str())])
-            }),
-            waiters: Gauge::new(WAITERS, &[("store", store)]),
-            holds: Gauge::new(HOLDS, &[("store", store)]),
-            hold_time: Histogram::new(HOLD_TIME, &[("store", store)]),
-            margin: Histogram::new(MARGIN, &[("store", store)]),
             store,
-            wakes: WakeCause::ALL
-                .map(|cause| Counter::new(WAKES, &[("store", store), ("cause", cause.as_str())])),
+            label: label.to_owned(),
+            waits: AcquireOutcome::ALL.map(|outcome| {
+                let labels = [&labels[..], &[("outcome", outcome.as_str())]].concat();
+                Histogram::new(WAIT, &labels)
+            }),
+            waiters: Gauge::new(WAITERS, &labels),
+            holds: Gauge::new(HOLDS, &labels),
+            hold_time: Histogram::new(HOLD_TIME, &labels),
         }
+    }
+
+    /// Identifies these series among those of all clients.
+    pub(super) fn key(&self) -> (&'static str, String) {
+        (self.store, self.label.clone())
     }
 
     pub(super) fn acquire_finished(&self, outcome: AcquireOutcome, waited: Duration) {
@@ -75,6 +93,70 @@ impl Metrics {
 
     pub(super) fn held_for(&self, time: Duration) {
         self.hold_time.record(time);
+    }
+
+    /// Looks the gauge up, because an exporter may have dropped it while it was zero.
+    pub(super) fn set_age(&self, age: Age, value: Duration) {
+        Gauge::new(age.as_str(), &lock_labels(self.store, &self.label)).set(value);
+    }
+}
+
+fn lock_labels<'a>(store: &'static str, label: &'a str) -> Vec<(&'static str, &'a str)> {
+    let mut labels = vec![("store", store)];
+    labels.extend((!label.is_empty()).then_some(("group", label)));
+    labels
+}
+
+impl Metrics {
+    pub(super) fn new(store: &'static str) -> Self {
+        describe();
+        for reason in LossLabel::ALL {
+            losses(store, reason).increment(0);
+        }
+        Counter::new(RECOVERED, &[("store", store)]).increment(0);
+        Self {
+            unlabeled: LockSeries::new(store, ""),
+            labeled: Mutex::default(),
+            margin: Histogram::new(MARGIN, &[("store", store)]),
+            store,
+            wakes: WakeCause::ALL
+                .map(|cause| Counter::new(WAKES, &[("store", store), ("cause", cause.as_str())])),
+        }
+    }
+
+    /// Returns the label with this `text`, or no label if the client has too many.
+    pub(super) fn label(&self, text: &str) -> MetricLabel {
+        if !HAS_METRICS || text.is_empty() {
+            return MetricLabel::NONE;
+        }
+        let mut labeled = self.labeled();
+        let known = labeled.iter().position(|series| series.label == text);
+        let index = known.unwrap_or(labeled.len());
+        let Ok(number @ ..=MAX_LABEL_VALUES) = u8::try_from(index + 1) else {
+            return MetricLabel::NONE;
+        };
+        if known.is_none() {
+            labeled.push(Arc::new(LockSeries::new(self.store, text)));
+        }
+        MetricLabel(number)
+    }
+
+    /// Calls `record` with the series of a `label` that this client has returned.
+    pub(super) fn with_series(&self, label: MetricLabel, record: impl FnOnce(&LockSeries)) {
+        if !HAS_METRICS {
+            return;
+        }
+        match label.0.checked_sub(1) {
+            None => record(&self.unlabeled),
+            Some(index) => {
+                let series = Arc::clone(&self.labeled()[usize::from(index)]);
+                record(&series);
+            }
+        }
+    }
+
+    fn labeled(&self) -> MutexGuard<'_, Vec<Arc<LockSeries>>> {
+        self.labeled.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     pub(super) fn renewed(&self, margin: Duration) {
@@ -255,5 +337,15 @@ fn describe() {
         "Unix time at which a job's latest run was last seen to have failed",
     );
     Histogram::describe(HOLD_TIME, Unit::Seconds, "Time for which locks were held");
+    Gauge::describe(
+        Age::LongestWait.as_str(),
+        Unit::Seconds,
+        "Duration of the longest current wait for a lock",
+    );
+    Gauge::describe(
+        Age::OldestHold.as_str(),
+        Unit::Seconds,
+        "Age of the oldest lock that is currently held",
+    );
     Counter::describe(RECONNECTS, Unit::Count, "Reconnections, by connection type");
 }

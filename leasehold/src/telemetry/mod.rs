@@ -4,6 +4,7 @@
 //! The rest of the library reports only through this module, which keeps the application's
 //! subscriber and recorder off the renewal thread.
 
+mod ages;
 mod connections;
 mod labels;
 mod locks;
@@ -11,11 +12,12 @@ mod metrics;
 mod recorder;
 mod relay;
 
+pub(crate) use ages::{AgeGauges, Ages};
 pub(crate) use connections::{
     ConnectionKind, config_warning, failover_grace, job_abandoned, sentinel_lost, unresponsive,
 };
-pub(crate) use labels::{AcquireOutcome, ReleaseOutcome, ReleasedBy, WakeCause};
-pub(crate) use locks::{RenewSpan, Telemetry, in_span};
+pub(crate) use labels::{AcquireOutcome, Age, MetricLabel, ReleaseOutcome, ReleasedBy, WakeCause};
+pub(crate) use locks::{HolderInfo, RenewSpan, Telemetry, in_span};
 pub(crate) use metrics::{Presence, VoteCounters};
 pub(crate) use recorder::HAS_METRICS;
 pub(crate) use relay::{emit, log, relay};

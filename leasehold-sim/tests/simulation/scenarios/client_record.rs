@@ -1,4 +1,6 @@
-//! The order of the writes and reads of a client record.
+//! When a client writes its record, and the order of those writes and of reads.
+
+use std::collections::BTreeSet;
 
 use leasehold_sim::Client;
 use leasehold_sim::sim::time::sleep;
@@ -8,6 +10,60 @@ use crate::world::link::Effect;
 use crate::world::runner::simulate;
 use crate::world::server::Server;
 use crate::world::wire;
+
+async fn holder_label(observer: &App, name: &str) -> Option<String> {
+    let status = observer.client.status(name).await.unwrap().unwrap();
+    status.holders[0].label.clone()
+}
+
+/// Returns when the server's only client record was last refreshed.
+async fn written_at(server: Server) -> Option<String> {
+    let records: Vec<String> = server.query(&["KEYS", "leasehold:client:*"]).await;
+    server.query(&["HGET", records.first()?, "ages_at"]).await
+}
+
+#[test]
+fn a_client_with_short_holds_keeps_its_name_with_one_write_per_twenty_seconds() {
+    simulate(async {
+        let server = Server::start("").await;
+        let app = App::connect(Client::builder(), &server.url()).await;
+        let mut writes = BTreeSet::new();
+        for _ in 0..750 {
+            let mutex = app.client.mutex("x");
+            mutex
+                .with(async |_| sleep(millis(200)).await)
+                .await
+                .unwrap();
+            writes.extend(written_at(server).await);
+        }
+        assert_eq!(writes.len(), 7, "{writes:?}");
+        assert_eq!(wire::open_connections(app.host).len(), 1);
+        // An idle client lets its record expire.
+        sleep(secs(55)).await;
+        assert_eq!(written_at(server).await, None);
+    });
+}
+
+#[test]
+fn a_client_is_named_at_its_first_hold_after_idleness_and_while_it_waits() {
+    simulate(async {
+        let server = Server::start("").await;
+        let app = App::connect(Client::builder().label("orders"), &server.url()).await;
+        let observer = App::connect(Client::builder(), &server.url()).await;
+        sleep(secs(100)).await;
+        let guard = app.client.mutex("x").lock().await.unwrap();
+        sleep(millis(10)).await;
+        assert_eq!(holder_label(&observer, "x").await.unwrap(), "orders");
+        guard.release().await.unwrap();
+
+        let _held = observer.client.fair_mutex("y").lock().await.unwrap();
+        let mutex = app.client.fair_mutex("y");
+        let _waiter = app.host.spawn(async move { drop(mutex.lock().await) });
+        sleep(secs(200)).await;
+        let status = observer.client.status("y").await.unwrap().unwrap();
+        assert_eq!(status.waiters[0].label.as_deref(), Some("orders"));
+    });
+}
 
 #[test]
 fn a_delayed_refresh_does_not_overwrite_the_record_of_a_closed_client() {

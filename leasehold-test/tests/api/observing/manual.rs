@@ -43,5 +43,10 @@ pub(crate) fn metrics() -> BTreeMap<String, (String, String, BTreeSet<String>)> 
             ),
         )
     };
-    rows("## Metrics").into_iter().map(row).collect()
+    let is_metric = |cells: &Vec<&str>| cells[0].starts_with("`leasehold_");
+    rows("## Metrics")
+        .into_iter()
+        .filter(is_metric)
+        .map(row)
+        .collect()
 }

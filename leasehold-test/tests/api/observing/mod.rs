@@ -3,6 +3,7 @@
 //! Tests that install a subscriber run isolated, because tracing's callsite cache is process-wide.
 
 mod compat;
+mod incidents;
 mod jobs;
 mod manual;
 mod mistakes;
@@ -163,12 +164,31 @@ async fn trigger_all_telemetry(capture: &Capture) {
 
     recover_a_lock().await;
     wait_for_a_grace(capture).await;
+    tokio::task::spawn_blocking(wait_for_a_minute)
+        .await
+        .unwrap();
 
     // Close a client that holds a lock.
     let closed = one.mutex("closed").ttl(TTL).lock().await.unwrap();
     one.close_and_release().await;
     closed.lost().await;
     two.close().await;
+}
+
+#[tokio::main(flavor = "current_thread", start_paused = true)]
+async fn wait_for_a_minute() {
+    let client = Client::memory();
+    let mutex = client.mutex("hung");
+    let guard = mutex.lock().await.unwrap();
+    assert!(
+        mutex
+            .try_lock_for(Duration::from_secs(61))
+            .await
+            .unwrap()
+            .is_none()
+    );
+    guard.release().await.unwrap();
+    client.close().await;
 }
 
 async fn wait_for_a_grace(capture: &Capture) {
@@ -218,6 +238,7 @@ async fn spans_events_and_metrics_match_the_manual() {
             ("release", "outcome", "freed lost"),
             ("woken", "cause", "message gap"),
             ("lost", "reason", "expired gone closed"),
+            ("lost", "cause", "fixed_lease not_renewed removed closed"),
             ("reconnected", "connection", "commands announcements"),
         ];
         for (name, field, all) in values {

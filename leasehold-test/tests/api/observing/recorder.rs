@@ -51,7 +51,7 @@ impl GaugeFn for Series {
 
     fn set(&self, value: f64) {
         assert!(
-            self.name.contains("timestamp"),
+            self.name.ends_with("_seconds"),
             "clients share a count, so none may set it"
         );
         *self.values.lock().unwrap() = vec![value];

@@ -61,7 +61,7 @@ pub(crate) fn may_use(from: &str, to: &str) -> bool {
 }
 
 /// The levels of the engine, from the top. A module may use those of any level below its own.
-const ENGINE_LEVELS: [&[&str]; 8] = [
+const ENGINE_LEVELS: [&[&str]; 9] = [
     &[
         "admin",
         "election",
@@ -74,6 +74,7 @@ const ENGINE_LEVELS: [&[&str]; 8] = [
     &["acquire"],
     &["release"],
     &["state"],
+    &["incident"],
     &["hold"],
     &["recovery", "wait"],
     &["send"],

@@ -29,13 +29,12 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 
 use super::attempt::Grant;
-use super::mistakes::watch_nested_wait;
 use super::owner_call::OwnerCall;
 use super::position::Position;
 use super::sender::Sender;
 use super::trace::AcquireTrace;
 use crate::engine::context::reaper::{InFlightGuard, Reaper};
-use crate::engine::hold::scope::is_in_scope;
+use crate::engine::incident::waits::Wait;
 use crate::engine::send::budget::Budget;
 use crate::engine::send::own_releases::OwnReleases;
 use crate::engine::spec::request::{AcquireRequest, WaitLimit};
@@ -80,7 +79,7 @@ pub(crate) fn acquire<'a>(
     let has_dependents = request.owner.is_some()
         || request.kind.takes_unleased_permits()
         || (limit.may_wait() && request.kind.queues_locally());
-    let call: BoxFuture<'a, _> = if has_dependents {
+    if has_dependents {
         Box::pin(report(engine, request, move |started| {
             let mut first = Some(started);
             restartable(move |caller| {
@@ -101,12 +100,7 @@ pub(crate) fn acquire<'a>(
                 .run(started)
                 .await
         }))
-    };
-    // Only a nested call pays for this allocation.
-    if is_in_scope() {
-        return Box::pin(watch_nested_wait(&engine.shared, request, call));
     }
-    call
 }
 
 /// Runs the phases that `start` returns for the call's start time, and reports their result.
@@ -116,7 +110,7 @@ async fn report<F: Future<Output = Result<Option<Grant>, AcquireError>>>(
     start: impl FnOnce(Timestamp) -> F,
 ) -> Result<Option<Grant>, AcquireError> {
     engine.shared.shutdown.check()?;
-    let trace = AcquireTrace::start(&engine.shared, &request.name);
+    let trace = AcquireTrace::start(&engine.shared, request);
     // The block keeps the result out of this future's state.
     let diagnosis = {
         let result = {
@@ -167,6 +161,8 @@ pub(super) struct Acquisition<'a> {
     pub(super) budget: Budget,
     pub(super) own_releases: OwnReleases,
     pub(super) seen: Seen,
+    /// `None` until the call has to wait.
+    wait: Option<Wait<'a>>,
     /// How late a failure must be read to count as a stall. It doubles each time, without a limit, so
     /// that a caller that is always late still learns of an outage.
     pub(super) stall_threshold: Duration,
@@ -216,6 +212,7 @@ impl<'a> Acquisition<'a> {
             own_releases: OwnReleases::new(budget.limit),
             budget,
             seen: Seen::Nothing,
+            wait: None,
             stall_threshold: STALL_TIME,
         }
     }
@@ -223,12 +220,16 @@ impl<'a> Acquisition<'a> {
     async fn run(&mut self, mut now: Timestamp) -> Result<Option<Grant>, AcquireError> {
         let mut phase = self.choose(now);
         loop {
+            self.list_if_waiting(&phase);
             phase = match phase {
                 Phase::Ready => self.choose(now),
                 Phase::Queued => Box::pin(self.pass_queue()).await,
                 Phase::Yielding => Box::pin(self.yield_turn()).await,
                 Phase::Sending => match self.send(now).await? {
-                    ControlFlow::Break(grant) => return Ok(Some(grant)),
+                    ControlFlow::Break(grant) => {
+                        self.engine.waits.on_success(self.request, self.wait.take());
+                        return Ok(Some(grant));
+                    }
                     ControlFlow::Continue(next) => next,
                 },
                 Phase::Sleeping(busy_until) => Box::pin(self.sleep(busy_until)).await,
@@ -256,6 +257,19 @@ impl<'a> Acquisition<'a> {
                 },
             };
             now = self.now();
+        }
+    }
+
+    /// Lists this call among the client's waits, also if its time was up before the busy reply.
+    fn list_if_waiting(&mut self, next: &Phase) {
+        let is_waiting = match next {
+            Phase::Queued | Phase::Yielding | Phase::Sleeping(_) => true,
+            Phase::Ending => self.budget.limit.may_wait() && matches!(self.seen, Seen::Busy),
+            _ => false,
+        };
+        let name = self.position.blocked_on;
+        if is_waiting && self.wait.as_ref().is_none_or(|wait| wait.name() != name) {
+            self.wait = Some((self.engine.waits).begin(self.request, name, self.budget.started));
         }
     }
 

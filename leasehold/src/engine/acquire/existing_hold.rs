@@ -31,6 +31,7 @@ pub(crate) async fn adopt(
     // The lease counts from before the first request, which may be the one that was executed.
     let sent_at = shared.clock.now();
     let mut spec = HoldSpec::new(request.kind, &request.name, id, request.term);
+    spec.settings.metric_label = request.settings.metric_label;
     spec.needs_custody = shared.store.has_recovery_files()
         && ClientId::of(&spec.id).is_some_and(ClientId::is_leasehold);
     spec.term = verify_adopted(shared, &spec).await?;
@@ -161,6 +162,7 @@ pub(super) fn request_beside(owned: &OwnedHold, kind: Kind) -> AcquireRequest {
     };
     let mut request = AcquireRequest::new(kind, hold.name().clone(), term);
     request.owner = owned.owner().cloned();
+    request.settings.metric_label = hold.spec.settings.metric_label;
     // A reader keeps this for a later upgrade.
     request.settings.token_ttl = hold.spec.settings.token_ttl;
     request

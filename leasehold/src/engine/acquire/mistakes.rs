@@ -1,19 +1,15 @@
 //! Warns of mistakes that compile, and that would otherwise show only as a hang or a wrong limit.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use crate::engine::context::shared::Shared;
-use crate::engine::hold::scope::{enclosing_holds, enclosing_kinds, is_in_scope};
+use crate::engine::hold::scope::enclosing_kinds;
 use crate::engine::spec::kind::Kind;
 use crate::engine::spec::request::AcquireRequest;
 use crate::engine::state::Engine;
 use crate::model::Name;
 use crate::op::permit::{Inspect, Keys};
 use crate::store::RequestOptions;
-
-/// How long work may wait for a second lock before that looks like a deadlock.
-const LONG_WAIT: Duration = Duration::from_secs(60);
 
 fn warn(shared: &Shared, event: &'static str, name: &Name, message: &str) {
     if shared.repeats.is_first((event, name)) {
@@ -60,37 +56,6 @@ pub(in crate::engine) fn check_self_deadlock(
         }
     };
     warn(&engine.shared, "self_deadlock", name, message);
-}
-
-/// Runs `wait`, and warns if it takes long while an enclosing scope holds another lock.
-pub(in crate::engine) async fn watch_nested_wait<T>(
-    shared: &Shared,
-    request: &AcquireRequest,
-    mut wait: impl Future<Output = T> + Unpin,
-) -> T {
-    if !is_in_scope() {
-        return wait.await;
-    }
-    let deadline = shared.clock.now().after(LONG_WAIT);
-    if let Some(result) = shared.clock.timeout_at(deadline, &mut wait).await {
-        return result;
-    }
-    let is_other = |held: &Name| request.names().all(|name| name != held);
-    if let Some(held) = enclosing_holds().iter().find(|hold| is_other(hold.name())) {
-        let wanted = Vec::from_iter(request.names().map(|name| format!("{:?}", name.as_str())));
-        let message = format!(
-            "waiting for {} for a minute while holding {:?}, which may be a deadlock; acquire \
-             locks in the same order everywhere, or together with a `MultiLock`",
-            wanted.join(" and "),
-            held.name().as_str()
-        );
-        // Of several scopes that wait for this lock, any one may be in the deadlock.
-        let event = "long_nested_wait";
-        if shared.repeats.is_first((event, &request.name, held.name())) {
-            shared.telemetry.mistake(event, &request.name, &message);
-        }
-    }
-    wait.await
 }
 
 fn check_nested_permits(engine: &Engine, request: &AcquireRequest, held: &[Kind]) {

@@ -6,23 +6,26 @@ use tracing::Span;
 
 use super::attempt::Grant;
 use crate::engine::context::shared::Shared;
+use crate::engine::spec::request::AcquireRequest;
 use crate::error::Result;
-use crate::model::{Name, Timestamp};
-use crate::telemetry::AcquireOutcome;
+use crate::model::Timestamp;
+use crate::telemetry::{AcquireOutcome, MetricLabel};
 
 /// Reports an acquisition's duration and outcome when it is dropped.
 pub(crate) struct AcquireTrace<'a> {
     shared: &'a Shared,
     pub(crate) span: Span,
     pub(crate) started: Timestamp,
+    label: MetricLabel,
     outcome: AcquireOutcome,
 }
 
 impl<'a> AcquireTrace<'a> {
-    pub(crate) fn start(shared: &'a Shared, name: &Name) -> Self {
+    pub(crate) fn start(shared: &'a Shared, request: &AcquireRequest) -> Self {
         Self {
             shared,
-            span: shared.telemetry.acquire_span(name),
+            span: shared.telemetry.acquire_span(&request.name),
+            label: request.settings.metric_label,
             started: shared.clock.now(),
             outcome: AcquireOutcome::Cancelled,
         }
@@ -51,6 +54,6 @@ impl<'a> AcquireTrace<'a> {
 impl Drop for AcquireTrace<'_> {
     fn drop(&mut self) {
         let telemetry = &self.shared.telemetry;
-        telemetry.acquire_finished(&self.span, self.outcome, || self.waited());
+        telemetry.acquire_finished(&self.span, self.label, self.outcome, || self.waited());
     }
 }

@@ -21,12 +21,13 @@ impl Acquisition<'_> {
             unreachable!("a queued call has a place");
         };
         check_self_deadlock(self.engine, self.request, name);
+        let label = self.request.settings.metric_label;
         let is_admitted = {
             let admitted = pin!(waiter.admitted(shared.clock, &self.budget));
             tokio::select! {
                 biased;
                 () = self.sender.woken_by_sibling() => return Phase::Sending,
-                is_admitted = shared.telemetry.waiting(name, admitted) => is_admitted,
+                is_admitted = shared.telemetry.waiting(name, label, admitted) => is_admitted,
             }
         };
         match is_admitted {
@@ -101,7 +102,8 @@ impl Acquisition<'_> {
                 () = self.sender.woken_by_sibling() => Wake::default(),
             }
         };
-        let wake = shared.telemetry.waiting(name, pin!(sleep)).await;
+        let label = self.request.settings.metric_label;
+        let wake = shared.telemetry.waiting(name, label, pin!(sleep)).await;
         self.position.wake = wake;
         if let Some(cause) = wake.cause {
             shared.counters.count_wakeup(cause);

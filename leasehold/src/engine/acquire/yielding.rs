@@ -42,8 +42,9 @@ impl Acquisition<'_> {
         let name = self.position.blocked_on;
         let _yielding = shared.counters.count_yield();
         self.position.history.has_paused = true;
+        let label = self.request.settings.metric_label;
         let pauses = pin!(self.pause_after_each_release());
-        shared.telemetry.waiting(name, pauses).await
+        shared.telemetry.waiting(name, label, pauses).await
     }
 
     /// Reads in the background how many permits of a semaphore are unused, for the next yield.

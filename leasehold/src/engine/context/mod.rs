@@ -1,8 +1,8 @@
 //! What a call or a task needs from its client: the store, retries, background work and shutdown.
 
-pub(super) mod connection_gauge;
 pub(super) mod delayed;
 pub(super) mod exit;
+pub(super) mod oldest;
 pub(super) mod prune;
 pub(super) mod reaper;
 pub(super) mod repeats;

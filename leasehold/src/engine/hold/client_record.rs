@@ -1,9 +1,10 @@
-//! Keeps the client record alive while the client has holds.
+//! Keeps the client record alive while the client holds, acquires or waits for locks.
 //!
 //! The record tells operators which process holds a lock. No lock operation depends on it.
 //!
 //! While the holds change, the client compares them with its last write once per second, so no
-//! workload can cause a burst of writes.
+//! workload can cause a burst of writes. A short hold or a wait causes a write only if the periodic
+//! refresh is due.
 
 use std::cmp::Reverse;
 use std::sync::Arc;
@@ -14,13 +15,13 @@ use crate::engine::context::shared::Shared;
 use crate::engine::spec::request::MIN_REQUEST_TIME;
 use crate::model::{ClientId, HoldId, LeaseTerm, Timestamp, Ttl};
 use crate::op::record::{ClientInfo, DeleteRecord, MAX_AGES, RecordedHold, WriteRecord};
-use crate::store::{RequestOptions, SharedClientInfo};
+use crate::store::{Purpose, RequestOptions, SharedClientInfo};
 use crate::sync::Mutex;
 use crate::telemetry::log;
 
 const MIN_TTL: Duration = Duration::from_secs(60);
-/// The time between two comparisons, and before the first. A shorter hold thus causes no refresh,
-/// so that a lock/unlock cycle stays at two requests.
+/// The time between two comparisons, and before the first. A shorter hold thus causes no write
+/// of its own, so that a lock/unlock cycle stays at two requests.
 pub(super) const COMPARE_INTERVAL: Duration = Duration::from_secs(1);
 /// A hold of this age causes a refresh if the record lacks it, or could expire before any hold.
 const RECORDED_AGE: Duration = Duration::from_secs(2);
@@ -66,6 +67,15 @@ pub(crate) struct ActivePeriod {
     pub(super) since: Timestamp,
     /// When a hold was last acquired, re-entered, extended or renewed.
     pub(super) changed_at: Timestamp,
+}
+
+/// What the client does with locks, which decides whether it needs its record.
+#[derive(Clone, Copy, Default, Debug)]
+pub(crate) struct Activity {
+    /// `None` while no hold is watched.
+    pub(super) holds: Option<ActivePeriod>,
+    pub(super) last_grant: Option<Timestamp>,
+    pub(super) has_waiters: bool,
 }
 
 /// What a refresh needs to know of the current holds.
@@ -198,23 +208,33 @@ impl RecordRefresher {
         })
     }
 
-    /// Returns when to call [`refresh`](Self::refresh): never, if no hold needs the record.
-    pub(crate) fn due(&self, active: Option<ActivePeriod>, now: Timestamp) -> Timestamp {
+    /// Returns when to call [`refresh`](Self::refresh): never, if the client is idle.
+    pub(crate) fn due(&self, activity: Activity, now: Timestamp) -> Timestamp {
         let state = self.state.lock();
         if state.rejected {
             return Timestamp::NEVER;
         }
-        let mut due = match active {
+        let mut due = match activity.holds {
             Some(active) if state.compared_at < active.changed_at.after(RECORDED_AGE) => {
                 active.since.after(COMPARE_INTERVAL)
             }
             Some(_) => state.next_refresh,
             None => Timestamp::NEVER,
         };
-        if now < state.needed_until {
+        let is_active = activity.has_waiters || activity.last_grant >= Some(state.next_refresh);
+        if is_active || now < state.needed_until {
             due = due.min(state.next_refresh);
         }
         due.max(state.not_before)
+    }
+
+    /// Returns from when on a grant or a wait makes a refresh due.
+    pub(super) fn next_refresh(&self) -> Timestamp {
+        let waiting = Activity {
+            has_waiters: true,
+            ..Activity::default()
+        };
+        self.due(waiting, Timestamp::NEVER)
     }
 
     /// Writes the holds again, because the new server may lack them or have other permissions.
@@ -265,9 +285,12 @@ impl RecordRefresher {
         let Some(mut record) = self.info.record() else {
             return;
         };
+        let mut options = RequestOptions::new(self.shared.call_deadline());
+        // A client that has only short holds must not open its renewal connection for this.
+        if holds.iter().any(|hold| hold.age >= COMPARE_INTERVAL) {
+            options.purpose = Purpose::Renewal;
+        }
         record.holds = Some(holds);
-        let mut options = self.shared.renewal_options(self.shared.call_deadline());
-        options.track = false;
         match self
             .shared
             .store

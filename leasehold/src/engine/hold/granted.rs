@@ -86,7 +86,7 @@ impl Hold {
         token: Option<Token>,
         now: Timestamp,
     ) -> Arc<Self> {
-        shared.telemetry.hold_started();
+        shared.telemetry.hold_started(spec.settings.metric_label);
         if let Some(file) = &spec.file {
             file.mark_accepted();
         }
@@ -158,7 +158,9 @@ impl Hold {
     fn report_end(&self) {
         let age = || self.clock.now().since(self.created_at);
         self.telemetry
-            .hold_ended(|| self.spec.kind.has_lease().then(age));
+            .hold_ended(self.spec.settings.metric_label, || {
+                self.spec.kind.has_lease().then(age)
+            });
     }
 
     pub(crate) fn name(&self) -> &Name {

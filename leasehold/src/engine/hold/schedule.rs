@@ -11,12 +11,14 @@ use std::ops::Bound;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::client_record::{ActivePeriod, COMPARE_INTERVAL, HoldSummary};
+use super::client_record::{ActivePeriod, Activity, COMPARE_INTERVAL, HoldSummary};
 use super::granted::Hold;
 use super::new_holds::NewHolds;
+use crate::engine::context::oldest::{ByLabel, oldest_by_label};
 use crate::model::{Name, Timestamp, Ttl};
 use crate::op::record::MAX_AGES;
 use crate::sync::{Mutex, MutexGuard};
+use crate::telemetry::{HAS_METRICS, MetricLabel};
 
 /// A hold is renewed at most this much too early in order to join a batch.
 pub(super) const MAX_EARLY_RENEWAL: Duration = Duration::from_secs(5);
@@ -42,10 +44,20 @@ impl SharedSchedule {
         let needed_at = hold.due().min(hold.created_at.after(MIN_TRACKING_AGE));
         let mut schedule = self.0.lock();
         schedule.on_change(hold.created_at);
+        schedule.activity.last_grant = Some(hold.created_at);
         if let Some(displaced) = schedule.new_holds.insert(hold) {
             schedule.sort(&displaced);
         }
+        let needed_at = needed_at.min(schedule.record_refresh);
         schedule.advance_alarm(needed_at)
+    }
+
+    /// Records whether any call waits for a lock. Returns `true` if that has advanced the alarm.
+    pub(super) fn set_has_waiters(&self, has_waiters: bool) -> bool {
+        let mut schedule = self.0.lock();
+        schedule.activity.has_waiters = has_waiters;
+        let refresh = schedule.record_refresh;
+        has_waiters && schedule.advance_alarm(refresh)
     }
 
     pub(super) fn remove(&self, hold: &Hold) {
@@ -72,8 +84,11 @@ pub(super) struct Schedule {
     tracked_until: Option<Timestamp>,
     /// Those holds, by name.
     tracked: BTreeSet<(Name, Key)>,
-    /// `None` while no hold is watched.
-    pub(super) active: Option<ActivePeriod>,
+    /// The sorted holds whose age the metrics report.
+    by_label: ByLabel,
+    pub(super) activity: Activity,
+    /// From when on a grant or a wait needs a refresh of the client record.
+    pub(super) record_refresh: Timestamp,
     /// When the watchdog's task wakes up next.
     alarm: Timestamp,
 }
@@ -89,6 +104,11 @@ fn key(hold: &Hold) -> Key {
     (hold.created_at, hold.number)
 }
 
+fn label_key(hold: &Hold) -> Option<(MetricLabel, Key)> {
+    let settings = &hold.spec.settings;
+    (HAS_METRICS && !settings.is_long_lived).then(|| (settings.metric_label, key(hold)))
+}
+
 impl Schedule {
     fn new(key_tracking: bool) -> Self {
         Self {
@@ -98,7 +118,9 @@ impl Schedule {
             watched: BTreeMap::new(),
             tracked_until: None,
             tracked: BTreeSet::new(),
-            active: None,
+            by_label: BTreeSet::new(),
+            activity: Activity::default(),
+            record_refresh: Timestamp::NEVER,
             alarm: Timestamp::NEVER,
         }
     }
@@ -113,8 +135,8 @@ impl Schedule {
     }
 
     fn on_change(&mut self, now: Timestamp) {
-        self.active = Some(ActivePeriod {
-            since: self.active.map_or(now, |active| active.since),
+        self.activity.holds = Some(ActivePeriod {
+            since: self.activity.holds.map_or(now, |active| active.since),
             changed_at: now,
         });
     }
@@ -127,6 +149,7 @@ impl Schedule {
             self.by_due_time.remove(&(old, key));
         }
         self.by_due_time.insert((due, key), Arc::clone(hold));
+        self.by_label.extend(label_key(hold));
         if self.is_tracked(hold) {
             self.tracked.insert((hold.name().clone(), key));
         }
@@ -145,7 +168,7 @@ impl Schedule {
             self.remove_sorted(hold);
         }
         if self.watched.is_empty() && self.new_holds.is_empty() {
-            self.active = None;
+            self.activity.holds = None;
         }
     }
 
@@ -153,9 +176,16 @@ impl Schedule {
         if let Some((_, Some(due))) = self.watched.remove(&key(hold)) {
             self.by_due_time.remove(&(due, key(hold)));
         }
+        if let Some(key) = label_key(hold) {
+            self.by_label.remove(&key);
+        }
         if self.is_tracked(hold) {
             self.tracked.remove(&(hold.name().clone(), key(hold)));
         }
+    }
+
+    pub(super) fn oldest_by_label(&self) -> Vec<(MetricLabel, Timestamp)> {
+        oldest_by_label(&self.by_label)
     }
 
     pub(super) fn summarize(&self) -> HoldSummary {

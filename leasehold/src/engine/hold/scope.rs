@@ -47,10 +47,6 @@ impl Holds {
     }
 }
 
-pub(in crate::engine) fn is_in_scope() -> bool {
-    SCOPE.try_with(|_| ()).is_ok()
-}
-
 /// Returns the live holds of the enclosing scopes, on any client, innermost first.
 pub(in crate::engine) fn enclosing_holds() -> Vec<Arc<Hold>> {
     let innermost = SCOPE.try_with(Scope::clone).ok();

@@ -33,7 +33,7 @@ use crate::op::renew::Renewal;
 use crate::store::{Outcome, Purpose, RequestOptions};
 use crate::sync::task::JoinSet;
 use crate::sync::{Mutex, MutexGuard};
-use crate::telemetry::{RenewSpan, log};
+use crate::telemetry::{MetricLabel, RenewSpan, log};
 
 /// The maximum number of holds per request.
 const MAX_BATCH: usize = 100;
@@ -104,6 +104,18 @@ impl Watchdog {
         self.schedule.remove(hold);
     }
 
+    /// Keeps the client record alive while any call waits for a lock.
+    pub(in crate::engine) fn set_has_waiters(&self, has_waiters: bool) {
+        if self.schedule.set_has_waiters(has_waiters) {
+            self.alarm_advanced.notify_one();
+        }
+    }
+
+    /// Returns when the oldest hold of each label was created, without those of elections and jobs.
+    pub(in crate::engine) fn oldest_by_label(&self) -> Vec<(MetricLabel, Timestamp)> {
+        self.schedule.lock().oldest_by_label()
+    }
+
     pub(crate) fn holds(&self) -> Vec<Arc<Hold>> {
         self.schedule.lock().holds().cloned().collect()
     }
@@ -116,7 +128,7 @@ impl Watchdog {
     /// Wakes the task if it would otherwise sleep past the next due time.
     fn advance_alarm(&self, mut schedule: MutexGuard<'_, Schedule>, now: Timestamp) {
         let next = schedule.next_due();
-        let next = next.min(self.record.due(schedule.active, now));
+        let next = next.min(self.record.due(schedule.activity, now));
         if schedule.advance_alarm(next) {
             drop(schedule);
             self.alarm_advanced.notify_one();
@@ -195,14 +207,15 @@ impl Watchdog {
     fn set_alarm(&self, record_refresh: &mut JoinSet<()>) -> Timestamp {
         let now = self.shared.clock.now();
         let mut schedule = self.schedule.lock();
-        let mut refresh_at = self.record.due(schedule.active, now);
+        let mut refresh_at = self.record.due(schedule.activity, now);
         if record_refresh.is_empty() && refresh_at <= now {
             let record = Arc::clone(&self.record);
             let holds = schedule.summarize();
             record_refresh.spawn(async move { record.refresh(holds).await });
         }
+        schedule.record_refresh = self.record.next_refresh();
         if !record_refresh.is_empty() {
-            refresh_at = Timestamp::NEVER;
+            (refresh_at, schedule.record_refresh) = (Timestamp::NEVER, Timestamp::NEVER);
         }
         schedule.set_alarm(now, refresh_at)
     }

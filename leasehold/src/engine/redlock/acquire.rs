@@ -12,7 +12,7 @@ use super::listener::open_inbox;
 use super::machine::Link;
 use super::maintain::QuorumHold;
 use super::node::Nodes;
-use crate::engine::acquire::mistakes::{check_self_deadlock, watch_nested_wait};
+use crate::engine::acquire::mistakes::check_self_deadlock;
 use crate::engine::send::budget::Budget;
 use crate::engine::spec::request::WaitLimit;
 use crate::engine::stall::call::{Caller, restartable};
@@ -27,14 +27,13 @@ pub(crate) async fn acquire(
     limit: WaitLimit,
 ) -> Result<Option<Arc<QuorumHold>>> {
     distinct::check_before_round(nodes).await?;
-    let first = &nodes.all[0];
     let started = nodes.clock.now();
-    let run = pin!(restartable(|caller| {
+    let run = restartable(|caller| {
         let nodes = Arc::clone(nodes);
         let budget = Budget::new(limit, started);
         async move { acquire_in_order(&nodes, &caller, node_timeout, budget).await }
-    }));
-    let answers = match watch_nested_wait(&first.engine.shared, &first.request, run).await {
+    });
+    let answers = match run.await {
         Err(Error::NoQuorum(answers)) => answers,
         result => return result,
     };
@@ -61,9 +60,10 @@ async fn acquire_in_order(
         nodes.lock.queues.join(key, caller, budget.started, now)
     };
     let mut waiter = budget.may_wait(now).then(join);
-    let mut _inbox = None;
+    let (mut _inbox, mut wait) = (None, None);
     if let Some(waiter) = waiter.as_mut().filter(|waiter| waiter.is_queued()) {
         check_self_deadlock(engine, request, &request.name);
+        wait = Some(engine.waits.begin(request, &request.name, budget.started));
         // The client then stays subscribed from one head to the next.
         _inbox = open_inbox(nodes);
         let is_admitted = {
@@ -71,7 +71,7 @@ async fn acquire_in_order(
             engine
                 .shared
                 .telemetry
-                .waiting(&request.name, admitted)
+                .waiting(&request.name, request.settings.metric_label, admitted)
                 .await
         };
         let recently = nodes.clock.now().before(node_timeout).max(budget.started);
@@ -90,7 +90,7 @@ async fn acquire_in_order(
         budget.begin_outage(since);
     }
     let head = waiter.filter(Waiter::is_head);
-    Driver::new(nodes, caller, node_timeout, budget, head)
+    Driver::new(nodes, caller, node_timeout, budget, head, wait)
         .run()
         .await
 }

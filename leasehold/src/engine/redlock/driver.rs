@@ -11,8 +11,9 @@ use super::distinct;
 use super::listener::Listener;
 use super::machine::{Action, Event, Machine, Polling, Settings};
 use super::maintain::QuorumHold;
-use super::node::Nodes;
+use super::node::{Node, Nodes};
 use super::voting::Voting;
+use crate::engine::incident::waits::Wait;
 use crate::engine::send::budget::Budget;
 use crate::engine::stall::call::Caller;
 use crate::engine::stall::monitor::UnreturnedHolds;
@@ -35,6 +36,8 @@ pub(super) struct Driver<'a> {
     listener: Option<Listener<'a>>,
     /// `None` unless the call is the head of the local queue.
     head: Option<Waiter<'a>>,
+    /// Lists the call among the waits of its first client, once it has to wait.
+    wait: Option<Wait<'a>>,
 }
 
 impl<'a> Driver<'a> {
@@ -44,6 +47,7 @@ impl<'a> Driver<'a> {
         node_timeout: Duration,
         budget: Budget,
         head: Option<Waiter<'a>>,
+        wait: Option<Wait<'a>>,
     ) -> Self {
         let request = &nodes.all[0].request;
         let settings = Settings {
@@ -65,6 +69,7 @@ impl<'a> Driver<'a> {
             unreturned: None,
             listener: None,
             head,
+            wait,
         }
     }
 
@@ -74,7 +79,16 @@ impl<'a> Driver<'a> {
             // Otherwise the queued calls would find the error one at a time.
             self.head.iter().for_each(Waiter::admit_all);
         }
-        if !matches!(result, Ok(Some(_))) {
+        if matches!(result, Ok(None)) && self.machine.budget().limit.may_wait() {
+            self.list_as_waiting();
+        }
+        if matches!(result, Ok(Some(_))) {
+            let first = &self.nodes.all[0];
+            first
+                .engine
+                .waits
+                .on_success(&first.request, self.wait.take());
+        } else {
             let now = self.nodes.clock.now();
             let deadline = self.machine.budget().rollback_deadline(now);
             Box::pin(
@@ -100,6 +114,9 @@ impl<'a> Driver<'a> {
                 }
             }
             let is_waiting = self.machine.is_waiting();
+            if is_waiting {
+                self.list_as_waiting();
+            }
             let received = pin!(self.receive());
             if is_waiting {
                 let first = &nodes.all[0];
@@ -107,12 +124,24 @@ impl<'a> Driver<'a> {
                     .engine
                     .shared
                     .telemetry
-                    .waiting(&first.request.name, received)
+                    .waiting(
+                        &first.request.name,
+                        first.request.settings.metric_label,
+                        received,
+                    )
                     .await;
             } else {
                 received.await;
             }
         }
+    }
+
+    fn list_as_waiting(&mut self) {
+        let Node {
+            engine, request, ..
+        } = &*self.nodes.all[0];
+        let started = self.machine.budget().started;
+        (self.wait).get_or_insert_with(|| engine.waits.begin(request, &request.name, started));
     }
 
     /// Waits for events or the machine's timeout, and adds the state of the links and grants.

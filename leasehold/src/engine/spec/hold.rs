@@ -8,6 +8,7 @@ use super::value::ValueState;
 use crate::model::{HoldId, LeaseTerm, Name, Timestamp, Ttl};
 use crate::store::recovery::Entry;
 use crate::store::{HoldFile, InFlight, RequestOptions};
+use crate::telemetry::MetricLabel;
 
 /// The optional settings that pass unchanged from an acquisition to its holds.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Debug)]
@@ -22,6 +23,9 @@ pub(crate) struct HoldSettings {
     pub(crate) size: Option<NonZeroU64>,
     /// No other client has ever held the name, so the hold need not wait for a failover grace.
     pub(crate) is_scratch: bool,
+    /// The lock belongs to an election or a job, for which long waits and holds are normal.
+    pub(crate) is_long_lived: bool,
+    pub(crate) metric_label: MetricLabel,
 }
 
 /// Everything that is needed to acquire, renew or release one hold.

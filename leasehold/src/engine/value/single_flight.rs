@@ -14,8 +14,8 @@ use super::hold::ValueHold;
 use super::read::read;
 use super::waiter::ValueWaiter;
 use crate::engine::acquire::attempt::is_transient;
-use crate::engine::acquire::mistakes::watch_nested_wait;
 use crate::engine::context::shallow::shallow;
+use crate::engine::incident::waits::Wait;
 use crate::engine::send::budget::Budget;
 use crate::engine::spec::request::{AcquireRequest, WaitLimit};
 use crate::engine::state::Engine;
@@ -50,16 +50,18 @@ pub(crate) struct Caller<'a> {
 }
 
 /// What a call remembers across errors.
-struct CallState {
+struct CallState<'a> {
     offer: Arc<Mutex<Option<Flight>>>,
     reconnects: watch::Receiver<()>,
     /// Its first reply since the last reconnect.
     first: Option<Stored>,
     /// Any time in which the call does not wait for a holder counts as an outage.
     budget: Budget,
+    /// `None` until the call has to wait, and while the caller examines a value.
+    wait: Option<Wait<'a>>,
 }
 
-impl CallState {
+impl CallState<'_> {
     /// Suspends the wait until the stream has returned the value, and is polled again.
     async fn offer(&self, stored: &Stored, written: Written) {
         if let Some(value) = &stored.value {
@@ -77,7 +79,7 @@ impl CallState {
     }
 }
 
-impl Caller<'_> {
+impl<'a> Caller<'a> {
     /// Waits for values, until the caller drops the stream, or gets the lock or an error.
     ///
     /// A callback would be simpler, but one that is not `Send` could not be [`shallow`].
@@ -99,6 +101,7 @@ impl Caller<'_> {
                 offer,
                 reconnects: self.engine.subscriptions.reconnects(),
                 first: None,
+                wait: None,
                 budget: Budget::new(
                     WaitLimit::Unbounded {
                         outage: self.outage,
@@ -118,13 +121,11 @@ impl Caller<'_> {
                     .await;
             }
         });
-        shared
-            .call(pin!(watch_nested_wait(shared, &self.request, wait)))
-            .await
+        shared.call(wait).await
     }
 
     /// Returns `None` if the caller must start again with a read of its own.
-    async fn wait(&self, call: &mut CallState) -> Result<Option<Flight>> {
+    async fn wait(&self, call: &mut CallState<'a>) -> Result<Option<Flight>> {
         let shared = &self.engine.shared;
         let deadline = call
             .budget
@@ -151,12 +152,19 @@ impl Caller<'_> {
             if let Some(number) = free_in
                 && let Some((hold, found)) = waiter.try_acquire(number).await?
             {
+                self.engine
+                    .waits
+                    .on_success(&self.request, call.wait.take());
                 self.examine(call, &found.stored).await?;
                 return Ok(Some(Flight::Locked(hold, found.stored.into_value())));
             }
             let reading = if call.has_reconnected() {
                 None
             } else {
+                let (request, started) = (&self.request, call.budget.started);
+                (call.wait).get_or_insert_with(|| {
+                    self.engine.waits.begin(request, &request.name, started)
+                });
                 waiter.next().await
             };
             let Some(reading) = reading else {
@@ -178,7 +186,7 @@ impl Caller<'_> {
     }
 
     /// Offers the value unless the caller has seen it, and fails if a computation has failed since.
-    async fn examine(&self, call: &mut CallState, stored: &Stored) -> Result<()> {
+    async fn examine(&self, call: &mut CallState<'a>, stored: &Stored) -> Result<()> {
         let Some(first) = call.first.as_ref().filter(|_| !call.has_reconnected()) else {
             call.offer(stored, Written::BeforeCall).await;
             // After a reconnect, the next attempt discards this.
@@ -186,6 +194,9 @@ impl Caller<'_> {
             return Ok(());
         };
         if stored.write != first.write || stored.value != first.value {
+            self.engine
+                .waits
+                .on_success(&self.request, call.wait.take());
             call.offer(stored, Written::DuringCall(stored.origin()))
                 .await;
         }

@@ -88,6 +88,7 @@ impl<'a> ValueWaiter<'a> {
     pub(super) async fn next(&mut self) -> Option<Reading> {
         let shared = &self.engine.shared;
         let name = &self.request.name;
+        let label = self.request.settings.metric_label;
         check_self_deadlock(self.engine, self.request, name);
         if self.group.claim_task() {
             let subscription = self
@@ -109,7 +110,7 @@ impl<'a> ValueWaiter<'a> {
                 .clock
                 .timeout_at(shared.clock.now().after(timeout), self.receive())
         );
-        let reading = shared.telemetry.waiting(name, reading).await;
+        let reading = shared.telemetry.waiting(name, label, reading).await;
         if let Some(cause) = reading
             .as_ref()
             .map_or(Some(WakeCause::Poll), |reading| reading.cause)
