@@ -23,7 +23,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::builder::BoolishValueParser;
-use clap::{Args, Parser, Subcommand};
+use clap::{Args, Parser, Subcommand, ValueEnum};
 
 pub(crate) use counts::{Counter, CounterAction, Latch, LatchAction, Semaphore, SemaphoreAction};
 pub(crate) use election::{ELECT_USAGE, Elect, Leader};
@@ -364,7 +364,7 @@ pub(crate) enum Command {
     #[command(after_long_help = examples::STATUS)]
     Status(Status),
 
-    /// List held locks, sorted by name
+    /// List held locks
     ///
     /// Scans the whole keyspace, up to a thousand keys per round trip, and prints the list at the
     /// end. If stderr is a terminal, it shows its progress there. It reports a lock whose key is
@@ -643,9 +643,28 @@ pub(crate) struct Ls {
     #[arg(long, conflicts_with = "jobs")]
     pub(crate) plain: bool,
 
+    /// Sort by name or by age
+    ///
+    /// With age, the oldest hold comes first. Holds of unknown age, such as new ones, come last.
+    #[arg(
+        long,
+        value_enum,
+        value_name = "KEY",
+        default_value = "name",
+        hide_possible_values = true,
+        conflicts_with = "jobs"
+    )]
+    pub(crate) sort: SortKey,
+
     /// Print a JSON array of `status --json` objects
     #[arg(long)]
     pub(crate) json: bool,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum)]
+pub(crate) enum SortKey {
+    Name,
+    Age,
 }
 
 #[derive(Debug, Args)]

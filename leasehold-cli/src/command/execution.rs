@@ -25,8 +25,8 @@ use crate::output::{format_duration, print_stderr, quoted};
 use crate::signals::{Signals, is_forwarded};
 use crate::stderr::NonBlocking;
 use crate::supervise::{
-    Helpers, Job, Recovery, Report, SupervisorHandle, describe_failure, erase_for_survivor,
-    reap_orphans,
+    CLEANUP_TIME_MS, Helpers, Job, Recovery, Report, SupervisorHandle, describe_failure,
+    erase_for_survivor, reap_orphans,
 };
 
 /// How often `run` checks for a new lease deadline to send to the supervisor.
@@ -419,7 +419,9 @@ impl Execution<'_> {
     fn report_drain(&self, pid: u64) {
         let name = self.names();
         print_stderr(&format!(
-            "the command has exited; holding {name} until its descendants exit, including pid {pid}"
+            "the command has exited; holding {name} until its descendants exit, including pid \
+             {pid}; those that the signal has missed get SIGTERM after {}",
+            format_duration(Duration::from_millis(CLEANUP_TIME_MS))
         ));
     }
 

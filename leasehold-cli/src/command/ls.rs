@@ -1,5 +1,6 @@
 //! `leasehold ls`.
 
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::future::pending;
@@ -13,7 +14,7 @@ use tokio::time::{Instant, sleep};
 
 use super::status_line::StatusLine;
 use super::{job, notice};
-use crate::cli::Ls;
+use crate::cli::{Ls, SortKey};
 use crate::error::CommandError;
 use crate::exit::Exit;
 use crate::{output, view};
@@ -27,7 +28,13 @@ const JOBS_PER_PIPELINE: usize = 500;
 const WRITE_SIZE: usize = 64 * 1024;
 
 /// The formatted locks by name. They need less memory than their statuses.
-type Rows = BTreeMap<String, Box<str>>;
+type Rows = BTreeMap<String, Row>;
+
+struct Row {
+    text: Box<str>,
+    /// The age of the oldest hold, if it is known.
+    age: Option<Duration>,
+}
 
 pub(super) async fn ls(client: &Client, args: &Ls) -> Result<Exit, CommandError> {
     let format = if args.json { json_row } else { view::text };
@@ -38,6 +45,10 @@ pub(super) async fn ls(client: &Client, args: &Ls) -> Result<Exit, CommandError>
     };
     if rows.is_empty() && !args.plain && !args.json && io::stdout().is_terminal() {
         notice::print("no locks found; --plain includes those in the plain format");
+    }
+    let mut rows = Vec::from_iter(rows.into_values());
+    if args.sort == SortKey::Age {
+        rows.sort_by_key(|row| Reverse(row.age));
     }
     print(&rows, args.json)
 }
@@ -50,13 +61,14 @@ pub(super) async fn jobs(client: &Client, pattern: &str, json: bool) -> Result<E
             async move { (job.name().to_owned(), job::row(&job, json).await) }
         });
         for (name, row) in JoinSet::from_iter(reads).join_all().await {
-            rows.insert(name, row?.into());
+            let text = row?.into();
+            rows.insert(name, Row { text, age: None });
         }
     }
-    print(&rows, json)
+    print(&Vec::from_iter(rows.into_values()), json)
 }
 
-fn print(rows: &Rows, json: bool) -> Result<Exit, CommandError> {
+fn print(rows: &[Row], json: bool) -> Result<Exit, CommandError> {
     if json {
         print_joined(rows, "[", ",", "]\n")?;
     } else if !rows.is_empty() {
@@ -78,8 +90,13 @@ async fn collect(
     while let Some(page) = next_page(&mut scan, progress).await? {
         for status in page {
             // Copy the row, because shrinking its buffer would fragment the heap.
-            let row = format(&status).as_str().into();
-            rows.insert(status.name, row);
+            let text = format(&status).as_str().into();
+            let age = status
+                .holders
+                .iter()
+                .filter_map(|holder| holder.held_for)
+                .max();
+            rows.insert(status.name, Row { text, age });
         }
         let (keys, locks) = (scan.keys_scanned(), rows.len());
         progress.send_replace(format!("scanned about {keys} keys, found {locks} locks"));
@@ -119,13 +136,13 @@ async fn show_progress(progress: &watch::Sender<String>) -> Infallible {
     }
 }
 
-fn print_joined(rows: &Rows, start: &str, separator: &str, end: &str) -> io::Result<()> {
+fn print_joined(rows: &[Row], start: &str, separator: &str, end: &str) -> io::Result<()> {
     let mut buffer = start.to_owned();
-    for (index, row) in rows.values().enumerate() {
+    for (index, row) in rows.iter().enumerate() {
         if index > 0 {
             buffer += separator;
         }
-        buffer += row;
+        buffer += &row.text;
         if buffer.len() >= WRITE_SIZE {
             output::print(buffer.as_bytes())?;
             buffer.clear();

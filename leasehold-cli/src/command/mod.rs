@@ -52,8 +52,8 @@ use session::connect_within;
 pub(crate) fn run(config: Config) -> Exit {
     let mut sources = config.store.sources.clone();
     sources.address = (config.store.urls.len() == 1).then(|| config.store.address());
-    warnings::install(sources.clone(), config.log);
     notice::set_quiet(config.quiet);
+    warnings::install(sources.clone(), config.log);
     // A plain `run` never blocks on output under its lock, and a thread would slow it down.
     let is_plain_run = matches!(
         &config.task,

@@ -20,3 +20,12 @@ pub(super) fn print(line: &str) {
         print_stderr(line);
     }
 }
+
+/// Tells a user who has found the lock `name` free that it was not expanded, if it looks like a pattern.
+pub(super) fn if_pattern(name: &str) {
+    if name.contains(['*', '?']) {
+        print(&format!(
+            "{name:?} was taken as one name; only `leasehold ls` takes patterns"
+        ));
+    }
+}

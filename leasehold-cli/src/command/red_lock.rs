@@ -61,6 +61,7 @@ async fn status(store: &StoreConfig, lock: RedLock, json: bool) -> Result<Exit, 
     let lock = lock.answer_timeout(REPLY_TIMEOUT);
     let snapshot = Snapshot::read(&lock).await?;
     let exit = if snapshot.is_free() {
+        super::notice::if_pattern(lock.name());
         Exit::Free
     } else if snapshot.held().is_some() {
         Exit::Success

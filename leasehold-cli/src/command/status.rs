@@ -4,7 +4,7 @@ use leasehold::{Client, Status};
 use serde_json::json;
 
 use super::client::lock_status;
-use super::job;
+use super::{job, notice};
 use crate::config::LockRef;
 use crate::error::CommandError;
 use crate::exit::Exit;
@@ -37,6 +37,7 @@ pub(super) async fn status(
     Ok(if found.as_ref().is_some_and(is_held) {
         Exit::Success
     } else {
+        notice::if_pattern(&lock.name);
         Exit::Free
     })
 }

@@ -3,6 +3,7 @@
 use leasehold::{Client, Error, HoldId, Holder, LockKind, Refusal, Status, Wire};
 
 use super::client::lock_status;
+use super::notice;
 use crate::config::LockRef;
 use crate::error::CommandError;
 use crate::exit::Exit;
@@ -22,8 +23,9 @@ pub(super) async fn unlock(
         return print_outcome(lock, was_held, &evicted);
     }
     let mut evicted = vec![];
-    if let Some(status) = lock_status(client, lock).await? {
-        evicted = evict(client, &status, holds).await?;
+    match lock_status(client, lock).await? {
+        Some(status) => evicted = evict(client, &status, holds).await?,
+        None => notice::if_pattern(&lock.name),
     }
     let state = lock_status(client, lock).await.map(|status| {
         let holders = status.as_ref().and_then(view::holders);
@@ -125,6 +127,7 @@ pub(super) fn print_outcome(
     if was_held {
         print(lock, "was held; it is free now", evicted)
     } else {
+        notice::if_pattern(&lock.name);
         print(lock, "was free", &[])
     }
 }

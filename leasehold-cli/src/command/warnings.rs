@@ -1,4 +1,4 @@
-//! Prints the library's configuration warnings on stderr and, with `--log`, its other events.
+//! Prints the library's configuration warnings and long waits on stderr and, with `--log`, its other events.
 
 use std::collections::BTreeSet;
 use std::fmt::Debug;
@@ -10,7 +10,7 @@ use tracing::field::Field;
 use tracing::span::{Attributes, Id, Record};
 use tracing::{Event, Level, Metadata, Subscriber};
 
-use super::grace;
+use super::{grace, notice};
 use crate::cli::Sources;
 use crate::output;
 
@@ -82,18 +82,31 @@ struct Printer {
     printed: Mutex<BTreeSet<String>>,
 }
 
+impl Printer {
+    fn is_logged(&self, metadata: &Metadata<'_>) -> bool {
+        metadata.target().starts_with("leasehold") && Some(*metadata.level()) <= self.log
+    }
+}
+
+/// Returns `true` for an event that is printed even without `--log`.
+fn is_warning(metadata: &Metadata<'_>) -> bool {
+    // On a terminal, the status line already names the holder.
+    let reports_waits = || !notice::is_quiet() && !stderr().is_terminal();
+    metadata.target() == TARGET || (metadata.name() == "long_wait" && reports_waits())
+}
+
 impl Subscriber for Printer {
     fn enabled(&self, metadata: &Metadata<'_>) -> bool {
-        let target = metadata.target();
-        let is_logged = target.starts_with("leasehold") && Some(*metadata.level()) <= self.log;
-        metadata.is_event() && (target == TARGET || is_logged)
+        metadata.is_event() && (is_warning(metadata) || self.is_logged(metadata))
     }
 
     fn event(&self, event: &Event<'_>) {
+        let metadata = event.metadata();
+        let is_log_line = metadata.target() != TARGET && self.is_logged(metadata);
         let (mut message, mut fields) = (String::new(), vec![]);
         event.record(&mut |field: &Field, value: &dyn Debug| match field.name() {
             "message" => message = format!("{value:?}"),
-            "event" if event.metadata().target() == TARGET => {}
+            "event" if !is_log_line => {}
             // Only the event of a failover grace has this field, which its message repeats.
             "remaining_ms" => {
                 let millis = format!("{value:?}").parse().unwrap_or(0);
@@ -105,11 +118,8 @@ impl Subscriber for Printer {
         if fields.iter().any(|field| field == " store=\"memory\"") {
             return;
         }
-        let (text, metadata) = (
-            self.sources.translate(&(message + &fields.concat())),
-            event.metadata(),
-        );
-        if metadata.target() != TARGET {
+        let text = self.sources.translate(&(message + &fields.concat()));
+        if is_log_line {
             #[expect(clippy::disallowed_methods, reason = "only people read this time")]
             let now = humantime::format_rfc3339_millis(SystemTime::now());
             let line = format!("{now} {} {text}", metadata.level());

@@ -16,7 +16,7 @@ use crate::signals::is_terminating;
 /// How long to wait before reporting why `run` has not exited.
 const NOTICE_DELAY_MS: u64 = 2_000;
 /// How long an orphan that a signal handler may have started can run before it gets `SIGTERM`.
-const CLEANUP_TIME_MS: u64 = 5_000;
+pub(crate) const CLEANUP_TIME_MS: u64 = 5_000;
 
 #[derive(Default)]
 pub(super) struct Drain {

@@ -16,6 +16,8 @@ on_each_store![
     an_expired_reader_is_not_a_holder,
     a_fair_waiter_does_not_hide_other_waiters,
     unlock_with_a_hold_id_rejects_a_counter,
+    a_free_name_with_a_wildcard_points_to_ls,
+    ls_can_show_the_oldest_hold_first,
 ];
 
 const KINDS: [&str; 6] = [
@@ -76,6 +78,40 @@ fn unlock_names_whom_it_evicts_and_spares_a_newer_holder(fixture: &Fixture) {
         assert_names(&unlock(&new, 0).stdout, "now free\n  evicted", &new);
         unlock(&new, 76);
     }
+}
+
+fn a_free_name_with_a_wildcard_points_to_ls(fixture: &Fixture) {
+    let hold = acquire(fixture, "orders:1");
+    acquire(fixture, "held*");
+    let with_hold = format!("unlock orders:? --force --hold {hold}");
+    for (line, code, stdout) in [
+        ("status orders:*", 1, "orders:*: free\n"),
+        ("unlock orders:* --force", 0, "orders:*: was free\n"),
+        (&with_hold, 76, ""),
+    ] {
+        let result = expect(fixture, line, code);
+        assert_eq!(result.stdout, stdout);
+        assert!(
+            result.stderr.contains("only `leasehold ls` takes patterns"),
+            "{result:?}"
+        );
+    }
+    for (line, code) in [("status held*", 0), ("status free", 1)] {
+        assert!(!expect(fixture, line, code).stderr.contains("patterns"));
+    }
+}
+
+fn ls_can_show_the_oldest_hold_first(fixture: &Fixture) {
+    for name in ["b", "c", "a"] {
+        acquire(fixture, name);
+    }
+    let names = |line| {
+        let stdout = expect(fixture, line, 0).stdout;
+        String::from_iter(stdout.lines().filter_map(|line| line.chars().next()))
+    };
+    assert_eq!(names("ls"), "abc");
+    // A listing adds its own delay to the ages, so it may swap holds that are milliseconds apart.
+    eventually("the order of the holds", || names("ls --sort age") == "bca");
 }
 
 fn unlock_with_a_hold_id_keeps_the_other_holders(fixture: &Fixture) {

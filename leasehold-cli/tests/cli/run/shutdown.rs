@@ -190,7 +190,8 @@ fn a_long_shutdown_is_renewed_reported_and_receives_further_signals() {
     let result = run.wait();
     assert_eq!(result.code, 143, "{result:?}");
     assert!(
-        result.stderr.contains("until its descendants exit"),
+        result.stderr.contains("until its descendants exit")
+            && result.stderr.contains("SIGTERM after 5s"),
         "{result:?}"
     );
 }
