@@ -22,11 +22,11 @@
 //! Every call allocates this future, so the phases that an uncontended one skips are boxed.
 
 use std::ops::ControlFlow;
-use std::pin::pin;
+use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::BoxFuture;
+use futures_util::future::{BoxFuture, Either};
 
 use super::attempt::Grant;
 use super::owner_call::OwnerCall;
@@ -38,9 +38,9 @@ use crate::engine::incident::waits::Wait;
 use crate::engine::send::budget::Budget;
 use crate::engine::send::own_releases::OwnReleases;
 use crate::engine::spec::request::{AcquireRequest, WaitLimit};
-use crate::engine::stall::STALL_TIME;
-use crate::engine::stall::call::{Caller, restartable};
+use crate::engine::stall::call::{Caller, Preemptible};
 use crate::engine::stall::monitor::UnreturnedHolds;
+use crate::engine::stall::{Patience, STALL_TIME};
 use crate::engine::state::Engine;
 use crate::error::{Error, Result};
 use crate::model::Timestamp;
@@ -67,59 +67,80 @@ impl From<AcquireError> for Error {
     }
 }
 
+type AcquireResult = Result<Option<Grant>, AcquireError>;
+
 /// Acquires a lock. Returns `None` if it was seen busy, and not acquired within `limit`.
 ///
-/// A request with extra locks also returns `None` early if they are never all free at once. The
-/// future is boxed so that it is compiled once, not in every dependent crate.
-pub(crate) fn acquire<'a>(
+/// A request with extra locks also returns `None` early if they are never all free at once.
+#[expect(
+    clippy::manual_async_fn,
+    reason = "the declared bound keeps a user's crate from proving it again"
+)]
+pub(crate) fn acquire(
+    engine: &Arc<Engine>,
+    request: &AcquireRequest,
+    limit: WaitLimit,
+) -> impl Future<Output = AcquireResult> + Send {
+    async move {
+        engine.shared.shutdown.check()?;
+        let trace = AcquireTrace::start(&engine.shared, request);
+        let (mut now, mut patience) = (trace.started, Patience::INITIAL);
+        loop {
+            let mut call = start(
+                engine,
+                request,
+                Budget::new(limit, trace.started),
+                now,
+                patience,
+            );
+            if let Some(result) = in_span(&trace.span, Pin::new(&mut call)).await {
+                trace.finish(&result);
+                return result;
+            }
+            patience.double();
+            now = engine.shared.clock.now();
+        }
+    }
+}
+
+/// Returns the future of a call, which gives `None` if it is preempted.
+///
+/// The future is boxed so that it is compiled once, not in every dependent crate.
+fn start<'a>(
     engine: &'a Arc<Engine>,
     request: &'a AcquireRequest,
-    limit: WaitLimit,
-) -> BoxFuture<'a, Result<Option<Grant>, AcquireError>> {
+    budget: Budget,
+    now: Timestamp,
+    patience: Patience,
+) -> Either<Preemptible<AcquireResult>, BoxFuture<'a, Option<AcquireResult>>> {
     let has_dependents = request.owner.is_some()
         || request.kind.takes_unleased_permits()
-        || (limit.may_wait() && request.kind.queues_locally());
+        || (budget.limit.may_wait() && request.kind.queues_locally());
     if has_dependents {
-        Box::pin(report(engine, request, move |started| {
-            let mut first = Some(started);
-            restartable(move |caller| {
-                let now = first.take().unwrap_or_else(|| engine.shared.clock.now());
-                let (engine, request) = (Arc::clone(engine), request.clone());
-                async move {
-                    let budget = Budget::new(limit, started);
-                    Acquisition::new(&engine, &request, &caller, budget)
-                        .run(now)
-                        .await
-                }
-            })
+        let (engine, request) = (Arc::clone(engine), request.clone());
+        Either::Left(Preemptible::new(patience, |caller| async move {
+            run_while_open(&engine, &request, &caller, budget, now).await
         }))
     } else {
-        Box::pin(report(engine, request, move |started| async move {
-            let budget = Budget::new(limit, started);
-            Acquisition::new(engine, request, &Caller::none(), budget)
-                .run(started)
-                .await
+        Either::Right(Box::pin(async move {
+            Some(run_while_open(engine, request, &Caller::none(), budget, now).await)
         }))
     }
 }
 
-/// Runs the phases that `start` returns for the call's start time, and reports their result.
-async fn report<F: Future<Output = Result<Option<Grant>, AcquireError>>>(
-    engine: &Engine,
+/// Runs the phases until they end or the client is closed, and explains an outage.
+async fn run_while_open(
+    engine: &Arc<Engine>,
     request: &AcquireRequest,
-    start: impl FnOnce(Timestamp) -> F,
-) -> Result<Option<Grant>, AcquireError> {
-    engine.shared.shutdown.check()?;
-    let trace = AcquireTrace::start(&engine.shared, request);
-    // The block keeps the result out of this future's state.
+    caller: &Caller,
+    budget: Budget,
+    now: Timestamp,
+) -> AcquireResult {
+    // The block keeps the call and its result out of the state during the diagnosis.
     let diagnosis = {
-        let result = {
-            let run = pin!(start(trace.started));
-            let run = pin!(in_span(&trace.span, run));
-            engine.shared.shutdown.while_open(run).await
-        };
-        trace.finish(&result);
-        match result {
+        let mut call = Acquisition::new(engine, request, caller, budget);
+        let phases = pin!(call.run(now));
+        match engine.shared.shutdown.while_open(phases).await {
             Err(AcquireError::Other(error)) => engine.shared.diagnose(error),
             result => return Ok(require_token(engine, request, result?)?),
         }
@@ -217,7 +238,7 @@ impl<'a> Acquisition<'a> {
         }
     }
 
-    async fn run(&mut self, mut now: Timestamp) -> Result<Option<Grant>, AcquireError> {
+    async fn run(&mut self, mut now: Timestamp) -> AcquireResult {
         let mut phase = self.choose(now);
         loop {
             self.list_if_waiting(&phase);
