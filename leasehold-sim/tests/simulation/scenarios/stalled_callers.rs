@@ -399,6 +399,78 @@ fn a_caller_that_is_only_slow_gets_a_contended_lock() {
     });
 }
 
+/// Polls `call` once after `offset`, and then once per `gap`. Returns whether it has got the lock.
+async fn poll_slowly(mut call: Call, offset: Duration, gap: Duration) -> bool {
+    sleep(offset).await;
+    loop {
+        match (&mut call).now_or_never() {
+            Some(result) => return result.unwrap().is_some(),
+            None => sleep(gap).await,
+        }
+    }
+}
+
+#[test]
+fn equally_slow_callers_do_not_keep_preempting_each_other() {
+    simulate(async {
+        let (process, _) = Process::pair().await;
+        let gap = secs(6);
+        let pairs = Kind::ALL.into_iter().flat_map(|kind| {
+            let process = &process;
+            [Duration::ZERO, gap / 2].map(|offset| async move {
+                let name = &format!("{kind:?}:{offset:?}");
+                drop(process.acquire(kind, name, secs(1)).await);
+                sleep(secs(1)).await;
+                let slow = |offset| poll_slowly(process.call(kind, name, secs(3600)), offset, gap);
+                let both = timeout(gap * 10, join_all([slow(Duration::ZERO), slow(offset)]));
+                assert_eq!(both.await, Some(vec![true; 2]), "{name}");
+            })
+        });
+        join_all(pairs).await;
+    });
+}
+
+#[test]
+fn waiters_that_stall_again_and_again_delay_a_live_one_for_less_than_five_seconds() {
+    simulate(async {
+        let (process, other) = Process::pair().await;
+        let mut stalled =
+            Vec::from_iter((0..10).map(|_| process.call(Kind::Mutex, "x", secs(3600))));
+        for _ in 0..10 {
+            let held = other.acquire(Kind::Mutex, "x", secs(1)).await;
+            assert!(timeout(millis(500), join_all(&mut stalled)).await.is_none());
+            drop(held);
+            let started = now();
+            drop(process.acquire(Kind::Mutex, "x", secs(60)).await);
+            assert!(now() - started < secs(5), "{:?}", now() - started);
+        }
+    });
+}
+
+#[test]
+fn a_series_of_short_waits_takes_over_from_a_stalled_head() {
+    simulate(async {
+        let (process, _) = Process::pair().await;
+        for kind in Kind::ALL {
+            let name = &format!("{kind:?}");
+            drop(process.acquire(kind, name, secs(1)).await);
+            sleep(secs(1)).await;
+            let _stalled = process.stall(kind, name, ROUND_TRIP / 2).await;
+            let series = async {
+                while process
+                    .call(kind, name, millis(50))
+                    .await
+                    .unwrap()
+                    .is_none()
+                {
+                    sleep(millis(130)).await;
+                }
+            };
+            assert!(timeout(secs(2), series).await.is_some(), "{name}");
+        }
+    });
+}
+
 #[test]
 fn the_second_call_of_an_owner_does_not_overtake_earlier_waiters() {
     simulate(async {

@@ -105,7 +105,7 @@ impl SendQueue {
         state.last_ticket += 1;
         let permit = Permit {
             queue: self,
-            patience,
+            patience: patience.limited(),
             has_succeeded: false,
             ticket: state.last_ticket,
         };

@@ -38,6 +38,10 @@ pub(in crate::engine) struct Preemptible<T>(Arc<Mutex<Call<T>>>);
 struct Call<T> {
     future: Option<BoxFuture<'static, T>>,
     suspended: Option<Suspended>,
+    /// The probes since the last poll.
+    probes: u32,
+    /// The caller was polled after the latest probe, and had not ignored the one before.
+    is_responsive: bool,
 }
 
 impl<T: 'static> Preemptible<T> {
@@ -50,6 +54,8 @@ impl<T: 'static> Preemptible<T> {
             Mutex::new(Call {
                 future: Some(Box::pin(start(Caller { call, patience }))),
                 suspended: None,
+                probes: 0,
+                is_responsive: false,
             })
         }))
     }
@@ -66,6 +72,7 @@ impl<T> Future for Preemptible<T> {
         let output = future.as_mut().poll(context);
         if output.is_pending() {
             call.suspended = Some(Suspended::new(context, None));
+            call.is_responsive |= std::mem::take(&mut call.probes) == 1;
         } else {
             call.future = None;
         }
@@ -83,6 +90,7 @@ impl<T> Drop for Preemptible<T> {
 /// Erases the type of a call's result.
 trait AnyCall: Send + Sync {
     fn overdue_by(&self, now: Timestamp) -> Option<Duration>;
+    fn is_responsive(&self) -> bool;
     fn probe(&self, patience: Patience, now: Timestamp);
 }
 
@@ -91,11 +99,17 @@ impl<T> AnyCall for Mutex<Call<T>> {
         Some(self.try_lock()?.suspended.as_ref()?.overdue_by(now))
     }
 
+    fn is_responsive(&self) -> bool {
+        self.try_lock().is_some_and(|call| call.is_responsive)
+    }
+
     fn probe(&self, patience: Patience, now: Timestamp) {
-        if let Some(mut call) = self.try_lock()
-            && let Some(suspended) = &mut call.suspended
-            && suspended.probe(patience, now)
-        {
+        let Some(mut call) = self.try_lock() else {
+            return;
+        };
+        call.probes = call.probes.saturating_add(1);
+        call.is_responsive = false;
+        if (call.suspended.as_mut()).is_some_and(|caller| caller.probe(patience, now)) {
             call.future = None;
         }
     }
@@ -129,6 +143,23 @@ impl Caller {
         }
     }
 
+    pub(in crate::engine) fn with_limited_patience(&self) -> Self {
+        Self {
+            call: Weak::clone(&self.call),
+            patience: self.patience.limited(),
+        }
+    }
+
+    /// Returns this caller in a form that a probe wakes, but never preempts.
+    pub(in crate::engine) fn with_endless_patience(&self) -> Self {
+        self.with_patience(Patience(Duration::MAX))
+    }
+
+    /// Returns `true` if the caller has answered the latest probe before the next was due.
+    pub(in crate::engine) fn is_responsive(&self) -> bool {
+        self.call.upgrade().is_some_and(|call| call.is_responsive())
+    }
+
     /// Returns for how long the caller has ignored a probe.
     pub(in crate::engine) fn overdue_by(&self, now: Timestamp) -> Duration {
         let overdue_by = || self.call.upgrade()?.overdue_by(now);
@@ -137,7 +168,7 @@ impl Caller {
 
     /// Probes the caller without preempting it.
     pub(in crate::engine) fn wake(&self, now: Timestamp) {
-        self.with_patience(Patience(Duration::MAX)).probe(now);
+        self.with_endless_patience().probe(now);
     }
 
     /// Probes the caller, and preempts it if it has stalled. That needs any lock that its future does.

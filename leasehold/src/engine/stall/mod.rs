@@ -14,8 +14,8 @@ use crate::model::Timestamp;
 
 /// How long after it was woken a caller counts as no longer polled, the first time.
 pub(super) const STALL_TIME: Duration = Duration::from_millis(100);
-/// Bounds how long a caller that stalls repeatedly delays the others.
-const MAX_PATIENCE: Duration = Duration::from_secs(5);
+/// Bounds how long a caller that stalls repeatedly delays one that is known to be polled.
+const MAX_PATIENCE: Duration = Duration::from_secs(3);
 
 /// How long a caller may go without being polled. It doubles with each preemption, so that a caller
 /// that is merely slow can finish.
@@ -26,7 +26,13 @@ impl Patience {
     pub(super) const INITIAL: Self = Self(STALL_TIME);
 
     pub(super) fn double(&mut self) {
-        self.0 = (self.0 * 2).min(MAX_PATIENCE);
+        self.0 = self.0.saturating_mul(2);
+    }
+
+    /// Only a waiter that is polled may apply this limit. Two slow callers would otherwise preempt each
+    /// other forever.
+    pub(super) fn limited(self) -> Self {
+        Self(self.0.min(MAX_PATIENCE))
     }
 }
 

@@ -50,7 +50,9 @@ impl StallMonitor {
         caller: &Caller,
         limit: Duration,
     ) -> Arc<UnreturnedHolds> {
-        let caller = caller.with_patience(Patience(limit));
+        let caller = caller
+            .with_limited_patience()
+            .with_patience(Patience(limit));
         let holds = Arc::new(UnreturnedHolds(caller));
         self.watch(&holds);
         holds

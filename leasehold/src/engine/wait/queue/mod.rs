@@ -122,6 +122,7 @@ impl WaitQueues {
         };
         let mut queue = waiter.queue.queue.get_or_init(|| existing).lock();
         queue.last_serial += 1;
+        queue.newest_call = queue.newest_call.max(Some(call_started));
         waiter.queue.ticket.serial = queue.last_serial;
         waiter.role = Role::Admitted;
         queue.senders.insert(waiter.queue.ticket, caller.clone());

@@ -33,6 +33,8 @@ pub(super) struct Ticket {
 #[derive(Default)]
 pub(super) struct Queue {
     pub(super) last_serial: u64,
+    /// When the latest call began that has joined the first one.
+    pub(super) newest_call: Option<Timestamp>,
     pub(super) head: Option<Ticket>,
     head_was_newest: bool,
     /// The head borrows this, and returns it when it leaves.
@@ -111,6 +113,15 @@ impl Queue {
         (self.senders.values()).chain(queued.map(|queued| &queued.caller))
     }
 
+    /// Returns `true` if a preemption would let a caller go first that is polled more often: one that
+    /// answers its probes, or one that has begun while another was ignoring them.
+    fn has_live_waiter(&self, lookahead: usize, now: Timestamp) -> bool {
+        self.front(lookahead).any(|caller| {
+            let woken_at = now.before(caller.overdue_by(now));
+            caller.is_responsive() || (woken_at < now && self.newest_call >= Some(woken_at))
+        })
+    }
+
     /// Makes a waiter that has been taken from `queued` a sender.
     pub(super) fn admit(&mut self, (ticket, queued): (Ticket, Queued)) -> Ticket {
         self.senders.insert(ticket, queued.caller);
@@ -172,12 +183,18 @@ impl Queue {
 impl Contended for Mutex<Queue> {
     fn blockers(&self, now: Timestamp) -> Option<Vec<Caller>> {
         let mut queue = self.lock();
-        let mut watch = queue
-            .watch
-            .take()
-            .filter(|_| queue.has_dependent_waiter())?;
+        // A series of calls with short timeouts may have none in the queue at this moment.
+        let has_recent_call =
+            (queue.newest_call).is_some_and(|at| now.since(at) < IDLE_PROBE_INTERVAL);
+        let is_needed = queue.has_dependent_waiter() || has_recent_call;
+        let mut watch = queue.watch.take().filter(|_| is_needed)?;
         let is_late = |caller: &&Caller| caller.overdue_by(now) >= STALL_TIME;
         let late = queue.front(watch.lookahead).filter(is_late).count();
+        let form = if queue.has_live_waiter(watch.lookahead, now) {
+            Caller::with_limited_patience
+        } else {
+            Caller::with_endless_patience
+        };
         watch.lookahead = late * PROBES_PER_LATE_WAITER;
         let is_known_to_wait = late == 0
             && !matches!(queue.head_request, HeadRequest::Pending { .. })
@@ -187,7 +204,7 @@ impl Contended for Mutex<Queue> {
         let mut blockers = vec![];
         if !is_known_to_wait {
             watch.probed = Some((queue.head, now));
-            blockers.extend(queue.front(watch.lookahead).cloned());
+            blockers.extend(queue.front(watch.lookahead).map(form));
         }
         queue.watch = Some(watch);
         Some(blockers)
