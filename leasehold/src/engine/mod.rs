@@ -38,7 +38,7 @@ mod state;
 pub(crate) mod value;
 mod wait;
 
-pub(crate) use acquire::acquisition::acquire;
+pub(crate) use acquire::call::acquire;
 pub(crate) use acquire::existing_hold::{adopt, downgrade, extend};
 pub(crate) use acquire::mistakes::check_size;
 pub(crate) use acquire::owner_call::check_upgrade;

@@ -13,7 +13,8 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use tokio::sync::oneshot;
 
-use super::acquire::acquisition::{AcquireError, acquire as acquire_one};
+use super::acquire::acquisition::AcquireError;
+use super::acquire::call::acquire as acquire_one;
 use super::acquire::existing_hold::extend;
 use super::hold::lease_set::LeaseSet;
 use super::release::owned_hold::OwnedHold;

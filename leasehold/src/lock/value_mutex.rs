@@ -380,7 +380,10 @@ impl<T> ValueMutex<T> {
     }
 
     async fn acquire(&self, limit: WaitLimit) -> Result<Option<ValueGuard<T>>> {
-        let grant = ValueHold::acquire(&self.options.engine, &self.request()?, limit).await?;
+        let request = self.request()?;
+        let grant =
+            crate::engine::shallow(ValueHold::acquire(&self.options.engine, &request, limit))
+                .await?;
         let guard = grant.map(|(hold, found)| ValueGuard::new(hold, found, self.codec));
         guard.transpose()
     }

@@ -22,29 +22,26 @@
 //! Every call allocates this future, so the phases that an uncontended one skips are boxed.
 
 use std::ops::ControlFlow;
-use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::{BoxFuture, Either};
+use futures_util::future::BoxFuture;
 
 use super::attempt::Grant;
 use super::owner_call::OwnerCall;
 use super::position::Position;
 use super::sender::Sender;
-use super::trace::AcquireTrace;
 use crate::engine::context::reaper::{InFlightGuard, Reaper};
 use crate::engine::incident::waits::Wait;
 use crate::engine::send::budget::Budget;
 use crate::engine::send::own_releases::OwnReleases;
-use crate::engine::spec::request::{AcquireRequest, WaitLimit};
-use crate::engine::stall::call::{Caller, Preemptible};
+use crate::engine::spec::request::AcquireRequest;
+use crate::engine::stall::STALL_TIME;
+use crate::engine::stall::call::Caller;
 use crate::engine::stall::monitor::UnreturnedHolds;
-use crate::engine::stall::{Patience, STALL_TIME};
 use crate::engine::state::Engine;
 use crate::error::{Error, Result};
 use crate::model::Timestamp;
-use crate::telemetry::in_span;
 
 /// Why an acquisition failed.
 pub(crate) enum AcquireError {
@@ -67,103 +64,7 @@ impl From<AcquireError> for Error {
     }
 }
 
-type AcquireResult = Result<Option<Grant>, AcquireError>;
-
-/// Acquires a lock. Returns `None` if it was seen busy, and not acquired within `limit`.
-///
-/// A request with extra locks also returns `None` early if they are never all free at once.
-#[expect(
-    clippy::manual_async_fn,
-    reason = "the declared bound keeps a user's crate from proving it again"
-)]
-pub(crate) fn acquire(
-    engine: &Arc<Engine>,
-    request: &AcquireRequest,
-    limit: WaitLimit,
-) -> impl Future<Output = AcquireResult> + Send {
-    async move {
-        engine.shared.shutdown.check()?;
-        let trace = AcquireTrace::start(&engine.shared, request);
-        let (mut now, mut patience) = (trace.started, Patience::INITIAL);
-        loop {
-            let mut call = start(
-                engine,
-                request,
-                Budget::new(limit, trace.started),
-                now,
-                patience,
-            );
-            if let Some(result) = in_span(&trace.span, Pin::new(&mut call)).await {
-                trace.finish(&result);
-                return result;
-            }
-            patience.double();
-            now = engine.shared.clock.now();
-        }
-    }
-}
-
-/// Returns the future of a call, which gives `None` if it is preempted.
-///
-/// The future is boxed so that it is compiled once, not in every dependent crate.
-fn start<'a>(
-    engine: &'a Arc<Engine>,
-    request: &'a AcquireRequest,
-    budget: Budget,
-    now: Timestamp,
-    patience: Patience,
-) -> Either<Preemptible<AcquireResult>, BoxFuture<'a, Option<AcquireResult>>> {
-    let has_dependents = request.owner.is_some()
-        || request.kind.takes_unleased_permits()
-        || (budget.limit.may_wait() && request.kind.queues_locally());
-    if has_dependents {
-        let (engine, request) = (Arc::clone(engine), request.clone());
-        Either::Left(Preemptible::new(patience, |caller| async move {
-            run_while_open(&engine, &request, &caller, budget, now).await
-        }))
-    } else {
-        Either::Right(Box::pin(async move {
-            Some(run_while_open(engine, request, &Caller::none(), budget, now).await)
-        }))
-    }
-}
-
-/// Runs the phases until they end or the client is closed, and explains an outage.
-async fn run_while_open(
-    engine: &Arc<Engine>,
-    request: &AcquireRequest,
-    caller: &Caller,
-    budget: Budget,
-    now: Timestamp,
-) -> AcquireResult {
-    // The block keeps the call and its result out of the state during the diagnosis.
-    let diagnosis = {
-        let mut call = Acquisition::new(engine, request, caller, budget);
-        let phases = pin!(call.run(now));
-        match engine.shared.shutdown.while_open(phases).await {
-            Err(AcquireError::Other(error)) => engine.shared.diagnose(error),
-            result => return Ok(require_token(engine, request, result?)?),
-        }
-    };
-    Err(diagnosis.await.into())
-}
-
-/// A reentrant acquisition shares the token of the first one, which may have none.
-fn require_token(
-    engine: &Engine,
-    request: &AcquireRequest,
-    grant: Option<Grant>,
-) -> Result<Option<Grant>> {
-    let lacks_token = |grant: &Grant| grant.hold.hold().token().is_none();
-    if request.settings.fenced && grant.as_ref().is_some_and(lacks_token) {
-        return Err(Error::config(format!(
-            "the owner already holds lock {:?} without a fencing token; set `fenced` on its first \
-             acquisition too",
-            engine.strip_prefix(&request.name)
-        )));
-    }
-    Ok(grant)
-}
+pub(super) type AcquireResult = Result<Option<Grant>, AcquireError>;
 
 /// The state of one call.
 ///
@@ -216,7 +117,7 @@ pub(super) enum Seen {
 }
 
 impl<'a> Acquisition<'a> {
-    fn new(
+    pub(super) fn new(
         engine: &'a Arc<Engine>,
         request: &'a AcquireRequest,
         caller: &'a Caller,
@@ -238,7 +139,7 @@ impl<'a> Acquisition<'a> {
         }
     }
 
-    async fn run(&mut self, mut now: Timestamp) -> AcquireResult {
+    pub(super) async fn run(&mut self, mut now: Timestamp) -> AcquireResult {
         let mut phase = self.choose(now);
         loop {
             self.list_if_waiting(&phase);

@@ -4,7 +4,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::acquisition::acquire;
+use super::call::acquire;
 use crate::engine::context::shared::Shared;
 use crate::engine::hold::Hold;
 use crate::engine::hold::holder_records;

@@ -5,6 +5,7 @@
 
 pub(super) mod acquisition;
 pub(super) mod attempt;
+pub(super) mod call;
 mod exchange;
 pub(super) mod existing_hold;
 pub(super) mod mistakes;

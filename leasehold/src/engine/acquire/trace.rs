@@ -15,18 +15,18 @@ use crate::telemetry::{AcquireOutcome, MetricLabel};
 pub(crate) struct AcquireTrace<'a> {
     shared: &'a Shared,
     pub(crate) span: Span,
-    pub(crate) started: Timestamp,
+    started: Timestamp,
     label: MetricLabel,
     outcome: AcquireOutcome,
 }
 
 impl<'a> AcquireTrace<'a> {
-    pub(crate) fn start(shared: &'a Shared, request: &AcquireRequest) -> Self {
+    pub(crate) fn start(shared: &'a Shared, request: &AcquireRequest, started: Timestamp) -> Self {
         Self {
             shared,
             span: shared.telemetry.acquire_span(&request.name),
             label: request.settings.metric_label,
-            started: shared.clock.now(),
+            started,
             outcome: AcquireOutcome::Cancelled,
         }
     }

@@ -6,7 +6,7 @@
 
 use std::sync::Arc;
 
-use super::acquisition::acquire;
+use super::call::acquire;
 use super::existing_hold::request_beside;
 use crate::engine::release::owned_hold::OwnedHold;
 use crate::engine::send::replaced::is_replaced;

@@ -11,7 +11,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 
 use super::advice::Advice;
-use crate::engine::acquire::acquisition::acquire;
+use crate::engine::acquire::call::acquire;
 use crate::engine::release::owned_hold::OwnedHold;
 use crate::engine::release::send::stop_renewal;
 use crate::engine::send::dispatch::{self, AcquireArgs};

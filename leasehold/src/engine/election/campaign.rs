@@ -7,7 +7,7 @@ use std::time::Duration;
 use tokio::sync::watch;
 
 use super::succession::{EndReason, EndedTerms, TermEnd};
-use crate::engine::acquire::acquisition::acquire;
+use crate::engine::acquire::call::acquire;
 use crate::engine::context::repeats::warn_once;
 use crate::engine::context::retry::{Retry, retry};
 use crate::engine::context::shared::Shared;

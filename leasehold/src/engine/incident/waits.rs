@@ -216,7 +216,7 @@ impl Waits {
             match due {
                 Ok(Some((_, Check::Streak(lock)))) => self.check_streak(&lock).await,
                 Ok(Some((_, Check::Nested { wanted, held }))) => {
-                    self.warn_of_nested(&wanted, &held)
+                    self.warn_of_nested(&wanted, &held);
                 }
                 Ok(None) => {}
                 Err(alarm) => drop(

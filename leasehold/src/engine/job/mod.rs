@@ -22,7 +22,7 @@ use self::claim::{PendingClaim, interrupt_on_release};
 use self::recorder::Recorder;
 pub(crate) use self::report::Reported;
 use self::report::Reporter;
-use super::acquire::acquisition::acquire;
+use super::acquire::call::acquire;
 use super::context::repeats::warn_once;
 use super::context::stop::Stop;
 use super::hold::Hold;

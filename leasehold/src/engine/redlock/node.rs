@@ -159,7 +159,7 @@ impl Node {
 
     async fn request_vote(&self, sent_at: Timestamp) -> Vote {
         let shared = &self.engine.shared;
-        let trace = AcquireTrace::start(shared, &self.request);
+        let trace = AcquireTrace::start(shared, &self.request, sent_at);
         let acquire = pin!(self.try_acquire(sent_at).instrument(trace.span.clone()));
         let result = self.with_epoch(acquire).await;
         trace.finish(&result);

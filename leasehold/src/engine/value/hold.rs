@@ -9,7 +9,7 @@ use tracing::Instrument;
 
 use super::read::GRACE;
 use super::write;
-use crate::engine::acquire::acquisition::acquire;
+use crate::engine::acquire::call::acquire;
 use crate::engine::context::reaper::InFlightGuard;
 use crate::engine::release::hand_off::HandOff;
 use crate::engine::release::owned_hold::OwnedHold;

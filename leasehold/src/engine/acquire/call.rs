@@ -1,0 +1,148 @@
+//! The future of an acquire call. It reports the call, and starts over after a preemption.
+
+use std::pin::{Pin, pin};
+use std::sync::Arc;
+use std::task::{Context, Poll, ready};
+
+use futures_util::FutureExt;
+use futures_util::future::BoxFuture;
+
+use super::acquisition::{AcquireError, AcquireResult, Acquisition};
+use super::attempt::Grant;
+use super::trace::AcquireTrace;
+use crate::engine::send::budget::Budget;
+use crate::engine::spec::request::{AcquireRequest, WaitLimit};
+use crate::engine::stall::Patience;
+use crate::engine::stall::call::{Caller, Preemptible};
+use crate::engine::state::Engine;
+use crate::error::{Error, Result};
+use crate::model::Timestamp;
+use crate::telemetry::in_span;
+
+/// Acquires a lock. Returns `None` if it was seen busy, and not acquired within `limit`.
+///
+/// A request with extra locks also returns `None` early if they are never all free at once.
+pub(crate) fn acquire<'a>(
+    engine: &'a Arc<Engine>,
+    request: &'a AcquireRequest,
+    limit: WaitLimit,
+) -> impl Future<Output = AcquireResult> + Send {
+    let started = engine.shared.clock.now();
+    let patience = Patience::INITIAL;
+    Acquire {
+        engine,
+        request,
+        limit,
+        started,
+        patience,
+        run: start(
+            engine,
+            request,
+            Budget::new(limit, started),
+            started,
+            patience,
+        ),
+    }
+}
+
+/// An `async fn` would need a further box to stay [shallow](crate::engine::shallow).
+struct Acquire<'a> {
+    engine: &'a Arc<Engine>,
+    request: &'a AcquireRequest,
+    limit: WaitLimit,
+    started: Timestamp,
+    patience: Patience,
+    run: Run<'a>,
+}
+
+enum Run<'a> {
+    Preemptible(Preemptible<AcquireResult>),
+    /// No other call can depend on this one.
+    Direct(BoxFuture<'a, AcquireResult>),
+}
+
+impl Future for Acquire<'_> {
+    type Output = AcquireResult;
+
+    fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<AcquireResult> {
+        loop {
+            let result = match &mut self.run {
+                Run::Direct(run) => return run.poll_unpin(context),
+                Run::Preemptible(run) => ready!(run.poll_unpin(context)),
+            };
+            if let Some(result) = result {
+                return Poll::Ready(result);
+            }
+            self.patience.double();
+            let budget = Budget::new(self.limit, self.started);
+            let now = self.engine.shared.clock.now();
+            self.run = start(self.engine, self.request, budget, now, self.patience);
+        }
+    }
+}
+
+fn start<'a>(
+    engine: &'a Arc<Engine>,
+    request: &'a AcquireRequest,
+    budget: Budget,
+    now: Timestamp,
+    patience: Patience,
+) -> Run<'a> {
+    let has_dependents = request.owner.is_some()
+        || request.kind.takes_unleased_permits()
+        || (budget.limit.may_wait() && request.kind.queues_locally());
+    if has_dependents {
+        let (engine, request) = (Arc::clone(engine), request.clone());
+        Run::Preemptible(Preemptible::new(patience, |caller| async move {
+            report(&engine, &request, &caller, budget, now).await
+        }))
+    } else {
+        Run::Direct(Box::pin(async move {
+            report(engine, request, &Caller::none(), budget, now).await
+        }))
+    }
+}
+
+/// Runs the phases until they end or the client is closed, and reports their result.
+async fn report(
+    engine: &Arc<Engine>,
+    request: &AcquireRequest,
+    caller: &Caller,
+    budget: Budget,
+    now: Timestamp,
+) -> AcquireResult {
+    engine.shared.shutdown.check()?;
+    let trace = AcquireTrace::start(&engine.shared, request, budget.started);
+    // The block keeps the result out of this future's state.
+    let diagnosis = {
+        let result = {
+            let mut call = Acquisition::new(engine, request, caller, budget);
+            let run = pin!(call.run(now));
+            let run = pin!(in_span(&trace.span, run));
+            engine.shared.shutdown.while_open(run).await
+        };
+        trace.finish(&result);
+        match result {
+            Err(AcquireError::Other(error)) => engine.shared.diagnose(error),
+            result => return Ok(require_token(engine, request, result?)?),
+        }
+    };
+    Err(diagnosis.await.into())
+}
+
+/// A reentrant acquisition shares the token of the first one, which may have none.
+fn require_token(
+    engine: &Engine,
+    request: &AcquireRequest,
+    grant: Option<Grant>,
+) -> Result<Option<Grant>> {
+    let lacks_token = |grant: &Grant| grant.hold.hold().token().is_none();
+    if request.settings.fenced && grant.as_ref().is_some_and(lacks_token) {
+        return Err(Error::config(format!(
+            "the owner already holds lock {:?} without a fencing token; set `fenced` on its first \
+             acquisition too",
+            engine.strip_prefix(&request.name)
+        )));
+    }
+    Ok(grant)
+}
