@@ -61,12 +61,12 @@ async fn a_wrong_type_error_names_the_key() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_lost_lock_lists_typical_causes() {
+async fn a_lost_lock_names_its_cause() {
     let mutex = Client::memory().mutex("lock:a").fixed_lease(LONG);
     let guard = mutex.lock().await.unwrap();
     tokio::time::sleep(LONG * 2).await;
     let error = guard.release().await.unwrap_err();
-    assert_mentions(&error, &["lease expired", "fixed lease", "blocked runtime"]);
+    assert_mentions(&error, &["fixed lease expired"]);
 
     let guard = mutex.lock().await.unwrap();
     mutex.force_unlock().await.unwrap();

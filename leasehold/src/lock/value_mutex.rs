@@ -381,9 +381,7 @@ impl<T> ValueMutex<T> {
 
     async fn acquire(&self, limit: WaitLimit) -> Result<Option<ValueGuard<T>>> {
         let request = self.request()?;
-        let grant =
-            crate::engine::shallow(ValueHold::acquire(&self.options.engine, &request, limit))
-                .await?;
+        let grant = shallow(ValueHold::acquire(&self.options.engine, &request, limit)).await?;
         let guard = grant.map(|(hold, found)| ValueGuard::new(hold, found, self.codec));
         guard.transpose()
     }

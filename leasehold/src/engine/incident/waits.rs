@@ -29,7 +29,7 @@ use crate::sync::{AtomicBool, Mutex};
 use crate::telemetry::{HAS_METRICS, MetricLabel};
 
 /// Limits the memory of a client whose calls give up on many different locks.
-const MAX_IDLE_STREAKS: usize = 10_000;
+const MAX_IDLE_STREAKS: usize = 1_000;
 
 /// Each mode has its own streak, so that a granted read does not hide a writer that starves.
 type Lock = (Name, Kind);
