@@ -48,8 +48,8 @@ groups:
         annotations:
           summary: A call of {{ $labels.instance }} has waited {{ $value | humanizeDuration }} for a lock.
           description: >
-            The event `long_wait` in its log names the lock and its holder. Either that holder
-            hangs, or the lock has too many callers.
+            Either the lock's holder hangs, or the lock has too many callers. If one lock is affected
+            throughout a minute, the process logs it and its holder as `long_wait`.
 
       # While a replica waits for the job, this fires until five minutes after the next run starts.
       # The last term is for a process with new labels that only calls the `try_` methods.

@@ -29,7 +29,6 @@ use crate::error::{Error, Result};
 use crate::model::{Backoff, LeaseTerm, Timestamp, Ttl};
 use crate::store::{Clock, Outcome, RequestOptions};
 use crate::sync::{Mutex, task};
-use crate::telemetry::MetricLabel;
 
 /// How long a round waits for one lock while it holds others. Callers that acquire the locks in
 /// another order may be waiting for those, so it is short and random.
@@ -57,6 +56,13 @@ impl Member {
         Arc::ptr_eq(&self.engine, &other.engine) && self.request.name == other.request.name
     }
 
+    /// Compares everything but the metric label, which must not affect locking.
+    fn has_settings_of(&self, other: &Self) -> bool {
+        let mut request = other.request.clone();
+        request.settings.metric_label = self.request.settings.metric_label;
+        self.request == request
+    }
+
     fn must_yield(&self) -> bool {
         let turns = &self.engine.turns;
         self.request.names().any(|name| turns.is_yielding(name))
@@ -72,7 +78,6 @@ impl Member {
             slot: self.engine.shared.store.slot(&request.name),
             term: request.term,
             polling: request.polling.clone(),
-            metric_label: request.settings.metric_label,
         })
     }
 
@@ -90,7 +95,6 @@ struct GroupKey {
     slot: u64,
     term: LeaseTerm,
     polling: Option<Backoff>,
-    metric_label: MetricLabel,
 }
 
 /// Why a round did not acquire all locks.
@@ -159,7 +163,7 @@ impl MultiAcquisition {
             let has_same_name = |other: &&Member| other.request.name == member.request.name;
             let mut same_name = members.iter().rev().take_while(has_same_name);
             match same_name.find(|other| other.is_same_lock(&member)) {
-                Some(duplicate) if duplicate.request == member.request => continue,
+                Some(duplicate) if duplicate.has_settings_of(&member) => continue,
                 Some(_) => {
                     return Err(Error::config(format!(
                         "lock {:?} is listed twice with different settings; list each lock once",

@@ -217,7 +217,8 @@ impl MultiLock {
 
         /// Adds the label `group` with this value to the wait and hold metrics of this handle.
         ///
-        /// See [`Mutex::metric_label`](crate::Mutex::metric_label).
+        /// It replaces the labels of the members. Without it, the mutexes that share a request all
+        /// have the label of the first. See [`Mutex::metric_label`].
         pub fn metric_label(..);
 
         /// Sets whether waiters rely on notifications or poll the store.

@@ -27,6 +27,8 @@ pub(crate) struct AgeGauges {
     telemetry: Arc<Telemetry>,
     client: u64,
     reported: Ages,
+    /// Shared with each update that has not reached the recorder yet.
+    pending: Arc<()>,
 }
 
 impl AgeGauges {
@@ -35,6 +37,7 @@ impl AgeGauges {
             telemetry: Arc::clone(telemetry),
             client: NEXT_CLIENT.fetch_add(1, Ordering::Relaxed),
             reported: Ages::new(),
+            pending: Arc::default(),
         }
     }
 
@@ -42,13 +45,22 @@ impl AgeGauges {
         self.reported.is_empty()
     }
 
+    /// Skips the values while earlier ones wait for a subscriber or recorder that blocks.
     pub(crate) fn set(&mut self, new: Ages) {
+        if Arc::strong_count(&self.pending) == 1 {
+            self.report(new);
+        }
+    }
+
+    fn report(&mut self, new: Ages) {
         if self.is_empty() && new.is_empty() {
             return;
         }
         let old = std::mem::replace(&mut self.reported, new.clone());
         let (telemetry, client) = (Arc::clone(&self.telemetry), self.client);
+        let pending = Arc::clone(&self.pending);
         relay(move || {
+            let _pending = pending;
             // The lock also keeps an older maximum from overwriting a newer one.
             let mut all = VALUES.lock().unwrap_or_else(PoisonError::into_inner);
             for key @ &(age, label) in BTreeSet::from_iter(old.keys().chain(new.keys())) {
@@ -70,6 +82,6 @@ impl AgeGauges {
 
 impl Drop for AgeGauges {
     fn drop(&mut self) {
-        self.set(Ages::new());
+        self.report(Ages::new());
     }
 }

@@ -101,20 +101,24 @@ impl Telemetry {
         }
     }
 
+    pub(crate) fn close_acquire_span(
+        span: &Span,
+        outcome: AcquireOutcome,
+        waited: impl FnOnce() -> Duration,
+    ) {
+        if !span.is_disabled() {
+            span.record("waited_ms", millis(waited()));
+            span.record("outcome", outcome.as_str());
+        }
+    }
+
     pub(crate) fn acquire_finished(
         &self,
-        span: &Span,
         label: MetricLabel,
         outcome: AcquireOutcome,
         waited: impl FnOnce() -> Duration,
     ) {
-        if span.is_disabled() && !HAS_METRICS {
-            return;
-        }
-        let waited = waited();
-        (self.metrics).with_series(label, |series| series.acquire_finished(outcome, waited));
-        span.record("waited_ms", millis(waited));
-        span.record("outcome", outcome.as_str());
+        (self.metrics).with_series(label, |series| series.acquire_finished(outcome, waited()));
     }
 
     /// Runs `wait`, and reports the caller as a waiter unless it completes at once.
@@ -174,6 +178,12 @@ impl Telemetry {
         waiters: usize,
         holder: &HolderInfo,
     ) {
+        let cause = match holder.age {
+            Some(age) if age >= waited / 2 => {
+                "one holder has kept it for most of that time, and may hang"
+            }
+            _ => "its holder may hang, or it may have too many callers",
+        };
         event!(
             warn,
             long_wait,
@@ -187,8 +197,7 @@ impl Telemetry {
             pid = holder.pid,
             program = holder.program,
             label = holder.label,
-            "calls have waited for this lock throughout a minute; its holder may hang, or it may \
-             have too many callers"
+            "calls have waited for this lock throughout a minute; {cause}"
         );
     }
 

@@ -431,6 +431,20 @@ fn equally_slow_callers_do_not_keep_preempting_each_other() {
 }
 
 #[test]
+fn a_slow_caller_takes_over_from_one_that_has_stalled() {
+    simulate(async {
+        let (process, other) = Process::pair().await;
+        for gap in [millis(250), secs(6)] {
+            let held = other.acquire(Kind::Mutex, "x", secs(1)).await;
+            let _stalled = process.stall(Kind::Mutex, "x", secs(1)).await;
+            drop(held);
+            let slow = poll_slowly(process.call(Kind::Mutex, "x", secs(3600)), secs(1), gap);
+            assert_eq!(timeout(secs(2) + gap * 5, slow).await, Some(true));
+        }
+    });
+}
+
+#[test]
 fn waiters_that_stall_again_and_again_delay_a_live_one_for_less_than_five_seconds() {
     simulate(async {
         let (process, other) = Process::pair().await;

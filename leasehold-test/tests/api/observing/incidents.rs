@@ -329,3 +329,40 @@ async fn max_hold_is_named_as_the_cause_of_its_loss() {
     })
     .await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_preempted_call_counts_once_in_the_wait_metric() {
+    isolated_async(async {
+        let (capture, holder, client) = setup().await;
+        let guard = holder.mutex("x").lock().await.unwrap();
+        let mutex = client.mutex("x");
+        let mut stalled = Box::pin(mutex.lock());
+        timeout(SECOND, &mut stalled).await.unwrap_err();
+        drop(guard);
+        drop(mutex.lock().await.unwrap());
+        drop(stalled.await.unwrap());
+        assert_eq!(capture.metrics.samples("leasehold_wait_seconds").len(), 3);
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_multi_lock_does_not_blame_a_member_that_was_only_briefly_busy() {
+    isolated_async(async {
+        let (capture, holder, client) = setup().await;
+        let hung = holder.mutex("a").lock().await.unwrap();
+        let both = client.multi_lock(["a", "b"]);
+        let waiter = spawn(async move { drop(both.lock().await) });
+        sleep(SECOND * 90).await;
+        let brief = holder.mutex("b").lock().await.unwrap();
+        drop(hung);
+        sleep(SECOND).await;
+        drop(brief);
+        waiter.await.unwrap();
+        assert_eq!(
+            Vec::from_iter(capture.traces.values("long_wait", "lock")),
+            ["a"]
+        );
+    })
+    .await;
+}

@@ -9,7 +9,7 @@ use futures_util::future::BoxFuture;
 
 use super::acquisition::{AcquireError, AcquireResult, Acquisition};
 use super::attempt::Grant;
-use super::trace::AcquireTrace;
+use super::trace::{AcquireTimer, AcquireTrace};
 use crate::engine::send::budget::Budget;
 use crate::engine::spec::request::{AcquireRequest, WaitLimit};
 use crate::engine::stall::Patience;
@@ -29,7 +29,9 @@ pub(crate) fn acquire<'a>(
 ) -> impl Future<Output = AcquireResult> + Send {
     let started = engine.shared.clock.now();
     let patience = Patience::INITIAL;
+    let is_open = engine.shared.shutdown.check().is_ok();
     Acquire {
+        timer: is_open.then(|| AcquireTimer::start(&engine.shared, request, started)),
         engine,
         request,
         limit,
@@ -53,6 +55,8 @@ struct Acquire<'a> {
     started: Timestamp,
     patience: Patience,
     run: Run<'a>,
+    /// `None` if the client was already closed.
+    timer: Option<AcquireTimer<'a>>,
 }
 
 enum Run<'a> {
@@ -67,10 +71,13 @@ impl Future for Acquire<'_> {
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<AcquireResult> {
         loop {
             let result = match &mut self.run {
-                Run::Direct(run) => return run.poll_unpin(context),
+                Run::Direct(run) => Some(ready!(run.poll_unpin(context))),
                 Run::Preemptible(run) => ready!(run.poll_unpin(context)),
             };
             if let Some(result) = result {
+                if let Some(timer) = self.timer.take() {
+                    timer.finish(&result);
+                }
                 return Poll::Ready(result);
             }
             self.patience.double();
@@ -112,7 +119,7 @@ async fn report(
     now: Timestamp,
 ) -> AcquireResult {
     engine.shared.shutdown.check()?;
-    let trace = AcquireTrace::start(&engine.shared, request, budget.started);
+    let trace = AcquireTrace::start(&engine.shared, &request.name, budget.started);
     // The block keeps the result out of this future's state.
     let diagnosis = {
         let result = {

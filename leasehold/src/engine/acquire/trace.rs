@@ -1,4 +1,4 @@
-//! The telemetry of one acquisition.
+//! The telemetry of one acquisition. Each part reports its duration and outcome when it is dropped.
 
 use std::time::Duration;
 
@@ -8,42 +8,42 @@ use super::attempt::Grant;
 use crate::engine::context::shared::Shared;
 use crate::engine::spec::request::AcquireRequest;
 use crate::error::Result;
-use crate::model::Timestamp;
-use crate::telemetry::{AcquireOutcome, MetricLabel};
+use crate::model::{Name, Timestamp};
+use crate::telemetry::{AcquireOutcome, MetricLabel, Telemetry};
 
-/// Reports an acquisition's duration and outcome when it is dropped.
+fn outcome_of<E>(result: &Result<Option<Grant>, E>) -> AcquireOutcome {
+    match result {
+        Ok(Some(_)) => AcquireOutcome::Held,
+        Ok(None) => AcquireOutcome::Busy,
+        Err(_) => AcquireOutcome::Failed,
+    }
+}
+
+/// The span and the events. A call that starts over after a preemption gets a new one.
 pub(crate) struct AcquireTrace<'a> {
     shared: &'a Shared,
     pub(crate) span: Span,
     started: Timestamp,
-    label: MetricLabel,
     outcome: AcquireOutcome,
 }
 
 impl<'a> AcquireTrace<'a> {
-    pub(crate) fn start(shared: &'a Shared, request: &AcquireRequest, started: Timestamp) -> Self {
+    pub(crate) fn start(shared: &'a Shared, name: &Name, started: Timestamp) -> Self {
         Self {
             shared,
-            span: shared.telemetry.acquire_span(&request.name),
-            label: request.settings.metric_label,
+            span: shared.telemetry.acquire_span(name),
             started,
             outcome: AcquireOutcome::Cancelled,
         }
     }
 
     pub(crate) fn finish<E>(mut self, result: &Result<Option<Grant>, E>) {
-        self.outcome = match result {
-            Ok(Some(grant)) => {
-                let holds = std::iter::once(&grant.hold).chain(&grant.extra);
-                let holds = holds.map(|owned| (owned.hold().name(), owned.hold().id()));
-                self.shared
-                    .telemetry
-                    .acquired(&self.span, holds, || self.waited());
-                AcquireOutcome::Held
-            }
-            Ok(None) => AcquireOutcome::Busy,
-            Err(_) => AcquireOutcome::Failed,
-        };
+        self.outcome = outcome_of(result);
+        if let Ok(Some(grant)) = result {
+            let holds = std::iter::once(&grant.hold).chain(&grant.extra);
+            let holds = holds.map(|owned| (owned.hold().name(), owned.hold().id()));
+            (self.shared.telemetry).acquired(&self.span, holds, || self.waited());
+        }
     }
 
     fn waited(&self) -> Duration {
@@ -53,7 +53,36 @@ impl<'a> AcquireTrace<'a> {
 
 impl Drop for AcquireTrace<'_> {
     fn drop(&mut self) {
-        let telemetry = &self.shared.telemetry;
-        telemetry.acquire_finished(&self.span, self.label, self.outcome, || self.waited());
+        Telemetry::close_acquire_span(&self.span, self.outcome, || self.waited());
+    }
+}
+
+/// The sample of the wait metric, of which each call has one.
+pub(crate) struct AcquireTimer<'a> {
+    shared: &'a Shared,
+    label: MetricLabel,
+    started: Timestamp,
+    outcome: AcquireOutcome,
+}
+
+impl<'a> AcquireTimer<'a> {
+    pub(crate) fn start(shared: &'a Shared, request: &AcquireRequest, started: Timestamp) -> Self {
+        Self {
+            shared,
+            label: request.settings.metric_label,
+            started,
+            outcome: AcquireOutcome::Cancelled,
+        }
+    }
+
+    pub(crate) fn finish<E>(mut self, result: &Result<Option<Grant>, E>) {
+        self.outcome = outcome_of(result);
+    }
+}
+
+impl Drop for AcquireTimer<'_> {
+    fn drop(&mut self) {
+        let waited = || self.shared.clock.now().since(self.started);
+        (self.shared.telemetry).acquire_finished(self.label, self.outcome, waited);
     }
 }

@@ -145,7 +145,7 @@ impl Waits {
             if !is_standby {
                 (state.by_label).extend(HAS_METRICS.then_some((label, (started, number))));
                 let mut streak = (state.take_streak(&lock))
-                    .unwrap_or_else(|| Streak::new(started, state.next_number()));
+                    .unwrap_or_else(|| Streak::new(self.shared.clock.now(), state.next_number()));
                 streak.waiters += 1;
                 state.put_streak(&lock, streak);
             }

@@ -209,7 +209,7 @@ impl Reporter<'_> {
 
     pub(super) fn canceled_claim(&self) {
         config_warning(&format!(
-            "job {:?} was canceled while it claimed its period; the next caller runs it if the \
+            "job {:?} was canceled or stalled while it claimed its period; the next caller runs it if the \
              store records the interruption",
             self.name()
         ));

@@ -11,7 +11,7 @@ use tracing::Instrument;
 use super::machine::{Found, Link};
 use super::vote::{PendingVote, RoundSlot, Vote};
 use crate::engine::acquire::attempt::{Attempt, Grant, is_transient, lease_expired};
-use crate::engine::acquire::trace::AcquireTrace;
+use crate::engine::acquire::trace::{AcquireTimer, AcquireTrace};
 use crate::engine::context::retry::{Retry, retry};
 use crate::engine::send::dispatch;
 use crate::engine::send::own_releases::OwnReleases;
@@ -159,10 +159,12 @@ impl Node {
 
     async fn request_vote(&self, sent_at: Timestamp) -> Vote {
         let shared = &self.engine.shared;
-        let trace = AcquireTrace::start(shared, &self.request, sent_at);
+        let trace = AcquireTrace::start(shared, &self.request.name, sent_at);
+        let timer = AcquireTimer::start(shared, &self.request, sent_at);
         let acquire = pin!(self.try_acquire(sent_at).instrument(trace.span.clone()));
         let result = self.with_epoch(acquire).await;
         trace.finish(&result);
+        timer.finish(&result);
         self.classify(result).await
     }
 

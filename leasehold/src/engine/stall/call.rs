@@ -38,10 +38,8 @@ pub(in crate::engine) struct Preemptible<T>(Arc<Mutex<Call<T>>>);
 struct Call<T> {
     future: Option<BoxFuture<'static, T>>,
     suspended: Option<Suspended>,
-    /// The probes since the last poll.
-    probes: u32,
-    /// The caller was polled after the latest probe, and had not ignored the one before.
-    is_responsive: bool,
+    /// When the latest probe was sent that a poll has followed.
+    answered_probe: Option<Timestamp>,
 }
 
 impl<T: 'static> Preemptible<T> {
@@ -54,8 +52,7 @@ impl<T: 'static> Preemptible<T> {
             Mutex::new(Call {
                 future: Some(Box::pin(start(Caller { call, patience }))),
                 suspended: None,
-                probes: 0,
-                is_responsive: false,
+                answered_probe: None,
             })
         }))
     }
@@ -71,8 +68,9 @@ impl<T> Future for Preemptible<T> {
         };
         let output = future.as_mut().poll(context);
         if output.is_pending() {
-            call.suspended = Some(Suspended::new(context, None));
-            call.is_responsive |= std::mem::take(&mut call.probes) == 1;
+            let previous = call.suspended.replace(Suspended::new(context, None));
+            let probe = previous.and_then(|previous| previous.woken_at);
+            call.answered_probe = probe.or(call.answered_probe);
         } else {
             call.future = None;
         }
@@ -90,7 +88,7 @@ impl<T> Drop for Preemptible<T> {
 /// Erases the type of a call's result.
 trait AnyCall: Send + Sync {
     fn overdue_by(&self, now: Timestamp) -> Option<Duration>;
-    fn is_responsive(&self) -> bool;
+    fn answered_probe(&self) -> Option<Timestamp>;
     fn probe(&self, patience: Patience, now: Timestamp);
 }
 
@@ -99,17 +97,15 @@ impl<T> AnyCall for Mutex<Call<T>> {
         Some(self.try_lock()?.suspended.as_ref()?.overdue_by(now))
     }
 
-    fn is_responsive(&self) -> bool {
-        self.try_lock().is_some_and(|call| call.is_responsive)
+    fn answered_probe(&self) -> Option<Timestamp> {
+        self.try_lock()?.answered_probe
     }
 
     fn probe(&self, patience: Patience, now: Timestamp) {
-        let Some(mut call) = self.try_lock() else {
-            return;
-        };
-        call.probes = call.probes.saturating_add(1);
-        call.is_responsive = false;
-        if (call.suspended.as_mut()).is_some_and(|caller| caller.probe(patience, now)) {
+        if let Some(mut call) = self.try_lock()
+            && let Some(suspended) = &mut call.suspended
+            && suspended.probe(patience, now)
+        {
             call.future = None;
         }
     }
@@ -155,9 +151,9 @@ impl Caller {
         self.with_patience(Patience(Duration::MAX))
     }
 
-    /// Returns `true` if the caller has answered the latest probe before the next was due.
-    pub(in crate::engine) fn is_responsive(&self) -> bool {
-        self.call.upgrade().is_some_and(|call| call.is_responsive())
+    /// Returns when the latest probe was sent after which the caller has been polled.
+    pub(in crate::engine) fn answered_probe(&self) -> Option<Timestamp> {
+        self.call.upgrade()?.answered_probe()
     }
 
     /// Returns for how long the caller has ignored a probe.

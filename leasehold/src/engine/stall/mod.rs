@@ -29,8 +29,7 @@ impl Patience {
         self.0 = self.0.saturating_mul(2);
     }
 
-    /// Only a waiter that is polled may apply this limit. Two slow callers would otherwise preempt each
-    /// other forever.
+    /// Two slow callers that both apply this limit can preempt each other forever.
     pub(super) fn limited(self) -> Self {
         Self(self.0.min(MAX_PATIENCE))
     }

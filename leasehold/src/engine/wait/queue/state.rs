@@ -113,13 +113,19 @@ impl Queue {
         (self.senders.values()).chain(queued.map(|queued| &queued.caller))
     }
 
-    /// Returns `true` if a preemption would let a caller go first that is polled more often: one that
-    /// answers its probes, or one that has begun while another was ignoring them.
-    fn has_live_waiter(&self, lookahead: usize, now: Timestamp) -> bool {
-        self.front(lookahead).any(|caller| {
-            let woken_at = now.before(caller.overdue_by(now));
-            caller.is_responsive() || (woken_at < now && self.newest_call >= Some(woken_at))
-        })
+    /// Returns the callers to probe. A probe preempts one only if another has proved to be polled more
+    /// often: it has answered a later probe, or has begun its call since.
+    fn callers_to_probe(&self, lookahead: usize, now: Timestamp) -> Vec<Caller> {
+        let answered = self.front(lookahead).map(Caller::answered_probe).max();
+        let latest_proof = answered.flatten().max(self.newest_call);
+        let with_patience = |caller: &Caller| {
+            if latest_proof >= Some(now.before(caller.overdue_by(now))) {
+                caller.with_limited_patience()
+            } else {
+                caller.with_endless_patience()
+            }
+        };
+        self.front(lookahead).map(with_patience).collect()
     }
 
     /// Makes a waiter that has been taken from `queued` a sender.
@@ -190,11 +196,6 @@ impl Contended for Mutex<Queue> {
         let mut watch = queue.watch.take().filter(|_| is_needed)?;
         let is_late = |caller: &&Caller| caller.overdue_by(now) >= STALL_TIME;
         let late = queue.front(watch.lookahead).filter(is_late).count();
-        let form = if queue.has_live_waiter(watch.lookahead, now) {
-            Caller::with_limited_patience
-        } else {
-            Caller::with_endless_patience
-        };
         watch.lookahead = late * PROBES_PER_LATE_WAITER;
         let is_known_to_wait = late == 0
             && !matches!(queue.head_request, HeadRequest::Pending { .. })
@@ -204,7 +205,7 @@ impl Contended for Mutex<Queue> {
         let mut blockers = vec![];
         if !is_known_to_wait {
             watch.probed = Some((queue.head, now));
-            blockers.extend(queue.front(watch.lookahead).map(form));
+            blockers = queue.callers_to_probe(watch.lookahead, now);
         }
         queue.watch = Some(watch);
         Some(blockers)
