@@ -198,6 +198,57 @@ async fn a_hot_lock_warns_once_although_no_call_waits_for_long() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_hang_is_reported_also_on_a_lock_that_always_has_waiters() {
+    isolated_async(async {
+        let (capture, holder, client) = setup().await;
+        // Only the lock with long waits warns before the hang.
+        for (name, hold, before_hang) in [("busy", SECOND / 10, 0), ("hot", SECOND, 1)] {
+            for mutex in vec![client.mutex(name); 4] {
+                spawn(
+                    async move { while mutex.with(async |_| sleep(hold).await).await.is_ok() {} },
+                );
+            }
+            let warnings = || {
+                Vec::from_iter(
+                    long_waits(&capture)
+                        .into_iter()
+                        .filter(|it| it["lock"] == name),
+                )
+            };
+            sleep(SECOND * 150).await;
+            assert_eq!(warnings().len(), before_hang, "{name}");
+            let hung = holder.mutex(name).lock().await.unwrap();
+            sleep(SECOND * 200).await;
+            assert_eq!(warnings().len(), before_hang + 1, "{name}");
+            assert_eq!(warnings()[before_hang]["hold"], hung.hold_id().as_str());
+        }
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn timeouts_on_many_other_locks_do_not_hide_a_hung_one() {
+    isolated_async(async {
+        let (capture, holder, client) = setup().await;
+        let _hung = holder.mutex("hung").lock().await.unwrap();
+        let give_up = async |name: String| {
+            let _held = holder.mutex(&name).try_lock().await.unwrap();
+            let result = client.mutex(&name).try_lock_for(SECOND).await;
+            assert!(result.unwrap().is_none());
+        };
+        for round in 0..35 {
+            join_all((0..100).map(|index| give_up(format!("{round}:{index}")))).await;
+            give_up("hung".to_owned()).await;
+        }
+        assert_eq!(
+            Vec::from_iter(capture.traces.values("long_wait", "lock")),
+            ["hung"]
+        );
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn standbys_and_latches_cause_no_warning_and_no_age() {
     isolated_async(async {
         let (capture, holder, client) = setup().await;

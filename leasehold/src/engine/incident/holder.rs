@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use futures_util::future::join_all;
 
 use crate::engine::context::shared::Shared;
+use crate::error::Result;
 use crate::model::{ClientId, HoldId, Name};
 use crate::op::any::Inspect;
 use crate::op::record::{ReadRecord, Record};
@@ -12,15 +13,15 @@ use crate::store::RequestOptions;
 use crate::telemetry::HolderInfo;
 
 /// Describes the oldest holder of `name`, as far as the store tells without a retry.
-pub(super) async fn oldest_holder(shared: &Shared, name: &Name) -> HolderInfo {
+pub(super) async fn oldest_holder(shared: &Shared, name: &Name) -> Result<HolderInfo> {
     let deadline = shared.call_deadline();
     let options = || RequestOptions {
         fail_fast: true,
         ..RequestOptions::new(deadline)
     };
     let lock = shared.store.submit(Inspect::new(name), options()).await;
-    let Ok(Some(lock)) = lock.into_result() else {
-        return HolderInfo::default();
+    let Some(lock) = lock.into_result()? else {
+        return Ok(HolderInfo::default());
     };
     let holds = || lock.holds.iter().map(|entry| &entry.id);
     let read = async |client| {
@@ -32,15 +33,15 @@ pub(super) async fn oldest_holder(shared: &Shared, name: &Name) -> HolderInfo {
     let record_of = |hold: &HoldId| records.get(&ClientId::of(hold)?);
     let age_of = |hold: &HoldId| Some(record_of(hold)?.hold(hold)?.age);
     let Some(hold) = holds().max_by_key(|hold| age_of(hold)) else {
-        return HolderInfo::default();
+        return Ok(HolderInfo::default());
     };
     let record: Record = record_of(hold).cloned().unwrap_or_default();
-    HolderInfo {
+    Ok(HolderInfo {
         hold: Some(hold.clone()),
         age: age_of(hold),
         host: record.host,
         pid: record.pid,
         program: record.program,
         label: record.label,
-    }
+    })
 }

@@ -1,56 +1,75 @@
 //! Decides when a client has waited for one lock for too long.
 //!
 //! A *streak* is a time in which the client's calls wait for the lock or give up on it. It ends when a
-//! call gets the lock and no other is waiting, or after [`MAX_GAP`] without a waiting call.
+//! call gets the lock and no other is waiting, or after [`MAX_GAP`] without a waiting call. A call that
+//! gets the lock after a short wait shows that the lock is only busy, so the streak starts over.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use crate::model::Timestamp;
 
 /// How long a wait, or a streak of them, may last before the client warns.
 pub(super) const LONG_WAIT: Duration = Duration::from_secs(60);
+const SHORT_WAIT: Duration = Duration::from_secs(1);
 /// With this gap, it takes at least three short calls to cause a warning.
 const MAX_GAP: Duration = Duration::from_secs(LONG_WAIT.as_secs() / 2);
 
-pub(super) struct Streak {
-    pub(super) since: Timestamp,
-    pub(super) waiters: usize,
-    /// When a call has last stopped waiting.
-    pub(super) last_end: Timestamp,
-    pub(super) is_reported: bool,
-    /// Orders the streaks that are due at the same time.
-    pub(super) number: u64,
-}
+/// A time, and a number that is unique within the client.
+pub(super) type Key = (Timestamp, u64);
 
-/// What must happen next to a streak, unless a call begins or ends first.
-pub(super) enum Due {
-    Warning(Timestamp),
-    End(Timestamp),
+pub(super) struct Streak {
+    number: u64,
+    pub(super) since: Timestamp,
+    /// When each waiting call has begun to wait.
+    pub(super) waiters: BTreeSet<Key>,
+    /// When a call has last stopped waiting.
+    last_end: Timestamp,
+    last_success: Option<Timestamp>,
+    pub(super) reported_at: Option<Timestamp>,
 }
 
 impl Streak {
-    pub(super) fn new(since: Timestamp, number: u64) -> Self {
+    pub(super) fn new((since, number): Key) -> Self {
         Self {
-            since,
-            waiters: 0,
-            last_end: since,
-            is_reported: false,
             number,
+            since,
+            waiters: BTreeSet::new(),
+            last_end: since,
+            last_success: None,
+            reported_at: None,
         }
     }
 
-    pub(super) fn due(&self) -> Option<Due> {
-        let warn_at = self.since.after(LONG_WAIT);
-        if !self.is_reported && (self.waiters > 0 || self.last_end >= warn_at) {
-            Some(Due::Warning(warn_at))
-        } else {
-            (self.waiters == 0).then(|| Due::End(self.last_end.after(MAX_GAP)))
+    /// Records that a call has stopped waiting. Returns `false` if that ends the streak.
+    pub(super) fn on_end(&mut self, waiter: Key, has_succeeded: bool, now: Timestamp) -> bool {
+        self.waiters.remove(&waiter);
+        self.last_end = now;
+        if !has_succeeded {
+            return true;
         }
+        let Some(&(longest_since, _)) = self.waiters.first() else {
+            return false;
+        };
+        self.last_success = Some(now);
+        if now.since(waiter.0) < SHORT_WAIT {
+            self.since = longest_since;
+        }
+        true
     }
 
-    /// Returns the streak's place among the checks of its client.
-    pub(super) fn check_key(&self) -> Option<(Timestamp, u64)> {
-        let (Due::Warning(at) | Due::End(at)) = self.due()?;
-        Some((at, self.number))
+    /// Returns when to warn, unless a call begins or ends first.
+    ///
+    /// A hot lock that has been reported warns again only if no call gets it for [`LONG_WAIT`].
+    pub(super) fn warning(&self) -> Option<Key> {
+        let starts = [Some(self.since), self.last_success];
+        let start = starts.into_iter().find(|at| *at > self.reported_at)??;
+        let due = start.after(LONG_WAIT);
+        (!self.waiters.is_empty() || self.last_end >= due).then_some((due, self.number))
+    }
+
+    /// Returns when the streak ends, if no call is waiting.
+    pub(super) fn end(&self) -> Option<Key> {
+        (self.waiters.is_empty()).then(|| (self.last_end.after(MAX_GAP), self.number))
     }
 }

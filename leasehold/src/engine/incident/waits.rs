@@ -3,10 +3,8 @@
 //! A call is listed from its first wait until it returns. The client's task does the checks, so a
 //! waiter needs no timer.
 //!
-//! Invariants:
-//!
-//! - A [streak](super::streak) is among the checks, unless it has been reported and has waiters.
-//! - There are at most [`MAX_IDLE_STREAKS`] more streaks than listed calls.
+//! `checks` and `idle` index the [streaks](super::streak), so a streak is taken out of the table while
+//! it changes.
 
 use std::collections::{BTreeMap, HashMap};
 use std::convert::Infallible;
@@ -16,7 +14,7 @@ use std::sync::atomic::Ordering;
 use tokio::sync::Notify;
 
 use super::holder::oldest_holder;
-use super::streak::{Due, LONG_WAIT, Streak};
+use super::streak::{Key, LONG_WAIT, Streak};
 use crate::engine::context::oldest::{ByLabel, oldest_by_label};
 use crate::engine::context::shared::Shared;
 use crate::engine::hold::Hold;
@@ -24,6 +22,7 @@ use crate::engine::hold::scope::enclosing_holds;
 use crate::engine::hold::watchdog::Watchdog;
 use crate::engine::spec::kind::Kind;
 use crate::engine::spec::request::AcquireRequest;
+use crate::error::Error;
 use crate::model::{Name, Timestamp};
 use crate::sync::{AtomicBool, Mutex};
 use crate::telemetry::{HAS_METRICS, MetricLabel};
@@ -49,7 +48,9 @@ struct State {
     /// The calls whose duration the metrics report.
     by_label: ByLabel,
     streaks: HashMap<Lock, Streak>,
-    checks: BTreeMap<(Timestamp, u64), Check>,
+    /// The streaks without a waiting call, by their ends.
+    idle: BTreeMap<Key, Lock>,
+    checks: BTreeMap<Key, Check>,
     /// When the task wakes up next. It stays set if its check is removed, because each short wait
     /// would otherwise wake the task.
     alarm: Timestamp,
@@ -70,7 +71,8 @@ pub(in crate::engine) struct Wait<'a> {
     lock: Lock,
     label: MetricLabel,
     started: Timestamp,
-    number: u64,
+    /// When it has begun to wait for this lock, and its number.
+    key: Key,
     /// A long wait is normal for this call.
     is_standby: bool,
     has_succeeded: bool,
@@ -82,20 +84,34 @@ impl State {
         self.last_number
     }
 
-    /// Removes the streak of `lock`, together with its check.
     fn take_streak(&mut self, lock: &Lock) -> Option<Streak> {
         let streak = self.streaks.remove(lock)?;
-        if let Some(key) = streak.check_key() {
+        if let Some(key) = streak.warning() {
             self.checks.remove(&key);
+        }
+        if let Some(key) = streak.end() {
+            self.idle.remove(&key);
         }
         Some(streak)
     }
 
     fn put_streak(&mut self, lock: &Lock, streak: Streak) {
-        if let Some(key) = streak.check_key() {
+        if let Some(key) = streak.warning() {
             self.checks.insert(key, Check::Streak(lock.clone()));
         }
+        if let Some(key) = streak.end() {
+            self.idle.insert(key, lock.clone());
+        }
         self.streaks.insert(lock.clone(), streak);
+    }
+
+    /// Removes the streaks that have ended. If too many are idle, it also removes those that end first.
+    fn prune(&mut self, now: Timestamp) {
+        while let Some((&(end, _), lock)) = self.idle.first_key_value()
+            && (end <= now || self.idle.len() > MAX_IDLE_STREAKS)
+        {
+            self.take_streak(&lock.clone());
+        }
     }
 
     fn next_check(&self) -> Timestamp {
@@ -114,6 +130,7 @@ impl Waits {
                 last_number: 0,
                 by_label: ByLabel::new(),
                 streaks: HashMap::new(),
+                idle: BTreeMap::new(),
                 checks: BTreeMap::new(),
                 alarm: Timestamp::NEVER,
             }),
@@ -134,7 +151,7 @@ impl Waits {
         let is_standby = request.settings.is_long_lived || request.kind == Kind::Latch;
         let mut held = enclosing_holds();
         held.retain(|hold| request.names().all(|name| name != hold.name()));
-        let number = self.update(|state| {
+        let key = self.update(|state, now| {
             let number = state.next_number();
             state.calls += 1;
             if !held.is_empty() {
@@ -144,19 +161,20 @@ impl Waits {
             }
             if !is_standby {
                 (state.by_label).extend(HAS_METRICS.then_some((label, (started, number))));
-                let mut streak = (state.take_streak(&lock))
-                    .unwrap_or_else(|| Streak::new(self.shared.clock.now(), state.next_number()));
-                streak.waiters += 1;
+                let existing = state.take_streak(&lock);
+                let new = || Streak::new((now, state.next_number()));
+                let mut streak = existing.unwrap_or_else(new);
+                streak.waiters.insert((now, number));
                 state.put_streak(&lock, streak);
             }
-            number
+            (now, number)
         });
         Wait {
             waits: self,
             lock,
             label,
             started,
-            number,
+            key,
             is_standby,
             has_succeeded: false,
         }
@@ -170,9 +188,13 @@ impl Waits {
         if !self.has_streaks.load(Ordering::Acquire) {
             return;
         }
-        self.update(|state| {
+        self.update(|state, _| {
             for lock in request.names().map(|name| (name.clone(), request.kind)) {
-                if state.streaks.get(&lock).is_some_and(|it| it.waiters == 0) {
+                if state
+                    .streaks
+                    .get(&lock)
+                    .is_some_and(|it| it.waiters.is_empty())
+                {
                     state.take_streak(&lock);
                 }
             }
@@ -185,10 +207,12 @@ impl Waits {
     }
 
     /// Applies `change`, and tells the watchdog and this client's task what follows from it.
-    fn update<T>(&self, change: impl FnOnce(&mut State) -> T) -> T {
+    fn update<T>(&self, change: impl FnOnce(&mut State, Timestamp) -> T) -> T {
         let state = &mut *self.state.lock();
+        let now = self.shared.clock.now();
+        state.prune(now);
         let had_waiters = state.calls > 0;
-        let result = change(state);
+        let result = change(state, now);
         if had_waiters != (state.calls > 0) {
             self.watchdog.set_has_waiters(!had_waiters);
         }
@@ -230,27 +254,34 @@ impl Waits {
 
     async fn check_streak(&self, lock: &Lock) {
         let shared = &self.shared;
-        let now = shared.clock.now();
-        let report = self.update(|state| {
+        let report = self.update(|state, now| {
             let mut streak = state.take_streak(lock)?;
             // A call may have changed the streak since its check was taken.
-            let is_due = match streak.due() {
-                Some(Due::End(at)) if at <= now => return None,
-                Some(Due::Warning(at)) => at <= now,
-                Some(Due::End(_)) | None => false,
-            };
-            streak.is_reported |= is_due;
-            let report = is_due.then(|| (now.since(streak.since), streak.waiters));
+            let is_due = streak.warning().is_some_and(|(due, _)| due <= now);
+            let report = is_due.then(|| {
+                streak.reported_at = Some(now);
+                (now.since(streak.since), streak.waiters.len())
+            });
             state.put_streak(lock, streak);
             report
         });
         let (name, _) = lock;
-        if let Some((waited, waiters)) = report
-            && shared.repeats.is_first(("long_wait", name))
-        {
-            let holder = oldest_holder(shared, name).await;
-            shared.telemetry.long_wait(name, waited, waiters, &holder);
+        let Some((waited, waiters)) =
+            report.filter(|_| shared.repeats.is_first(("long_wait", name)))
+        else {
+            return;
+        };
+        let holder = oldest_holder(shared, name).await;
+        if holder.as_ref().is_err_and(Error::is_retryable) {
+            // Warn again in a minute, when the store may be able to name the holder.
+            self.update(|state, now| {
+                if let Some(mut streak) = state.take_streak(lock) {
+                    (streak.since, streak.reported_at) = (now, None);
+                    state.put_streak(lock, streak);
+                }
+            });
         }
+        (shared.telemetry).long_wait(name, waited, waiters, &holder.unwrap_or_default());
     }
 
     fn warn_of_nested(&self, wanted: &[Name], held: &[Arc<Hold>]) {
@@ -284,24 +315,18 @@ impl Wait<'_> {
 
 impl Drop for Wait<'_> {
     fn drop(&mut self) {
-        let now = self.waits.shared.clock.now();
+        let (_, number) = self.key;
         // A hold can run code of the application when it is dropped, so that happens outside the lock.
-        let _nested = self.waits.update(|state| {
+        let _nested = self.waits.update(|state, now| {
             state.calls -= 1;
-            state
-                .by_label
-                .remove(&(self.label, (self.started, self.number)));
+            state.by_label.remove(&(self.label, (self.started, number)));
             if !self.is_standby
                 && let Some(mut streak) = state.take_streak(&self.lock)
+                && streak.on_end(self.key, self.has_succeeded, now)
             {
-                streak.waiters -= 1;
-                streak.last_end = now;
-                let has_room = state.streaks.len() < state.calls + MAX_IDLE_STREAKS;
-                if streak.waiters > 0 || (!self.has_succeeded && has_room) {
-                    state.put_streak(&self.lock, streak);
-                }
+                state.put_streak(&self.lock, streak);
             }
-            (state.checks).remove(&(self.started.after(LONG_WAIT), self.number))
+            (state.checks).remove(&(self.started.after(LONG_WAIT), number))
         });
     }
 }
