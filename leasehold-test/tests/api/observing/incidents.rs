@@ -201,8 +201,13 @@ async fn a_hot_lock_warns_once_although_no_call_waits_for_long() {
 async fn a_hang_is_reported_also_on_a_lock_that_always_has_waiters() {
     isolated_async(async {
         let (capture, holder, client) = setup().await;
-        // Only the lock with long waits warns before the hang.
-        for (name, hold, before_hang) in [("busy", SECOND / 10, 0), ("hot", SECOND, 1)] {
+        // Only a lock with long waits warns before the hang, after a minute.
+        let cases = [
+            ("busy", SECOND / 10, 150, 0),
+            ("hot", SECOND, 150, 1),
+            ("hung at the warning", SECOND * 7, 50, 1),
+        ];
+        for (name, hold, hang_after, before_hang) in cases {
             for mutex in vec![client.mutex(name); 4] {
                 spawn(
                     async move { while mutex.with(async |_| sleep(hold).await).await.is_ok() {} },
@@ -215,12 +220,13 @@ async fn a_hang_is_reported_also_on_a_lock_that_always_has_waiters() {
                         .filter(|it| it["lock"] == name),
                 )
             };
-            sleep(SECOND * 150).await;
-            assert_eq!(warnings().len(), before_hang, "{name}");
+            sleep(SECOND * hang_after).await;
             let hung = holder.mutex(name).lock().await.unwrap();
             sleep(SECOND * 200).await;
             assert_eq!(warnings().len(), before_hang + 1, "{name}");
-            assert_eq!(warnings()[before_hang]["hold"], hung.hold_id().as_str());
+            let last = &warnings()[before_hang];
+            assert_eq!(last["hold"], hung.hold_id().as_str(), "{name}");
+            assert!(last["waited_ms"].parse::<u32>().unwrap() <= 61_000);
         }
     })
     .await;

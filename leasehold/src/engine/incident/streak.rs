@@ -58,13 +58,22 @@ impl Streak {
         true
     }
 
-    /// Returns when to warn, unless a call begins or ends first.
+    /// Returns when the minute before the next warning has begun.
     ///
-    /// A hot lock that has been reported warns again only if no call gets it for [`LONG_WAIT`].
+    /// After a warning, another is due only once no call has got the lock for [`LONG_WAIT`]. The first
+    /// may have named a healthy holder of a hot lock.
+    pub(super) fn start(&self) -> Option<Timestamp> {
+        match self.reported_at {
+            Some(reported_at) if reported_at >= self.since => {
+                (self.last_success).filter(|at| at.after(LONG_WAIT) > reported_at)
+            }
+            _ => Some(self.since),
+        }
+    }
+
+    /// Returns when to warn, unless a call begins or ends first.
     pub(super) fn warning(&self) -> Option<Key> {
-        let starts = [Some(self.since), self.last_success];
-        let start = starts.into_iter().find(|at| *at > self.reported_at)??;
-        let due = start.after(LONG_WAIT);
+        let due = self.start()?.after(LONG_WAIT);
         (!self.waiters.is_empty() || self.last_end >= due).then_some((due, self.number))
     }
 

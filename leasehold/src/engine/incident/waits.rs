@@ -258,17 +258,15 @@ impl Waits {
             let mut streak = state.take_streak(lock)?;
             // A call may have changed the streak since its check was taken.
             let is_due = streak.warning().is_some_and(|(due, _)| due <= now);
-            let report = is_due.then(|| {
+            let report = streak.start().filter(|_| is_due).map(|start| {
                 streak.reported_at = Some(now);
-                (now.since(streak.since), streak.waiters.len())
+                (now.since(start), streak.waiters.len())
             });
             state.put_streak(lock, streak);
             report
         });
         let (name, _) = lock;
-        let Some((waited, waiters)) =
-            report.filter(|_| shared.repeats.is_first(("long_wait", name)))
-        else {
+        let Some((waited, waiters)) = report else {
             return;
         };
         let holder = oldest_holder(shared, name).await;
@@ -281,7 +279,11 @@ impl Waits {
                 }
             });
         }
-        (shared.telemetry).long_wait(name, waited, waiters, &holder.unwrap_or_default());
+        let holder = holder.unwrap_or_default();
+        // This streak, or that of another mode, may have just named the same holder.
+        if shared.repeats.is_first(("long_wait", name, &holder.hold)) {
+            shared.telemetry.long_wait(name, waited, waiters, &holder);
+        }
     }
 
     fn warn_of_nested(&self, wanted: &[Name], held: &[Arc<Hold>]) {
