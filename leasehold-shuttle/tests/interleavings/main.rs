@@ -125,7 +125,8 @@ fn a_lease_ends_before_the_next_begins() {
             took.store(true, Ordering::SeqCst);
             assert!(has_ended(&before), "{:?}", before.state());
         });
-        let clock = clock(4, 10 * SECOND);
+        // A waiter's timer fires just after an expiry, so the clock must not stop exactly at one.
+        let clock = clock(4, 10 * SECOND + SECOND / 100);
         let late = taken.load(Ordering::SeqCst);
         let released = held.release().await;
         assert!(
