@@ -43,6 +43,21 @@ enum State {
 }
 
 impl State {
+    fn open_session(&self) -> Option<Arc<Session>> {
+        match self {
+            Self::Up(session) if session.connection.is_open() => Some(Arc::clone(session)),
+            _ => None,
+        }
+    }
+
+    fn to_result(&self) -> Result<Arc<Session>> {
+        match self {
+            Self::Up(session) => Ok(Arc::clone(session)),
+            Self::Lost(error) | Self::Down(error) => Err(error.clone()),
+            Self::New => Err(Error::unavailable("not connected to the server yet")),
+        }
+    }
+
     fn discard_result(&mut self) {
         if let Self::Down(error) = self {
             *self = Self::Lost(error.clone());
@@ -91,10 +106,7 @@ impl Node {
     }
 
     pub(crate) fn try_session(&self) -> Option<Arc<Session>> {
-        match &*self.state.borrow() {
-            State::Up(session) if session.connection.is_open() => Some(Arc::clone(session)),
-            _ => None,
-        }
+        self.state.borrow().open_session()
     }
 
     /// Returns the open connection for a renewal of `key`: the renewal connection, unless only that
@@ -146,31 +158,43 @@ impl Node {
     }
 
     /// Waits for an open session until `deadline`, unless connecting has failed permanently.
-    pub(crate) async fn session(&self, deadline: Timestamp) -> Result<Arc<Session>> {
-        if let Some(session) = self.try_session() {
-            return Ok(session);
+    ///
+    /// The future does not keep the node alive, and fails with [`Error::Closed`] once it is dropped.
+    pub(crate) fn session(
+        &self,
+        deadline: Timestamp,
+    ) -> impl Future<Output = Result<Arc<Session>>> + use<> {
+        if self.try_session().is_none() {
+            self.end_idle_backoff();
         }
-        self.end_idle_backoff();
-        let mut state = self.state.clone();
-        let decided = state.wait_for(|state| match state {
+        wait_for_session(self.state.clone(), deadline)
+    }
+}
+
+async fn wait_for_session(
+    mut state: watch::Receiver<State>,
+    deadline: Timestamp,
+) -> Result<Arc<Session>> {
+    if let Some(session) = state.borrow().open_session() {
+        return Ok(session);
+    }
+    let decided = async {
+        let state = state.wait_for(|state| match state {
             State::Up(session) => session.connection.is_open(),
             State::Down(error) => !error.is_retryable(),
             State::New | State::Lost(_) => false,
         });
-        let (state, timed_out) = match Clock::Boot.timeout_at(deadline, decided).await {
-            Some(Ok(state)) => (state, false),
-            Some(Err(_)) => return Err(Error::Closed("the runtime that created it has shut down")),
-            None => (self.state.borrow(), true),
-        };
-        match &*state {
-            State::Up(session) if timed_out => Err(Error::unavailable(format!(
-                "the connection to {} was lost",
-                session.connection.server
-            ))),
-            State::Up(session) => Ok(Arc::clone(session)),
-            State::Lost(error) | State::Down(error) => Err(error.clone()),
-            State::New => Err(Error::unavailable("not connected to the server yet")),
-        }
+        state.await.map(|state| state.to_result())
+    };
+    match Clock::Boot.timeout_at(deadline, decided).await {
+        Some(Ok(result)) => result,
+        Some(Err(_)) => Err(Error::Closed("the runtime that created it has shut down")),
+        None => state.borrow().to_result().and_then(|session| {
+            let server = &session.connection.server;
+            Err(Error::unavailable(format!(
+                "the connection to {server} was lost"
+            )))
+        }),
     }
 }
 

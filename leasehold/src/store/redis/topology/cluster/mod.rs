@@ -12,6 +12,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::FutureExt;
 use tokio::sync::{Notify, watch};
 use tokio::task::JoinSet;
 
@@ -138,11 +139,12 @@ impl Cluster {
     pub(crate) async fn session(&self, slot: u16, deadline: Timestamp) -> Result<Arc<Session>> {
         let mut routes = self.shared.routes.subscribe();
         loop {
-            let server = routes.borrow_and_update().server(slot).cloned();
             let now = Clock::Boot.now();
             let retry_at = now.after(MIN_REFRESH_DELAY).min(deadline);
-            let error = match server {
-                Some(server) => match server.node.session(retry_at).await {
+            let session = (routes.borrow_and_update().server(slot))
+                .map(|master| Self::wait_for_master(master, retry_at));
+            let error = match session {
+                Some(session) => match session.await {
                     Ok(connection) => return Ok(connection),
                     Err(error @ Error::Closed(_)) => error,
                     // The refusal may come from another server that has taken over the address.
@@ -164,6 +166,22 @@ impl Cluster {
             }
             let _ = Clock::Boot.timeout_at(retry_at, routes.changed()).await;
         }
+    }
+
+    /// The future does not own `master`. A caller that is no longer polled would otherwise keep the
+    /// connections of a node that the cluster has replaced.
+    fn wait_for_master(
+        master: &Master,
+        deadline: Timestamp,
+    ) -> impl Future<Output = Result<Arc<Session>>> + use<> {
+        let node = Arc::downgrade(&master.node);
+        master
+            .node
+            .session(deadline)
+            .map(move |result| match result {
+                Err(Error::Closed(_)) if node.strong_count() == 0 => Err(topology_is_changing()),
+                result => result,
+            })
     }
 
     /// Returns one slot of each master.
@@ -228,11 +246,9 @@ impl Cluster {
             self.shared
                 .wake_waiters_on_migrating_slots(&routes.layout.slots);
         }
-        let routes = self.shared.routes();
-        match routes.servers.get(at) {
-            Some(server) => server.node.session(deadline).await,
-            None => Err(Error::unavailable("the cluster topology is changing")),
-        }
+        let session = (self.shared.routes().servers.get(at))
+            .map(|master| Self::wait_for_master(master, deadline));
+        session.ok_or_else(topology_is_changing)?.await
     }
 
     /// Requests a refresh of the slot map, after a failure that may indicate a failover.
@@ -255,6 +271,10 @@ impl Cluster {
             server.pubsub.unsubscribe(channel);
         }
     }
+}
+
+fn topology_is_changing() -> Error {
+    Error::unavailable("the cluster topology is changing")
 }
 
 impl ClusterState {
