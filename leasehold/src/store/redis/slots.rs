@@ -121,10 +121,11 @@ impl<'a> NodeLine<'a> {
     }
 
     fn role(&self) -> Role {
-        match self.claims[..] {
+        // The claims also list imports, which give a node no slot.
+        match self.ranges().next() {
             _ if !self.has_flag("master") => Role::Replica,
-            [] => Role::Unused,
-            _ => Role::Owner,
+            None => Role::Unused,
+            Some(_) => Role::Owner,
         }
     }
 }
@@ -337,6 +338,13 @@ impl Slots {
             && !reporters.into_iter().any(|node| node.id == *id)
     }
 
+    /// Returns `true` if `other` has a newer claim to any slot.
+    pub(crate) fn is_behind(&self, other: &Self) -> bool {
+        let mut merged = self.clone();
+        merged.merge(other);
+        merged.ranges != self.ranges
+    }
+
     /// Returns one slot for each master that owns any.
     pub(crate) fn one_per_master(&self) -> Vec<u16> {
         let mut slots = BTreeMap::new();
@@ -442,6 +450,7 @@ e7d1 10.0.0.1:4@11004,,tls-port=0 myself,master - 0 0 1 connected 0-5460
         };
         assert_eq!(role(NODES), Role::Owner);
         assert_eq!(role(&NODES.replace(" 0-5460", "")), Role::Unused);
+        assert_eq!(role(&NODES.replace("0-5460", "[7-<-67ed]")), Role::Unused);
         assert_eq!(
             role(&NODES.replace("myself,master", "myself,slave")),
             Role::Replica

@@ -3,6 +3,8 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use tokio::sync::Notify;
+
 use crate::error::{Error, Result};
 use crate::store::redis::address::Address;
 use crate::store::redis::error;
@@ -52,10 +54,18 @@ impl Expected {
         let slots = Slots::parse(&nodes, &PreferredEndpoints::new(), server);
         if self.is_node() {
             cluster.check(server, &slots)?;
+            if cluster.members.lock().known.is_behind(&slots) {
+                cluster.stale.notify_one();
+            }
+        }
+        if is_cluster_node && slots.is_empty() && !self.is_node() && cluster.has_slots() {
+            return Err(Error::unavailable(format!(
+                "{server} leads to a node that has not joined a cluster"
+            )));
         }
         let myself = Myself::parse(&nodes, &PreferredEndpoints::new(), server);
         // With several shards, a master that is cut off stops accepting writes.
-        if slots.is_one_shard() && slots.is_outdated(&cluster.0.lock().known, &myself) {
+        if slots.is_one_shard() && slots.is_outdated(&cluster.members.lock().known, &myself) {
             return Err(Error::unavailable(format!(
                 "{server} leads to a node that has missed a failover"
             )));
@@ -65,8 +75,11 @@ impl Expected {
 }
 
 /// The nodes of the cluster that a client uses.
-#[derive(Default)]
-pub(crate) struct Membership(Mutex<Members>);
+pub(crate) struct Membership {
+    members: Mutex<Members>,
+    /// Notified when the handshake with a node shows a newer slot map.
+    stale: Arc<Notify>,
+}
 
 #[derive(Default)]
 struct Members {
@@ -76,8 +89,17 @@ struct Members {
 }
 
 impl Membership {
+    pub(crate) fn new(stale: Arc<Notify>) -> Self {
+        let members = Mutex::default();
+        Self { members, stale }
+    }
+
+    fn has_slots(&self) -> bool {
+        !self.members.lock().known.is_empty()
+    }
+
     pub(crate) fn update(&self, slots: &Slots) {
-        let mut members = self.0.lock();
+        let mut members = self.members.lock();
         if members.known.node_ids != slots.node_ids {
             members.logged.clear();
         }
@@ -86,7 +108,7 @@ impl Membership {
 
     /// Fails, and warns once, unless the `slots` that `server` knows are those of the cluster.
     pub(crate) fn check(&self, server: &Address, slots: &Slots) -> Result<()> {
-        let mut members = self.0.lock();
+        let mut members = self.members.lock();
         if members.known.is_same_cluster(slots) {
             return Ok(());
         }

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use futures_util::FutureExt;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
@@ -13,7 +14,7 @@ use crate::error::{Error, Result};
 use crate::store::Clock;
 use crate::store::redis::address::Address;
 use crate::store::redis::connect::dial::Endpoint;
-use crate::store::redis::connect::membership::Expected;
+use crate::store::redis::connect::membership::{Expected, Membership};
 use crate::store::redis::connect::settings::Settings;
 use crate::store::redis::pubsub_mode::PubSubMode;
 use crate::store::redis::session::state::SessionContext;
@@ -102,7 +103,7 @@ impl Cluster {
         let Some(first) = discovered.seeds.first() else {
             return Err(Error::config("the URL does not specify a server"));
         };
-        let membership = Arc::default();
+        let membership = Arc::new(Membership::new(Arc::clone(&context.on_trouble)));
         let (url_node, node_at_url) = discovered.at_url.unzip();
         let shared = Arc::new(ClusterState {
             scheme: discovered.scheme,
@@ -126,7 +127,8 @@ impl Cluster {
         };
         shared.update_layout(|layout| *layout = first, None)?;
         let mut refresher = Refresher::new(Arc::clone(&shared));
-        if shared.routes().layout.slots.may_hide_takeover() {
+        // The URL's connection may have reached another address of its name than the query did.
+        if shared.url_node.is_some() || shared.routes().layout.slots.may_hide_takeover() {
             refresher.refresh().await;
         }
         let routes = shared.routes();
@@ -139,6 +141,10 @@ impl Cluster {
         if !settings.lazy {
             let deadline = Clock::Boot.now().after(settings.response_timeout);
             Clock::Boot.timeout_at(deadline, all).await;
+        }
+        // The seed may be a master that has missed the end of a migration.
+        if shared.stale.notified().now_or_never().is_some() {
+            refresher.refresh().await;
         }
         let mut tasks = JoinSet::new();
         tasks.spawn_on(refresher.run(), &shared.runtimes.supervisor);
