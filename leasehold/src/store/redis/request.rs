@@ -18,7 +18,7 @@ use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use tokio::sync::OwnedSemaphorePermit;
 
-use super::connect::capabilities::Capabilities;
+use super::connect::capabilities::{Capabilities, ScriptSupport};
 use super::connect::probe::discovery_failed;
 use super::error::{self, ErrorClass, Redirect, Subject};
 use super::grace::FailoverGrace;
@@ -415,8 +415,11 @@ impl Request {
         target: &Target,
         commands: &mut Commands,
     ) -> bool {
+        // Without scripts, a lock from a native command could be neither renewed nor released.
+        let scripts = target.session.connection.capabilities.script_support;
         // A hand-off saves more than a native command does, which saves more than other merges.
         if self.form == Form::First
+            && scripts == ScriptSupport::Confirmed
             && self.options.optimistic
             && !matches!(merge, Some(Merge::HandOff(_) | Merge::TakeOver(_)))
             && let Some(native) = call.native()
@@ -818,7 +821,7 @@ fn has_one_hash_tag(keys: &[&str]) -> bool {
 }
 
 fn classify(call: &dyn Call, target: &Target, error: &ServerError) -> ErrorClass {
-    if target.session.connection.capabilities.refuses_scripts {
+    if target.session.connection.capabilities.script_support == ScriptSupport::Refused {
         script::disabled(error)
     } else {
         script::refused(error, call.script(), &call.keys())

@@ -33,12 +33,20 @@ pub(crate) const PROBE_KEY: &str = "leasehold:client:probe";
 pub(crate) struct Capabilities {
     pub(crate) dialect: Dialect,
     pub(crate) scripts: ScriptMode,
-    /// The server refused every script call, even that of a missing script.
-    pub(crate) refuses_scripts: bool,
+    pub(crate) script_support: ScriptSupport,
     /// The server is older than Redis 6.2.
     pub(crate) lacks_getex: bool,
     pub(crate) is_cluster_node: bool,
     pub(crate) identity: Identity,
+}
+
+/// Whether the server has run the script of the probe.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum ScriptSupport {
+    Confirmed,
+    Unknown,
+    /// The server refused every call, even that of a missing script.
+    Refused,
 }
 
 impl Capabilities {
@@ -63,10 +71,10 @@ impl Capabilities {
         let server = Introduction::parse(handle.dialect, &mut replies)?;
         let (identity, hello) = (server.identity(), pairs(&server.hello));
         let refusals = replies.by_ref().take(2).filter(is_refusal).count();
-        let (scripts, refuses_scripts) = if refusals > 0 || identity == Identity::Proxy {
+        let (scripts, script_support) = if refusals > 0 || identity == Identity::Proxy {
             probe_scripts(handle, identity).await.map_err(&lost)?
         } else {
-            (ScriptMode::Hash, false)
+            (ScriptMode::Hash, ScriptSupport::Confirmed)
         };
         // `CLIENT INFO` is as new as `GETEX`.
         let may_be_old = matches!(server.client_info, Value::ServerError(_));
@@ -79,7 +87,7 @@ impl Capabilities {
                 handle.dialect
             },
             scripts,
-            refuses_scripts,
+            script_support,
             lacks_getex: may_be_old && lacks_getex(handle, scripts).await.map_err(&lost)?,
             is_cluster_node: handle.dialect == Dialect::Resp3 && is("mode", "cluster"),
             identity,
@@ -103,8 +111,11 @@ async fn lacks_getex(handle: &Handle, mode: ScriptMode) -> IoResult<bool> {
 }
 
 /// Tries both ways to call a script, each with a key for proxies that require one, and without a
-/// key for users that may not access it. Returns the mode, and whether all calls were refused.
-async fn probe_scripts(handle: &Handle, identity: Identity) -> IoResult<(ScriptMode, bool)> {
+/// key for users that may not access it.
+async fn probe_scripts(
+    handle: &Handle,
+    identity: Identity,
+) -> IoResult<(ScriptMode, ScriptSupport)> {
     let mut probes = Commands::default();
     probes.append(&PROBE_SCRIPT.load());
     for mode in [ScriptMode::Hash, ScriptMode::Text] {
@@ -114,18 +125,23 @@ async fn probe_scripts(handle: &Handle, identity: Identity) -> IoResult<(ScriptM
     let replies = handle.send_pipeline(&probes).await?;
     let works = |index| replies.get(index).is_some_and(|reply| !is_refusal(reply));
     let (evalsha_works, eval_works) = (works(1) || works(2), works(3) || works(4));
-    Ok(match (evalsha_works, eval_works) {
+    let may_be_proxy = handle.dialect != Dialect::Resp3 || identity == Identity::Proxy;
+    let mode = match (evalsha_works, eval_works) {
         // A proxy may load a script on only one of its shards.
-        (true, true) if works(0) && identity != Identity::Proxy => (ScriptMode::Hash, false),
-        (_, true) => (ScriptMode::Text, false),
+        (true, true) if works(0) && identity != Identity::Proxy => ScriptMode::Hash,
+        (_, true) => ScriptMode::Text,
         // Even without `SCRIPT LOAD`, another user may have loaded the scripts.
-        (true, false) => (ScriptMode::Hash, false),
+        (true, false) => ScriptMode::Hash,
         // A proxy may just be unable to reach the shard of the probe's key.
-        (false, false) if handle.dialect != Dialect::Resp3 || identity == Identity::Proxy => {
-            (ScriptMode::Text, false)
-        }
-        (false, false) => (ScriptMode::Hash, true),
-    })
+        (false, false) if may_be_proxy => ScriptMode::Text,
+        (false, false) => return Ok((ScriptMode::Hash, ScriptSupport::Refused)),
+    };
+    let support = if replies.contains(&Value::Int(1)) {
+        ScriptSupport::Confirmed
+    } else {
+        ScriptSupport::Unknown
+    };
+    Ok((mode, support))
 }
 
 fn is_refusal(reply: &Value) -> bool {
