@@ -13,6 +13,10 @@ pub(crate) fn is_renewal_thread() -> bool {
     thread::current().name == RENEWAL.name
 }
 
+pub(crate) fn process_id() -> u32 {
+    Host::current().number()
+}
+
 pub(crate) struct Thread {
     name: &'static str,
 }

@@ -26,6 +26,10 @@ pub(crate) fn is_renewal_thread() -> bool {
     IS_RENEWAL.get()
 }
 
+pub(crate) fn process_id() -> u32 {
+    std::process::id()
+}
+
 /// Asks the system's resolver on a new thread, which then calls `on_answer`.
 ///
 /// Tokio's lookup panics if it cannot start a thread, and one that hangs keeps the runtime from

@@ -12,6 +12,7 @@ use super::{Host, thread};
 thread_local! {
     static NAMES: RefCell<BTreeMap<String, Vec<u16>>> = const { RefCell::new(BTreeMap::new()) };
     static BEHAVIOR: Cell<Behavior> = const { Cell::new(Behavior::HEALTHY) };
+    static ROTATES: Cell<bool> = const { Cell::new(true) };
     static LOOKUPS: Cell<usize> = const { Cell::new(0) };
 }
 
@@ -35,6 +36,11 @@ impl Behavior {
 /// Makes `name` resolve to `ports`. Their order rotates after each answer.
 pub fn set_name(name: &str, ports: &[u16]) {
     NAMES.with_borrow_mut(|names| names.insert(name.to_owned(), ports.to_vec()));
+}
+
+/// Keeps the order of each name's addresses from now on.
+pub fn stop_rotating() {
+    ROTATES.set(false);
 }
 
 /// Sets what happens to the lookups that start from now on.
@@ -73,7 +79,7 @@ fn addresses_of(name: &str) -> Option<Vec<SocketAddr>> {
         let ports = names.get_mut(name)?;
         let address = |port: &u16| SocketAddr::from((Ipv4Addr::LOCALHOST, *port));
         let addresses = ports.iter().map(address).collect();
-        ports.rotate_left(1);
+        ports.rotate_left(ROTATES.get().into());
         Some(addresses)
     })
 }

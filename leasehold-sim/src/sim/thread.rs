@@ -40,6 +40,10 @@ impl Host {
         current().host
     }
 
+    pub(crate) fn number(self) -> u32 {
+        u32::try_from(self.0).unwrap_or(u32::MAX)
+    }
+
     /// Spawns a task on the application's runtime.
     pub fn spawn<T: Send + 'static>(
         self,

@@ -1,6 +1,7 @@
 //! Servers that lack or refuse commands. The `services` suite combines these as real services do.
 
 use leasehold::{Client, Error, Refusal, Wire};
+use leasehold_test::proxy::front::{Front, Handling};
 use leasehold_test::proxy::{Action, Point, Trigger};
 use leasehold_test::server::query;
 use leasehold_test::{
@@ -241,4 +242,33 @@ async fn out_of_memory_without_a_code_is_reported_as_out_of_memory() {
         matches!(error, Error::Refused(Refusal::OutOfMemory(_))),
         "{error:?}"
     );
+}
+
+#[tokio::test]
+async fn a_plain_lock_is_not_granted_by_a_server_without_scripts() {
+    for missing in [
+        &["EVAL", "SCRIPT"][..],
+        &["EVAL", "EVALSHA"],
+        &["EVAL", "EVALSHA", "HELLO"],
+    ] {
+        let server = without(missing).await;
+        let client = Client::connect(&server.url()).await.unwrap();
+        let error = client.mutex("x").wire(Wire::Plain).try_lock().await;
+        assert!(!error.unwrap_err().is_retryable(), "{missing:?}");
+        assert!(server.keys().await.is_empty(), "{missing:?}");
+    }
+}
+
+#[tokio::test]
+async fn a_proxy_that_requires_auth_before_hello_keeps_resp3() {
+    let server = Server::start_with(&["--requirepass", "secret"]).await;
+    let front = Front::start(server.port(), |request| {
+        if request.is_any(&["HELLO 3 AUTH"]) {
+            return Handling::refuse("NOAUTH Authentication required.");
+        }
+        assert!(!request.is_any(&["HELLO 2"]));
+        Handling::Forward
+    })
+    .await;
+    assert_locks_work(&front.url().replace("://", "://:secret@")).await;
 }

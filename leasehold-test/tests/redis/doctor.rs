@@ -404,3 +404,27 @@ async fn local_and_memory_stores_report_their_scope() {
         assert_eq!(all[0].findings[0].topic, Topic::Reach);
     }
 }
+
+#[tokio::test]
+async fn sentinels_agree_if_they_name_one_master_in_different_ways() {
+    let master = Server::start_with(&DURABLE).await;
+    let (mut sentinels, mut addresses) = (vec![], vec![]);
+    for host in ["127.0.0.1", "localhost"] {
+        let sentinel = Server::start_with(&["--sentinel"]).await;
+        for setting in ["resolve-hostnames", "announce-hostnames"] {
+            let command = ["SENTINEL", "CONFIG", "SET", setting, "yes"];
+            sentinel.query::<()>(&command).await;
+        }
+        let port = master.port().to_string();
+        let monitor = ["SENTINEL", "MONITOR", "locks", host, &port, "1"];
+        sentinel.query::<()>(&monitor).await;
+        addresses.push(format!("127.0.0.1:{}", sentinel.port()));
+        sentinels.push(sentinel);
+    }
+    let url = format!("redis-sentinel://{}/locks", addresses.join(","));
+    eventually("the sentinels to reach the master", async || {
+        let topics = topics(&examine(&url).await);
+        !topics.contains(&(Severity::Error, Topic::Sentinels))
+    })
+    .await;
+}

@@ -241,7 +241,7 @@ fn direct(server: Server) -> Service {
     Service::new(server.url(), vec![server.url()], server)
 }
 
-async fn kvrocks_with(settings: &str) -> Service {
+pub(crate) async fn kvrocks_with(settings: &str) -> Service {
     let server = Daemon::kvrocks(settings).await;
     Service::new(url(server.port()), vec![url(server.port())], server)
 }

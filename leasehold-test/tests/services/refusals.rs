@@ -5,7 +5,7 @@ use std::time::Duration;
 use leasehold::{ClientBuilder, Error, RedLock, Refusal};
 use leasehold_test::{DURABLE, LONG, Server, long_timeouts, step};
 
-use crate::service::raw_connection;
+use crate::service::{PASSWORD, raw_connection};
 use crate::{fronts, profiles};
 
 /// Returns the error from connecting or, if that succeeds, from the first acquire.
@@ -25,6 +25,24 @@ async fn a_redis_url_for_a_sentinel_names_the_sentinel_url() {
     sentinel.query::<()>(&monitor).await;
     let error = first_error(long_timeouts(), &sentinel.url()).await;
     assert!(error.to_string().contains("redis-sentinel://"), "{error}");
+}
+
+#[tokio::test]
+async fn a_wrong_password_is_permanent_on_every_kind_of_server() {
+    let with_password = format!("requirepass {PASSWORD}");
+    for service in [
+        profiles::kvrocks().await,
+        profiles::kvrocks_with(&with_password).await,
+        profiles::twemproxy_with_password().await,
+        profiles::envoy_without_hello().await,
+        profiles::redis_software_without_hello().await,
+        profiles::redis_software_without_resp3().await,
+    ] {
+        let address = service.urls[0].rsplit(['/', '@']).next().unwrap();
+        let error = first_error(service.builder(), &format!("redis://:hunter2@{address}")).await;
+        assert!(matches!(error, Error::Refused(Refusal::Auth(_))), "{error}");
+        assert!(!format!("{error:?}").contains("hunter2"));
+    }
 }
 
 #[tokio::test]

@@ -31,7 +31,7 @@ impl Client {
     /// | `rediss://[user:password@]host[:port][/database]` | The same over TLS, with hostname verification |
     /// | `redis://host1[:port],host2[:port]` | A master and its replicas |
     /// | `redis-sentinel://[user:password@]host[:port],host[:port]/SERVICE[/database]` | The master that these sentinels monitor as `SERVICE` |
-    /// | `redis-cluster://[user:password@]host[:port],host[:port]` | A Redis Cluster with these seed nodes |
+    /// | `redis-cluster://[user:password@]host[:port],host[:port][/database]` | A cluster with these seed nodes. A database other than 0 needs Valkey 9 with `cluster-databases` |
     /// | `unix:///path[?db=1&user=name&pass=word]` | A server on a Unix socket (not on Windows) |
     /// | `local:` or `local:/path` | The local store: lock files in a directory on this host (not on Windows) |
     /// | `memory:` or `memory:NAME` | An [in-memory store](crate::manual::testing#memory-urls) that the clients of this process share |
@@ -784,7 +784,6 @@ impl ClientBuilder {
             lazy: self.lazy,
             renewal_runtime: self.renewal_thread.then(renewal_runtime).flatten(),
             connection_name: self.connection_name(),
-            resolver: Arc::default(),
             client_info: Arc::clone(client_info),
         })
     }

@@ -251,19 +251,24 @@ impl Deployment {
         note!("planned failover to :{}: {result:?}", replica.port);
     }
 
-    /// Moves the slot of `key` to another master, with a `pause` after each of the first keys.
-    pub(crate) async fn migrate(&self, key: &str, pause: Duration) {
-        let mut source = None;
+    /// Returns the master that owns the slot of `key`, and the other masters.
+    pub(crate) async fn masters_by_owner(&self, key: &str) -> (Server, Vec<Server>) {
+        let mut owner = None;
         let mut others = vec![];
         for shard in 0..self.shards.len() {
             let (master, _) = self.roles(shard).await;
             match master.try_query::<()>(&["EXISTS", key]).await {
-                Ok(()) => source = Some(master),
+                Ok(()) => owner = Some(master),
                 Err(_) => others.push(master),
             }
         }
+        (owner.expect("no master serves the slot"), others)
+    }
+
+    /// Moves the slot of `key` to another master, with a `pause` after each of the first keys.
+    pub(crate) async fn migrate(&self, key: &str, pause: Duration) {
+        let (source, mut others) = self.masters_by_owner(key).await;
         fastrand::shuffle(&mut others);
-        let source = source.expect("no master serves the slot");
         let target = others[0];
         let slot: String = source.query(&["CLUSTER", "KEYSLOT", key]).await;
         note!(
@@ -341,7 +346,7 @@ async fn is_master(server: Server) -> bool {
     server.info("replication", "role").await == "master"
 }
 
-async fn node_id(server: Server) -> String {
+pub(super) async fn node_id(server: Server) -> String {
     server.query(&["CLUSTER", "MYID"]).await
 }
 

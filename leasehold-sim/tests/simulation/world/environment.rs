@@ -5,13 +5,16 @@ use std::time::Duration;
 use leasehold_sim::sim::Host;
 use leasehold_sim::sim::time::{sleep, timeout};
 
-use super::deployment::{CLUSTER_SETTINGS, Deployment, assign_slots, sentinel_settings};
+use super::deployment::{CLUSTER_SETTINGS, Deployment, assign_slots, node_id, sentinel_settings};
 use super::link::{Effect, Scope};
 use super::server::Server;
 use super::wire::{self, Impairment};
 
 /// No server listens on this port.
 pub(crate) const DEAD_PORT: u16 = 6999;
+
+/// The port of a master after [`change_port`].
+const NEW_PORT: u16 = 6998;
 
 /// A server that is not part of the deployment.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -53,6 +56,37 @@ pub(crate) fn recreate_sentinel(sentinel: Server, port: u16) {
 pub(crate) fn reuse_address(old: Server, new: Server) {
     old.kill();
     wire::route(old.port, new.port);
+}
+
+/// Makes a cluster's `master` reachable for clients only at another port, as after a restart there.
+pub(crate) async fn change_port(master: Server) {
+    wire::route(NEW_PORT, master.port);
+    wire::route(master.port, DEAD_PORT);
+    let port = NEW_PORT.to_string();
+    master.set_config("cluster-announce-port", &port).await;
+    let () = master.query(&["CLIENT", "KILL", "TYPE", "normal"]).await;
+}
+
+/// Adds a master with the highest epoch, which imports the slot of `key` only until `meanwhile` ends.
+pub(crate) async fn abort_import(
+    deployment: &mut Deployment,
+    key: &str,
+    meanwhile: impl Future<Output = ()>,
+) {
+    let (source, _) = deployment.masters_by_owner(key).await;
+    let target = deployment.add_shard().await;
+    let () = target.query(&["CLUSTER", "BUMPEPOCH"]).await;
+    let slot: String = source.query(&["CLUSTER", "KEYSLOT", key]).await;
+    for (node, state, other) in [(target, "IMPORTING", source), (source, "MIGRATING", target)] {
+        let other = node_id(other).await;
+        let () = node
+            .query(&["CLUSTER", "SETSLOT", &slot, state, &other])
+            .await;
+    }
+    meanwhile.await;
+    for node in [source, target] {
+        let () = node.query(&["CLUSTER", "SETSLOT", &slot, "STABLE"]).await;
+    }
 }
 
 /// Separates `minority` from the other servers and sentinels. Clients still reach all of them.

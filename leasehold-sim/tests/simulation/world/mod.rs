@@ -5,6 +5,7 @@ pub(crate) mod environment;
 mod event_loop;
 pub(crate) mod heap;
 pub(crate) mod link;
+pub(crate) mod logins;
 pub(crate) mod marker;
 mod network;
 mod pipe;

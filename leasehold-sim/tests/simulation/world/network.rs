@@ -15,6 +15,7 @@ use tokio::sync::mpsc::UnboundedSender;
 use tokio::sync::oneshot;
 
 use super::link::{CLUSTER_BUS_OFFSET, Condition, Effect, Node, Scope};
+use super::logins;
 use super::pipe::{Packet, Pipe};
 use super::process::Process;
 use super::timeline::{self, note};
@@ -263,6 +264,7 @@ impl Network {
         info.subscribes |= !info.runs_scripts && has(b"SUBSCRIBE");
         info.unanswered_since.get_or_insert_with(peek);
         info.sent += bytes.len();
+        bytes = logins::filter(bytes);
         let output = &mut connection.ends[DIALER].output;
         self.traps.retain(|(_, fired)| !fired.is_closed());
         let found = self

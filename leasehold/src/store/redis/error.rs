@@ -224,71 +224,6 @@ pub(crate) fn server_message(error: &ServerError) -> String {
     format!("{} {}", error.code(), details.trim_end())
 }
 
-/// Why a login failed.
-pub(crate) enum LoginError {
-    Rejected(ServerError),
-    /// A proxy rejected `AUTH` in its own words.
-    WrongPassword,
-    Io(Arc<io::Error>),
-}
-
-impl LoginError {
-    /// Returns `true` if the server closed the connection.
-    pub(crate) fn is_closed(&self) -> bool {
-        use io::ErrorKind::{
-            BrokenPipe, ConnectionAborted, ConnectionReset, NotConnected, UnexpectedEof,
-        };
-
-        let kinds = [
-            BrokenPipe,
-            ConnectionAborted,
-            ConnectionReset,
-            NotConnected,
-            UnexpectedEof,
-        ];
-        matches!(self, Self::Io(cause) if kinds.contains(&cause.kind()))
-    }
-}
-
-/// Converts a handshake failure. `server` is the address, and `is_plaintext` is `true` for TCP
-/// without TLS.
-pub(crate) fn handshake_failed(error: LoginError, server: &str, is_plaintext: bool) -> Error {
-    let is_closed = error.is_closed();
-    match error {
-        LoginError::Rejected(error) => match classify(&error, "").error {
-            // The server's message describes `HELLO`, which would not help the user.
-            Error::Refused(Refusal::Auth(message)) if message.starts_with("NOAUTH") => {
-                let message = format!("{server} requires a password, but none was given");
-                Error::Refused(Refusal::Auth(message))
-            }
-            // The message might quote the password.
-            Error::Refused(Refusal::ScriptsDisabled(_)) | Error::Protocol(_) => {
-                Error::protocol(format!("{server} replied {} to the login", error.code()))
-            }
-            other => other,
-        },
-        LoginError::WrongPassword => Error::Refused(Refusal::Auth(format!(
-            "{server} rejected the user name or password"
-        ))),
-        LoginError::Io(cause) if is_closed => {
-            let tls = if is_plaintext {
-                "requires TLS (rediss://) or "
-            } else {
-                ""
-            };
-            Error::Unavailable {
-                message: format!(
-                    "cannot connect to {server}: the connection was closed during the handshake; \
-                     check that it is a Redis server, and whether it {tls}has too many clients"
-                ),
-                source: Some(cause),
-                outcome_unknown: false,
-            }
-        }
-        LoginError::Io(cause) => unreachable(server, cause),
-    }
-}
-
 /// Builds the error for a failed connection attempt. No command was sent.
 pub(crate) fn unreachable(
     server: &str,
@@ -370,18 +305,6 @@ mod tests {
             let denied = matches!(class.error, Error::Refused(Refusal::Permission(_)));
             assert!(denied && !class.no_effect, "{reply}: {class:?}");
         }
-    }
-
-    #[test]
-    fn credentials_echoed_by_the_server_are_removed() {
-        let quoting = "ERR unknown command 'HELLO', with args beginning with: 'AUTH' 'u' 'hunter2'";
-        let error = handshake_failed(
-            LoginError::Rejected(ServerError::new(quoting)),
-            "host:1",
-            true,
-        );
-        assert!(matches!(error, Error::Protocol(_)), "{error:?}");
-        assert!(!format!("{error} {error:?}").contains("hunter2"));
     }
 
     #[test]

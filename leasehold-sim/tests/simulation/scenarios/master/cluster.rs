@@ -5,7 +5,9 @@ use leasehold_sim::sim::time::{sleep, timeout};
 use super::{assert_uses, connect};
 use crate::scenarios::support::{count_lost, millis, secs};
 use crate::world::deployment::{Deployment, FLOATING_PORT, Topology};
-use crate::world::environment::{DEAD_PORT, Foreign, partition, reuse_address, take_over};
+use crate::world::environment::{
+    DEAD_PORT, Foreign, abort_import, change_port, partition, reuse_address, take_over,
+};
 use crate::world::link::{Effect, Scope};
 use crate::world::runner::simulate;
 use crate::world::server::Server;
@@ -296,5 +298,21 @@ fn a_rejected_login_ends_a_wait_only_if_the_cluster_reaches_that_master() {
         wire::cut(Scope::Host(app.host));
         let error = app.client.mutex("a").lock().await.unwrap_err();
         assert!(!error.is_retryable(), "{error}");
+    });
+}
+
+#[test]
+fn an_aborted_import_does_not_freeze_the_slot_map() {
+    simulate(async {
+        let mut servers = Deployment::start(Topology::Cluster, "").await;
+        let app = connect(&servers.urls()[0]).await;
+        // The names `b` and `a` belong to the first and the last shard.
+        let follow_ask = async {
+            assert!(!app.client.mutex("b").is_locked().await.unwrap());
+            sleep(secs(1)).await;
+        };
+        abort_import(&mut servers, "b", follow_ask).await;
+        change_port(servers.shards[2][0]).await;
+        drop(app.client.mutex("a").lock().await.unwrap());
     });
 }

@@ -107,6 +107,60 @@ fn a_lookup_outlives_the_connect_timeout() {
 }
 
 #[test]
+fn a_lookup_serves_the_next_client_of_its_process() {
+    simulate(async {
+        dns::set_name(NAME, &[Server::start("").await.port]);
+        dns::set_behavior(ONE_SILENT);
+        Client::connect(URL).await.unwrap_err();
+        Client::connect(URL).await.unwrap();
+    });
+}
+
+#[test]
+fn a_name_may_also_lead_to_nodes_that_have_not_joined() {
+    simulate(async {
+        dns::stop_rotating();
+        let unready = Foreign::EmptyNode.start().await;
+        for shards in [1, 3] {
+            let servers = Deployment::with_shards(shards, Topology::Cluster, "").await;
+            dns::set_name(NAME, &[unready.port, DEAD_PORT, servers.shards[0][0].port]);
+            for url in [URL, "redis-cluster://locks.test"] {
+                let client = connect(url).await.client;
+                let guard = client.multi_lock(["a", "b"]).try_lock().await.unwrap();
+                guard.unwrap().release().await.unwrap();
+            }
+        }
+    });
+}
+
+#[test]
+fn a_name_may_also_lead_to_a_sentinel_that_monitors_nothing() {
+    simulate(async {
+        dns::stop_rotating();
+        let servers = Deployment::start(Topology::Sentinel, "").await;
+        let unready = Server::start_sentinel("");
+        dns::set_name(NAME, &[unready.port, servers.sentinels[0].port]);
+        let app = connect("redis-sentinel://locks.test/locks").await;
+        assert_uses(&app, servers.shards[0][0]).await;
+        app.client.examine().await.unwrap();
+    });
+}
+
+#[test]
+fn the_doctor_examines_the_master_of_a_name() {
+    simulate(async {
+        dns::stop_rotating();
+        let servers = Deployment::start(Topology::HostList, "").await;
+        dns::set_name(
+            NAME,
+            &[servers.shards[0][1].port, servers.shards[0][0].port],
+        );
+        let examined = Client::builder().examine(URL).await.unwrap();
+        assert!(examined[0].what.starts_with("master"), "{examined:?}");
+    });
+}
+
+#[test]
 fn hung_lookups_are_replaced_up_to_a_cap() {
     simulate(async {
         let server = Server::start("").await;

@@ -2,6 +2,7 @@
 
 mod cluster;
 mod dialing;
+mod logins;
 mod refusals;
 mod sentinel;
 

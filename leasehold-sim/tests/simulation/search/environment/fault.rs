@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use leasehold_sim::Client;
 use leasehold_sim::sim::dns;
 use leasehold_sim::sim::time::sleep;
 
@@ -9,9 +10,10 @@ use super::{HELD, NAME};
 use crate::search::draw::{one_in, one_of, some_of, up_to};
 use crate::world::deployment::{Deployment, FLOATING_PORT, Topology};
 use crate::world::environment::{
-    DEAD_PORT, Foreign, Refusal, demote, load_slowly, partition, recreate_sentinel, reuse_address,
-    run_slow_script, take_over,
+    DEAD_PORT, Foreign, Refusal, abort_import, change_port, demote, load_slowly, partition,
+    recreate_sentinel, reuse_address, run_slow_script, take_over,
 };
+use crate::world::logins::{self, USER_INFO, USER_SETTINGS};
 use crate::world::server::Server;
 use crate::world::wire::{self, Impairment};
 
@@ -53,6 +55,14 @@ pub(crate) enum Fault {
     SeveralAnswers,
     /// The name moves to the replica, and a foreign server gets the old address.
     MovedName,
+    /// The login service fails for a while, and the servers close the clients' connections.
+    RefusedLogins,
+    /// It refuses the first login to a cluster behind a `redis:` URL.
+    RefusedFirstLogin,
+    /// The name's first address is a cluster node or a sentinel that has not joined yet.
+    UnreadyNode,
+    /// A new master stops importing its first slot. Another one later moves to a new port.
+    AbortedImport,
 }
 
 /// The state after a fault.
@@ -68,7 +78,7 @@ pub(super) struct Aftermath {
 
 impl Fault {
     pub(crate) fn of(seed: u64) -> Self {
-        const ALL: [Fault; 16] = [
+        const ALL: [Fault; 20] = [
             Fault::WrongSentinel,
             Fault::StaleSentinel,
             Fault::StaleSentinelBehindName,
@@ -85,6 +95,10 @@ impl Fault {
             Fault::OneShardTakeover,
             Fault::Loading,
             Fault::SlowScript,
+            Fault::RefusedLogins,
+            Fault::RefusedFirstLogin,
+            Fault::UnreadyNode,
+            Fault::AbortedImport,
         ];
         ALL[usize::try_from(seed).unwrap() % ALL.len()]
     }
@@ -96,9 +110,12 @@ impl Fault {
             | Self::StaleSentinel
             | Self::StaleSentinelBehindName
             | Self::RecreatedSentinels => (Topology::Sentinel, 1),
-            Self::ReusedAddress | Self::RebuiltCluster | Self::ClusterDown => {
-                (Topology::Cluster, 3)
-            }
+            Self::RefusedLogins | Self::RefusedFirstLogin => return self.deploy_with_user().await,
+            Self::UnreadyNode => return deploy_with_unready_node().await,
+            Self::ReusedAddress
+            | Self::RebuiltCluster
+            | Self::ClusterDown
+            | Self::AbortedImport => (Topology::Cluster, 3),
             Self::OneShardChanges | Self::OneShardLosesMaster | Self::OneShardTakeover => {
                 (Topology::Cluster, 1)
             }
@@ -128,7 +145,21 @@ impl Fault {
         (deployment, format!("redis://{NAME}"))
     }
 
-    pub(super) async fn inject(self, deployment: &mut Deployment) -> Aftermath {
+    async fn deploy_with_user(self) -> (Deployment, String) {
+        let topology = match self {
+            Self::RefusedFirstLogin => Topology::Cluster,
+            _ => one_of(&[Topology::HostList, Topology::Sentinel, Topology::Cluster]),
+        };
+        let deployment = Deployment::start(topology, USER_SETTINGS).await;
+        let mut url = deployment.urls().remove(0);
+        if self == Self::RefusedFirstLogin {
+            url = deployment.shards[0][0].url();
+            logins::refuse_next(1);
+        }
+        (deployment, url.replace("://", &format!("://{USER_INFO}")))
+    }
+
+    pub(super) async fn inject(self, deployment: &mut Deployment, client: &Client) -> Aftermath {
         let (master, replica) = deployment
             .roles(fastrand::usize(..deployment.shards.len()))
             .await;
@@ -186,6 +217,12 @@ impl Fault {
             Self::SeveralAnswers => {
                 dns::set_name(NAME, &some_of(&[master.port, replica.port, DEAD_PORT], 3));
             }
+            Self::RefusedLogins => refuse_logins(deployment).await,
+            Self::RefusedFirstLogin | Self::UnreadyNode => {}
+            Self::AbortedImport => {
+                abort_import(deployment, HELD, follow_ask(client)).await;
+                change_port(master).await;
+            }
             Self::MovedName => {
                 let foreign = Foreign::Standalone.start().await;
                 deployment.promote(replica).await;
@@ -197,6 +234,43 @@ impl Fault {
         }
         aftermath
     }
+}
+
+async fn deploy_with_unready_node() -> (Deployment, String) {
+    let (topology, shards, scheme) = one_of(&[
+        (Topology::Sentinel, 1, "redis-sentinel"),
+        (Topology::Cluster, 3, "redis-cluster"),
+        (Topology::Cluster, 3, "redis"),
+        (Topology::Cluster, 1, "redis"),
+    ]);
+    let deployment = Deployment::with_shards(shards, topology, "").await;
+    let (unready, ready, path) = match deployment.sentinels.first() {
+        Some(sentinel) => (Server::start_sentinel(""), *sentinel, "locks"),
+        None => (
+            Foreign::EmptyNode.start().await,
+            deployment.shards[0][0],
+            "",
+        ),
+    };
+    dns::stop_rotating();
+    dns::set_name(NAME, &[unready.port, ready.port]);
+    (deployment, format!("{scheme}://{NAME}/{path}"))
+}
+
+async fn refuse_logins(deployment: &Deployment) {
+    logins::refuse_next(usize::MAX);
+    for server in deployment.servers() {
+        let () = server.query(&["CLIENT", "KILL", "USER", "app"]).await;
+    }
+    sleep(up_to(MAX_REFUSAL)).await;
+    logins::refuse_next(0);
+}
+
+/// Makes `client` ask the node that imports the slot of [`HELD`].
+async fn follow_ask(client: &Client) {
+    let mutex = client.mutex(&format!("{{{HELD}}}:new"));
+    assert!(!mutex.is_locked().await.unwrap());
+    sleep(REPORT_TIME).await;
 }
 
 async fn cut_off_master(deployment: &Deployment, master: Server, replica: Server) -> Aftermath {

@@ -81,7 +81,8 @@ pub(super) async fn run(seed: u64) {
     let holder = plan.connect(host, &url).await.unwrap();
     let waiter = plan.connect(host, &url).await.unwrap();
     testing::set_slow_poll(&waiter, true);
-    let guard = holder.mutex(HELD).lock().await.unwrap();
+    let guard = holder.mutex(HELD).lock().await;
+    let guard = guard.unwrap_or_else(|error| plan.fail(&format!("Unreachable: {error}")));
     let mutex = waiter.mutex(HELD).outage(HOUR);
     let waiting = host.spawn(async move { mutex.lock().await });
     sleep(Duration::from_secs(1) + up_to(CATCH_UP)).await;
@@ -89,7 +90,7 @@ pub(super) async fn run(seed: u64) {
     let wrong = Mutex::default();
     let faults = async {
         dns::set_behavior(plan.resolver);
-        let aftermath = plan.fault.inject(&mut deployment).await;
+        let aftermath = plan.fault.inject(&mut deployment, &holder).await;
         *wrong.lock().unwrap() = aftermath.wrong.clone();
         let mut servers = [deployment.servers(), deployment.sentinels.clone()].concat();
         servers.retain(|server| Some(*server) != aftermath.witness);

@@ -16,6 +16,7 @@ use futures_util::stream::FuturesUnordered;
 use super::dial::{Destination, Endpoint, Stage};
 use super::last_address::LastAddress;
 use super::negotiation::RawConnection;
+use super::resolver;
 use crate::error::{Error, Result};
 use crate::model::Timestamp;
 use crate::store::Clock;
@@ -38,6 +39,7 @@ pub(crate) const NO_HANDSHAKE: Handshake<()> = |_, _| Box::pin(async { Ok(()) })
 pub(super) struct Attempt<'a, T> {
     pub(super) endpoint: &'a Endpoint,
     pub(super) credentials: Option<Credentials>,
+    /// All connections of the attempt can share this, because none gets a push during its setup.
     pub(super) pushes: Pushes,
     pub(super) handshake: Handshake<T>,
     pub(super) deadline: Timestamp,
@@ -54,7 +56,7 @@ impl<T> Attempt<'_, T> {
         let while_overdue = async {
             // The name may have left a master that still accepts writes, so an answer gets the time
             // of a whole attempt.
-            let started_at = self.endpoint.resolver.waiting_since(name)?;
+            let started_at = resolver::waiting_since(name)?;
             Clock::Boot
                 .sleep_until(started_at.after(self.endpoint.connect_timeout))
                 .await;
@@ -66,15 +68,9 @@ impl<T> Attempt<'_, T> {
             Some(connected) = while_overdue => return Ok(connected),
         };
         match answer {
-            Ok(mut addresses) => {
-                if let Some(turn) = self.endpoint.first_address
-                    && let Some(first) = turn.checked_rem(addresses.len())
-                {
-                    addresses.sort();
-                    addresses.rotate_left(first);
-                }
-                self.endpoint.forget_address_unless_in(&addresses);
-                self.try_each(&addresses).await
+            Ok(answer) => {
+                self.endpoint.forget_address_unless_in(&answer);
+                self.try_each(&self.endpoint.addresses.apply(answer)).await
             }
             Err(error) if !Clock::Boot.is_before(self.deadline) => Err(error),
             Err(error) => self.try_last_address(name).await.ok_or(error),
@@ -82,7 +78,7 @@ impl<T> Attempt<'_, T> {
     }
 
     async fn look_up(&self, name: &Address) -> Result<Vec<SocketAddr>> {
-        let lookup = self.endpoint.resolver.resolve(name);
+        let lookup = resolver::resolve(name);
         match Clock::Boot.timeout_at(self.deadline, lookup).await {
             Some(Ok(addresses)) => Ok(addresses),
             Some(Err(cause)) => Err(Error::Unavailable {
@@ -133,7 +129,8 @@ impl<T> Attempt<'_, T> {
 
     /// Its errors are not reported, because another server may have the address by now.
     async fn try_last_address(&self, name: &Address) -> Option<(RawConnection, T)> {
-        let last = self.endpoint.last_address()?;
+        let last = self.endpoint.last_address();
+        let last = last.filter(|last| self.endpoint.addresses.allows(&last.address))?;
         let destination = Destination::Tcp(last.address);
         // A subscriber only receives hints, and is replaced together with the command connection.
         if self.pushes.is_pubsub() {
@@ -163,9 +160,12 @@ impl<T> Attempt<'_, T> {
         let stage = Mutex::new(Stage::Connecting);
         let setup = async {
             let credentials = self.credentials.clone();
-            let connection = endpoint
-                .open(destination, credentials, copy(&self.pushes), &stage)
+            let mut connection = endpoint
+                .open(destination, credentials, self.pushes.clone(), &stage)
                 .await?;
+            if let Destination::Tcp(address) = destination {
+                connection.address = Some(address);
+            }
             let handle = &connection.handle;
             // This must come first, because the handshake writes the client record.
             if let Some(expected) = expected
@@ -214,7 +214,7 @@ impl<T> Attempt<'_, T> {
 /// another server. A name can also rotate among the addresses of one server.
 async fn close_if_moved(endpoint: Endpoint, name: Address, last: LastAddress, handle: Handle) {
     loop {
-        if let Ok(addresses) = endpoint.resolver.resolve(&name).await {
+        if let Ok(addresses) = resolver::resolve(&name).await {
             if addresses.contains(&last.address) {
                 return;
             }
@@ -230,17 +230,5 @@ async fn close_if_moved(endpoint: Endpoint, name: Address, last: LastAddress, ha
             }
         }
         Clock::Boot.sleep(RECHECK_DELAY).await;
-    }
-}
-
-/// The connections of one attempt can share a receiver, because none gets a push during its setup.
-fn copy(pushes: &Pushes) -> Pushes {
-    match pushes {
-        Pushes::Ignored => Pushes::Ignored,
-        Pushes::Resp3(sender) => Pushes::Resp3(sender.clone()),
-        Pushes::PubSub { messages, others } => Pushes::PubSub {
-            messages: messages.clone(),
-            others: others.clone(),
-        },
     }
 }

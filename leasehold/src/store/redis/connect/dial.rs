@@ -9,20 +9,21 @@ use std::time::Duration;
 
 use tokio::runtime;
 
+use super::address_choice::AddressChoice;
 use super::address_map::AddressMap;
 use super::attempt::{Attempt, Handshake};
 use super::last_address::LastAddress;
+use super::login_error::LoginError;
 use super::membership::Expected;
 use super::negotiation::{Failure, Negotiation, RawConnection};
 use super::reauth::Reauthentication;
-use super::resolver::Resolver;
 use super::settings::Settings;
 use crate::error::{Error, Refusal, Result};
 use crate::model::Timestamp;
 use crate::platform::{self, Socket, TcpStream};
 use crate::store::credentials::{Credentials, Login};
 use crate::store::redis::address::Address;
-use crate::store::redis::error::{self, LoginError};
+use crate::store::redis::error;
 use crate::store::redis::io::codec::Pushes;
 use crate::store::redis::io::dialect::Dialect;
 use crate::store::redis::io::task::Stream;
@@ -49,9 +50,7 @@ pub(crate) struct Endpoint {
     pub(crate) client_info: Arc<SharedClientInfo>,
     /// The key of the client record, even if this endpoint does not write it.
     pub(super) record_key: Option<String>,
-    pub(super) resolver: Arc<Resolver>,
-    /// Which of the sorted addresses of the name to try first, instead of the resolver's choice.
-    pub(super) first_address: Option<usize>,
+    pub(super) addresses: AddressChoice,
     /// Set once the client has selected it as the only master of its host list.
     pub(crate) was_selected: Arc<AtomicBool>,
     pub(crate) expected: Expected,
@@ -118,10 +117,9 @@ impl Endpoint {
             name: settings.connection_name.clone(),
             client_info: Arc::clone(&settings.client_info),
             record_key: settings.client_info.key(),
-            resolver: Arc::clone(&settings.resolver),
             was_selected: Arc::default(),
             expected: Expected::AnyMaster,
-            first_address: None,
+            addresses: AddressChoice::All,
             history: Arc::default(),
             renewal_runtime: settings.renewal_runtime.clone(),
         })
@@ -244,8 +242,16 @@ impl Endpoint {
     /// Like [`Self::with_own_history`], but consecutive values of `turn` prefer different addresses.
     pub(crate) fn starting_at(&self, turn: usize) -> Self {
         Self {
-            first_address: Some(turn),
+            addresses: AddressChoice::StartingAt(turn),
             ..self.with_own_history()
+        }
+    }
+
+    /// Returns the same endpoint with another choice among the addresses of its name.
+    pub(super) fn choosing(&self, addresses: AddressChoice) -> Self {
+        Self {
+            addresses,
+            ..self.clone()
         }
     }
 
@@ -271,10 +277,9 @@ impl Endpoint {
         // With TLS 1.3, the server rejects a client certificate after the TLS handshake.
         let tls_error = match &cause {
             LoginError::Io(cause) => tls::classify(&**cause, &server),
-            LoginError::Rejected(_) | LoginError::WrongPassword => None,
+            LoginError::Refused(_) => None,
         };
-        let mut error =
-            tls_error.unwrap_or_else(|| error::handshake_failed(cause, &server, is_plaintext));
+        let mut error = tls_error.unwrap_or_else(|| cause.into_error(&server, used, is_plaintext));
         if let Error::Refused(Refusal::Auth(reason)) = &mut error {
             if let Some(mistake) = used.and_then(Credentials::likely_mistake) {
                 *reason = format!("{}; {mistake}", reason.trim_end_matches('.'));
@@ -308,6 +313,9 @@ impl Endpoint {
         let mut connection = match negotiation.run(pushes).await {
             Ok(negotiated) => negotiated,
             Err(Failure::Connect(error)) => return Err(error),
+            Err(Failure::NoResp3(reply)) => {
+                return Err(self.login_failed(LoginError::Refused(reply), credentials.as_ref()));
+            }
             Err(Failure::Login(cause)) => {
                 return Err(self.login_failed(cause, credentials.as_ref()));
             }
@@ -380,6 +388,7 @@ mod tests {
     use crate::model::{ClientId, Ttl};
     use crate::op::record::{ClientInfo, WriteRecord};
     use crate::store::credentials::Provider;
+    use crate::store::redis::resp::ServerError;
     use crate::store::redis::topology::url::Servers;
 
     fn parse(url: &str) -> Result<Endpoint> {
@@ -402,7 +411,6 @@ mod tests {
             address_map: vec![],
             sharded_pubsub: None,
             lazy: false,
-            resolver: Arc::default(),
             renewal_runtime: None,
             connection_name: "test".to_owned(),
             client_info: Arc::new(SharedClientInfo::new(record)),
@@ -433,7 +441,8 @@ mod tests {
             rejected_at: Some(Clock::Boot.now().before(ROTATION_GRACE)),
             last_address: None,
         };
-        let reject = || endpoint.login_failed(LoginError::WrongPassword, None);
+        let wrong_password = || LoginError::Refused(ServerError::new("WRONGPASS no"));
+        let reject = || endpoint.login_failed(wrong_password(), None);
         assert!(matches!(reject(), Error::Refused(Refusal::Auth(_))));
         endpoint.login_succeeded(None);
         assert!(reject().is_retryable());

@@ -12,6 +12,7 @@ use super::attempt::Handshake;
 use super::capabilities::Capabilities;
 use super::dial::Endpoint;
 use super::identity::Identity;
+use super::login_error::refusal_of;
 use super::membership::Expected;
 use super::negotiation::RawConnection;
 use crate::error::{Error, Refusal, Result};
@@ -98,7 +99,11 @@ pub(crate) async fn dial(masters: &[Arc<Endpoint>]) -> Result<Dialled> {
         [(_, error), ..] if failed.iter().all(|(_, error)| !error.is_retryable()) => error.clone(),
         all => {
             let causes: Vec<_> = all.iter().map(describe).collect();
-            Error::unavailable(format!("no master is reachable: {}", causes.join("; ")))
+            Error::Unavailable {
+                message: format!("no master is reachable: {}", causes.join("; ")),
+                source: all.iter().find_map(|(_, error)| refusal_of(error)),
+                outcome_unknown: false,
+            }
         }
     })
 }

@@ -1,5 +1,6 @@
 //! Opens a connection, authenticates, and finds out what the server can do.
 
+mod address_choice;
 pub(super) mod address_map;
 pub(super) mod attempt;
 pub(super) mod backoff;
@@ -7,10 +8,11 @@ pub(super) mod capabilities;
 pub(super) mod dial;
 pub(super) mod identity;
 mod last_address;
+pub(super) mod login_error;
 pub(super) mod master;
 pub(super) mod membership;
 pub(super) mod negotiation;
 pub(super) mod probe;
 pub(super) mod reauth;
-pub(super) mod resolver;
+mod resolver;
 pub(super) mod settings;

@@ -3,6 +3,7 @@
 use std::fmt::Display;
 use std::time::Duration;
 
+use super::address_choice::AddressChoice;
 use super::attempt::NO_HANDSHAKE;
 use super::dial::Endpoint;
 use super::negotiation::RawConnection;
@@ -30,6 +31,12 @@ impl ProbeConnection {
         })
     }
 
+    /// Returns `server` in a form that leads only to the address of this connection.
+    pub(crate) fn pin(&self, server: &Endpoint) -> Endpoint {
+        let address = self.connection.address;
+        server.choosing(address.map_or(AddressChoice::All, AddressChoice::Only))
+    }
+
     pub(crate) fn dialect(&self) -> Dialect {
         self.connection.handle.dialect
     }
@@ -46,6 +53,39 @@ impl ProbeConnection {
         let replies = Clock::Boot.timeout_at(deadline, replies).await;
         let lost = |cause| error::connection_lost(&self.server, cause);
         replies.ok_or(Error::Timeout(self.timeout))?.map_err(lost)
+    }
+}
+
+/// Runs `query` at each address of `server` that accepts the login, until its result `is_ready`.
+///
+/// A name can also lead to servers that are still starting. If none is ready, this returns the first
+/// successful result, or else the first error.
+pub(crate) async fn query_any<T, F: Future<Output = Result<T>>>(
+    server: &Endpoint,
+    pushes: Pushes,
+    query: impl Fn(ProbeConnection) -> F,
+    is_ready: impl Fn(&T) -> bool,
+) -> Result<T> {
+    let (mut remaining, mut asked) = (server.clone(), vec![]);
+    let mut best: Option<Result<T>> = None;
+    loop {
+        let connection = match ProbeConnection::connect(&remaining, pushes.clone()).await {
+            Ok(connection) => connection,
+            Err(error) => return best.unwrap_or(Err(error)),
+        };
+        let address = connection.connection.address;
+        let result = query(connection).await;
+        let Some(address) = address.filter(|_| !result.as_ref().is_ok_and(&is_ready)) else {
+            return result;
+        };
+        if best
+            .as_ref()
+            .is_none_or(|best| best.is_err() && result.is_ok())
+        {
+            best = Some(result);
+        }
+        asked.push(address);
+        remaining = server.choosing(AddressChoice::Except(asked.clone()));
     }
 }
 

@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use crate::error::{Error, Refusal, Result};
+use super::login_error::login_refused;
+use crate::error::{Error, Result};
 use crate::model::Backoff;
 use crate::store::Clock;
 use crate::store::credentials::{Credentials, Login};
@@ -71,11 +72,9 @@ impl Reauthentication {
         let auth = auth(&credentials);
         let reply = Clock::Boot.timeout_at(deadline, self.handle.send(&auth));
         match reply.await.and_then(Result::ok) {
-            // The rest of the message might quote the password.
-            Some(Value::ServerError(rejection)) => Err(Error::Refused(Refusal::Auth(format!(
-                "the server replied {} to AUTH",
-                rejection.code()
-            )))),
+            Some(Value::ServerError(reply)) => {
+                Err(login_refused(&reply, &self.server, Some(&credentials)))
+            }
             Some(_) => Ok(credentials),
             None => Err(Error::unavailable("the server did not reply to AUTH")),
         }

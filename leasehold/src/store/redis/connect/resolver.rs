@@ -2,7 +2,8 @@
 //!
 //! The system's resolver can take longer than the connect timeout: glibc asks its second name
 //! server only after five seconds. A lookup therefore outlives the attempt that has started it, and
-//! serves whichever attempts are waiting when it ends.
+//! serves whichever attempts of the process are waiting when it ends. Those include the attempts of a
+//! new client, after an earlier one has failed to connect.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -27,9 +28,8 @@ const MAX_ANSWER_AGE: Duration = Duration::from_secs(5);
 
 pub(super) type Resolved = Result<Vec<SocketAddr>, Arc<io::Error>>;
 
-/// The lookups of one client.
-#[derive(Debug, Default)]
-pub(crate) struct Resolver(Mutex<BTreeMap<Address, watch::Sender<Lookups>>>);
+/// The key has the ID of the process, because a forked child lacks the threads of its parent.
+static NAMES: Mutex<BTreeMap<(u32, Address), watch::Sender<Lookups>>> = Mutex::new(BTreeMap::new());
 
 /// The lookups of one name. Receivers are notified of each new `latest`.
 #[derive(Debug, Default)]
@@ -46,47 +46,48 @@ struct Finished {
     result: Resolved,
 }
 
-impl Resolver {
-    /// Returns the addresses of `name`. The caller must limit the wait.
-    pub(super) async fn resolve(&self, name: &Address) -> Resolved {
-        if let Ok(ip) = name.host.parse() {
-            return Ok(vec![SocketAddr::new(ip, name.port)]);
-        }
-        let lookups = self.lookups_of(name);
-        let mut updates = lookups.subscribe();
-        if let Some(addresses) = updates.borrow().fresh_answer(Clock::Boot.now()) {
-            return Ok(addresses.to_vec());
-        }
-        loop {
-            start_if_due(name, &lookups);
-            let hung_at = Clock::Boot.now().after(HUNG_AFTER);
-            if Clock::Boot
-                .timeout_at(hung_at, updates.changed())
-                .await
-                .is_some()
-                && let Some(latest) = &updates.borrow().latest
-            {
-                return latest.result.clone();
-            }
+/// Returns the addresses of `name`. The caller must limit the wait.
+pub(super) async fn resolve(name: &Address) -> Resolved {
+    if let Ok(ip) = name.host.parse() {
+        return Ok(vec![SocketAddr::new(ip, name.port)]);
+    }
+    let lookups = lookups_of(name);
+    let mut updates = lookups.subscribe();
+    if let Some(addresses) = updates.borrow().fresh_answer(Clock::Boot.now()) {
+        return Ok(addresses.to_vec());
+    }
+    loop {
+        start_if_due(name, &lookups);
+        let hung_at = Clock::Boot.now().after(HUNG_AFTER);
+        if Clock::Boot
+            .timeout_at(hung_at, updates.changed())
+            .await
+            .is_some()
+            && let Some(latest) = &updates.borrow().latest
+        {
+            return latest.result.clone();
         }
     }
+}
 
-    /// Returns the start of the oldest running lookup of `name` that no answer has overtaken.
-    pub(super) fn waiting_since(&self, name: &Address) -> Option<Timestamp> {
-        let lookups = self.lookups_of(name);
-        let lookups = lookups.borrow();
-        let mut running = lookups.running.iter().copied();
-        running.find(|started_at| !lookups.is_overtaken(*started_at))
-    }
+/// Returns the start of the oldest running lookup of `name` that no answer has overtaken.
+pub(super) fn waiting_since(name: &Address) -> Option<Timestamp> {
+    let lookups = lookups_of(name);
+    let lookups = lookups.borrow();
+    let mut running = lookups.running.iter().copied();
+    running.find(|started_at| !lookups.is_overtaken(*started_at))
+}
 
-    fn lookups_of(&self, name: &Address) -> watch::Sender<Lookups> {
-        let now = Clock::Boot.now();
-        let mut names = self.0.lock();
-        names.retain(|_, lookups| {
-            lookups.sender_count() > 1 || lookups.borrow().fresh_answer(now).is_some()
-        });
-        names.entry(name.clone()).or_default().clone()
-    }
+fn lookups_of(name: &Address) -> watch::Sender<Lookups> {
+    let now = Clock::Boot.now();
+    let mut names = NAMES.lock();
+    names.retain(|_, lookups| {
+        lookups.sender_count() > 1 || lookups.borrow().fresh_answer(now).is_some()
+    });
+    names
+        .entry((threads::process_id(), name.clone()))
+        .or_default()
+        .clone()
 }
 
 fn start_if_due(name: &Address, lookups: &watch::Sender<Lookups>) {

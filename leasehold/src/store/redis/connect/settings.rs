@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use tokio::runtime::Handle;
 
-use super::resolver::Resolver;
 use crate::store::SharedClientInfo;
 use crate::store::credentials::Login;
 use crate::store::redis::grace::GraceSettings;
@@ -33,7 +32,6 @@ pub(crate) struct Settings {
     pub(crate) renewal_runtime: Option<Handle>,
     /// The name for `CLIENT SETNAME`.
     pub(crate) connection_name: String,
-    pub(crate) resolver: Arc<Resolver>,
     pub(crate) client_info: Arc<SharedClientInfo>,
 }
 

@@ -28,7 +28,7 @@ use super::topology::cluster;
 use super::topology::url::Servers;
 use crate::error::{Error, Refusal, Result};
 use crate::model::{ClientId, Examined, Finding, Name, Severity, Topic};
-use crate::store::redis::connect::probe::ProbeConnection;
+use crate::store::redis::connect::probe::{ProbeConnection, query_any};
 use crate::store::redis::io::codec::Pushes;
 use crate::store::url::StoreUrl;
 
@@ -157,8 +157,13 @@ struct ProbedServer {
 impl ProbedServer {
     /// Runs all probes. Writes only one temporary key, and deletes it again.
     async fn collect(server: &Endpoint, probe: AclProbe) -> Result<Self> {
-        let connection = ProbeConnection::connect(server, Pushes::Ignored).await?;
-        let info = ServerInfo::collect(&connection, server.clone()).await?;
+        let query = |connection| async move {
+            let info = ServerInfo::collect(&connection, server.clone()).await?;
+            Ok((connection, info))
+        };
+        let is_usable = |(_, info): &(_, ServerInfo)| !matches!(info.role, Role::Replica(_));
+        let (connection, info) = query_any(server, Pushes::Ignored, query, is_usable).await?;
+        let server = &connection.pin(server);
         let mut access = Access::probe(&connection, &probe).await?;
         if info.is_envoy {
             access.record_unusable("scan", "Envoy may send it to only some of its shards");

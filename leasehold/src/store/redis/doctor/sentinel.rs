@@ -10,14 +10,14 @@ use crate::error::{Error, Refusal, Result};
 use crate::model::{Examined, Finding, Severity, Topic};
 use crate::store::redis::address::Address;
 use crate::store::redis::connect::dial::Endpoint;
-use crate::store::redis::connect::probe::ProbeConnection;
+use crate::store::redis::connect::probe::{ProbeConnection, query_any};
 use crate::store::redis::error;
 use crate::store::redis::io::codec::Pushes;
 use crate::store::redis::reply::pairs;
 use crate::store::redis::resp::{Value, cmd};
 use crate::store::redis::topology::sentinel::Group;
 use crate::store::redis::topology::sentinel::choice::{Report, leading};
-use crate::store::redis::topology::sentinel::query::{query_id, query_master};
+use crate::store::redis::topology::sentinel::query::{Contact, query_id, query_master};
 
 /// With fewer sentinels, one host failure may leave no majority.
 const MIN_SENTINELS: u64 = 3;
@@ -26,6 +26,7 @@ const MIN_SENTINELS: u64 = 3;
 struct SentinelReport {
     sentinel: String,
     master: Address,
+    run_id: Option<String>,
     epoch: Option<u64>,
     /// The number of sentinels that it knows, including itself.
     known: Option<u64>,
@@ -35,6 +36,13 @@ struct SentinelReport {
     quorum_error: Option<String>,
     /// Its ID, if the client has a failover grace.
     id: Option<String>,
+}
+
+impl SentinelReport {
+    /// One sentinel may announce a host name, and another the address of the same process.
+    fn has_same_master(&self, other: &Self) -> bool {
+        self.master == other.master || (self.run_id.is_some() && self.run_id == other.run_id)
+    }
 }
 
 /// Queries all sentinels. Returns the report, and the master that a new client would choose.
@@ -83,30 +91,29 @@ async fn connect_and_query(logins: &[Endpoint], group: &Group) -> Result<Sentine
     let mut last_error = Error::config("the URL lists no sentinel");
     for sentinel in logins {
         // A sentinel may require the servers' password or none, so try each login.
-        match ProbeConnection::connect(sentinel, Pushes::Ignored).await {
-            Ok(connection) => {
-                return query(&connection, sentinel.to_string(), group).await;
-            }
+        let ask = |connection| query(connection, sentinel.to_string(), group);
+        match query_any(sentinel, Pushes::Ignored, ask, |_| true).await {
             Err(error @ Error::Refused(Refusal::Auth(_))) => last_error = error,
-            Err(other) => return Err(other),
+            result => return result,
         }
     }
     Err(last_error)
 }
 
 async fn query(
-    connection: &ProbeConnection,
+    connection: ProbeConnection,
     sentinel: String,
     group: &Group,
 ) -> Result<SentinelReport> {
     let service = &group.service;
     let id = match group.witnesses {
-        Some(_) => Some(query_id(connection).await?),
+        Some(_) => Some(query_id(&connection).await?),
         None => None,
     };
-    let (state, master) = query_master(connection, service).await?;
+    let (state, master) = query_master(&connection, service).await?;
     let check = cmd(&["SENTINEL", "CKQUORUM", service]);
     let quorum = &connection.send(&check).await?;
+    let run_id = Contact::parse(&state).run_id;
     let state = pairs(&state);
     let number = |name: &str| state.get(name).and_then(|value| value.parse::<u64>().ok());
     let quorum_error = match quorum {
@@ -118,6 +125,7 @@ async fn query(
     Ok(SentinelReport {
         sentinel,
         master,
+        run_id,
         epoch: number("config-epoch"),
         known: number("num-other-sentinels").map(|others| others + 1),
         has_checked_quorum: quorum_error.is_some() || !matches!(quorum, Value::ServerError(_)),
@@ -134,7 +142,7 @@ fn findings(reports: &[SentinelReport]) -> Vec<Finding> {
     };
     if reports
         .iter()
-        .any(|report| report.master != reports[0].master)
+        .any(|report| !report.has_same_master(&reports[0]))
     {
         let master =
             |report: &SentinelReport| format!("{} reports {}", report.sentinel, report.master);

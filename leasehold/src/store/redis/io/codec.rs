@@ -76,7 +76,7 @@ impl Reply {
 }
 
 /// Where the items of each push go. The channel is closed with the connection.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(crate) enum Pushes {
     #[default]
     Ignored,

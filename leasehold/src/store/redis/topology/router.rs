@@ -12,6 +12,7 @@ use super::sentinel::SentinelMonitor;
 use super::url::Servers;
 use crate::error::Result;
 use crate::model::Timestamp;
+use crate::store::redis::connect::login_error::from_unconfirmed_server;
 use crate::store::redis::connect::settings::{Runtimes, Settings};
 use crate::store::redis::grace::FailoverGrace;
 use crate::store::redis::pubsub::PubSub;
@@ -32,9 +33,19 @@ pub(crate) enum Topology {
         pubsub: PubSub,
         /// The server is sharded behind one endpoint, so a request must stay within one slot.
         enforces_slots: AtomicBool,
-        _sentinels: Option<SentinelMonitor>,
+        sentinels: Option<SentinelMonitor>,
     },
     Cluster(Cluster),
+}
+
+/// Reports a refusal as an outage while the sentinels have lost contact with the master.
+fn check_refusal<T>(result: Result<T>, sentinels: Option<&SentinelMonitor>) -> Result<T> {
+    result.map_err(|error| match sentinels {
+        Some(sentinels) if sentinels.is_master_silent() => {
+            from_unconfirmed_server(error, "a sentinel has lost contact with the master")
+        }
+        _ => error,
+    })
 }
 
 impl Topology {
@@ -71,7 +82,8 @@ impl Topology {
         let (node, is_sharded) = if let Some(first) = first.filter(|_| settings.lazy) {
             (Arc::new(Node::lazy(first, masters, context)), false)
         } else {
-            let (node, server) = Node::connect(masters, context.clone()).await?;
+            let connected = Node::connect(masters, context.clone()).await;
+            let (node, server) = check_refusal(connected, sentinels.as_ref())?;
             let node = Arc::new(node);
             if server.is_cluster_node
                 && let Some(cluster) = Cluster::of_node(&node, &hosts, settings, context).await?
@@ -88,7 +100,7 @@ impl Topology {
             pubsub: PubSub::start(node.endpoint(), events, channels),
             node,
             enforces_slots: AtomicBool::new(is_sharded),
-            _sentinels: sentinels,
+            sentinels,
         })
     }
 
@@ -116,7 +128,9 @@ impl Topology {
     /// Waits for a session with the slot's master.
     async fn session(&self, slot: u16, deadline: Timestamp) -> Result<Arc<Session>> {
         match self {
-            Self::Single { node, .. } => node.session(deadline).await,
+            Self::Single {
+                node, sentinels, ..
+            } => check_refusal(node.session(deadline).await, sentinels.as_ref()),
             Self::Cluster(cluster) => cluster.session(slot, deadline).await,
         }
     }

@@ -22,6 +22,7 @@ use crate::error::{Error, Result};
 use crate::model::Timestamp;
 use crate::store::redis::address::Address;
 use crate::store::redis::connect::dial::Endpoint;
+use crate::store::redis::connect::login_error::from_unconfirmed_server;
 use crate::store::redis::connect::membership::Membership;
 use crate::store::redis::connect::settings::Runtimes;
 use crate::store::redis::error::Redirect;
@@ -146,12 +147,10 @@ impl Cluster {
             let error = match session {
                 Some(session) => match session.await {
                     Ok(connection) => return Ok(connection),
-                    Err(error @ Error::Closed(_)) => error,
-                    // The refusal may come from another server that has taken over the address.
-                    Err(error) if !error.is_retryable() && routes.borrow().is_silent(slot) => {
-                        Error::unavailable(format!(
-                            "the cluster has lost contact with the master of slot {slot}: {error}"
-                        ))
+                    Err(error) if routes.borrow().is_silent(slot) => {
+                        let evidence =
+                            format!("the cluster has lost contact with the master of slot {slot}");
+                        from_unconfirmed_server(error, &evidence)
                     }
                     Err(error) => error,
                 },

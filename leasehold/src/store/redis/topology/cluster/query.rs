@@ -11,7 +11,8 @@ use crate::model::Timestamp;
 use crate::store::Clock;
 use crate::store::redis::address::Address;
 use crate::store::redis::connect::dial::Endpoint;
-use crate::store::redis::connect::probe::{ProbeConnection, discovery_failed};
+use crate::store::redis::connect::login_error::last_of_listed;
+use crate::store::redis::connect::probe::{ProbeConnection, discovery_failed, query_any};
 use crate::store::redis::error;
 use crate::store::redis::io::codec::Pushes;
 use crate::store::redis::io::lanes::Priority;
@@ -130,14 +131,14 @@ pub(crate) async fn discover(seeds: Vec<Endpoint>) -> Result<(Slots, PubSubMode)
     let mut requests: JoinSet<_> = seeds.into_iter().map(query).collect();
     let mut replies = vec![];
     let mut chosen = None;
-    let mut last_error = Error::unavailable("no cluster nodes are known");
+    let mut errors = vec![];
     let started = Clock::Boot.now();
     let mut deadline = Timestamp::NEVER;
     while let Some(Some(reply)) = Clock::Boot.timeout_at(deadline, requests.join_next()).await {
         match reply {
             Ok(Ok(reply)) => replies.push(reply),
-            Ok(Err(error)) => last_error = error,
-            Err(join_error) => last_error = Error::unavailable(join_error.to_string()),
+            Ok(Err(error)) => errors.push(error),
+            Err(join_error) => errors.push(Error::unavailable(join_error.to_string())),
         }
         if let Some((slots, votes)) = most_shared(replies.iter().map(|(view, _)| view)) {
             chosen = Some(slots);
@@ -150,20 +151,31 @@ pub(crate) async fn discover(seeds: Vec<Endpoint>) -> Result<(Slots, PubSubMode)
     if let Some(slots) = &chosen {
         replies.retain(|(view, _)| view.slots.is_same_cluster(slots));
     }
-    let (first, mode) = replies.into_iter().next().ok_or(last_error)?;
+    let (first, mode) = replies.into_iter().next().ok_or_else(|| {
+        last_of_listed(errors).unwrap_or_else(|| Error::unavailable("no cluster nodes are known"))
+    })?;
     Ok((chosen.unwrap_or(first.slots), mode))
 }
 
-/// Connects to one node, and reads its slot map and its kind of pub/sub.
+/// Reads the slot map and the kind of pub/sub at `server`, from a node that knows a slot if it can.
 pub(super) async fn query_node(server: Endpoint, source: Source) -> Result<(View, PubSubMode)> {
     let no_address = || Error::config("a cluster node needs a host and a port");
     let address = server.address().ok_or_else(no_address)?;
-    let connection = ProbeConnection::connect(&server, Pushes::Ignored).await?;
+    let query = |connection| read_view(connection, address.clone(), source);
+    let has_joined = |(view, _): &(View, _)| !view.slots.is_empty();
+    query_any(&server, Pushes::Ignored, query, has_joined).await
+}
+
+async fn read_view(
+    connection: ProbeConnection,
+    address: Address,
+    source: Source,
+) -> Result<(View, PubSubMode)> {
     let mut pipeline = slot_map_request();
     // This command succeeds only on servers that support sharded pub/sub.
     pipeline.cmd(&["PUBSUB", "SHARDNUMSUB", "0"]);
     let replies = connection.send_pipeline(&pipeline).await;
-    let replies = replies.map_err(|error| discovery_failed(&server, error))?;
+    let replies = replies.map_err(|error| discovery_failed(&connection.server, error))?;
     let kind = match replies.last() {
         // A node redirects only commands that it supports.
         Some(Value::ServerError(rejection)) if rejection.code() != "MOVED" => {

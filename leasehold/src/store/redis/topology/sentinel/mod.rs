@@ -6,7 +6,7 @@
 pub(crate) mod choice;
 pub(crate) mod query;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -16,7 +16,7 @@ use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 
 use self::choice::{Choice, Master, Report, Tally};
-use self::query::SentinelConnection;
+use self::query::{Contact, SentinelConnection};
 use super::node::{Candidates, Node};
 use crate::error::{Error, Refusal, Result};
 use crate::model::Timestamp;
@@ -25,6 +25,7 @@ use crate::store::Clock;
 use crate::store::redis::address::Address;
 use crate::store::redis::connect::backoff::{ReconnectBackoff, idle_delay};
 use crate::store::redis::connect::dial::Endpoint;
+use crate::store::redis::connect::login_error::last_of_listed;
 use crate::store::redis::connect::probe::discovery_failed;
 use crate::store::redis::grace::Sentinels;
 use crate::sync::Mutex;
@@ -67,6 +68,7 @@ impl SentinelMonitor {
             server: group.server,
             view: Mutex::new(View {
                 tally: Tally::new(group.sentinels.len()),
+                contacts: BTreeMap::new(),
                 choice: None,
                 node: Weak::new(),
                 logged_disagreement: BTreeSet::new(),
@@ -80,21 +82,24 @@ impl SentinelMonitor {
             tasks.spawn_on(monitor, runtime);
         }
         drop(startup);
-        let mut last_error = Error::unavailable("the connections to the sentinels were lost");
+        let mut errors = vec![];
         let mut deadline = Timestamp::NEVER;
         while let Some(Some(outcome)) = Clock::Boot.timeout_at(deadline, outcomes.recv()).await {
             let wait = match outcome {
                 Ok(()) if state.view.lock().tally.has_majority() => STARTUP_GRACE_PERIOD,
                 Ok(()) => majority_timeout,
                 Err(error) => {
-                    last_error = error;
+                    errors.push(error);
                     continue;
                 }
             };
             deadline = deadline.min(Clock::Boot.now().after(wait));
         }
         let mut view = state.view.lock();
-        let choice = Choice::new(&view.tally, Clock::Boot.now()).ok_or(last_error)?;
+        let choice = Choice::new(&view.tally, Clock::Boot.now()).ok_or_else(|| {
+            last_of_listed(errors)
+                .unwrap_or_else(|| Error::unavailable("the connections to the sentinels were lost"))
+        })?;
         state.publish(view.choice.insert(choice).master())?;
         drop(view);
         Ok(Self {
@@ -112,6 +117,14 @@ impl SentinelMonitor {
             service: self.state.service.clone(),
             witnesses: self.state.witnesses.as_ref()?.subscribe(),
         })
+    }
+
+    /// Returns `true` if the master has not answered the latest ping of a sentinel that names it.
+    pub(crate) fn is_master_silent(&self) -> bool {
+        let view = self.state.view.lock();
+        let chosen = view.choice.as_ref().map(Choice::master);
+        let mut contacts = view.contacts.values();
+        contacts.any(|(master, contact)| Some(master) == chosen && contact.is_silent)
     }
 
     /// Lets the choice depend on whether `node`, which follows it, is connected.
@@ -134,6 +147,8 @@ struct SentinelState {
 
 struct View {
     tally: Tally,
+    /// The master of each reachable sentinel, and what that sentinel hears from it.
+    contacts: BTreeMap<usize, (Address, Contact)>,
     /// `None` during startup.
     choice: Option<Choice>,
     node: Weak<Node>,
@@ -142,6 +157,16 @@ struct View {
 }
 
 impl View {
+    /// Returns `true` if the sentinels reach the same process at each of `addresses`.
+    fn is_one_server(&self, addresses: &BTreeSet<Address>) -> bool {
+        let run_id = |address| {
+            let (_, contact) = self.contacts.values().find(|(at, _)| at == address)?;
+            contact.run_id.as_ref()
+        };
+        let run_ids: BTreeSet<_> = addresses.iter().map(run_id).collect();
+        run_ids.len() == 1 && !run_ids.contains(&None)
+    }
+
     fn master(&self) -> Master {
         match self.node.upgrade() {
             Some(node) if node.try_session().is_some() => Master::Connected,
@@ -161,14 +186,21 @@ impl SentinelState {
     ) {
         let (mut startup, mut backoff) = (Some(startup), ReconnectBackoff::default());
         let mut needed_at = Clock::Boot.now();
+        let mut rejected = 0;
         while let Some(sentinel) = logins.first().cloned() {
             let Err(error) = self
                 .run_connection(index, &sentinel, &mut startup, &mut backoff)
                 .await;
-            if matches!(error, Error::Refused(Refusal::Auth(_))) && logins.len() > 1 {
-                logins.remove(0);
-                continue;
+            self.view.lock().contacts.remove(&index);
+            if matches!(error, Error::Refused(Refusal::Auth(_))) {
+                // The login stays listed, because another server may have had the address.
+                logins.rotate_left(1);
+                rejected += 1;
+                if rejected < logins.len() {
+                    continue;
+                }
             }
+            rejected = 0;
             let error = discovery_failed(format_args!("sentinel {sentinel}"), error);
             telemetry::sentinel_lost(&sentinel, &error);
             if let Some(witnesses) = &self.witnesses {
@@ -195,7 +227,7 @@ impl SentinelState {
         startup: &mut Option<StartupSender>,
         backoff: &mut ReconnectBackoff,
     ) -> Result<Infallible> {
-        let mut connection = SentinelConnection::open(sentinel).await?;
+        let mut connection = SentinelConnection::open(sentinel, &self.service).await?;
         backoff.connected();
         let is_only_name = self.view.lock().tally.listed() == 1;
         loop {
@@ -214,7 +246,8 @@ impl SentinelState {
         startup: &mut Option<StartupSender>,
     ) -> Result<Infallible> {
         loop {
-            self.on_report(index, self.ask(index, &connection).await?)?;
+            let (report, contact) = self.ask(index, &connection).await?;
+            self.on_report(index, report, contact)?;
             if let Some(startup) = startup.take() {
                 let _ = startup.send(Ok(()));
             }
@@ -223,13 +256,17 @@ impl SentinelState {
     }
 
     /// Returns the sentinel's report, and records it for the failover grace.
-    async fn ask(&self, index: usize, connection: &SentinelConnection) -> Result<Report> {
+    async fn ask(
+        &self,
+        index: usize,
+        connection: &SentinelConnection,
+    ) -> Result<(Report, Contact)> {
         let Some(witnesses) = &self.witnesses else {
             return connection.report(&self.service).await;
         };
         let asked_at = Clock::Boot.now();
         let (report, id) = tokio::join!(connection.report(&self.service), connection.id());
-        let report = report?;
+        let (report, contact) = report?;
         let master = self.server.at(&report.master)?.to_string();
         let result = id.map(|id| WitnessReport {
             id,
@@ -238,7 +275,7 @@ impl SentinelState {
             asked_at,
         });
         witnesses.send_modify(|witnesses| witnesses.record(index, result));
-        Ok(report)
+        Ok((report, contact))
     }
 
     /// Dials each address of `name` in turn, until one has a higher epoch than the connected sentinel.
@@ -247,8 +284,9 @@ impl SentinelState {
         loop {
             Clock::Boot.sleep(REDIAL_INTERVAL).await;
             turn = turn.wrapping_add(1);
-            if let Ok(connection) = SentinelConnection::open(&name.starting_at(turn)).await
-                && let Ok(report) = connection.report(&self.service).await
+            if let Ok(connection) =
+                SentinelConnection::open(&name.starting_at(turn), &self.service).await
+                && let Ok((report, _)) = connection.report(&self.service).await
                 && let Some(known) = self.view.lock().tally.leading()
                 && report.epoch > known.epoch
             {
@@ -258,17 +296,23 @@ impl SentinelState {
     }
 
     /// Updates the choice. The polls also drive the rules that depend on time.
-    fn on_report(&self, index: usize, report: Report) -> Result<()> {
+    fn on_report(&self, index: usize, report: Report, contact: Contact) -> Result<()> {
         let view = &mut *self.view.lock();
         let now = Clock::Boot.now();
+        (view.contacts).insert(index, (report.master.clone(), contact));
         view.tally.on_report(index, report, now);
         let master = view.master();
         let Some(choice) = &mut view.choice else {
             return Ok(());
         };
         choice.update(&view.tally, master, now);
-        if let Some(named) = choice.disagreement(&view.tally, now)
+        let (chosen, named) = (
+            choice.master().clone(),
+            choice.disagreement(&view.tally, now),
+        );
+        if let Some(named) = named
             && named != view.logged_disagreement
+            && !view.is_one_server(&named)
         {
             let masters: Vec<_> = named.iter().map(ToString::to_string).collect();
             telemetry::config_warning(&format!(
@@ -276,11 +320,11 @@ impl SentinelState {
                  `leasehold doctor` shows what each sentinel reports",
                 self.service,
                 masters.join(", "),
-                choice.master(),
+                chosen,
             ));
             view.logged_disagreement = named;
         }
-        self.publish(choice.master())
+        self.publish(&chosen)
     }
 
     fn publish(&self, address: &Address) -> Result<()> {

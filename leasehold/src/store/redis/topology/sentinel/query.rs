@@ -9,7 +9,7 @@ use crate::error::{Error, Result};
 use crate::store::Clock;
 use crate::store::redis::address::Address;
 use crate::store::redis::connect::dial::Endpoint;
-use crate::store::redis::connect::probe::ProbeConnection;
+use crate::store::redis::connect::probe::{ProbeConnection, query_any};
 use crate::store::redis::error;
 use crate::store::redis::io::codec::Pushes;
 use crate::store::redis::io::dialect::Dialect;
@@ -28,30 +28,47 @@ pub(super) struct SentinelConnection {
     notifications: Option<mpsc::UnboundedReceiver<Vec<Value>>>,
 }
 
+/// What a sentinel hears from the master that it names.
+pub(crate) struct Contact {
+    /// Identifies the master's process, whichever name or address leads to it.
+    pub(crate) run_id: Option<String>,
+    /// The master has not answered the sentinel's latest ping.
+    pub(super) is_silent: bool,
+}
+
+impl Contact {
+    /// Parses the reply to `SENTINEL MASTER`.
+    pub(crate) fn parse(reply: &Value) -> Self {
+        let mut fields = pairs(reply);
+        let has = |name, is_set: fn(&str) -> bool| fields.get(name).is_some_and(|it| is_set(it));
+        let is_silent = has("last-ping-sent", |age| age != "0")
+            || has("flags", |flags| {
+                flags.split(',').any(|it| it == "disconnected")
+            });
+        let run_id = fields.remove("runid").filter(|id| !id.is_empty());
+        Self { run_id, is_silent }
+    }
+}
+
 impl SentinelConnection {
-    /// Connects, and subscribes to failovers.
-    pub(super) async fn open(sentinel: &Endpoint) -> Result<Self> {
+    /// Connects to an address of `sentinel` that monitors `service`, and subscribes to failovers.
+    pub(super) async fn open(sentinel: &Endpoint, service: &str) -> Result<Self> {
         let (sender, pushes) = mpsc::unbounded_channel();
-        let connection = ProbeConnection::connect(sentinel, Pushes::Resp3(sender)).await?;
-        let notifications = (connection.dialect() == Dialect::Resp3).then_some(pushes);
-        if notifications.is_some() {
-            let mut subscribe = Commands::default();
-            for channel in FAILOVER_CHANNELS {
-                subscribe.cmd(&["SUBSCRIBE", channel]);
-            }
-            // Subscriptions only speed up detection, so a rejection is ignored.
-            connection.send_pipeline(&subscribe).await?;
-        }
+        let prepare = |connection: ProbeConnection| async move {
+            tokio::try_join!(subscribe(&connection), query_master(&connection, service))?;
+            Ok(connection)
+        };
+        let connection = query_any(sentinel, Pushes::Resp3(sender), prepare, |_| true).await?;
         Ok(Self {
+            notifications: (connection.dialect() == Dialect::Resp3).then_some(pushes),
             connection,
-            notifications,
         })
     }
 
-    pub(super) async fn report(&self, service: &str) -> Result<Report> {
+    pub(super) async fn report(&self, service: &str) -> Result<(Report, Contact)> {
         let (state, master) = query_master(&self.connection, service).await?;
         let epoch = parse_epoch(&state);
-        Ok(Report { epoch, master })
+        Ok((Report { epoch, master }, Contact::parse(&state)))
     }
 
     pub(super) async fn id(&self) -> Result<String> {
@@ -73,6 +90,18 @@ impl SentinelConnection {
         }
         Ok(())
     }
+}
+
+/// Subscriptions only speed up detection, so this ignores a rejection.
+async fn subscribe(connection: &ProbeConnection) -> Result<()> {
+    if connection.dialect() == Dialect::Resp3 {
+        let mut commands = Commands::default();
+        for channel in FAILOVER_CHANNELS {
+            commands.cmd(&["SUBSCRIBE", channel]);
+        }
+        connection.send_pipeline(&commands).await?;
+    }
+    Ok(())
 }
 
 /// Asks a sentinel for the state and the address of the master of `service`.

@@ -1,0 +1,192 @@
+//! Decides whether a failed login is a rejection of this client, or an outage.
+//!
+//! Hosted services refuse logins in their own words while their login service is down, so only a
+//! definite rejection is permanent.
+
+use std::collections::HashSet;
+use std::io;
+use std::sync::Arc;
+
+use crate::error::{Error, Refusal};
+use crate::store::credentials::Credentials;
+use crate::store::redis::error::{classify, server_message, unreachable};
+use crate::store::redis::resp::ServerError;
+
+/// A server may quote only a part of a long password, so any part of this length is redacted.
+const MIN_QUOTE_LENGTH: usize = 6;
+
+/// Why a login failed.
+pub(crate) enum LoginError {
+    Refused(ServerError),
+    Io(Arc<io::Error>),
+}
+
+impl LoginError {
+    /// Returns `true` if the server closed the connection.
+    pub(super) fn is_closed(&self) -> bool {
+        use io::ErrorKind::{
+            BrokenPipe, ConnectionAborted, ConnectionReset, NotConnected, UnexpectedEof,
+        };
+
+        let kinds = [
+            BrokenPipe,
+            ConnectionAborted,
+            ConnectionReset,
+            NotConnected,
+            UnexpectedEof,
+        ];
+        matches!(self, Self::Io(cause) if kinds.contains(&cause.kind()))
+    }
+
+    /// `server` is the address, and `is_plaintext` is `true` for TCP without TLS.
+    pub(super) fn into_error(
+        self,
+        server: &str,
+        used: Option<&Credentials>,
+        is_plaintext: bool,
+    ) -> Error {
+        let is_closed = self.is_closed();
+        match self {
+            Self::Refused(reply) => login_refused(&reply, server, used),
+            Self::Io(cause) if is_closed => {
+                let tls = if is_plaintext {
+                    "requires TLS (rediss://) or "
+                } else {
+                    ""
+                };
+                Error::Unavailable {
+                    message: format!(
+                        "cannot connect to {server}: the connection was closed during the \
+                         handshake; check that it is a Redis server, and whether it {tls}has too \
+                         many clients"
+                    ),
+                    source: Some(cause),
+                    outcome_unknown: false,
+                }
+            }
+            Self::Io(cause) => unreachable(server, cause),
+        }
+    }
+}
+
+/// Converts the error `reply` of `server` to a login with the credentials `used`.
+pub(super) fn login_refused(
+    reply: &ServerError,
+    server: &str,
+    used: Option<&Credentials>,
+) -> Error {
+    let message = server_message(reply);
+    let words = redact(&message, used.map_or("", |used| &used.password));
+    let rejected = |reason| Error::Refused(Refusal::Auth(reason));
+    let wrong_password = || rejected(format!("{server} rejected the user name or password"));
+    match classify(reply, "").error {
+        // The server's message describes `HELLO`, which would not help the user.
+        Error::Refused(Refusal::Auth(_)) if reply.code() == "NOAUTH" && used.is_none() => {
+            rejected(format!("{server} requires a password, but none was given"))
+        }
+        Error::Refused(Refusal::Auth(_)) => rejected(words),
+        Error::Refused(Refusal::Permission(_)) if reply.code() == "DENIED" => {
+            Error::Refused(Refusal::Permission(words))
+        }
+        Error::Refused(Refusal::Permission(_)) => wrong_password(),
+        _ if reply.code() == "ERR" && message.to_ascii_lowercase().contains("password") => {
+            wrong_password()
+        }
+        _ => Error::Unavailable {
+            message: format!("{server} refused the login: {words}"),
+            // The CLI tells a server that is there from a wrong address by this kind.
+            source: Some(Arc::new(io::Error::new(io::ErrorKind::ResourceBusy, words))),
+            outcome_unknown: false,
+        },
+    }
+}
+
+/// Returns the source of `error` if that is a temporary refusal of a login.
+pub(super) fn refusal_of(error: &Error) -> Option<Arc<dyn std::error::Error + Send + Sync>> {
+    let Error::Unavailable { source, .. } = error else {
+        return None;
+    };
+    let kind = source.as_ref()?.downcast_ref().map(io::Error::kind);
+    source
+        .clone()
+        .filter(|_| kind == Some(io::ErrorKind::ResourceBusy))
+}
+
+/// Turns a permanent `error` into an outage, because it may come from another server that has taken
+/// over the address. `evidence` says why the right server may be gone.
+pub(crate) fn from_unconfirmed_server(error: Error, evidence: &str) -> Error {
+    if error.is_retryable() || matches!(error, Error::Closed(_)) {
+        return error;
+    }
+    Error::unavailable(format!("{evidence}: {error}"))
+}
+
+/// Returns the last of the `errors` of a URL's seeds or sentinels. A rejection of this client is
+/// permanent only if no other server may still recover.
+pub(crate) fn last_of_listed(mut errors: Vec<Error>) -> Option<Error> {
+    let last = errors.pop()?;
+    let outage = errors.iter().find(|error| error.is_retryable());
+    Some(match (outage, &last) {
+        (Some(outage), Error::Refused(_)) => {
+            from_unconfirmed_server(last, &format!("{outage}; another listed server replied"))
+        }
+        _ => last,
+    })
+}
+
+/// Replaces each part of `message` that is also a part of `password`.
+fn redact(message: &str, password: &str) -> String {
+    let length = password.len().min(MIN_QUOTE_LENGTH);
+    if length == 0 {
+        return message.to_owned();
+    }
+    let parts: HashSet<_> = password.as_bytes().windows(length).collect();
+    let mut redacted = message.as_bytes().to_vec();
+    for (start, window) in message.as_bytes().windows(length).enumerate() {
+        if parts.contains(window) {
+            redacted[start..start + length].fill(b'*');
+        }
+    }
+    // The length of a password is also secret.
+    redacted.dedup_by(|next, previous| *next == b'*' && *previous == b'*');
+    String::from_utf8_lossy(&redacted).into_owned()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn refused(reply: &str) -> Error {
+        let used = Credentials::new("hunter2-0123456789");
+        login_refused(&ServerError::new(reply), "host:1", Some(&used))
+    }
+
+    #[test]
+    fn only_a_definite_rejection_is_permanent() {
+        for (reply, is_permanent) in [
+            ("WRONGPASS invalid username-password pair", true),
+            ("NOAUTH Authentication required.", true),
+            ("NOPERM no", true),
+            ("DENIED Redis is running in protected mode", true),
+            ("ERR Invalid Password", true),
+            ("ERR IAM Authentication service is not available.", false),
+            ("ERR max number of clients reached", false),
+            ("LOADING the password file", false),
+        ] {
+            assert_eq!(!refused(reply).is_retryable(), is_permanent, "{reply}");
+        }
+    }
+
+    #[test]
+    fn a_quoted_password_is_redacted_even_if_it_is_cut_off() {
+        for reply in [
+            "ERR unknown command 'AUTH', with args beginning with: 'u' 'hunter2-0123456789'",
+            "ERR cannot check token=hunter2-01...",
+            "WRONGPASS hunter2-0123456789",
+            "DENIED hunter2-0123456789",
+        ] {
+            let error = refused(reply);
+            assert!(!format!("{error} {error:?}").contains("hunter"), "{error}");
+        }
+    }
+}
