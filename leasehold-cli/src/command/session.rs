@@ -1,6 +1,7 @@
 //! The phases of a subcommand that may wait: connect, acquire, clean up.
 
 use std::convert::Infallible;
+use std::io;
 use std::pin::pin;
 use std::time::Duration;
 
@@ -9,7 +10,7 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use super::client::{builder, connect};
-use super::locks::{AnyGuard, AnyLock};
+use super::locks::{AnyGuard, AnyLock, OUTAGE_TIMEOUT};
 use super::rotation::follow_url_file;
 use super::warnings::warn;
 use super::{busy, notice, progress};
@@ -66,35 +67,49 @@ async fn wait_for_majority(clients: &[Client]) {
 
 /// Connects, and returns the remaining wait limit.
 ///
-/// Retries only if the wait has a timeout. Otherwise a mistyped address would block forever.
 /// The wait does not cancel an attempt, which has its own timeout.
 pub(super) async fn connect_within(
     store: &StoreConfig,
     label: &str,
     wait_limit: WaitLimit,
 ) -> Result<(Client, WaitLimit), Error> {
-    let WaitLimit::Timeout(wait) = wait_limit else {
-        return Ok((connect(store, label).await?, wait_limit));
-    };
     let start = Instant::now();
+    let mut limit = Duration::ZERO;
     let mut has_reported = false;
     loop {
-        let result = connect(store, label).await;
-        let remaining = wait.saturating_sub(start.elapsed());
-        match result {
-            Ok(client) => return Ok((client, WaitLimit::Timeout(remaining))),
-            Err(error) if remaining.is_zero() || !error.is_retryable() => return Err(error),
-            Err(error) if !has_reported => {
-                has_reported = true;
-                let error = store.sources.describe(&error);
-                print_stderr(&format!(
-                    "{error}; retrying for {}",
-                    format_duration(remaining)
-                ));
-            }
-            Err(_) => {}
+        let error = match connect(store, label).await {
+            Ok(client) => return Ok((client, wait_limit.after(start.elapsed()))),
+            Err(error) => error,
+        };
+        limit = limit.max(retry_limit(wait_limit, &error));
+        let remaining = limit.saturating_sub(start.elapsed());
+        if remaining.is_zero() || !error.is_retryable() {
+            return Err(error);
+        }
+        if !std::mem::replace(&mut has_reported, true) {
+            let error = store.sources.describe(&error);
+            print_stderr(&format!(
+                "{error}; retrying for {}",
+                format_duration(remaining)
+            ));
         }
         sleep(CONNECT_RETRY_DELAY.min(remaining)).await;
+    }
+}
+
+/// Returns for how long to retry a connection that has failed with `error`.
+///
+/// An unbounded wait retries only if a server has replied, as one that is full does. Otherwise the
+/// address may be mistyped.
+fn retry_limit(wait_limit: WaitLimit, error: &Error) -> Duration {
+    let cause = match error {
+        Error::Unavailable { source, .. } => source.as_ref().and_then(|it| it.downcast_ref()),
+        _ => None,
+    };
+    match (wait_limit, cause.map(io::Error::kind)) {
+        (WaitLimit::Timeout(wait), _) => wait,
+        (WaitLimit::Unbounded, Some(io::ErrorKind::ResourceBusy)) => OUTAGE_TIMEOUT,
+        (WaitLimit::Unbounded | WaitLimit::NoWait, _) => Duration::ZERO,
     }
 }
 

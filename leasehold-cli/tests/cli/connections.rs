@@ -281,6 +281,23 @@ fn a_bounded_wait_retries_until_the_server_starts() {
     assert!(elapsed >= Duration::from_millis(400), "{elapsed:?}");
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn an_unbounded_wait_retries_while_the_server_is_full() {
+    let (files, server) = (Fixture::local(), leasehold_test::Server::start().await);
+    let mut admin = server.connection().await;
+    let mut set_max_clients = async |count| {
+        let command = ["CONFIG", "SET", "maxclients", count];
+        leasehold_test::server::query::<()>(&mut admin, &command).await;
+    };
+    set_max_clients("1").await;
+    let args = ["--url", &server.url(), "run", "job", "--", "true"];
+    let log = std::fs::File::create(files.file("log")).expect("file operation failed");
+    let run = Process::spawn(files.leasehold(&args).stderr(log));
+    files.wait_for_text("log", "max number of clients reached; retrying for");
+    set_max_clients("100").await;
+    assert_eq!(run.wait().code, 0);
+}
+
 /// Unlike a busy lock, these errors are not waited out.
 #[test]
 #[expect(clippy::too_many_lines, reason = "a table of cases")]
