@@ -1,16 +1,18 @@
 //! Application code that blocks loses no lock, whatever else happens meanwhile.
 
+use std::pin::pin;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, RwLock, mpsc};
 use std::time::Duration;
 
-use leasehold::{Client, ClientBuilder, Credentials, MutexGuard};
+use leasehold::{Client, ClientBuilder, Credentials, Error, LeaseState, MutexGuard};
 use leasehold_test::proxy::{Direction, Flow};
 use leasehold_test::{
-    App, Cluster, Deployment, Group, LONG, Nemesis, Proxy, Random, Server, TTL,
+    App, Backend, Cluster, Deployment, Group, Kind, LONG, Nemesis, Proxy, Random, Server, TTL,
     assert_outlasts_ttl, eventually, isolated_async, step,
 };
 use metrics::{Counter, Gauge, Histogram, Key, KeyName, Metadata, SharedString, Unit};
+use tokio::time::{advance, sleep, timeout};
 use tracing::span;
 
 async fn lock(app: &App, builder: ClientBuilder, url: String, ttl: Duration) -> MutexGuard {
@@ -276,6 +278,81 @@ async fn a_subscriber_or_recorder_that_blocks_loses_no_lock() {
         assert!(kept.lease().is_held());
     })
     .await;
+}
+
+/// Acquires `short` and `long`, and lets the subscriber and the recorder block for two TTLs of `short`.
+#[expect(clippy::await_holding_lock, reason = "the lock blocks other threads")]
+async fn hold_while_the_output_blocks(app: &App, store: &Arc<Backend>) -> [MutexGuard; 2] {
+    let (output, store) = (Output::default(), Arc::clone(store));
+    tracing::subscriber::set_global_default(output.clone()).unwrap();
+    metrics::set_global_recorder(output.clone()).unwrap();
+    let acquire = app.run(async move {
+        let client = store.client().await;
+        // `max_hold` keeps the local store from extending the lease of a live process.
+        let short = client.mutex("short").ttl(TTL).max_hold(LONG);
+        let long = client.mutex("long").ttl(LONG).lock().await.unwrap();
+        ([short.lock().await.unwrap(), long], client)
+    });
+    let (guards, client) = acquire.await;
+    let stalled = output.0.write().unwrap();
+    let mut call = pin!(app.run(async move { client.mutex("other").lock().await.map(drop) }));
+    let result = timeout(TTL * 2, &mut call).await;
+    drop(stalled);
+    assert!(result.is_err(), "the call did not block");
+    call.await.unwrap();
+    guards
+}
+
+#[tokio::test]
+async fn a_subscriber_or_recorder_that_blocks_loses_no_local_lock() {
+    isolated_async(async {
+        let (app, store) = (App::start(), Arc::new(Backend::start(Kind::Local).await));
+        let rival = store.client().await;
+        for guard in hold_while_the_output_blocks(&app, &store).await {
+            assert_ne!(guard.lease().state(), LeaseState::Lost);
+            assert!(
+                rival
+                    .mutex(guard.name())
+                    .try_lock()
+                    .await
+                    .unwrap()
+                    .is_none()
+            );
+            app.run(guard.release()).await.unwrap();
+        }
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn a_subscriber_or_recorder_that_blocks_loses_only_expired_locks_in_memory() {
+    isolated_async(async {
+        let (app, store) = (App::start(), Arc::new(Backend::start(Kind::Memory).await));
+        let rival = store.client().await;
+        let [short, long] = hold_while_the_output_blocks(&app, &store).await;
+        assert_eq!(short.lease().state(), LeaseState::Lost);
+        let next = rival.mutex("short").try_lock().await.unwrap().unwrap();
+        let released = app.run(short.release()).await;
+        assert!(matches!(released, Err(Error::Lost(_))), "{released:?}");
+        next.release().await.unwrap();
+        assert!(rival.mutex("long").try_lock().await.unwrap().is_none());
+        app.run(long.release()).await.unwrap();
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_pause_shorter_than_the_lease_loses_no_lock_in_memory() {
+    let (holder, rival) = Backend::start(Kind::Memory).await.clients().await;
+    let guard = holder.mutex("x").ttl(LONG).lock().await.unwrap();
+    // No task runs between the start and the end of this time.
+    advance(LONG * 9 / 10).await;
+    assert_ne!(guard.lease().state(), LeaseState::Lost);
+    assert!(rival.mutex("x").try_lock().await.unwrap().is_none());
+    sleep(LONG * 2).await;
+    assert_eq!(guard.lease().state(), LeaseState::Held);
+    assert!(rival.mutex("x").try_lock().await.unwrap().is_none());
+    guard.release().await.unwrap();
 }
 
 #[tokio::test]
