@@ -27,7 +27,7 @@ impl Cluster {
     ///
     /// If a server does not start, or the servers do not discover each other.
     pub async fn start_with(masters: usize, args: &[&str]) -> Self {
-        Self::launch(masters, masters, args).await
+        Self::launch(masters, masters, args, false).await
     }
 
     /// Starts `masters` masters without replicas, passing `args` to every server.
@@ -36,11 +36,21 @@ impl Cluster {
     ///
     /// See [`Cluster::start_with`].
     pub async fn without_replicas(masters: usize, args: &[&str]) -> Self {
-        Self::launch(masters, 0, args).await
+        Self::launch(masters, 0, args, false).await
+    }
+
+    /// Starts servers whose wall clocks can be [shifted](Server::shift_clock). The first `replicas`
+    /// masters have a replica.
+    ///
+    /// # Panics
+    ///
+    /// See [`Cluster::start_with`] and [`Server::start_with_clock`].
+    pub async fn with_clocks(masters: usize, replicas: usize, args: &[&str]) -> Self {
+        Self::launch(masters, replicas, args, true).await
     }
 
     /// Starts a cluster in which the first `replicas` masters have a replica.
-    async fn launch(masters: usize, replicas: usize, args: &[&str]) -> Self {
+    async fn launch(masters: usize, replicas: usize, args: &[&str], with_clock: bool) -> Self {
         let defaults = [
             "--cluster-enabled",
             "yes",
@@ -59,7 +69,7 @@ impl Cluster {
         ];
         let mut servers = vec![];
         for index in 0..masters + replicas {
-            let server = Server::start_with(&[&defaults, args].concat()).await;
+            let server = Server::launch(&[&defaults, args].concat(), with_clock).await;
             if index < masters {
                 let range = [index, index + 1].map(|part| part * SLOTS / masters);
                 let slots: Vec<_> = (range[0]..range[1]).map(|slot| slot.to_string()).collect();

@@ -71,7 +71,7 @@ impl Server {
         clock::shift(self.dir.path(), seconds);
     }
 
-    async fn launch(args: &[&str], with_clock: bool) -> Self {
+    pub(crate) async fn launch(args: &[&str], with_clock: bool) -> Self {
         let mut args: Vec<_> = args.iter().map(|arg| (*arg).to_owned()).collect();
         let tls_port = args
             .iter()

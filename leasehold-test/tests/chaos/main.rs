@@ -1,6 +1,6 @@
 //! Random workloads under repeated faults, checked for safety violations.
 //!
-//! Part of `./check full`, which provides libfaketime and a server that runs under it.
+//! Part of `./check full`, which provides libfaketime and a Valkey server that runs under it.
 #![allow(
     clippy::unwrap_used,
     clippy::expect_used,
@@ -8,6 +8,7 @@
     reason = "test helpers fail by panicking"
 )]
 
+mod clock_jumps;
 mod clocks;
 mod failover;
 mod faults;
@@ -15,3 +16,4 @@ mod grace;
 mod jobs;
 mod recovery;
 mod redlock;
+mod valkey;
