@@ -12,6 +12,7 @@ mod one_connection;
 mod overload;
 mod owners;
 mod red_lock;
+mod replicas;
 mod semaphores;
 mod silent_release;
 mod single_flight;
