@@ -62,6 +62,9 @@ impl Client {
     /// [call timeout](crate::ClientBuilder::call_timeout) applies to each page of the scan, not to
     /// the whole call. To process the locks as they are found, use [`scan`](Self::scan).
     ///
+    /// The result is not a snapshot. In a cluster, it omits a held lock whose slot moves to a
+    /// master that the call has already scanned.
+    ///
     /// # Errors
     ///
     /// Returns [`Error::Unavailable`], [`Error::Timeout`] or [`Error::Refused`] if a request fails.
