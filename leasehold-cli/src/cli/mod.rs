@@ -596,7 +596,7 @@ pub(crate) struct Wait {
     /// Maximum time to wait [default: no limit]
     ///
     /// TIME is a duration such as 500ms, 10s or 1h30m, or a number of seconds. It includes retries
-    /// of the initial connection. Without --wait, leasehold fails immediately if it cannot connect,
+    /// of the initial connection. Without --wait, leasehold fails immediately if no server replies,
     /// and after 30s if the server becomes unreachable later. With it, leasehold exits with 69 a
     /// few seconds after TIME if the server does not reply. See Timeouts in `leasehold help`.
     ///

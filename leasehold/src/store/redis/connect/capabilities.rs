@@ -40,7 +40,7 @@ pub(crate) struct Capabilities {
     pub(crate) identity: Identity,
 }
 
-/// Whether the server has run the script of the probe.
+/// What the probes have shown of the server's support for scripts.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum ScriptSupport {
     Confirmed,

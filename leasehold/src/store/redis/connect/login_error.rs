@@ -12,7 +12,7 @@ use crate::store::credentials::Credentials;
 use crate::store::redis::error::{classify, server_message, unreachable};
 use crate::store::redis::resp::ServerError;
 
-/// A server may quote only a part of a long password, so any part of this length is redacted.
+/// A server may quote only a part of a long password, so any part of this length is a quote.
 const MIN_QUOTE_LENGTH: usize = 6;
 
 /// Why a login failed.
@@ -76,7 +76,11 @@ pub(super) fn login_refused(
     used: Option<&Credentials>,
 ) -> Error {
     let message = server_message(reply);
-    let words = redact(&message, used.map_or("", |used| &used.password));
+    // A gap in a well-known message would reveal the password, so a quote hides the whole text.
+    let words = match used {
+        Some(used) if quotes(&message, &used.password) => reply.code().to_owned(),
+        _ => message.clone(),
+    };
     let rejected = |reason| Error::Refused(Refusal::Auth(reason));
     let wrong_password = || rejected(format!("{server} rejected the user name or password"));
     match classify(reply, "").error {
@@ -84,11 +88,11 @@ pub(super) fn login_refused(
         Error::Refused(Refusal::Auth(_)) if reply.code() == "NOAUTH" && used.is_none() => {
             rejected(format!("{server} requires a password, but none was given"))
         }
-        Error::Refused(Refusal::Auth(_)) => rejected(words),
+        Error::Refused(Refusal::Auth(_)) if words == message => rejected(words),
         Error::Refused(Refusal::Permission(_)) if reply.code() == "DENIED" => {
             Error::Refused(Refusal::Permission(words))
         }
-        Error::Refused(Refusal::Permission(_)) => wrong_password(),
+        Error::Refused(Refusal::Auth(_) | Refusal::Permission(_)) => wrong_password(),
         _ if reply.code() == "ERR" && message.to_ascii_lowercase().contains("password") => {
             wrong_password()
         }
@@ -101,17 +105,6 @@ pub(super) fn login_refused(
     }
 }
 
-/// Returns the source of `error` if that is a temporary refusal of a login.
-pub(super) fn refusal_of(error: &Error) -> Option<Arc<dyn std::error::Error + Send + Sync>> {
-    let Error::Unavailable { source, .. } = error else {
-        return None;
-    };
-    let kind = source.as_ref()?.downcast_ref().map(io::Error::kind);
-    source
-        .clone()
-        .filter(|_| kind == Some(io::ErrorKind::ResourceBusy))
-}
-
 /// Turns a permanent `error` into an outage, because it may come from another server that has taken
 /// over the address. `evidence` says why the right server may be gone.
 pub(crate) fn from_unconfirmed_server(error: Error, evidence: &str) -> Error {
@@ -121,35 +114,41 @@ pub(crate) fn from_unconfirmed_server(error: Error, evidence: &str) -> Error {
     Error::unavailable(format!("{evidence}: {error}"))
 }
 
-/// Returns the last of the `errors` of a URL's seeds or sentinels. A rejection of this client is
-/// permanent only if no other server may still recover.
-pub(crate) fn last_of_listed(mut errors: Vec<Error>) -> Option<Error> {
-    let last = errors.pop()?;
-    let outage = errors.iter().find(|error| error.is_retryable());
-    Some(match (outage, &last) {
-        (Some(outage), Error::Refused(_)) => {
-            from_unconfirmed_server(last, &format!("{outage}; another listed server replied"))
+/// Combines the `errors` of all hosts that a URL lists. They are permanent only if each one is,
+/// because the server that rejects this client may not be the right one.
+pub(crate) fn combine(summary: &str, errors: &[(String, Error)]) -> Error {
+    let all_are_permanent = errors.iter().all(|(_, error)| !error.is_retryable());
+    match errors {
+        [] => Error::unavailable(summary),
+        [(_, first), others @ ..] if others.is_empty() || all_are_permanent => first.clone(),
+        _ => {
+            let describe = |(host, error): &(String, Error)| format!("{host}: {error}");
+            let causes: Vec<_> = errors.iter().map(describe).collect();
+            Error::Unavailable {
+                message: format!("{summary}: {}", causes.join("; ")),
+                source: errors.iter().find_map(|(_, error)| refusal_of(error)),
+                outcome_unknown: false,
+            }
         }
-        _ => last,
-    })
+    }
 }
 
-/// Replaces each part of `message` that is also a part of `password`.
-fn redact(message: &str, password: &str) -> String {
-    let length = password.len().min(MIN_QUOTE_LENGTH);
-    if length == 0 {
-        return message.to_owned();
-    }
+/// Returns the source of `error` if that is a temporary refusal of a login.
+fn refusal_of(error: &Error) -> Option<Arc<dyn std::error::Error + Send + Sync>> {
+    let Error::Unavailable { source, .. } = error else {
+        return None;
+    };
+    let kind = source.as_ref()?.downcast_ref().map(io::Error::kind);
+    source
+        .clone()
+        .filter(|_| kind == Some(io::ErrorKind::ResourceBusy))
+}
+
+/// Returns `true` if `message` contains `password`, or a part of it.
+fn quotes(message: &str, password: &str) -> bool {
+    let length = password.len().clamp(1, MIN_QUOTE_LENGTH);
     let parts: HashSet<_> = password.as_bytes().windows(length).collect();
-    let mut redacted = message.as_bytes().to_vec();
-    for (start, window) in message.as_bytes().windows(length).enumerate() {
-        if parts.contains(window) {
-            redacted[start..start + length].fill(b'*');
-        }
-    }
-    // The length of a password is also secret.
-    redacted.dedup_by(|next, previous| *next == b'*' && *previous == b'*');
-    String::from_utf8_lossy(&redacted).into_owned()
+    (message.as_bytes().windows(length)).any(|window| parts.contains(window))
 }
 
 #[cfg(test)]

@@ -12,7 +12,7 @@ use super::attempt::Handshake;
 use super::capabilities::Capabilities;
 use super::dial::Endpoint;
 use super::identity::Identity;
-use super::login_error::refusal_of;
+use super::login_error::combine;
 use super::membership::Expected;
 use super::negotiation::RawConnection;
 use crate::error::{Error, Refusal, Result};
@@ -93,19 +93,9 @@ pub(crate) async fn dial(masters: &[Arc<Endpoint>]) -> Result<Dialled> {
     }
     // Report errors that are not retryable first.
     failed.sort_by_key(|(_, error)| error.is_retryable());
-    let describe = |(endpoint, error): &(Arc<Endpoint>, Error)| format!("{endpoint}: {error}");
-    Err(match failed.as_slice() {
-        [(_, error)] => error.clone(),
-        [(_, error), ..] if failed.iter().all(|(_, error)| !error.is_retryable()) => error.clone(),
-        all => {
-            let causes: Vec<_> = all.iter().map(describe).collect();
-            Error::Unavailable {
-                message: format!("no master is reachable: {}", causes.join("; ")),
-                source: all.iter().find_map(|(_, error)| refusal_of(error)),
-                outcome_unknown: false,
-            }
-        }
-    })
+    let named = |(endpoint, error): (Arc<Endpoint>, _)| (endpoint.to_string(), error);
+    let errors: Vec<_> = failed.into_iter().map(named).collect();
+    Err(combine("no master is reachable", &errors))
 }
 
 async fn dial_after(

@@ -54,11 +54,14 @@ impl Expected {
         let slots = Slots::parse(&nodes, &PreferredEndpoints::new(), server);
         if self.is_node() {
             cluster.check(server, &slots)?;
-            if cluster.members.lock().known.is_behind(&slots) {
+            let mut members = cluster.members.lock();
+            if members.known.is_behind(&slots) {
+                members.is_behind = true;
                 cluster.stale.notify_one();
             }
         }
-        if is_cluster_node && slots.is_empty() && !self.is_node() && cluster.has_slots() {
+        let has_not_joined = slots.is_empty() && !cluster.members.lock().known.is_empty();
+        if is_cluster_node && has_not_joined && !self.is_node() {
             return Err(Error::unavailable(format!(
                 "{server} leads to a node that has not joined a cluster"
             )));
@@ -84,6 +87,7 @@ pub(crate) struct Membership {
 #[derive(Default)]
 struct Members {
     known: Slots,
+    is_behind: bool,
     /// The foreign servers that have caused a warning since the node IDs last changed.
     logged: BTreeSet<Address>,
 }
@@ -94,8 +98,9 @@ impl Membership {
         Self { members, stale }
     }
 
-    fn has_slots(&self) -> bool {
-        !self.members.lock().known.is_empty()
+    /// Returns `true` if a handshake has shown a newer slot map since the last update.
+    pub(crate) fn is_behind(&self) -> bool {
+        self.members.lock().is_behind
     }
 
     pub(crate) fn update(&self, slots: &Slots) {
@@ -104,6 +109,7 @@ impl Membership {
             members.logged.clear();
         }
         members.known.clone_from(slots);
+        members.is_behind = false;
     }
 
     /// Fails, and warns once, unless the `slots` that `server` knows are those of the cluster.

@@ -42,7 +42,7 @@ pub(crate) enum Topology {
 fn check_refusal<T>(result: Result<T>, sentinels: Option<&SentinelMonitor>) -> Result<T> {
     result.map_err(|error| match sentinels {
         Some(sentinels) if sentinels.is_master_silent() => {
-            from_unconfirmed_server(error, "a sentinel has lost contact with the master")
+            from_unconfirmed_server(error, "the sentinels have lost contact with the master")
         }
         _ => error,
     })

@@ -11,7 +11,7 @@ use crate::model::Timestamp;
 use crate::store::Clock;
 use crate::store::redis::address::Address;
 use crate::store::redis::connect::dial::Endpoint;
-use crate::store::redis::connect::login_error::last_of_listed;
+use crate::store::redis::connect::login_error::combine;
 use crate::store::redis::connect::probe::{ProbeConnection, discovery_failed, query_any};
 use crate::store::redis::error;
 use crate::store::redis::io::codec::Pushes;
@@ -127,7 +127,11 @@ fn parse_view(replies: &[Value], address: Address, source: Source) -> Result<Vie
 /// only if no seed that replies knows any slot.
 pub(crate) async fn discover(seeds: Vec<Endpoint>) -> Result<(Slots, PubSubMode)> {
     let listed = seeds.len();
-    let query = |seed| query_node(seed, Source::Seed);
+    let query = |seed: Endpoint| async move {
+        let name = seed.to_string();
+        let reply = query_node(seed, Source::Seed).await;
+        reply.map_err(|error| (name, error))
+    };
     let mut requests: JoinSet<_> = seeds.into_iter().map(query).collect();
     let mut replies = vec![];
     let mut chosen = None;
@@ -138,7 +142,7 @@ pub(crate) async fn discover(seeds: Vec<Endpoint>) -> Result<(Slots, PubSubMode)
         match reply {
             Ok(Ok(reply)) => replies.push(reply),
             Ok(Err(error)) => errors.push(error),
-            Err(join_error) => errors.push(Error::unavailable(join_error.to_string())),
+            Err(join_error) => return Err(Error::unavailable(join_error.to_string())),
         }
         if let Some((slots, votes)) = most_shared(replies.iter().map(|(view, _)| view)) {
             chosen = Some(slots);
@@ -151,9 +155,8 @@ pub(crate) async fn discover(seeds: Vec<Endpoint>) -> Result<(Slots, PubSubMode)
     if let Some(slots) = &chosen {
         replies.retain(|(view, _)| view.slots.is_same_cluster(slots));
     }
-    let (first, mode) = replies.into_iter().next().ok_or_else(|| {
-        last_of_listed(errors).unwrap_or_else(|| Error::unavailable("no cluster nodes are known"))
-    })?;
+    let first = replies.into_iter().next();
+    let (first, mode) = first.ok_or_else(|| combine("no seed is reachable", &errors))?;
     Ok((chosen.unwrap_or(first.slots), mode))
 }
 

@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use futures_util::FutureExt;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
@@ -143,7 +142,7 @@ impl Cluster {
             Clock::Boot.timeout_at(deadline, all).await;
         }
         // The seed may be a master that has missed the end of a migration.
-        if shared.stale.notified().now_or_never().is_some() {
+        if shared.membership.is_behind() {
             refresher.refresh().await;
         }
         let mut tasks = JoinSet::new();

@@ -25,7 +25,7 @@ use crate::store::Clock;
 use crate::store::redis::address::Address;
 use crate::store::redis::connect::backoff::{ReconnectBackoff, idle_delay};
 use crate::store::redis::connect::dial::Endpoint;
-use crate::store::redis::connect::login_error::last_of_listed;
+use crate::store::redis::connect::login_error::combine;
 use crate::store::redis::connect::probe::discovery_failed;
 use crate::store::redis::grace::Sentinels;
 use crate::sync::Mutex;
@@ -57,8 +57,7 @@ pub(crate) struct SentinelMonitor {
 }
 
 impl SentinelMonitor {
-    /// Starts monitoring, and chooses the first master. If all sentinels fail, returns the last
-    /// error.
+    /// Starts monitoring, and chooses the first master. Fails if all sentinels do.
     pub(crate) async fn start(group: Group, runtime: &Handle) -> Result<Self> {
         let (startup, mut outcomes) = mpsc::unbounded_channel();
         // The other hosts of a host list get the same time.
@@ -96,10 +95,8 @@ impl SentinelMonitor {
             deadline = deadline.min(Clock::Boot.now().after(wait));
         }
         let mut view = state.view.lock();
-        let choice = Choice::new(&view.tally, Clock::Boot.now()).ok_or_else(|| {
-            last_of_listed(errors)
-                .unwrap_or_else(|| Error::unavailable("the connections to the sentinels were lost"))
-        })?;
+        let choice = Choice::new(&view.tally, Clock::Boot.now())
+            .ok_or_else(|| combine("no sentinel is reachable", &errors))?;
         state.publish(view.choice.insert(choice).master())?;
         drop(view);
         Ok(Self {
@@ -119,12 +116,14 @@ impl SentinelMonitor {
         })
     }
 
-    /// Returns `true` if the master has not answered the latest ping of a sentinel that names it.
+    /// Returns `true` if at least half of the sentinels that name the master have lost contact with it.
     pub(crate) fn is_master_silent(&self) -> bool {
         let view = self.state.view.lock();
         let chosen = view.choice.as_ref().map(Choice::master);
-        let mut contacts = view.contacts.values();
-        contacts.any(|(master, contact)| Some(master) == chosen && contact.is_silent)
+        let contacts = view.contacts.values();
+        let contacts = contacts.filter(|(master, _)| Some(master) == chosen);
+        let silent = contacts.clone().filter(|(_, it)| it.is_silent).count();
+        silent > 0 && silent * 2 >= contacts.count()
     }
 
     /// Lets the choice depend on whether `node`, which follows it, is connected.
@@ -134,7 +133,7 @@ impl SentinelMonitor {
 }
 
 /// Receives the result of each sentinel's first query.
-type StartupSender = mpsc::UnboundedSender<Result<()>>;
+type StartupSender = mpsc::UnboundedSender<Result<(), (String, Error)>>;
 
 /// The state shared by the per-sentinel tasks.
 struct SentinelState {
@@ -207,7 +206,7 @@ impl SentinelState {
                 witnesses.send_modify(|witnesses| witnesses.record(index, Err(error.clone())));
             }
             if let Some(startup) = startup.take() {
-                let _ = startup.send(Err(error));
+                let _ = startup.send(Err((sentinel.to_string(), error)));
             }
             let was_reachable = self.view.lock().tally.on_failure(index);
             backoff.sleep().await;

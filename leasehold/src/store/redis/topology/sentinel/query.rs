@@ -32,7 +32,7 @@ pub(super) struct SentinelConnection {
 pub(crate) struct Contact {
     /// Identifies the master's process, whichever name or address leads to it.
     pub(crate) run_id: Option<String>,
-    /// The master has not answered the sentinel's latest ping.
+    /// The sentinel's pings fail, or have not been answered lately.
     pub(super) is_silent: bool,
 }
 
@@ -40,11 +40,12 @@ impl Contact {
     /// Parses the reply to `SENTINEL MASTER`.
     pub(crate) fn parse(reply: &Value) -> Self {
         let mut fields = pairs(reply);
-        let has = |name, is_set: fn(&str) -> bool| fields.get(name).is_some_and(|it| is_set(it));
-        let is_silent = has("last-ping-sent", |age| age != "0")
-            || has("flags", |flags| {
-                flags.split(',').any(|it| it == "disconnected")
-            });
+        let age = |name| Some(Duration::from_millis(fields.get(name)?.parse().ok()?));
+        let last_success = age("last-ok-ping-reply");
+        // A sentinel also pings once per second.
+        let is_silent = last_success > age("last-ping-reply")
+            || last_success > Some(POLL_INTERVAL * 2)
+            || (fields.get("flags")).is_some_and(|flags| flags.contains("disconnected"));
         let run_id = fields.remove("runid").filter(|id| !id.is_empty());
         Self { run_id, is_silent }
     }
