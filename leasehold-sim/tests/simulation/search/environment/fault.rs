@@ -223,14 +223,7 @@ impl Fault {
                 abort_import(deployment, HELD, follow_ask(client)).await;
                 change_port(master).await;
             }
-            Self::MovedName => {
-                let foreign = Foreign::Standalone.start().await;
-                deployment.promote(replica).await;
-                dns::set_name(NAME, &[replica.port]);
-                wire::route(FLOATING_PORT, foreign.port);
-                master.kill();
-                aftermath.wrong.push(foreign);
-            }
+            Self::MovedName => return move_name(deployment, master, replica).await,
         }
         aftermath
     }
@@ -255,6 +248,18 @@ async fn deploy_with_unready_node() -> (Deployment, String) {
     dns::stop_rotating();
     dns::set_name(NAME, &[unready.port, ready.port]);
     (deployment, format!("{scheme}://{NAME}/{path}"))
+}
+
+async fn move_name(deployment: &Deployment, master: Server, replica: Server) -> Aftermath {
+    let foreign = Foreign::Standalone.start().await;
+    deployment.promote(replica).await;
+    dns::set_name(NAME, &[replica.port]);
+    wire::route(FLOATING_PORT, foreign.port);
+    master.kill();
+    Aftermath {
+        wrong: vec![foreign],
+        ..Aftermath::default()
+    }
 }
 
 async fn refuse_logins(deployment: &Deployment) {
