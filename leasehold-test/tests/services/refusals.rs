@@ -30,16 +30,18 @@ async fn a_redis_url_for_a_sentinel_names_the_sentinel_url() {
 #[tokio::test]
 async fn a_wrong_password_is_permanent_on_every_kind_of_server() {
     let with_password = format!("requirepass {PASSWORD}");
-    for service in [
-        profiles::kvrocks().await,
-        profiles::kvrocks_with(&with_password).await,
-        profiles::twemproxy_with_password().await,
-        profiles::envoy_without_hello().await,
-        profiles::redis_software_without_hello().await,
-        profiles::redis_software_without_resp3().await,
+    for (service, user) in [
+        (profiles::kvrocks().await, ""),
+        (profiles::kvrocks_with(&with_password).await, ""),
+        (profiles::kvrocks_with(&with_password).await, "app"),
+        (profiles::twemproxy_with_password().await, ""),
+        (profiles::envoy_without_hello().await, ""),
+        (profiles::redis_software_without_hello().await, "app"),
+        (profiles::redis_software_without_resp3().await, "app"),
     ] {
         let address = service.urls[0].rsplit(['/', '@']).next().unwrap();
-        let error = first_error(service.builder(), &format!("redis://:hunter2@{address}")).await;
+        let url = format!("redis://{user}:hunter2@{address}");
+        let error = first_error(service.builder(), &url).await;
         assert!(matches!(error, Error::Refused(Refusal::Auth(_))), "{error}");
         assert!(!format!("{error:?}").contains("hunter2"));
     }

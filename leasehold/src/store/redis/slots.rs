@@ -57,7 +57,7 @@ struct NodeLine<'a> {
     id: &'a str,
     address: &'a str,
     flags: &'a str,
-    has_unanswered_ping: bool,
+    is_silent: bool,
     epoch: u64,
     claims: Vec<&'a str>,
 }
@@ -73,7 +73,7 @@ impl<'a> NodeLine<'a> {
             ping_sent,
             _,
             epoch,
-            _,
+            link,
             ref claims @ ..,
         ] = fields[..]
         else {
@@ -83,7 +83,7 @@ impl<'a> NodeLine<'a> {
             id,
             address,
             flags,
-            has_unanswered_ping: ping_sent != "0",
+            is_silent: ping_sent != "0" || link == "disconnected",
             // Leave room for the increments of `apply_moved`.
             epoch: epoch.parse::<u64>().unwrap_or(0).min(u64::MAX / 2),
             claims: claims.to_vec(),
@@ -191,7 +191,7 @@ pub(crate) struct Slots {
     /// All nodes of the cluster, including replicas.
     pub(crate) known: BTreeSet<Address>,
     pub(crate) node_ids: NodeIds,
-    /// The nodes that have not answered the latest ping of a reporting node.
+    /// The nodes to which a reporting node has no link, or that have not answered its latest ping.
     pub(crate) silent: BTreeMap<Address, Role>,
     /// The highest config epoch of a slot owner, and that node's ID.
     pub(crate) newest_owner: (u64, String),
@@ -210,7 +210,7 @@ impl Slots {
         for node in text.lines().filter_map(NodeLine::parse) {
             let address = node.address(endpoints, source);
             slots.known.insert(address.clone());
-            if node.has_unanswered_ping {
+            if node.is_silent {
                 slots.silent.insert(address.clone(), node.role());
             }
             if node.role() != Role::Owner {

@@ -286,10 +286,8 @@ fn a_rejected_login_ends_a_wait_only_if_the_cluster_reaches_that_master() {
         let app = connect(&url_of(&servers.servers())).await;
         // The names `b` and `a` belong to the first and the last shard.
         let mutex = app.client.mutex("b");
-        servers.shards[0][0].kill();
+        reuse_address(servers.shards[0][0], foreign);
         let waiting = app.host.spawn(async move { mutex.lock().await });
-        sleep(secs(1)).await;
-        wire::route(servers.shards[0][0].port, foreign.port);
         drop(waiting.await.unwrap().unwrap());
 
         servers.shards[2][0]

@@ -6,7 +6,7 @@ use leasehold_sim::{Client, Error};
 use super::{assert_uses, connect};
 use crate::scenarios::support::secs;
 use crate::world::deployment::{Deployment, Topology};
-use crate::world::environment::DEAD_PORT;
+use crate::world::environment::{DEAD_PORT, reuse_address};
 use crate::world::link::Scope;
 use crate::world::logins::{self, USER_INFO, USER_SETTINGS};
 use crate::world::runner::simulate;
@@ -69,12 +69,13 @@ fn a_rejected_login_ends_a_wait_only_if_the_sentinels_reach_that_master() {
         let foreign = start_with_other_password().await;
         let url = &servers.urls()[0];
         let app = connect(url).await;
-        old.kill();
-        sleep(secs(1)).await;
-        wire::route(old.port, foreign.port);
+        let mutex = app.client.mutex("x");
+        reuse_address(old, foreign);
+        let waiting = app.host.spawn(async move { mutex.lock().await });
+        sleep(secs(1) / 10).await;
         let error = Client::connect(url).await.unwrap_err();
         assert!(error.is_retryable(), "{error}");
-        drop(app.client.mutex("x").lock().await.unwrap());
+        drop(waiting.await.unwrap().unwrap());
         assert_uses(&app, new).await;
 
         let started = now();

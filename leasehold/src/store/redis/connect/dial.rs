@@ -264,6 +264,12 @@ impl Endpoint {
         self.history.lock().dialect
     }
 
+    /// Returns since when the address rejects credentials, if it has accepted this client before.
+    pub(crate) fn rejects_since(&self) -> Option<Timestamp> {
+        let history = self.history.lock();
+        history.dialect.and(history.rejected_at)
+    }
+
     /// Records that the server has accepted a login, which ends a rotation.
     fn login_succeeded(&self, used: Option<&Credentials>) {
         self.login.on_accepted(used);
@@ -313,9 +319,6 @@ impl Endpoint {
         let mut connection = match negotiation.run(pushes).await {
             Ok(negotiated) => negotiated,
             Err(Failure::Connect(error)) => return Err(error),
-            Err(Failure::NoResp3(reply)) => {
-                return Err(self.login_failed(LoginError::Refused(reply), credentials.as_ref()));
-            }
             Err(Failure::Login(cause)) => {
                 return Err(self.login_failed(cause, credentials.as_ref()));
             }

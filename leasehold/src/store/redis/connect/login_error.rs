@@ -92,17 +92,26 @@ pub(super) fn login_refused(
         Error::Refused(Refusal::Permission(_)) if reply.code() == "DENIED" => {
             Error::Refused(Refusal::Permission(words))
         }
-        Error::Refused(Refusal::Auth(_) | Refusal::Permission(_)) => wrong_password(),
-        _ if reply.code() == "ERR" && message.to_ascii_lowercase().contains("password") => {
+        Error::Refused(Refusal::Auth(_) | Refusal::Permission(_) | Refusal::ScriptsDisabled(_)) => {
             wrong_password()
         }
+        _ if reply.code() == "ERR" && is_about_credentials(&message) => wrong_password(),
         _ => Error::Unavailable {
-            message: format!("{server} refused the login: {words}"),
+            message: format!(
+                "{server} refused the login: {}",
+                words.trim_end_matches('.')
+            ),
             // The CLI tells a server that is there from a wrong address by this kind.
             source: Some(Arc::new(io::Error::new(io::ErrorKind::ResourceBusy, words))),
             outcome_unknown: false,
         },
     }
+}
+
+/// A server without users, such as Kvrocks, rejects a user name as one argument too many.
+fn is_about_credentials(message: &str) -> bool {
+    let message = message.to_ascii_lowercase();
+    message.contains("password") || message.contains("wrong number of arguments")
 }
 
 /// Turns a permanent `error` into an outage, because it may come from another server that has taken

@@ -18,7 +18,6 @@ use crate::store::redis::io::codec::Pushes;
 use crate::store::redis::io::dialect::Dialect;
 use crate::store::redis::io::handle::Handle;
 use crate::store::redis::io::lanes::Priority;
-use crate::store::redis::io::queue::IoResult;
 use crate::store::redis::io::task::Stream;
 use crate::store::redis::reply::string;
 use crate::store::redis::resp::{Commands, ServerError, Value, cmd};
@@ -36,8 +35,6 @@ pub(crate) struct RawConnection {
 pub(super) enum Failure {
     Connect(Error),
     Login(LoginError),
-    /// The server refuses `HELLO 3` itself, rather than this client.
-    NoResp3(ServerError),
 }
 
 impl From<LoginError> for Failure {
@@ -71,7 +68,6 @@ impl Negotiation<'_> {
 
     async fn negotiate(&self, pushes: Pushes) -> Result<RawConnection, Failure> {
         let cause = match self.login(Dialect::Resp3, pushes).await {
-            Err(Failure::NoResp3(_)) => return self.login(Dialect::Resp2, Pushes::Ignored).await,
             Err(Failure::Login(cause)) => cause,
             decided => return decided,
         };
@@ -133,23 +129,36 @@ impl Negotiation<'_> {
             && connection.handle.send(&hello(None)).await.is_err())
     }
 
-    /// Connects and authenticates, or checks that no password is needed.
+    /// Connects and authenticates. Falls back from RESP3, except for a subscriber.
     async fn login(&self, dialect: Dialect, pushes: Pushes) -> Result<RawConnection, Failure> {
         if dialect != Dialect::Resp3 {
             return self.login_without_hello(dialect, pushes).await;
         }
-        let login = hello(self.credentials);
-        match self.open(dialect, pushes.clone(), &login).await? {
-            (connection, None) => return Ok(connection),
-            (_, Some(reply)) if is_unknown_command(&reply) => return Err(Failure::NoResp3(reply)),
-            (_, Some(reply)) if self.may_refuse_hello(&reply) => {}
-            (_, Some(reply)) => return Err(LoginError::Refused(reply).into()),
+        let may_fall_back = !pushes.is_pubsub();
+        let (connection, [reply]) = self
+            .open(dialect, pushes.clone(), [hello(self.credentials)])
+            .await?;
+        match reply {
+            None => return Ok(connection),
+            Some(reply) if may_fall_back && is_unknown_command(&reply) => {
+                return self
+                    .login_without_hello(Dialect::Resp2, Pushes::Ignored)
+                    .await;
+            }
+            Some(reply) if self.may_refuse_hello(&reply) => drop(connection),
+            Some(reply) => return Err(LoginError::Refused(reply).into()),
         }
-        let connection = self.login_without_hello(dialect, pushes).await?;
-        match refusal(connection.handle.send(&hello(None)).await)? {
-            None => Ok(connection),
-            Some(reply) if self.may_refuse_hello(&reply) => Err(Failure::NoResp3(reply)),
-            Some(reply) => Err(LoginError::Refused(reply).into()),
+        if may_fall_back {
+            let (connection, reply) = self
+                .login_before_hello(Dialect::Resp2, Pushes::Ignored)
+                .await?;
+            if reply.is_some_and(|reply| self.may_refuse_hello(&reply)) {
+                return Ok(connection);
+            }
+        }
+        match self.login_before_hello(dialect, pushes).await? {
+            (connection, None) => Ok(connection),
+            (_, Some(reply)) => Err(LoginError::Refused(reply).into()),
         }
     }
 
@@ -158,29 +167,50 @@ impl Negotiation<'_> {
         dialect: Dialect,
         pushes: Pushes,
     ) -> Result<RawConnection, Failure> {
-        let login = self.credentials.map_or_else(|| cmd(&["PING"]), auth);
-        let (connection, reply) = self.open(dialect, pushes, &login).await?;
+        let (connection, [reply]) = self.open(dialect, pushes, [self.auth_or_ping()]).await?;
+        self.check_login(reply)?;
+        Ok(connection)
+    }
+
+    /// Logs in, and also returns the server's refusal of a `HELLO 3` that follows.
+    async fn login_before_hello(
+        &self,
+        dialect: Dialect,
+        pushes: Pushes,
+    ) -> Result<(RawConnection, Option<ServerError>), Failure> {
+        let commands = [self.auth_or_ping(), hello(None)];
+        let (connection, [login, hello]) = self.open(dialect, pushes, commands).await?;
+        self.check_login(login)?;
+        Ok((connection, hello))
+    }
+
+    /// Builds the command that authenticates, or checks that no password is needed.
+    fn auth_or_ping(&self) -> Commands {
+        self.credentials.map_or_else(|| cmd(&["PING"]), auth)
+    }
+
+    fn check_login(&self, refusal: Option<ServerError>) -> Result<(), LoginError> {
         // A server that needs no password may still lack `PING`, or deny it.
         let lacks_ping = |reply: &ServerError| {
             self.credentials.is_none() && (reply.code() == "NOPERM" || is_unknown_command(reply))
         };
-        match reply {
-            Some(reply) if !lacks_ping(&reply) => Err(LoginError::Refused(reply).into()),
-            _ => Ok(connection),
+        match refusal {
+            Some(reply) if !lacks_ping(&reply) => Err(LoginError::Refused(reply)),
+            _ => Ok(()),
         }
     }
 
-    /// Connects and sends `login`. Also returns its reply if that is an error.
-    async fn open(
+    /// Connects and sends `N` commands. Also returns each reply that is an error.
+    async fn open<const N: usize>(
         &self,
         dialect: Dialect,
         pushes: Pushes,
-        login: &Commands,
-    ) -> Result<(RawConnection, Option<ServerError>), Failure> {
+        commands: [Commands; N],
+    ) -> Result<(RawConnection, [Option<ServerError>; N]), Failure> {
         let stream = (self.connect)().await.map_err(Failure::Connect)?;
         let handle = Handle::new(stream, dialect, pushes);
         // Queued before the task starts: a server with too many clients sends its error unasked.
-        let mut pending = handle.submit(login, Priority::Normal);
+        let pending = commands.map(|command| handle.submit(&command, Priority::Normal));
         if dialect == Dialect::Resp3 {
             let mut library = cmd(&["CLIENT", "SETINFO", "LIB-NAME", "leasehold"]);
             library.cmd(&["CLIENT", "SETINFO", "LIB-VER", env!("CARGO_PKG_VERSION")]);
@@ -188,21 +218,27 @@ impl Negotiation<'_> {
         }
         let mut tasks = JoinSet::new();
         tasks.spawn(handle.driver.new_owner(Runtime::current()));
-        let reply = refusal(pending.receive().await.map(|reply| reply.into_last()))?;
+        let mut refusals = [const { None }; N];
+        for (index, mut pending) in pending.into_iter().enumerate() {
+            refusals[index] = match pending.receive().await.map(|reply| reply.into_last()) {
+                Ok(Value::ServerError(reply)) => Some(reply),
+                Ok(_) => None,
+                // A server may close the connection after a refusal, which says more.
+                Err(cause) => {
+                    let refusal = refusals.into_iter().flatten().next();
+                    return Err(refusal
+                        .map_or(LoginError::Io(cause), LoginError::Refused)
+                        .into());
+                }
+            };
+        }
         let connection = RawConnection {
             handle,
             tasks,
             address: None,
         };
-        Ok((connection, reply))
+        Ok((connection, refusals))
     }
-}
-
-fn refusal(reply: IoResult<Value>) -> Result<Option<ServerError>, LoginError> {
-    Ok(match reply.map_err(LoginError::Io)? {
-        Value::ServerError(reply) => Some(reply),
-        _ => None,
-    })
 }
 
 fn is_unknown_command(reply: &ServerError) -> bool {

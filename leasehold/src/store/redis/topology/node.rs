@@ -105,6 +105,11 @@ impl Node {
         self.endpoint.clone()
     }
 
+    /// Returns since when the server of the last connection rejects this client.
+    pub(crate) fn rejects_since(&self) -> Option<Timestamp> {
+        self.endpoint.borrow().rejects_since()
+    }
+
     pub(crate) fn try_session(&self) -> Option<Arc<Session>> {
         self.state.borrow().open_session()
     }

@@ -38,11 +38,11 @@ pub(crate) enum Topology {
     Cluster(Cluster),
 }
 
-/// Reports a refusal as an outage while the sentinels have lost contact with the master.
+/// Reports a refusal as an outage unless the sentinels confirm the master.
 fn check_refusal<T>(result: Result<T>, sentinels: Option<&SentinelMonitor>) -> Result<T> {
     result.map_err(|error| match sentinels {
-        Some(sentinels) if sentinels.is_master_silent() => {
-            from_unconfirmed_server(error, "the sentinels have lost contact with the master")
+        Some(sentinels) if !sentinels.confirm_master() => {
+            from_unconfirmed_server(error, "the sentinels do not confirm the master")
         }
         _ => error,
     })

@@ -73,6 +73,8 @@ struct ClusterState {
     channels: Mutex<HashMap<String, Option<Arc<Master>>>>,
     /// Notified when the slot map may be out of date.
     stale: Arc<Notify>,
+    /// When the latest finished refresh of the slot map has begun.
+    refreshed_at: Mutex<Option<Timestamp>>,
 }
 
 /// What decides which connections the client needs.
@@ -100,13 +102,6 @@ impl Routes {
 
     fn server(&self, slot: u16) -> Option<&Arc<Master>> {
         self.servers.get(self.layout.slots.server(slot)?)
-    }
-
-    fn is_silent(&self, slot: u16) -> bool {
-        let slots = &self.layout.slots;
-        slots
-            .server(slot)
-            .is_some_and(|master| slots.silent.contains_key(master))
     }
 
     fn is_fully_connected(&self) -> bool {
@@ -147,9 +142,9 @@ impl Cluster {
             let error = match session {
                 Some(session) => match session.await {
                     Ok(connection) => return Ok(connection),
-                    Err(error) if routes.borrow().is_silent(slot) => {
+                    Err(error) if !self.shared.confirms_master(slot) => {
                         let evidence =
-                            format!("the cluster has lost contact with the master of slot {slot}");
+                            format!("the cluster does not confirm the master of slot {slot}");
                         from_unconfirmed_server(error, &evidence)
                     }
                     Err(error) => error,
@@ -279,6 +274,16 @@ fn topology_is_changing() -> Error {
 impl ClusterState {
     fn routes(&self) -> Arc<Routes> {
         Arc::clone(&self.routes.borrow())
+    }
+
+    /// Returns `false` if the cluster has lost contact with the master of `slot`, or has not been
+    /// asked since that master began to reject this client.
+    fn confirms_master(&self, slot: u16) -> bool {
+        let routes = self.routes();
+        let slots = &routes.layout.slots;
+        let is_silent = (slots.server(slot)).is_some_and(|at| slots.silent.contains_key(at));
+        let rejects_since = routes.server(slot).and_then(|it| it.node.rejects_since());
+        !is_silent && (rejects_since.is_none() || rejects_since < *self.refreshed_at.lock())
     }
 
     fn master_for_channel(&self, channel: &str) -> Option<Arc<Master>> {

@@ -69,6 +69,7 @@ impl Refresher {
 
     pub(super) async fn refresh(&mut self) {
         let routes = self.cluster.routes();
+        let started_at = Clock::Boot.now();
         let views = self.query(&routes).await;
         let chosen = self
             .contact
@@ -94,6 +95,7 @@ impl Refresher {
         if let Err(error) = self.cluster.update_layout(apply, None) {
             log!(warn, node_unusable, "cannot use a cluster node", error);
         }
+        *self.cluster.refreshed_at.lock() = Some(started_at);
         for View {
             address,
             slots,

@@ -118,6 +118,7 @@ impl Cluster {
             routes: watch::Sender::default(),
             channels: Mutex::default(),
             stale: context.on_trouble,
+            refreshed_at: Mutex::default(),
         });
         let first = Layout {
             pubsub_mode: shared.pubsub_mode_for(&discovered.slots),

@@ -116,14 +116,18 @@ impl SentinelMonitor {
         })
     }
 
-    /// Returns `true` if at least half of the sentinels that name the master have lost contact with it.
-    pub(crate) fn is_master_silent(&self) -> bool {
+    /// Returns `false` if at least half of the sentinels that name the master have lost contact with
+    /// it, or have not replied since it began to reject this client.
+    pub(crate) fn confirm_master(&self) -> bool {
         let view = self.state.view.lock();
+        let rejects_since = view.node.upgrade().and_then(|node| node.rejects_since());
         let chosen = view.choice.as_ref().map(Choice::master);
         let contacts = view.contacts.values();
         let contacts = contacts.filter(|(master, _)| Some(master) == chosen);
-        let silent = contacts.clone().filter(|(_, it)| it.is_silent).count();
-        silent > 0 && silent * 2 >= contacts.count()
+        let doubts = (contacts.clone())
+            .filter(|(_, it)| it.is_silent || Some(it.received_at) <= rejects_since)
+            .count();
+        doubts == 0 || doubts * 2 < contacts.count()
     }
 
     /// Lets the choice depend on whether `node`, which follows it, is connected.

@@ -6,6 +6,7 @@ use tokio::sync::mpsc;
 
 use super::choice::Report;
 use crate::error::{Error, Result};
+use crate::model::Timestamp;
 use crate::store::Clock;
 use crate::store::redis::address::Address;
 use crate::store::redis::connect::dial::Endpoint;
@@ -34,6 +35,7 @@ pub(crate) struct Contact {
     pub(crate) run_id: Option<String>,
     /// The sentinel's pings fail, or have not been answered lately.
     pub(super) is_silent: bool,
+    pub(super) received_at: Timestamp,
 }
 
 impl Contact {
@@ -47,7 +49,11 @@ impl Contact {
             || last_success > Some(POLL_INTERVAL * 2)
             || (fields.get("flags")).is_some_and(|flags| flags.contains("disconnected"));
         let run_id = fields.remove("runid").filter(|id| !id.is_empty());
-        Self { run_id, is_silent }
+        Self {
+            run_id,
+            is_silent,
+            received_at: Clock::Boot.now(),
+        }
     }
 }
 
