@@ -78,7 +78,7 @@ pub(super) fn login_refused(
     let message = server_message(reply);
     // A gap in a well-known message would reveal the password, so a quote hides the whole text.
     let words = match used {
-        Some(used) if quotes(&message, &used.password) => reply.code().to_owned(),
+        Some(used) if quotes(&message, &used.password) => "(text withheld)".to_owned(),
         _ => message.clone(),
     };
     let rejected = |reason| Error::Refused(Refusal::Auth(reason));

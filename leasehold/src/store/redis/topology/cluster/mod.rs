@@ -279,11 +279,13 @@ impl ClusterState {
     /// Returns `false` if the cluster has lost contact with the master of `slot`, or has not been
     /// asked since that master began to reject this client.
     fn confirms_master(&self, slot: u16) -> bool {
+        // A refresh publishes its routes first, so they are at least as new as this time.
+        let refreshed_at = *self.refreshed_at.lock();
         let routes = self.routes();
         let slots = &routes.layout.slots;
         let is_silent = (slots.server(slot)).is_some_and(|at| slots.silent.contains_key(at));
         let rejects_since = routes.server(slot).and_then(|it| it.node.rejects_since());
-        !is_silent && (rejects_since.is_none() || rejects_since < *self.refreshed_at.lock())
+        !is_silent && (rejects_since.is_none() || rejects_since < refreshed_at)
     }
 
     fn master_for_channel(&self, channel: &str) -> Option<Arc<Master>> {
