@@ -142,6 +142,15 @@ pub(crate) fn combine(summary: &str, errors: &[(String, Error)]) -> Error {
     }
 }
 
+/// Like [`combine`], for seeds or sentinels. One that has accepted the login and then contradicts the
+/// URL is believed.
+pub(crate) fn combine_queries(summary: &str, errors: &[(String, Error)]) -> Error {
+    match errors.iter().find(|(_, it)| matches!(it, Error::Config(_))) {
+        Some((_, error)) => error.clone(),
+        None => combine(summary, errors),
+    }
+}
+
 /// Returns the source of `error` if that is a temporary refusal of a login.
 fn refusal_of(error: &Error) -> Option<Arc<dyn std::error::Error + Send + Sync>> {
     let Error::Unavailable { source, .. } = error else {

@@ -11,7 +11,7 @@ use crate::model::Timestamp;
 use crate::store::Clock;
 use crate::store::redis::address::Address;
 use crate::store::redis::connect::dial::Endpoint;
-use crate::store::redis::connect::login_error::combine;
+use crate::store::redis::connect::login_error::combine_queries;
 use crate::store::redis::connect::probe::{ProbeConnection, discovery_failed, query_any};
 use crate::store::redis::error;
 use crate::store::redis::io::codec::Pushes;
@@ -156,7 +156,7 @@ pub(crate) async fn discover(seeds: Vec<Endpoint>) -> Result<(Slots, PubSubMode)
         replies.retain(|(view, _)| view.slots.is_same_cluster(slots));
     }
     let first = replies.into_iter().next();
-    let (first, mode) = first.ok_or_else(|| combine("no seed is reachable", &errors))?;
+    let (first, mode) = first.ok_or_else(|| combine_queries("no seed is reachable", &errors))?;
     Ok((chosen.unwrap_or(first.slots), mode))
 }
 
