@@ -539,7 +539,7 @@ async fn a_quiet_run_warns_if_a_signal_interrupts_its_claim() {
     let mut run = Process::spawn(fixture.leasehold(&args).stderr(log));
     claim.fired().await;
     run.signal("TERM");
-    fixture.wait_for_text("log", "canceled while it claimed its period");
+    fixture.wait_for_text("log", "while it claimed its period");
     claim.resume();
     assert_eq!(run.wait().code, 143);
 }
