@@ -248,7 +248,9 @@ impl Drop for Presence {
         self.set(false);
         // Dropping the last handle can run code of the recorder.
         if let Some(gauge) = self.gauge.take().filter(|_| HAS_METRICS) {
-            relay(move || drop(gauge));
+            relay(move || {
+                let _last = gauge;
+            });
         }
     }
 }
