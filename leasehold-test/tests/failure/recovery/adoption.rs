@@ -140,6 +140,25 @@ async fn an_existing_custody_key_still_decides_on_a_full_server() {
 }
 
 #[tokio::test]
+async fn an_existing_custody_key_still_decides_for_a_user_without_set() {
+    let host = Host::start().await;
+    host.holder(&["mutex"]).await.kill().await;
+    let client = adopter(&host).await;
+    let id = holder_of(&client, "mutex").await;
+    let guard = client.mutex("mutex").adopt(id).await.unwrap();
+    let deny_set = ["ACL", "SETUSER", "default", "-set"];
+    let () = host.server.query(&deny_set).await;
+    assert_eq!(host.recover().await, 0);
+
+    let id = guard.forget();
+    let key = custody_keys(&host).await.remove(0);
+    let recovery: u8 = host.server.query(&["INCR", &key]).await;
+    assert_eq!(recovery, 2);
+    let error = client.mutex("mutex").adopt(id).await.unwrap_err();
+    assert!(matches!(error, Error::Lost(_)), "{error:?}");
+}
+
+#[tokio::test]
 async fn recovery_does_not_wait_for_replicas() {
     let host = Host::start().await;
     host.holder(&["mutex"]).await.kill().await;

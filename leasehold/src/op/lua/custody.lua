@@ -15,12 +15,14 @@ end
 -- This changes nothing if the key exists, but a replica rejects it. So does a server at maxmemory,
 -- which can still extend or delete the key.
 local written = redis.pcall('set', key, side, 'NX', 'PX', deletes and '1' or ttl)
-if is_error(written) and not (holder and string.match(written['err'], 'OOM')) then
+local refusal = is_error(written) and written['err'] or ''
+-- A caller that may not write the key must still leave the hold to the side that has it.
+if type(holder) == 'string' and holder ~= side and not string.match(refusal, 'READONLY') then
+    return 0
+elseif is_error(written) and not (holder and string.match(refusal, 'OOM')) then
     return written
 elseif is_error(holder) then
     return holder
-elseif holder and holder ~= side then
-    return 0
 end
 if deletes then
     redis.call('del', key)
