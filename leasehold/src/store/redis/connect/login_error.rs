@@ -77,9 +77,11 @@ pub(super) fn login_refused(
 ) -> Error {
     let message = server_message(reply);
     // A gap in a well-known message would reveal the password, so a quote hides the whole text.
-    let words = match used {
-        Some(used) if quotes(&message, &used.password) => "(text withheld)".to_owned(),
-        _ => message.clone(),
+    let is_withheld = used.is_some_and(|used| quotes(&message, &used.password));
+    let words = if is_withheld {
+        "(text withheld)".to_owned()
+    } else {
+        message.clone()
     };
     let rejected = |reason| Error::Refused(Refusal::Auth(reason));
     let wrong_password = || rejected(format!("{server} rejected the user name or password"));
@@ -88,7 +90,7 @@ pub(super) fn login_refused(
         Error::Refused(Refusal::Auth(_)) if reply.code() == "NOAUTH" && used.is_none() => {
             rejected(format!("{server} requires a password, but none was given"))
         }
-        Error::Refused(Refusal::Auth(_)) if words == message => rejected(words),
+        Error::Refused(Refusal::Auth(_)) if !is_withheld => rejected(words),
         Error::Refused(Refusal::Permission(_)) if reply.code() == "DENIED" => {
             Error::Refused(Refusal::Permission(words))
         }

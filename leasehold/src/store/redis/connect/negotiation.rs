@@ -148,17 +148,21 @@ impl Negotiation<'_> {
             Some(reply) if self.may_refuse_hello(&reply) => drop(connection),
             Some(reply) => return Err(LoginError::Refused(reply).into()),
         }
-        if may_fall_back {
-            let (connection, reply) = self
-                .login_before_hello(Dialect::Resp2, Pushes::Ignored)
-                .await?;
-            if reply.is_some_and(|reply| self.may_refuse_hello(&reply)) {
-                return Ok(connection);
+        let commands = [self.auth_or_ping(), hello(None)];
+        let (mut connection, [login, hello]) = self.open(Dialect::Resp2, pushes, commands).await?;
+        self.check_login(login)?;
+        match hello {
+            None => {
+                connection.handle.dialect = Dialect::Resp3;
+                name_library(&connection.handle);
+                Ok(connection)
             }
-        }
-        match self.login_before_hello(dialect, pushes).await? {
-            (connection, None) => Ok(connection),
-            (_, Some(reply)) => Err(LoginError::Refused(reply).into()),
+            Some(reply) if !self.may_refuse_hello(&reply) => Err(LoginError::Refused(reply).into()),
+            Some(_) if may_fall_back => Ok(connection),
+            Some(reply) => Err(Failure::Connect(Error::unavailable(format!(
+                "the server has accepted the login, but refuses `HELLO 3` ({})",
+                reply.code()
+            )))),
         }
     }
 
@@ -172,30 +176,19 @@ impl Negotiation<'_> {
         Ok(connection)
     }
 
-    /// Logs in, and also returns the server's refusal of a `HELLO 3` that follows.
-    async fn login_before_hello(
-        &self,
-        dialect: Dialect,
-        pushes: Pushes,
-    ) -> Result<(RawConnection, Option<ServerError>), Failure> {
-        let commands = [self.auth_or_ping(), hello(None)];
-        let (connection, [login, hello]) = self.open(dialect, pushes, commands).await?;
-        self.check_login(login)?;
-        Ok((connection, hello))
-    }
-
     /// Builds the command that authenticates, or checks that no password is needed.
     fn auth_or_ping(&self) -> Commands {
         self.credentials.map_or_else(|| cmd(&["PING"]), auth)
     }
 
+    /// A server that needs no password may still lack `PING`, or deny it.
+    fn lacks_ping(&self, reply: &ServerError) -> bool {
+        self.credentials.is_none() && (reply.code() == "NOPERM" || is_unknown_command(reply))
+    }
+
     fn check_login(&self, refusal: Option<ServerError>) -> Result<(), LoginError> {
-        // A server that needs no password may still lack `PING`, or deny it.
-        let lacks_ping = |reply: &ServerError| {
-            self.credentials.is_none() && (reply.code() == "NOPERM" || is_unknown_command(reply))
-        };
         match refusal {
-            Some(reply) if !lacks_ping(&reply) => Err(LoginError::Refused(reply)),
+            Some(reply) if !self.lacks_ping(&reply) => Err(LoginError::Refused(reply)),
             _ => Ok(()),
         }
     }
@@ -212,9 +205,7 @@ impl Negotiation<'_> {
         // Queued before the task starts: a server with too many clients sends its error unasked.
         let pending = commands.map(|command| handle.submit(&command, Priority::Normal));
         if dialect == Dialect::Resp3 {
-            let mut library = cmd(&["CLIENT", "SETINFO", "LIB-NAME", "leasehold"]);
-            library.cmd(&["CLIENT", "SETINFO", "LIB-VER", env!("CARGO_PKG_VERSION")]);
-            handle.submit_detached(&library, Priority::Normal);
+            name_library(&handle);
         }
         let mut tasks = JoinSet::new();
         tasks.spawn(handle.driver.new_owner(Runtime::current()));
@@ -225,10 +216,8 @@ impl Negotiation<'_> {
                 Ok(_) => None,
                 // A server may close the connection after a refusal, which says more.
                 Err(cause) => {
-                    let refusal = refusals.into_iter().flatten().next();
-                    return Err(refusal
-                        .map_or(LoginError::Io(cause), LoginError::Refused)
-                        .into());
+                    self.check_login(refusals.into_iter().flatten().next())?;
+                    return Err(LoginError::Io(cause).into());
                 }
             };
         }
@@ -239,6 +228,12 @@ impl Negotiation<'_> {
         };
         Ok((connection, refusals))
     }
+}
+
+fn name_library(handle: &Handle) {
+    let mut library = cmd(&["CLIENT", "SETINFO", "LIB-NAME", "leasehold"]);
+    library.cmd(&["CLIENT", "SETINFO", "LIB-VER", env!("CARGO_PKG_VERSION")]);
+    handle.submit_detached(&library, Priority::Normal);
 }
 
 fn is_unknown_command(reply: &ServerError) -> bool {
