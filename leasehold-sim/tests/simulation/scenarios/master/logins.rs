@@ -88,6 +88,31 @@ fn a_rejected_login_ends_a_wait_only_if_the_sentinels_reach_that_master() {
 }
 
 #[test]
+fn a_rejected_login_ends_a_wait_only_if_the_cluster_has_replied_since() {
+    simulate(async {
+        let servers = Deployment::start(Topology::Cluster, "").await;
+        let foreign = start_with_other_password().await;
+        let app = connect(&servers.urls()[0]).await;
+        let (master, _) = servers.masters_by_owner("x").await;
+        let mutex = app.client.mutex("x").outage(secs(5));
+        mutex.lock().await.unwrap().release().await.unwrap();
+        for server in servers.servers() {
+            wire::route(server.port, DEAD_PORT);
+        }
+        wire::route(master.port, foreign.port);
+        wire::cut(Scope::Host(app.host));
+        let error = mutex.lock().await.unwrap_err();
+        assert!(error.is_retryable(), "{error}");
+
+        for server in servers.servers() {
+            wire::route(server.port, foreign.port);
+        }
+        let error = mutex.lock().await.unwrap_err();
+        assert!(matches!(error, Error::Refused(_)), "{error}");
+    });
+}
+
+#[test]
 fn a_foreign_server_at_a_sentinels_address_does_not_cost_its_login() {
     simulate(async {
         let servers = Deployment::start(Topology::Sentinel, "").await;

@@ -264,7 +264,7 @@ impl Endpoint {
         self.history.lock().dialect
     }
 
-    /// Returns since when the address rejects credentials, if it has accepted this client before.
+    /// Returns since when the address rejects this client, if it has accepted it before.
     pub(crate) fn rejects_since(&self) -> Option<Timestamp> {
         let history = self.history.lock();
         history.dialect.and(history.rejected_at)
@@ -286,15 +286,20 @@ impl Endpoint {
             LoginError::Refused(_) => None,
         };
         let mut error = tls_error.unwrap_or_else(|| cause.into_error(&server, used, is_plaintext));
+        if error.is_retryable() {
+            return error;
+        }
+        let (mut history, now) = (self.history.lock(), Clock::Boot.now());
+        let is_recent = now.since(*history.rejected_at.get_or_insert(now)) < ROTATION_GRACE;
+        let was_accepted = history.dialect.is_some();
+        drop(history);
         if let Error::Refused(Refusal::Auth(reason)) = &mut error {
             if let Some(mistake) = used.and_then(Credentials::likely_mistake) {
                 *reason = format!("{}; {mistake}", reason.trim_end_matches('.'));
             }
             self.login.on_rejected(used);
             // A server that has accepted the provider's credentials is probably rotating them.
-            let (mut history, now) = (self.history.lock(), Clock::Boot.now());
-            let is_recent = now.since(*history.rejected_at.get_or_insert(now)) < ROTATION_GRACE;
-            if self.login.provider.is_some() && history.dialect.is_some() && is_recent {
+            if self.login.provider.is_some() && was_accepted && is_recent {
                 return Error::unavailable(format!("waiting for new credentials: {reason}"));
             }
         }

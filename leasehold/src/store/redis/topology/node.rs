@@ -3,7 +3,7 @@
 use std::pin::pin;
 use std::sync::Arc;
 
-use futures_util::future::OptionFuture;
+use futures_util::future::{FutureExt, OptionFuture};
 use tokio::sync::{Notify, watch};
 use tokio::task::JoinSet;
 
@@ -169,10 +169,13 @@ impl Node {
         &self,
         deadline: Timestamp,
     ) -> impl Future<Output = Result<Arc<Session>>> + use<> {
-        if self.try_session().is_none() {
-            self.end_idle_backoff();
+        match self.try_session() {
+            Some(session) => std::future::ready(Ok(session)).left_future(),
+            None => {
+                self.end_idle_backoff();
+                wait_for_session(self.state.clone(), deadline).right_future()
+            }
         }
-        wait_for_session(self.state.clone(), deadline)
     }
 }
 
@@ -180,9 +183,6 @@ async fn wait_for_session(
     mut state: watch::Receiver<State>,
     deadline: Timestamp,
 ) -> Result<Arc<Session>> {
-    if let Some(session) = state.borrow().open_session() {
-        return Ok(session);
-    }
     let decided = async {
         let state = state.wait_for(|state| match state {
             State::Up(session) => session.connection.is_open(),

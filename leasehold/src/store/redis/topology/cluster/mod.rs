@@ -276,8 +276,8 @@ impl ClusterState {
         Arc::clone(&self.routes.borrow())
     }
 
-    /// Returns `false` if the cluster has lost contact with the master of `slot`, or has not been
-    /// asked since that master began to reject this client.
+    /// Returns `false` if the cluster has lost contact with the master of `slot`, or has not
+    /// replied since that master began to reject this client.
     fn confirms_master(&self, slot: u16) -> bool {
         // A refresh publishes its routes first, so they are at least as new as this time.
         let refreshed_at = *self.refreshed_at.lock();

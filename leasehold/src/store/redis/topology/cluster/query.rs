@@ -32,6 +32,21 @@ fn end_of_window(started: Timestamp) -> Timestamp {
     now.after(MERGE_WINDOW + now.since(started) * 4)
 }
 
+/// What the nodes of a round have replied.
+#[derive(Default)]
+pub(super) struct Replies {
+    pub(super) views: Vec<View>,
+    errors: Vec<Error>,
+}
+
+impl Replies {
+    /// Returns `true` if a node has described the cluster, or if most have rejected this client.
+    pub(super) fn has_evidence(&self) -> bool {
+        let rejections = self.errors.iter().filter(|error| !error.is_retryable());
+        !self.views.is_empty() || rejections.count() * 2 > self.errors.len()
+    }
+}
+
 /// Concurrent queries to several nodes.
 #[derive(Default)]
 pub(super) struct Round(JoinSet<Result<View>>);
@@ -62,21 +77,24 @@ impl Round {
         !self.0.is_empty()
     }
 
-    /// Returns the views that arrive until soon after the first conclusive one.
-    pub(super) async fn finish(mut self, known: &Slots) -> Vec<View> {
-        let mut views = vec![];
+    /// Returns the replies that arrive until soon after the first conclusive view.
+    pub(super) async fn finish(mut self, known: &Slots) -> Replies {
+        let mut replies = Replies::default();
         let started = Clock::Boot.now();
         let mut deadline = Timestamp::NEVER;
         while let Some(Some(reply)) = Clock::Boot.timeout_at(deadline, self.0.join_next()).await {
-            let Ok(Ok(view)) = reply else {
-                continue;
-            };
-            if view.is_conclusive(known) {
-                deadline = deadline.min(end_of_window(started));
+            match reply {
+                Ok(Ok(view)) => {
+                    if view.is_conclusive(known) {
+                        deadline = deadline.min(end_of_window(started));
+                    }
+                    replies.views.push(view);
+                }
+                Ok(Err(error)) => replies.errors.push(error),
+                Err(_) => {}
             }
-            views.push(view);
         }
-        views
+        replies
     }
 }
 

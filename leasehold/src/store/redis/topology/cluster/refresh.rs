@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::choice::{Contact, Source, View};
-use super::query::Round;
+use super::query::{Replies, Round};
 use super::{ClusterState, Layout, MIN_REFRESH_DELAY, Routes};
 use crate::model::Timestamp;
 use crate::store::Clock;
@@ -70,10 +70,11 @@ impl Refresher {
     pub(super) async fn refresh(&mut self) {
         let routes = self.cluster.routes();
         let started_at = Clock::Boot.now();
-        let views = self.query(&routes).await;
+        let replies = self.query(&routes).await;
+        let views = &replies.views;
         let chosen = self
             .contact
-            .choose(&routes.layout.slots, &views, Clock::Boot.now());
+            .choose(&routes.layout.slots, views, Clock::Boot.now());
         let apply = |layout: &mut Layout| {
             match chosen {
                 Some(slots) => layout.slots = slots,
@@ -95,13 +96,15 @@ impl Refresher {
         if let Err(error) = self.cluster.update_layout(apply, None) {
             log!(warn, node_unusable, "cannot use a cluster node", error);
         }
-        *self.cluster.refreshed_at.lock() = Some(started_at);
+        if replies.has_evidence() {
+            *self.cluster.refreshed_at.lock() = Some(started_at);
+        }
         for View {
             address,
             slots,
             source,
             ..
-        } in &views
+        } in views
         {
             // A node can be reset and join another cluster without closing its connections.
             if self.cluster.membership.check(address, slots).is_err()
@@ -114,7 +117,7 @@ impl Refresher {
     }
 
     /// Asks the connected masters, and if that is not enough, the seeds and every known node.
-    async fn query(&self, routes: &Routes) -> Vec<View> {
+    async fn query(&self, routes: &Routes) -> Replies {
         let seeds = &self.cluster.seeds;
         let mut round = Round::default();
         for (address, master) in &routes.servers {
@@ -140,13 +143,11 @@ impl Refresher {
                 round.dial(seed.clone(), Source::Seed);
             }
         }
-        let mut views = round.finish(&routes.layout.slots).await;
-        if views
-            .iter()
-            .any(|view| view.is_conclusive(&routes.layout.slots))
-        {
-            return views;
+        let first = round.finish(&routes.layout.slots).await;
+        if (first.views.iter()).any(|view| view.is_conclusive(&routes.layout.slots)) {
+            return first;
         }
+        let mut views = first.views;
         views.retain(|view| matches!(view.source, Source::Url | Source::Connected));
         let mut round = Round::default();
         for seed in seeds {
@@ -160,7 +161,8 @@ impl Refresher {
                 round.dial(node, Source::Announced);
             }
         }
-        views.extend(round.finish(&routes.layout.slots).await);
-        views
+        let mut second = round.finish(&routes.layout.slots).await;
+        second.views.splice(..0, views);
+        second
     }
 }

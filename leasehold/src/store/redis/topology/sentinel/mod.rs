@@ -117,7 +117,7 @@ impl SentinelMonitor {
     }
 
     /// Returns `false` if at least half of the sentinels that name the master have lost contact with
-    /// it, or have not replied since it began to reject this client.
+    /// it, or have not heard from it since it began to reject this client.
     pub(crate) fn confirm_master(&self) -> bool {
         let view = self.state.view.lock();
         let rejects_since = view.node.upgrade().and_then(|node| node.rejects_since());
@@ -125,7 +125,7 @@ impl SentinelMonitor {
         let contacts = view.contacts.values();
         let contacts = contacts.filter(|(master, _)| Some(master) == chosen);
         let doubts = (contacts.clone())
-            .filter(|(_, it)| it.is_silent || Some(it.received_at) <= rejects_since)
+            .filter(|(_, it)| it.is_silent || Some(it.heard_at) <= rejects_since)
             .count();
         doubts == 0 || doubts * 2 < contacts.count()
     }

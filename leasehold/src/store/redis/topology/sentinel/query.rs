@@ -35,7 +35,8 @@ pub(crate) struct Contact {
     pub(crate) run_id: Option<String>,
     /// The sentinel's pings fail, or have not been answered lately.
     pub(super) is_silent: bool,
-    pub(super) received_at: Timestamp,
+    /// When the master last answered one of them.
+    pub(super) heard_at: Timestamp,
 }
 
 impl Contact {
@@ -52,7 +53,7 @@ impl Contact {
         Self {
             run_id,
             is_silent,
-            received_at: Clock::Boot.now(),
+            heard_at: Clock::Boot.now().before(last_success.unwrap_or_default()),
         }
     }
 }
