@@ -15,6 +15,7 @@ use super::{GRACE, MARKER, add_age, builder, connect, connect_after_grace, in_gr
 struct Report {
     /// `None` if the sentinel lacks `SENTINEL MYID`.
     id: Option<usize>,
+    host: &'static str,
     port: u16,
     epoch: u64,
     /// How often clients have received it.
@@ -29,9 +30,13 @@ struct Sentinels {
 fn reply(report: &mut Report, request: &Request) -> Handling {
     if request.is_any(&["SENTINEL MASTER"]) {
         report.queries += 1;
-        Handling::Reply(format!("*2\r\n+config-epoch\r\n+{}\r\n", report.epoch))
+        let Report {
+            host, port, epoch, ..
+        } = report;
+        let fields = format!("ip {host} port {port} runid process-{port} config-epoch {epoch}");
+        Handling::Reply(format!("*8\r\n+{}\r\n", fields.replace(' ', "\r\n+")))
     } else if request.is_any(&["SENTINEL GET-MASTER-ADDR-BY-NAME"]) {
-        Handling::Reply(format!("*2\r\n+127.0.0.1\r\n+{}\r\n", report.port))
+        Handling::Reply(format!("*2\r\n+{}\r\n+{}\r\n", report.host, report.port))
     } else if request.is_any(&["SENTINEL MYID"]) {
         let id = report.id.map(|id| Handling::Reply(format!("+{id}\r\n")));
         id.unwrap_or_else(|| Handling::refuse("ERR Unknown sentinel subcommand 'myid'"))
@@ -45,6 +50,7 @@ impl Sentinels {
     async fn start(server: &Server, port: u16) -> Self {
         let report = |id| Report {
             id: Some(id),
+            host: "127.0.0.1",
             port,
             epoch: 0,
             queries: 0,
@@ -90,6 +96,21 @@ async fn assert_unconfirmed(client: &Client) {
     let result = client.mutex("x").try_lock_for(Duration::from_secs(1)).await;
     let error = result.unwrap_err();
     assert!(error.to_string().contains("too few sentinels"), "{error}");
+}
+
+#[tokio::test]
+async fn sentinels_that_spell_the_master_differently_confirm_it_together() {
+    let server = Server::start().await;
+    let sentinels = Sentinels::start(&server, server.port()).await;
+    let client = connect_after_grace(&server, &sentinels.url()).await;
+    sentinels.set(&[1], |report| report.host = "localhost");
+    sentinels.set(&[2], |report| report.id = None);
+    // Each call waits for two polls, after which the earlier reports no longer count.
+    for _ in 0..2 {
+        sentinels.are_known().await;
+        sentinels.set(&[0, 1], |_| {});
+    }
+    assert!(client.mutex("x").try_lock().await.unwrap().is_some());
 }
 
 #[tokio::test]

@@ -113,7 +113,7 @@ async fn query(
     let (state, master) = query_master(&connection, service).await?;
     let check = cmd(&["SENTINEL", "CKQUORUM", service]);
     let quorum = &connection.send(&check).await?;
-    let run_id = Contact::parse(&state).run_id;
+    let run_id = Contact::parse(&state, &master).run_id;
     let state = pairs(&state);
     let number = |name: &str| state.get(name).and_then(|value| value.parse::<u64>().ok());
     let quorum_error = match quorum {

@@ -40,8 +40,8 @@ pub(crate) struct Contact {
 }
 
 impl Contact {
-    /// Parses the reply to `SENTINEL MASTER`.
-    pub(crate) fn parse(reply: &Value) -> Self {
+    /// Parses the reply to `SENTINEL MASTER` of a sentinel that names `master`.
+    pub(crate) fn parse(reply: &Value, master: &Address) -> Self {
         let mut fields = pairs(reply);
         let age = |name| Some(Duration::from_millis(fields.get(name)?.parse().ok()?));
         let last_success = age("last-ok-ping-reply");
@@ -49,7 +49,11 @@ impl Contact {
         let is_silent = last_success > age("last-ping-reply")
             || last_success > Some(POLL_INTERVAL * 2)
             || (fields.get("flags")).is_some_and(|flags| flags.contains("disconnected"));
-        let run_id = fields.remove("runid").filter(|id| !id.is_empty());
+        // The leader of a failover names the new master while this reply describes the old one.
+        let is_named = fields.get("ip") == Some(&master.host)
+            && fields.get("port") == Some(&master.port.to_string());
+        let run_id = fields.remove("runid");
+        let run_id = run_id.filter(|id| is_named && !id.is_empty());
         Self {
             run_id,
             is_silent,
@@ -76,7 +80,8 @@ impl SentinelConnection {
     pub(super) async fn report(&self, service: &str) -> Result<(Report, Contact)> {
         let (state, master) = query_master(&self.connection, service).await?;
         let epoch = parse_epoch(&state);
-        Ok((Report { epoch, master }, Contact::parse(&state)))
+        let contact = Contact::parse(&state, &master);
+        Ok((Report { epoch, master }, contact))
     }
 
     pub(super) async fn id(&self) -> Result<String> {
