@@ -4,6 +4,9 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
+/// The most bytes of a reply that an error quotes.
+const MAX_EXCERPT_LEN: usize = 200;
+
 /// A `Result` whose error type defaults to [`Error`].
 pub type Result<T, E = Error> = std::result::Result<T, E>;
 
@@ -397,6 +400,17 @@ struct KeysUnavailable;
 #[derive(Debug, thiserror::Error)]
 #[error("grants no lock for another {0:.1?}")]
 struct InGrace(Duration);
+
+/// Formats the start of a server's `reply`, at a cost that does not depend on its size.
+pub(crate) fn excerpt(reply: &(impl fmt::Debug + ?Sized)) -> String {
+    use std::io::Write;
+
+    let mut buffer = std::io::Cursor::new([0; MAX_EXCERPT_LEN]);
+    let is_cut = write!(buffer, "{reply:?}").is_err();
+    let text = String::from_utf8_lossy(buffer.get_ref());
+    let ellipsis = if is_cut { "..." } else { "" };
+    format!("{}{ellipsis}", text.trim_end_matches('\0'))
+}
 
 #[cfg(test)]
 mod tests {

@@ -22,6 +22,7 @@ mod fault_points;
 mod full_server;
 mod hand_off;
 mod intents;
+mod large_replies;
 mod large_requests;
 mod latency;
 mod leases;

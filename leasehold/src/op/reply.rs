@@ -4,7 +4,7 @@ use std::fmt::Debug;
 use std::time::Duration;
 
 use super::check::parse_token;
-use crate::error::{Error, Result};
+use crate::error::{Error, Result, excerpt};
 use crate::model::Token;
 
 /// The reply for a hold that does not exist, or does not have the expected count.
@@ -121,7 +121,7 @@ impl Reply for Token {
 }
 
 pub(super) fn unexpected(raw: &(impl Debug + ?Sized)) -> Error {
-    Error::protocol(format!("a script returned {raw:?}"))
+    Error::protocol(format!("a script returned {}", excerpt(raw)))
 }
 
 /// The result of an acquire.

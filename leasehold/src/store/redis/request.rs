@@ -37,7 +37,7 @@ use super::session::state::Session;
 use super::slots::hash_tag;
 use super::topology::discovery::Discovery;
 use super::topology::router::Topology;
-use crate::error::{Error, Result};
+use crate::error::{Error, Result, excerpt};
 use crate::model::Timestamp;
 use crate::model::grace::Claim;
 use crate::op::{KeyList, Merge, Native, Operation, Raw, Script};
@@ -573,7 +573,7 @@ impl Request {
                 }
                 error::server_message(&error)
             }
-            other => format!("a script returned {other:?}"),
+            other => format!("a script returned {}", excerpt(&other)),
         };
         // The cause may be another caller's entry, so a retry, which is not merged, can succeed.
         let error = Error::keys_unavailable(reason).into_unknown_outcome();

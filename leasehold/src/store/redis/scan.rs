@@ -12,7 +12,7 @@ use super::reply;
 use super::resp::{Value, cmd};
 use super::session::state::Session;
 use super::topology::router::Topology;
-use crate::error::{Error, Refusal, Result};
+use crate::error::{Error, Refusal, Result, excerpt};
 use crate::model::{ClientId, HoldId, Name, Timestamp};
 use crate::store::RequestOptions;
 use crate::store::scan::{Cursor, KeyPage, MasterCursors, Masters, PAGE_SIZE, Sought};
@@ -209,7 +209,12 @@ fn parse_page(page: Value) -> Result<(String, Vec<Vec<u8>>)> {
     let items = match page {
         Value::Array(items) => items,
         Value::ServerError(error) => return Err(error::classify(&error, "").error),
-        other => return Err(Error::protocol(format!("SCAN returned {other:?}"))),
+        other => {
+            return Err(Error::protocol(format!(
+                "SCAN returned {}",
+                excerpt(&other)
+            )));
+        }
     };
     let [cursor, Value::Array(keys)] = items.as_slice() else {
         return Err(Error::protocol(

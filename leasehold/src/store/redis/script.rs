@@ -5,7 +5,7 @@ use std::sync::OnceLock;
 use super::error::{self, ErrorClass};
 use super::pubsub_mode::PubSubMode;
 use super::resp::{Commands, Extent, ServerError, Value, cmd};
-use crate::error::{Error, Refusal, Result};
+use crate::error::{Error, Refusal, Result, excerpt};
 use crate::op::{Args, MERGED_SCRIPTS, Operation, Raw, SCRIPTS, Script, check};
 
 /// The hash of each script that this process has used.
@@ -159,7 +159,12 @@ pub(crate) fn raw(reply: Value) -> Result<Raw> {
         Value::Bytes(bytes) => Raw::Bytes(bytes),
         Value::Okay => Raw::Bytes(b"OK".to_vec()),
         Value::Array(items) => Raw::List(items.into_iter().map(raw).collect::<Result<_>>()?),
-        other => return Err(Error::protocol(format!("a script returned {other:?}"))),
+        other => {
+            return Err(Error::protocol(format!(
+                "a script returned {}",
+                excerpt(&other)
+            )));
+        }
     })
 }
 

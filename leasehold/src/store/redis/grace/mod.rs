@@ -22,7 +22,7 @@ use super::resp::{Commands, Value, cmd};
 use super::script::ScriptMode;
 use super::session::connection::Connection;
 use super::session::state::Session;
-use crate::error::{Error, Result};
+use crate::error::{Error, Result, excerpt};
 use crate::model::Timestamp;
 use crate::model::grace::{Claim, SLACK, Verdict, Witnesses, time_until_counted};
 use crate::store::Clock;
@@ -275,7 +275,7 @@ impl FailoverGrace {
         pipeline.append(&args.encode(&key, self.service()));
         let queued_at = Clock::Boot.now();
         let reply = send(session, &pipeline, &key, priority, deadline).await?;
-        let unexpected = || Error::protocol(format!("the era script returned {reply:?}"));
+        let unexpected = || Error::protocol(format!("the era script returned {}", excerpt(&reply)));
         let reading = Reading::parse(&reply).ok_or_else(unexpected)?;
         Ok(Some(self.remember(reading, server, queued_at)))
     }

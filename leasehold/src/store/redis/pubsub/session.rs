@@ -7,7 +7,7 @@ use std::time::Duration;
 use tokio::sync::{Notify, mpsc};
 
 use super::state::{SubscriptionState, SubscriptionTable};
-use crate::error::Result;
+use crate::error::{Result, excerpt};
 use crate::model::Timestamp;
 use crate::store::redis::connect::attempt::NO_HANDSHAKE;
 use crate::store::redis::connect::dial::Endpoint;
@@ -179,7 +179,12 @@ impl Subscriber {
             }
             // An error such as `NOPERM`, or an unknown push, still shows that the server is alive.
             (Some(Request::Ping) | None, Frame::Other(_)) => {}
-            (request, frame) => return Err(format!("unexpected reply to {request:?}: {frame:?}")),
+            (request, frame) => {
+                return Err(format!(
+                    "unexpected reply to {request:?}: {}",
+                    excerpt(&frame)
+                ));
+            }
         }
         Ok(())
     }

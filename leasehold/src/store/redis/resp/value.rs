@@ -1,5 +1,8 @@
 //! A decoded reply.
 
+/// The rest of a longer error reply is dropped. Only a blob error can be that long.
+const MAX_ERROR_LEN: usize = resp_rs::resp3::MAX_LINE_LENGTH;
+
 /// A reply or push. Types that differ only between RESP2 and RESP3 share a variant, except maps.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) enum Value {
@@ -21,7 +24,9 @@ pub(crate) struct ServerError(String);
 
 impl ServerError {
     pub(crate) fn new(text: impl AsRef<[u8]>) -> Self {
-        Self(String::from_utf8_lossy(text.as_ref()).into_owned())
+        let text = text.as_ref();
+        let start = &text[..text.len().min(MAX_ERROR_LEN)];
+        Self(String::from_utf8_lossy(start).into_owned())
     }
 
     /// Returns the first word.

@@ -14,7 +14,7 @@ use tokio::task::JoinSet;
 
 use super::connection::Connection;
 use super::demotion;
-use crate::error::{Error, Refusal, Result};
+use crate::error::{Error, Refusal, Result, excerpt};
 use crate::model::Timestamp;
 use crate::store::redis::error;
 use crate::store::redis::io::lanes::Priority;
@@ -243,6 +243,9 @@ fn parse_count(reply: Value) -> Result<u64> {
     match reply {
         Value::Int(count) => Ok(count.unsigned_abs()),
         Value::ServerError(error) => Err(error::classify(&error, "").error),
-        other => Err(Error::protocol(format!("WAIT returned {other:?}"))),
+        other => Err(Error::protocol(format!(
+            "WAIT returned {}",
+            excerpt(&other)
+        ))),
     }
 }
