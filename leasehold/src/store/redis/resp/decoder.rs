@@ -1,14 +1,15 @@
-//! Decodes a stream of replies with `resp-rs`, which limits their depth to 128.
+//! Decodes a stream of replies with `resp-rs`.
 
 use std::io;
 use std::pin::pin;
 use std::task::{Context, Poll};
 
-use bytes::{Buf, BytesMut};
+use bytes::{Buf, Bytes, BytesMut};
 use resp_rs::ParseError;
 use resp_rs::resp3::{Frame, parse_frame};
 use tokio::io::{AsyncRead, AsyncReadExt};
 
+use super::aggregates::{Aggregates, Header};
 use super::value::{ServerError, Value};
 
 /// A larger reply fails the connection.
@@ -21,6 +22,9 @@ const MAX_IDLE_BYTES: usize = 256 << 10;
 pub(crate) struct Decoder {
     buffer: BytesMut,
     received: u64,
+    aggregates: Aggregates,
+    /// How many bytes of an incomplete reply have left the buffer.
+    consumed: usize,
 }
 
 impl Decoder {
@@ -33,7 +37,6 @@ impl Decoder {
     ) -> Poll<io::Error> {
         loop {
             let before = self.buffer.len();
-            // The parser starts an incomplete reply over, so read as much as possible first.
             let filled = self.poll_fill(context, stream);
             self.received += (self.buffer.len() - before) as u64;
             if self.buffer.len() > before
@@ -73,20 +76,18 @@ impl Decoder {
     fn decode(&mut self, receive: &mut impl FnMut(Value) -> io::Result<()>) -> io::Result<()> {
         let is_large = self.buffer.capacity() > MAX_IDLE_BYTES;
         let mut input = std::mem::take(&mut self.buffer).freeze();
-        // The parser consumes its argument, even if the frame is incomplete.
-        let mut unparsed = Some(input.clone());
-        while let Some(bytes) = unparsed.take().filter(|bytes| !bytes.is_empty()) {
-            let (frame, rest) = match parse_frame(bytes) {
-                Ok(parsed) => parsed,
-                Err(ParseError::Incomplete) if input.len() < MAX_REPLY_BYTES => break,
-                Err(ParseError::Incomplete) => return Err(invalid("it is larger than 64 MiB")),
-                Err(error) => return Err(invalid(error)),
-            };
-            input.advance(input.len() - rest.len());
-            unparsed = Some(rest);
-            // An attribute only describes the value that follows it.
-            if !matches!(frame, Frame::Attribute(_)) {
-                receive(value(frame)?)?;
+        while !input.is_empty() {
+            let available = input.len();
+            if self.aggregates.is_empty() {
+                self.consumed = 0;
+            }
+            let is_incomplete = !self.decode_item(&mut input, receive)?;
+            self.consumed += available - input.len();
+            let unparsed = if is_incomplete { input.len() } else { 0 };
+            if self.consumed + unparsed >= MAX_REPLY_BYTES {
+                return Err(invalid("it is larger than 64 MiB"));
+            } else if is_incomplete {
+                break;
             }
         }
         if !(is_large && input.is_empty()) {
@@ -95,10 +96,36 @@ impl Decoder {
         }
         Ok(())
     }
+
+    /// Takes a header or a simple value from `input`. Returns `false` if that has not arrived whole.
+    fn decode_item(
+        &mut self,
+        input: &mut Bytes,
+        receive: &mut impl FnMut(Value) -> io::Result<()>,
+    ) -> io::Result<bool> {
+        if let Some((header, length)) = Header::parse(input) {
+            input.advance(length);
+            self.aggregates.open(header).map_err(invalid)?;
+            return Ok(true);
+        }
+        let (frame, rest) = match parse_frame(input.clone()) {
+            Ok(parsed) => parsed,
+            Err(ParseError::Incomplete) => return Ok(false),
+            Err(error) => return Err(invalid(error)),
+        };
+        // An empty `rest` would no longer own the buffer.
+        input.advance(input.len() - rest.len());
+        if !matches!(frame, Frame::Attribute(_))
+            && let Some(reply) = self.aggregates.add(value(frame)?)
+        {
+            receive(reply)?;
+        }
+        Ok(true)
+    }
 }
 
+/// Converts a frame that has no items.
 fn value(frame: Frame) -> io::Result<Value> {
-    let values = |frames: Vec<Frame>| frames.into_iter().map(value).collect::<io::Result<_>>();
     Ok(match frame {
         Frame::Null | Frame::BulkString(None) | Frame::Array(None) => Value::Nil,
         Frame::Integer(number) => Value::Int(number),
@@ -110,12 +137,9 @@ fn value(frame: Frame) -> io::Result<Value> {
         | Frame::SpecialFloat(text) => Value::Bytes(text.to_vec()),
         Frame::Double(number) => Value::Bytes(number.to_string().into()),
         Frame::Error(text) | Frame::BlobError(text) => Value::ServerError(ServerError::new(text)),
-        Frame::Array(Some(items)) | Frame::Set(items) => Value::Array(values(items)?),
-        Frame::Push(items) => Value::Push(values(items)?),
-        Frame::Map(pairs) => {
-            let pair = |(name, item)| Ok((value(name)?, value(item)?));
-            Value::Map(pairs.into_iter().map(pair).collect::<io::Result<_>>()?)
-        }
+        Frame::Array(Some(_)) | Frame::Set(_) => Value::Array(vec![]),
+        Frame::Push(_) => Value::Push(vec![]),
+        Frame::Map(_) => Value::Map(vec![]),
         other => match other.as_verbatim_string() {
             Some((_, text)) => Value::Bytes(text.to_vec()),
             None => return Err(invalid("streamed types are not supported")),
@@ -131,7 +155,15 @@ fn invalid(reason: impl std::fmt::Display) -> io::Error {
 /// Decodes one reply, given without its last line ending.
 #[cfg(test)]
 pub(crate) fn parse(reply: &str) -> Value {
-    value(parse_frame(format!("{reply}\r\n").into()).unwrap().0).unwrap()
+    let mut decoder = Decoder::default();
+    decoder.buffer.extend(format!("{reply}\r\n").bytes());
+    let mut decoded = None;
+    let mut receive = |value| {
+        decoded = Some(value);
+        Ok(())
+    };
+    decoder.decode(&mut receive).unwrap();
+    decoded.unwrap()
 }
 
 #[cfg(test)]
@@ -166,10 +198,39 @@ mod tests {
         assert_eq!(burst.len() - unread.len(), MAX_IDLE_BYTES);
     }
 
+    #[test]
+    fn aggregates_are_decoded_from_single_bytes_without_keeping_them() {
+        let reply =
+            b"*3\r\n%1\r\n+a\r\n~1\r\n_\r\n|1\r\n+b\r\n*1\r\n:2\r\n:3\r\n*0\r\n>1\r\n:4\r\n";
+        let (mut decoder, mut values) = (Decoder::default(), vec![]);
+        for byte in reply {
+            decoder.buffer.extend([byte]);
+            let mut receive = |value| {
+                values.push(value);
+                Ok(())
+            };
+            decoder.decode(&mut receive).unwrap();
+            assert!(decoder.buffer.len() < 4, "{:?}", decoder.buffer);
+        }
+        let entry = (Value::Bytes("a".into()), Value::Array(vec![Value::Nil]));
+        let items = vec![Value::Map(vec![entry]), Value::Int(3), Value::Array(vec![])];
+        assert_eq!(
+            values,
+            [Value::Array(items), Value::Push(vec![Value::Int(4)])]
+        );
+    }
+
     #[tokio::test]
     async fn a_reply_that_is_too_large_or_too_deep_is_rejected() {
         let large = [&b"$500000000\r\n"[..], &vec![0; MAX_REPLY_BYTES]].concat();
-        for reply in [large, b"*1\r\n".repeat(100_000)] {
+        let item = [&b"$1048576\r\n"[..], &vec![0; 1 << 20], b"\r\n"].concat();
+        for reply in [
+            large,
+            [b"*100\r\n".to_vec(), item.repeat(64)].concat(),
+            b"*1\r\n".repeat(100_000),
+            b"*9000000\r\n".to_vec(),
+            b"*3000000\r\n%1000000\r\n".to_vec(),
+        ] {
             assert_eq!(read(&reply[..]).await.1.kind(), io::ErrorKind::InvalidData);
         }
     }

@@ -1,5 +1,6 @@
 //! The Redis protocol: encodes commands, and decodes replies.
 
+mod aggregates;
 mod commands;
 mod decoder;
 mod value;
