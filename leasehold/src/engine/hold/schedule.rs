@@ -15,7 +15,7 @@ use super::client_record::{ActivePeriod, Activity, COMPARE_INTERVAL, HoldSummary
 use super::granted::Hold;
 use super::new_holds::NewHolds;
 use crate::engine::context::oldest::{ByLabel, oldest_by_label};
-use crate::model::{Name, Timestamp, Ttl};
+use crate::model::{HoldId, Name, Timestamp, Ttl};
 use crate::op::record::MAX_AGES;
 use crate::sync::{Mutex, MutexGuard};
 use crate::telemetry::{HAS_METRICS, MetricLabel};
@@ -79,11 +79,11 @@ pub(super) struct Schedule {
     by_due_time: BTreeMap<(Timestamp, Key), Arc<Hold>>,
     /// Every sorted hold with its due time. A hold has none while its renewal is in flight.
     watched: BTreeMap<Key, (Arc<Hold>, Option<Timestamp>)>,
+    /// The same holds. `None` is only the lower bound of a search.
+    by_name: BTreeSet<(Name, Option<HoldId>, Key)>,
     key_tracking: bool,
     /// The holds that were created until this time have had their first check.
     tracked_until: Option<Timestamp>,
-    /// Those holds, by name.
-    tracked: BTreeSet<(Name, Key)>,
     /// The sorted holds whose age the metrics report.
     by_label: ByLabel,
     pub(super) activity: Activity,
@@ -104,6 +104,10 @@ fn key(hold: &Hold) -> Key {
     (hold.created_at, hold.number)
 }
 
+fn name_key(hold: &Hold) -> (Name, Option<HoldId>, Key) {
+    (hold.name().clone(), Some(hold.id().clone()), key(hold))
+}
+
 fn label_key(hold: &Hold) -> Option<(MetricLabel, Key)> {
     let settings = &hold.spec.settings;
     (HAS_METRICS && !settings.is_long_lived).then(|| (settings.metric_label, key(hold)))
@@ -117,7 +121,7 @@ impl Schedule {
             by_due_time: BTreeMap::new(),
             watched: BTreeMap::new(),
             tracked_until: None,
-            tracked: BTreeSet::new(),
+            by_name: BTreeSet::new(),
             by_label: BTreeSet::new(),
             activity: Activity::default(),
             record_refresh: Timestamp::NEVER,
@@ -145,14 +149,15 @@ impl Schedule {
     fn sort(&mut self, hold: &Arc<Hold>) {
         let key = key(hold);
         let due = hold.due();
-        if let Some((_, Some(old))) = self.watched.insert(key, (Arc::clone(hold), Some(due))) {
-            self.by_due_time.remove(&(old, key));
+        match self.watched.insert(key, (Arc::clone(hold), Some(due))) {
+            Some((_, Some(old))) => drop(self.by_due_time.remove(&(old, key))),
+            Some((_, None)) => {}
+            None => {
+                self.by_name.insert(name_key(hold));
+                self.by_label.extend(label_key(hold));
+            }
         }
         self.by_due_time.insert((due, key), Arc::clone(hold));
-        self.by_label.extend(label_key(hold));
-        if self.is_tracked(hold) {
-            self.tracked.insert((hold.name().clone(), key));
-        }
         debug_assert!(self.by_due_time.len() <= self.watched.len());
     }
 
@@ -179,9 +184,7 @@ impl Schedule {
         if let Some(key) = label_key(hold) {
             self.by_label.remove(&key);
         }
-        if self.is_tracked(hold) {
-            self.tracked.remove(&(hold.name().clone(), key(hold)));
-        }
+        self.by_name.remove(&name_key(hold));
     }
 
     pub(super) fn oldest_by_label(&self) -> Vec<(MetricLabel, Timestamp)> {
@@ -271,14 +274,26 @@ impl Schedule {
         let aged = self.untracked().take_while(|hold| hold.created_at <= until);
         let aged: Vec<_> = aged.cloned().collect();
         self.tracked_until = Some(until);
-        (self.tracked).extend(aged.iter().map(|hold| (hold.name().clone(), key(hold))));
         aged
+    }
+
+    /// Returns the holds of the lock `name`, or only those with this `id`.
+    pub(super) fn holds_of(
+        &self,
+        name: Name,
+        id: Option<HoldId>,
+    ) -> impl Iterator<Item = &Arc<Hold>> {
+        let entries = self.by_name.range((name.clone(), id.clone(), FIRST_KEY)..);
+        let entries = entries.take_while(move |(other_name, other_id, _)| {
+            *other_name == name && (id.is_none() || *other_id == id)
+        });
+        entries.filter_map(|(_, _, key)| Some(&self.watched.get(key)?.0))
     }
 
     /// Returns the tracked holds of the lock `name`.
     pub(super) fn tracked_of(&self, name: Name) -> impl Iterator<Item = &Arc<Hold>> {
-        let entries = (self.tracked).range((name.clone(), FIRST_KEY)..=(name, LAST_KEY));
-        entries.filter_map(|(_, key)| Some(&self.watched.get(key)?.0))
+        let holds = self.holds_of(name, None);
+        holds.filter(|hold| self.is_tracked(hold))
     }
 
     pub(super) fn all_tracked(&self) -> impl Iterator<Item = &Arc<Hold>> {

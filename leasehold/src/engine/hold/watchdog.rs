@@ -82,8 +82,8 @@ impl Watchdog {
     pub(crate) fn watch_adopted(&self, hold: &Arc<Hold>) -> bool {
         let now = self.shared.clock.now();
         let mut schedule = self.schedule.lock();
-        let is_same = |other: &Arc<Hold>| other.id() == hold.id() && other.name() == hold.name();
-        if schedule.holds().any(is_same) {
+        let (name, id) = (hold.name().clone(), hold.id().clone());
+        if schedule.holds_of(name, Some(id)).next().is_some() {
             return false;
         }
         schedule.insert(hold, now);
@@ -122,7 +122,7 @@ impl Watchdog {
 
     pub(crate) fn has_hold_of(&self, name: &Name) -> bool {
         let schedule = self.schedule.lock();
-        schedule.holds().any(|hold| hold.name() == name)
+        schedule.holds_of(name.clone(), None).next().is_some()
     }
 
     /// Wakes the task if it would otherwise sleep past the next due time.
