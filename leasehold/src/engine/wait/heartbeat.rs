@@ -36,7 +36,7 @@ const HEARTBEATS_PER_TTL: u32 = 3;
 pub(crate) struct Heartbeats {
     shared: Arc<Shared>,
     subscriptions: Arc<Subscriptions>,
-    queues: Mutex<HashMap<Key, Waiters>>,
+    queues: Mutex<Queues>,
     /// The waiters that joined directly behind another one of this client, by the latter's serial.
     successors: Mutex<HashMap<u64, HoldId>>,
     queue_added: Notify,
@@ -44,6 +44,23 @@ pub(crate) struct Heartbeats {
 
 /// A lock's name and a waiter TTL.
 type Key = (Name, Duration);
+
+#[derive(Default)]
+struct Queues {
+    by_key: HashMap<Key, Waiters>,
+    /// The next heartbeat of each.
+    by_time: BTreeSet<(Timestamp, Key)>,
+}
+
+impl Queues {
+    fn reschedule(&mut self, key: &Key, next_heartbeat: Timestamp) {
+        if let Some(waiters) = self.by_key.get_mut(key) {
+            let old = std::mem::replace(&mut waiters.next_heartbeat, next_heartbeat);
+            self.by_time.remove(&(old, key.clone()));
+            self.by_time.insert((next_heartbeat, key.clone()));
+        }
+    }
+}
 
 #[derive(Debug)]
 struct Waiters {
@@ -77,11 +94,8 @@ impl QueueHealth {
 
     /// Returns since when the heartbeats have had no reply.
     pub(crate) fn unanswered_since(&self) -> Option<Timestamp> {
-        self.heartbeats
-            .queues
-            .lock()
-            .get(&self.key)?
-            .unanswered_since
+        let queues = self.heartbeats.queues.lock();
+        queues.by_key.get(&self.key)?.unanswered_since
     }
 
     /// Waits until [`Self::unanswered_since`] is `outage` ago.
@@ -104,11 +118,12 @@ impl Drop for QueueEntry {
         if let Some(predecessor) = self.predecessor {
             heartbeats.successors.lock().remove(&predecessor);
         }
-        let mut queues = heartbeats.queues.lock();
-        if let Some(waiters) = queues.get_mut(key) {
+        let Queues { by_key, by_time } = &mut *heartbeats.queues.lock();
+        if let Some(waiters) = by_key.get_mut(key) {
             waiters.ids.remove(&self.id);
             if waiters.ids.is_empty() {
-                queues.remove(key);
+                by_time.remove(&(waiters.next_heartbeat, key.clone()));
+                by_key.remove(key);
             }
         }
     }
@@ -143,8 +158,9 @@ impl Heartbeats {
         }
         let key = (spec.name.clone(), ttl.as_duration());
         let next_heartbeat = self.shared.clock.now().after(self.interval(key.1));
-        let mut queues = self.queues.lock();
-        let waiters = queues.entry(key.clone()).or_insert_with(|| {
+        let Queues { by_key, by_time } = &mut *self.queues.lock();
+        let waiters = by_key.entry(key.clone()).or_insert_with(|| {
+            by_time.insert((next_heartbeat, key.clone()));
             self.queue_added.notify_one();
             Waiters {
                 ids: BTreeSet::new(),
@@ -172,7 +188,7 @@ impl Heartbeats {
 
     #[cfg(feature = "test-util")]
     pub(crate) fn len(&self) -> usize {
-        self.queues.lock().len()
+        self.queues.lock().by_key.len()
     }
 
     /// Sends the heartbeats until the client is closed.
@@ -200,20 +216,20 @@ impl Heartbeats {
 
     fn next_heartbeat(&self) -> Timestamp {
         let queues = self.queues.lock();
-        let times = queues.values().map(|waiters| waiters.next_heartbeat);
-        times.min().unwrap_or(Timestamp::NEVER)
+        (queues.by_time.first()).map_or(Timestamp::NEVER, |(time, _)| *time)
     }
 
     fn take_due(&self, now: Timestamp) -> Vec<(Key, Vec<HoldId>)> {
-        let mut due = vec![];
-        for (key, waiters) in self.queues.lock().iter_mut() {
-            if waiters.next_heartbeat <= now {
-                waiters.next_heartbeat = repeat_at(now, key.1);
-                waiters.unanswered_since.get_or_insert(now);
-                due.push((key.clone(), waiters.ids.iter().cloned().collect()));
-            }
-        }
-        due
+        let queues = &mut *self.queues.lock();
+        let due = queues.by_time.iter().take_while(|(time, _)| *time <= now);
+        let keys: Vec<_> = due.map(|(_, key)| key.clone()).collect();
+        let take = |key: Key| {
+            queues.reschedule(&key, repeat_at(now, key.1));
+            let waiters = queues.by_key.get_mut(&key)?;
+            waiters.unanswered_since.get_or_insert(now);
+            Some((key, waiters.ids.iter().cloned().collect()))
+        };
+        keys.into_iter().filter_map(take).collect()
     }
 
     /// Sends the heartbeat of one queue, and schedules the next.
@@ -224,11 +240,12 @@ impl Heartbeats {
                 .map(|batch| self.send_batch(&key, batch)),
         )
         .await;
-        if let Some(waiters) = self.queues.lock().get_mut(&key)
+        let mut queues = self.queues.lock();
+        if let Some(waiters) = queues.by_key.get(&key)
             && waiters.next_heartbeat == repeat_at(now, key.1)
         {
             // No later heartbeat has been sent.
-            waiters.next_heartbeat = match waiters.unanswered_since {
+            let next = match waiters.unanswered_since {
                 None => next,
                 // The waiters count this time as an outage, so find its end as a retry would.
                 Some(since) => {
@@ -237,6 +254,7 @@ impl Heartbeats {
                     next.min(now.after(half_outage + Backoff::RETRY.delay(0)))
                 }
             };
+            queues.reschedule(&key, next);
         }
     }
 
@@ -334,7 +352,7 @@ impl Heartbeats {
     }
 
     fn on_answer(&self, key: &Key) {
-        if let Some(waiters) = self.queues.lock().get_mut(key) {
+        if let Some(waiters) = self.queues.lock().by_key.get_mut(key) {
             waiters.unanswered_since = None;
         }
     }

@@ -16,6 +16,8 @@ pub(super) enum Command {
 pub(super) struct SubscriptionTable {
     pub(super) events: Arc<dyn EventHandler>,
     channels: HashMap<String, Channel>,
+    /// How many of them are wanted.
+    wanted: usize,
     /// Channels whose state may differ from the desired one.
     dirty: BTreeSet<String>,
 }
@@ -42,6 +44,7 @@ impl SubscriptionTable {
         Self {
             events,
             channels: HashMap::new(),
+            wanted: 0,
             dirty: BTreeSet::new(),
         }
     }
@@ -53,7 +56,9 @@ impl SubscriptionTable {
             state: SubscriptionState::Unsubscribed,
             notified: false,
         });
+        self.wanted -= usize::from(channel.wanted);
         channel.wanted = matches!(command, Command::Subscribe(_));
+        self.wanted += usize::from(channel.wanted);
         channel.notified = false;
         self.reconcile(name);
     }
@@ -137,7 +142,7 @@ impl SubscriptionTable {
     }
 
     pub(super) fn is_idle(&self) -> bool {
-        !self.channels.values().any(|channel| channel.wanted)
+        self.wanted == 0
     }
 }
 
