@@ -5,18 +5,18 @@
 //! briefly while holding locks, but only for locks that come later in name order, so no cycle can
 //! form.
 
+mod holds;
+
 use std::collections::HashMap;
-use std::fs::File;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use tokio::sync::oneshot;
 
+pub(crate) use self::holds::MultiHolds;
 use super::acquire::acquisition::AcquireError;
 use super::acquire::call::acquire as acquire_one;
 use super::acquire::existing_hold::extend;
-use super::hold::lease_set::LeaseSet;
 use super::release::owned_hold::OwnedHold;
 use super::send::budget::Budget;
 use super::send::dispatch;
@@ -24,11 +24,9 @@ use super::spec::kind::Kind;
 use super::spec::request::{AcquireRequest, WaitLimit};
 use super::stall::call::{Caller, restartable};
 use super::state::Engine;
-use crate::engine::hold::Until;
 use crate::error::{Error, Result};
 use crate::model::{Backoff, LeaseTerm, Timestamp, Ttl};
 use crate::store::{Clock, Outcome, RequestOptions};
-use crate::sync::{Mutex, task};
 
 /// How long a round waits for one lock while it holds others. Callers that acquire the locks in
 /// another order may be waiting for those, so it is short and random.
@@ -353,88 +351,4 @@ impl MultiAcquisition {
         let deadline = self.budget.rollback_deadline(self.clock.now());
         self.clock.timeout_at(deadline, releases).await;
     }
-}
-
-/// The holds of a MultiLock, in name order. If one is lost, a task releases the others.
-pub(crate) struct MultiHolds {
-    holds: Arc<Mutex<Vec<OwnedHold>>>,
-    leases: Arc<LeaseSet>,
-    /// Stops the task when it is dropped.
-    _task: oneshot::Sender<()>,
-}
-
-impl MultiHolds {
-    pub(crate) fn new(holds: Vec<OwnedHold>) -> Self {
-        let leases = holds.iter().map(|held| Arc::clone(held.hold())).collect();
-        let (stop, stopped) = oneshot::channel();
-        let this = Self {
-            leases: LeaseSet::new(holds.len(), leases),
-            holds: Arc::new(Mutex::new(holds)),
-            _task: stop,
-        };
-        let holds = Arc::clone(&this.holds);
-        let leases = Arc::clone(&this.leases);
-        task::spawn(async move {
-            tokio::select! {
-                _ = stopped => {}
-                () = leases.wait(Until::Lost) => drop(take(&holds)),
-            }
-        });
-        this
-    }
-
-    pub(crate) fn leases(&self) -> &Arc<LeaseSet> {
-        &self.leases
-    }
-
-    /// Releases every hold. Returns the first error in name order, preferring a loss.
-    pub(crate) async fn release(self) -> Result<()> {
-        self.release_except(|_| false).await.map(drop)
-    }
-
-    /// Releases every hold that no other process has inherited. Returns `true` if any remains.
-    pub(crate) async fn transfer(self) -> Result<bool> {
-        self.release_except(OwnedHold::transfer).await
-    }
-
-    async fn release_except(self, keep: fn(&OwnedHold) -> bool) -> Result<bool> {
-        let (kept, others): (Vec<_>, Vec<_>) = take(&self.holds).into_iter().partition(keep);
-        let results = join_all(others.into_iter().map(OwnedHold::release)).await;
-        if let Some(reason) = self.leases.loss() {
-            return Err(reason.into());
-        }
-        let errors = results.into_iter().rev().filter_map(Result::err);
-        let first_error = errors.min_by_key(|error| !matches!(error, Error::Lost(_)));
-        first_error.map_or(Ok(!kept.is_empty()), Err)
-    }
-
-    pub(crate) async fn extend(&self, lease: Duration) -> Result<()> {
-        let extensions = join_all(self.holds.lock().iter().map(|held| extend(held, lease)));
-        let result = extensions.await.into_iter().collect();
-        self.leases
-            .loss()
-            .map_or(result, |reason| Err(reason.into()))
-    }
-
-    pub(crate) fn forget(self) {
-        take(&self.holds).iter().for_each(OwnedHold::forget);
-    }
-
-    pub(crate) fn hold_files(&self) -> Result<Vec<File>> {
-        let holds = self.holds.lock();
-        let files = holds.iter().map(OwnedHold::hold_file);
-        files.filter_map(Result::transpose).collect()
-    }
-}
-
-impl Drop for MultiHolds {
-    fn drop(&mut self) {
-        drop(take(&self.holds));
-    }
-}
-
-/// Takes the holds out, so that they are released after the mutex is unlocked. They are in reverse
-/// name order, so that a waiter for the first lock finds the others free.
-fn take(holds: &Mutex<Vec<OwnedHold>>) -> Vec<OwnedHold> {
-    holds.lock().drain(..).rev().collect()
 }
