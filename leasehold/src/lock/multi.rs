@@ -40,13 +40,13 @@ use crate::model::{HoldId, Token};
 ///
 /// # Deadlock avoidance
 ///
-/// Mutexes on one client are acquired in a single atomic request if they use the hash key format,
+/// Up to 1,000 mutexes on one client are acquired in one atomic request if they use the hash format,
 /// have the same lease and wait settings, and have neither fencing nor an owner. On Redis Cluster
 /// they must also be in the same hash slot. They must share a hash tag on the local store, and if
 /// the client [cannot rule out a proxy](crate::manual::services).
 ///
-/// Otherwise, the `MultiLock` waits for one lock while holding none, then tries to acquire the
-/// rest. If one is busy, it releases the locks it has acquired and starts over. It therefore cannot
+/// Otherwise, the `MultiLock` waits for one lock while holding none, then tries the rest, up to
+/// 1,000 at a time. If one is busy, it releases the locks it has acquired and starts over. It therefore cannot
 /// deadlock with callers that list the same locks in another order or acquire them individually.
 ///
 /// # Losing a lock

@@ -8,6 +8,7 @@ mod fault_points;
 mod grace;
 mod master;
 mod memory;
+mod multi_locks;
 mod one_connection;
 mod overload;
 mod owners;

@@ -4,9 +4,9 @@ use std::fs::File;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::join_all;
 use tokio::sync::oneshot;
 
+use super::batches::{in_batches, release_all};
 use crate::engine::acquire::existing_hold::extend;
 use crate::engine::hold::Until;
 use crate::engine::hold::lease_set::LeaseSet;
@@ -58,7 +58,7 @@ impl MultiHolds {
 
     async fn release_except(self, keep: fn(&OwnedHold) -> bool) -> Result<bool> {
         let (kept, others): (Vec<_>, Vec<_>) = take(&self.holds).into_iter().partition(keep);
-        let results = join_all(others.into_iter().map(OwnedHold::release)).await;
+        let results = release_all(others).await;
         if let Some(reason) = self.leases.loss() {
             return Err(reason.into());
         }
@@ -68,8 +68,8 @@ impl MultiHolds {
     }
 
     pub(crate) async fn extend(&self, lease: Duration) -> Result<()> {
-        let extensions = join_all(self.holds.lock().iter().map(|held| extend(held, lease)));
-        let result = extensions.await.into_iter().collect();
+        let extensions = Vec::from_iter(self.holds.lock().iter().map(|held| extend(held, lease)));
+        let result = in_batches(extensions).await.into_iter().collect();
         self.leases
             .loss()
             .map_or(result, |reason| Err(reason.into()))

@@ -1,18 +1,21 @@
 //! MultiLock: all-or-nothing acquisition of several locks, with deadlock avoidance.
 //!
-//! A round waits for one lock while holding none, and then tries the others. If one of them is
-//! busy, it releases everything, and the next round waits for that lock. Later rounds also wait
-//! briefly while holding locks, but only for locks that come later in name order, so no cycle can
+//! A round waits for one lock while holding none, and then tries the others concurrently. If one of
+//! them is busy, it releases everything, and the next round waits for that lock. Later rounds also
+//! wait briefly while holding locks, but only locks that come earlier in name order, so no cycle can
 //! form.
 
+mod batches;
 mod holds;
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap, HashSet};
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
 
+use self::batches::{MAX_LOCKS, in_batches, release_all};
 pub(crate) use self::holds::MultiHolds;
 use super::acquire::acquisition::AcquireError;
 use super::acquire::call::acquire as acquire_one;
@@ -25,7 +28,7 @@ use super::spec::request::{AcquireRequest, WaitLimit};
 use super::stall::call::{Caller, restartable};
 use super::state::Engine;
 use crate::error::{Error, Result};
-use crate::model::{Backoff, LeaseTerm, Timestamp, Ttl};
+use crate::model::{Backoff, LeaseTerm, Name, Timestamp, Ttl};
 use crate::store::{Clock, Outcome, RequestOptions};
 
 /// How long a round waits for one lock while it holds others. Callers that acquire the locks in
@@ -35,6 +38,9 @@ const HOLD_AND_WAIT: Backoff =
 /// The delay between two rounds, which lets other callers go first.
 const ROUND_BACKOFF: Backoff =
     Backoff::exponential(Duration::from_millis(2), Duration::from_millis(100), 2);
+/// A busy lock wastes the tries of all later locks in its batch. Once a call has met one, its batches
+/// start at this size, and grow by this factor.
+const BATCH_GROWTH: usize = 4;
 
 /// One lock of a MultiLock, or several mutexes that one request can acquire.
 #[derive(Clone)]
@@ -61,6 +67,10 @@ impl Member {
         self.request == request
     }
 
+    fn lock_count(&self) -> usize {
+        1 + self.request.extra_locks.len()
+    }
+
     fn must_yield(&self) -> bool {
         let turns = &self.engine.turns;
         self.request.names().any(|name| turns.is_yielding(name))
@@ -79,11 +89,13 @@ impl Member {
         })
     }
 
-    async fn acquire(&self, limit: WaitLimit) -> Result<Option<Vec<OwnedHold>>, AcquireError> {
+    async fn acquire(&self, limit: WaitLimit) -> StepResult {
         let grant = acquire_one(&self.engine, &self.request, limit).await?;
         Ok(grant.map(|grant| std::iter::once(grant.hold).chain(grant.extra).collect()))
     }
 }
+
+type StepResult = Result<Option<Vec<OwnedHold>>, AcquireError>;
 
 /// The mutexes that one request can acquire have equal keys.
 #[derive(PartialEq, Eq, Hash)]
@@ -125,9 +137,13 @@ async fn acquire_all(mut acquisition: MultiAcquisition) -> Result<Option<Vec<Own
         acquisition.ungroup(0);
         acquired = acquisition.run().await;
     }
-    acquisition.held.sort_by(|a, b| a.name().cmp(b.name()));
-    Ok(acquired?.then_some(acquisition.held))
+    let mut held = Vec::from_iter(acquisition.held.into_values().flatten());
+    held.sort_by(|a, b| a.name().cmp(b.name()));
+    Ok(acquired?.then_some(held))
 }
+
+/// The holds of each granted step, by its index.
+type Held = BTreeMap<usize, Vec<OwnedHold>>;
 
 struct MultiAcquisition {
     /// Each distinct lock, in name order.
@@ -141,9 +157,7 @@ struct MultiAcquisition {
     /// A series of rounds in which a lease expires counts as an outage.
     budget: Budget,
     failed_rounds: u32,
-    /// Whether a lock has been busy during this call.
-    was_busy: bool,
-    held: Vec<OwnedHold>,
+    held: Held,
 }
 
 impl MultiAcquisition {
@@ -170,11 +184,19 @@ impl MultiAcquisition {
                 }
                 None => members.push(member.clone()),
             }
-            let group = member.group_key();
-            let index = group.map(|key| *groups.entry(key).or_insert(steps.len()));
-            match index.and_then(|index| steps.get_mut(index)) {
-                Some(step) => step.request.extra_locks.push(member.request.name),
-                None => steps.push(member),
+            let Some(group) = member.group_key() else {
+                steps.push(member);
+                continue;
+            };
+            let index = groups.entry(group).or_insert(steps.len());
+            match steps.get_mut(*index) {
+                Some(step) if step.lock_count() < MAX_LOCKS => {
+                    step.request.extra_locks.push(member.request.name);
+                }
+                _ => {
+                    *index = steps.len();
+                    steps.push(member);
+                }
             }
         }
         let Some(first) = steps.first() else {
@@ -190,8 +212,7 @@ impl MultiAcquisition {
             members,
             steps,
             failed_rounds: 0,
-            was_busy: false,
-            held: vec![],
+            held: Held::new(),
         })
     }
 
@@ -220,7 +241,7 @@ impl MultiAcquisition {
                 limit => limit,
             };
             match first.acquire(limit).await? {
-                Some(holds) => self.held.extend(holds),
+                Some(holds) => self.held = [(self.blocked_on, holds)].into(),
                 None if !self.may_wait() || first.request.extra_locks.is_empty() => {
                     return Ok(false);
                 }
@@ -228,7 +249,6 @@ impl MultiAcquisition {
                 None => {
                     self.ungroup(0);
                     self.failed_rounds = self.failed_rounds.max(1);
-                    self.was_busy = true;
                     continue;
                 }
             }
@@ -241,12 +261,11 @@ impl MultiAcquisition {
             let Some(failure) = self.acquire_others().await.transpose() else {
                 return Ok(true);
             };
-            self.release_all().await;
+            self.release_from(0).await;
             drop(unreturned);
             let (blocked_on, result) = match failure? {
                 RoundFailure::Busy(index) => {
                     self.budget.end_outage();
-                    self.was_busy = true;
                     (index, Ok(false))
                 }
                 // The next round waits for this lock first, and finds out whether its store is
@@ -280,51 +299,112 @@ impl MultiAcquisition {
 
     /// Acquires the steps other than `blocked_on`. Returns `None` if all locks are then held.
     async fn acquire_others(&mut self) -> Result<Option<RoundFailure>, AcquireError> {
-        for index in (0..self.steps.len()).filter(|&index| index != self.blocked_on) {
-            // Until a lock has been busy, the round continues past the deadline.
-            if self.was_busy && !self.may_wait() {
-                return Ok(Some(RoundFailure::Busy(self.blocked_on)));
-            }
-            let limit = match self.failed_rounds.checked_sub(1) {
-                Some(round) if index > self.blocked_on => {
-                    self.wait_limit(HOLD_AND_WAIT.delay(round))
-                }
-                Some(_) | None => WaitLimit::NoWait {
-                    retry: self.budget.remaining(self.clock.now()),
-                },
+        let is_contended = self.failed_rounds > 0;
+        let mut size = if is_contended {
+            BATCH_GROWTH
+        } else {
+            MAX_LOCKS
+        };
+        let mut next = 0;
+        while next < self.steps.len() {
+            let batch = self.batch(next, size);
+            (next, size) = (batch.end, (size * BATCH_GROWTH).min(MAX_LOCKS));
+            let index = match self.try_steps(batch).await? {
+                None => continue,
+                Some(RoundFailure::Busy(index)) => index,
+                failure => return Ok(failure),
             };
-            let step = &self.steps[index];
-            match step.acquire(limit).await {
-                Ok(Some(holds)) => self.held.extend(holds),
-                Ok(None) => {
-                    self.check_not_held_here(step).await?;
-                    return Ok(Some(RoundFailure::Busy(index)));
-                }
-                Err(AcquireError::Other(error)) if error.is_retryable() => {
-                    return Ok(Some(RoundFailure::Unavailable(index, error)));
-                }
-                Err(error) => return Err(error),
+            self.check_not_held_here(&self.steps[index]).await?;
+            if !(is_contended && index > self.blocked_on && self.may_wait()) {
+                return Ok(Some(RoundFailure::Busy(index)));
             }
+            if let Some(failure) = self.wait_for_step(index).await? {
+                return Ok(Some(failure));
+            }
+            (next, size) = (index + 1, BATCH_GROWTH);
         }
-        if self.failed_rounds > 0 {
+        if is_contended {
             self.extend_fixed_leases().await;
         }
-        let has_expired = self.held.iter().any(|held| held.hold().has_ended());
+        let has_expired = self.holds().any(|held| held.hold().has_ended());
         Ok(has_expired.then_some(RoundFailure::Expired))
+    }
+
+    fn holds(&self) -> impl Iterator<Item = &OwnedHold> {
+        self.held.values().flatten()
+    }
+
+    /// Returns the steps from `start` on that have at most `size` locks together, but at least one.
+    fn batch(&self, start: usize, size: usize) -> Range<usize> {
+        let mut locks = 0;
+        let steps = self.steps[start..].iter().take_while(|step| {
+            locks += step.lock_count();
+            locks <= size
+        });
+        start..start + steps.count().max(1)
+    }
+
+    /// Tries the missing steps of `batch` concurrently. Once all have a result, returns the failure of
+    /// the first that was not granted.
+    async fn try_steps(
+        &mut self,
+        batch: Range<usize>,
+    ) -> Result<Option<RoundFailure>, AcquireError> {
+        let retry = self.budget.remaining(self.clock.now());
+        let missing = Vec::from_iter(batch.filter(|index| *index != self.blocked_on));
+        let try_step = |index: &usize| self.steps[*index].acquire(WaitLimit::NoWait { retry });
+        let results = join_all(missing.iter().map(try_step)).await;
+        let mut first_failure = Ok(None);
+        for (index, result) in missing.into_iter().zip(results) {
+            let failure = self.on_result(index, result);
+            if let Ok(None) = first_failure {
+                first_failure = failure;
+            }
+        }
+        first_failure
+    }
+
+    /// Waits briefly for a busy step, while keeping only the earlier ones.
+    async fn wait_for_step(&mut self, index: usize) -> Result<Option<RoundFailure>, AcquireError> {
+        self.release_from(index).await;
+        let limit = self.wait_limit(HOLD_AND_WAIT.delay(self.failed_rounds - 1));
+        let result = self.steps[index].acquire(limit).await;
+        self.on_result(index, result)
+    }
+
+    /// Keeps the holds of a granted step, or returns why it has failed.
+    fn on_result(
+        &mut self,
+        index: usize,
+        result: StepResult,
+    ) -> Result<Option<RoundFailure>, AcquireError> {
+        match result {
+            Ok(Some(holds)) => {
+                self.held.insert(index, holds);
+                Ok(None)
+            }
+            Ok(None) => Ok(Some(RoundFailure::Busy(index))),
+            Err(AcquireError::Other(error)) if error.is_retryable() => {
+                Ok(Some(RoundFailure::Unavailable(index, error)))
+            }
+            Err(error) => Err(error),
+        }
     }
 
     /// Fails if `busy` is held by this very call, through another client of the same store. Further
     /// rounds could then never succeed.
     async fn check_not_held_here(&self, busy: &Member) -> Result<()> {
         let shared = &busy.engine.shared;
-        let specs = self.held.iter().map(|held| &held.hold().spec);
-        for spec in specs.filter(|spec| spec.name == busy.request.name) {
+        let names = HashSet::<&Name>::from_iter(busy.request.names());
+        let same_names = Vec::from_iter(self.holds().filter(|it| names.contains(it.hold().name())));
+        for held in same_names {
+            let spec = &held.hold().spec;
             let options = RequestOptions::new(shared.call_deadline());
             let stored = dispatch::inspect_hold(&shared.store, spec, options).await;
             if matches!(stored, Outcome::Done(stored) if stored.count > 0) {
                 return Err(Error::config(format!(
                     "lock {:?} is listed for two clients of the same store; list each lock once",
-                    busy.name()
+                    busy.engine.strip_prefix(&spec.name)
                 )));
             }
         }
@@ -334,21 +414,18 @@ impl MultiAcquisition {
     /// Restores the time that the fixed leases lost while the round waited for other locks. A
     /// failure shows in the state of the lease.
     async fn extend_fixed_leases(&self) {
-        let extensions = self
-            .held
-            .iter()
-            .filter_map(|held| match held.hold().term() {
-                LeaseTerm::Fixed(lease) => Some(extend(held, lease.as_duration())),
-                LeaseTerm::Renewed { .. } => None,
-            });
-        join_all(extensions).await;
+        let extension = |held: &OwnedHold| match held.hold().term() {
+            LeaseTerm::Fixed(lease) => Some(extend(held, lease.as_duration())),
+            LeaseTerm::Renewed { .. } => None,
+        };
+        in_batches(Vec::from_iter(self.holds().filter_map(extension))).await;
     }
 
-    /// Releases in reverse order, so that a waiter for the first lock finds the others free. At the
-    /// deadline, the releases continue in the background.
-    async fn release_all(&mut self) {
-        let releases = join_all(self.held.drain(..).rev().map(OwnedHold::release));
+    /// Releases the steps from `index` on, in reverse order, so that a waiter for the first lock finds
+    /// the others free. At the deadline, the releases continue in the background.
+    async fn release_from(&mut self, index: usize) {
+        let holds = Vec::from_iter(self.held.split_off(&index).into_values().flatten().rev());
         let deadline = self.budget.rollback_deadline(self.clock.now());
-        self.clock.timeout_at(deadline, releases).await;
+        self.clock.timeout_at(deadline, release_all(holds)).await;
     }
 }

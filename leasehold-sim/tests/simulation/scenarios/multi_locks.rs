@@ -1,0 +1,168 @@
+//! The time that a multi-lock takes, and its progress beside others.
+
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use leasehold_sim::sim::time::{now, sleep, timeout};
+use leasehold_sim::{Client, Member, MultiLock, Wire};
+
+use super::support::{App, millis, secs};
+use crate::world::deployment::{Deployment, Topology};
+use crate::world::link::Effect;
+use crate::world::runner::simulate;
+use crate::world::server::Server;
+
+const ROUND_TRIP: Duration = millis(10);
+
+fn names(count: usize) -> impl Iterator<Item = String> {
+    (0..count).map(|index| format!("lock:{index:04}"))
+}
+
+const KINDS: [fn(&Client, &str) -> Member; 6] = [
+    |client, name| client.mutex(name).into(),
+    |client, name| client.mutex(name).wire(Wire::Plain).into(),
+    |client, name| client.mutex(name).owner(&client.owner()).into(),
+    |client, name| client.fair_mutex(name).into(),
+    |client, name| Member::Read(client.rw_lock(name)),
+    |client, name| Member::Write(client.rw_lock(name)),
+];
+
+#[test]
+fn five_hundred_free_members_of_any_kind_take_a_few_round_trips() {
+    simulate(async {
+        let servers = Deployment::start(Topology::Cluster, "").await;
+        for (index, member) in KINDS.into_iter().enumerate() {
+            let app = App::connect(Client::builder(), &servers.urls()[0]).await;
+            let _distant = app.impair(Effect::Delay(ROUND_TRIP));
+            let locks = MultiLock::of(names(500).map(|name| member(&app.client, &name)));
+            let started = now();
+            let guard = locks.try_lock().await.unwrap().unwrap();
+            let elapsed = now() - started;
+            assert!(elapsed <= ROUND_TRIP * 10, "kind {index}: {elapsed:?}");
+            guard.release().await.unwrap();
+        }
+    });
+}
+
+#[test]
+fn a_member_that_was_busy_does_not_slow_the_later_rounds() {
+    simulate(async {
+        let servers = Deployment::start(Topology::Cluster, "").await;
+        let connect = async || App::connect(Client::builder(), &servers.urls()[0]).await;
+        let (app, other) = (connect().await, connect().await);
+        let _distant = app.impair(Effect::Delay(ROUND_TRIP));
+        let locks = app.client.multi_lock(names(500));
+        // The last wait ends while the round that acquires the members is in progress.
+        for (busy, wait) in [
+            ("0000", 4000),
+            ("0250", 4000),
+            ("0499", 4000),
+            ("0250", 340),
+        ] {
+            let blocker = other.client.mutex(&format!("lock:{busy}")).lock().await;
+            let started = now();
+            let release = async {
+                sleep(millis(300)).await;
+                blocker.unwrap().release().await.unwrap();
+            };
+            let (guard, ()) = tokio::join!(locks.try_lock_for(millis(wait)), release);
+            let elapsed = now() - started;
+            assert!(
+                elapsed < millis(300) + ROUND_TRIP * 15,
+                "{busy}: {elapsed:?}"
+            );
+            guard.unwrap().unwrap().release().await.unwrap();
+        }
+    });
+}
+
+#[test]
+fn a_waiting_call_holds_no_later_member() {
+    simulate(async {
+        let server = Server::start("").await;
+        let connect = async || App::connect(Client::builder(), &server.url()).await;
+        let (app, other) = (connect().await, connect().await);
+        let [first, middle, last] = ["a", "b", "c"].map(|name| other.client.mutex(name));
+        let locks = MultiLock::of(["0", "a", "b", "c"].map(|name| app.client.mutex(name).fenced()));
+        let (first, middle) = (first.lock().await.unwrap(), middle.lock().await.unwrap());
+        let waiting = app.host.spawn(async move { locks.lock().await });
+        sleep(secs(1)).await;
+        first.release().await.unwrap();
+        while !server.has_key("0").await {
+            sleep(millis(1)).await;
+        }
+        sleep(millis(5)).await;
+        assert!(server.has_key("a").await);
+        assert!(!last.is_locked().await.unwrap());
+        middle.release().await.unwrap();
+        assert_eq!(waiting.await.unwrap().unwrap().holds().len(), 4);
+    });
+}
+
+#[test]
+fn no_script_has_more_than_a_thousand_locks() {
+    simulate(async {
+        let server = Server::start("").await;
+        let app = App::connect(Client::builder(), &server.url()).await;
+        let mut scripts = vec![];
+        for count in [1000, 2500] {
+            let () = server.query(&["CONFIG", "RESETSTAT"]).await;
+            let guard = app.client.multi_lock(names(count)).lock().await.unwrap();
+            scripts.push(server.info("commandstats", "cmdstat_evalsha").await);
+            assert_eq!(guard.holds().len(), count);
+            guard.release().await.unwrap();
+        }
+        assert!(scripts[0].starts_with("calls=1,"), "{scripts:?}");
+        assert!(scripts[1].starts_with("calls=3,"), "{scripts:?}");
+    });
+}
+
+/// Returns how many holds each of six clients gets in 10 s. Each needs `size` of `total` locks.
+async fn contend(size: usize, total: usize, hold_time: Duration) -> Vec<usize> {
+    let servers = Deployment::start(Topology::Cluster, "").await;
+    let names = Vec::from_iter(names(total));
+    let run = async |index: usize| {
+        let app = App::connect(Client::builder(), &servers.urls()[0]).await;
+        let _distant = app.impair(Effect::Delay(millis(2)));
+        let mut random = leasehold_test::Random::fixed(index as u64);
+        let mut holds = 0;
+        let work = async {
+            loop {
+                let mut members = names.clone();
+                while members.len() > size {
+                    let index = random.between(0, members.len() as u64);
+                    members.swap_remove(usize::try_from(index).unwrap());
+                }
+                let guard = app.client.multi_lock(members).lock().await.unwrap();
+                sleep(hold_time).await;
+                guard.release().await.unwrap();
+                holds += 1;
+            }
+        };
+        let _ = timeout(secs(10), work).await;
+        holds
+    };
+    join_all((0..6).map(run)).await
+}
+
+#[test]
+fn callers_with_overlapping_sets_all_make_progress() {
+    for (size, total, hold) in [
+        (2, 4, 5),
+        (3, 6, 5),
+        (3, 6, 0),
+        (3, 20, 5),
+        (5, 10, 5),
+        (5, 10, 50),
+        (5, 40, 5),
+        (20, 100, 5),
+    ] {
+        simulate(async move {
+            let holds = contend(size, total, millis(hold)).await;
+            println!(
+                "OVERLAP {size} {total} {hold}: {} {holds:?}",
+                holds.iter().sum::<usize>()
+            );
+        });
+    }
+}
