@@ -10,6 +10,7 @@ mod mistakes;
 mod names;
 mod outages;
 mod recorder;
+mod releases;
 mod subscriber;
 
 use std::collections::BTreeSet;

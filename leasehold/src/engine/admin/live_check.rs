@@ -13,7 +13,7 @@ use futures_util::future::join_all;
 use super::advice::Advice;
 use crate::engine::acquire::call::acquire;
 use crate::engine::release::owned_hold::OwnedHold;
-use crate::engine::release::send::stop_renewal;
+use crate::engine::release::sequence::stop_renewal;
 use crate::engine::send::dispatch::{self, AcquireArgs};
 use crate::engine::spec::hold::HoldSpec;
 use crate::engine::spec::kind::Kind;

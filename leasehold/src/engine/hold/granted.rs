@@ -1,6 +1,6 @@
 //! A granted hold: what this client knows of its lease, and the signal that it has ended.
 
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -28,6 +28,8 @@ pub(crate) struct Hold {
     pub(super) number: u64,
     /// Set just before the release, if the hold is part of a RedLock.
     pub(in crate::engine) quorum_release: OnceLock<Arc<QuorumRelease>>,
+    /// A canceled or failed release is followed by another, which may find the hold gone.
+    pub(in crate::engine) release_has_begun: AtomicBool,
     token: Option<Token>,
     clock: Clock,
     state: Mutex<State>,
@@ -105,6 +107,7 @@ impl Hold {
             spec,
             created_at: now,
             quorum_release: OnceLock::new(),
+            release_has_begun: AtomicBool::new(false),
             number: NEXT_NUMBER.fetch_add(1, Ordering::Relaxed),
             token,
             clock: shared.clock,

@@ -12,7 +12,7 @@ use crate::engine::context::retry::Retry;
 use crate::engine::context::shared::Shared;
 use crate::engine::hold::Hold;
 use crate::engine::release::before_release::{BeforeRelease, OutcomeWrite};
-use crate::engine::release::send::stop_renewal;
+use crate::engine::release::sequence::stop_renewal;
 use crate::engine::send::overdue::{Failure, LeaseRequest};
 use crate::engine::state::Engine;
 use crate::error::{Error, Result};

@@ -4,11 +4,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::FutureExt;
-use tracing::{Instrument, Span};
+use tracing::Instrument;
 
 use super::before_release::OutcomeWrite;
-use super::hand_off::HandOff;
-use super::send::{stop_renewal, submit_granted};
+use super::sequence::Release;
 use crate::engine::context::exit::warn_unreleased_lock;
 use crate::engine::context::reaper::{Cleanup, Work};
 use crate::engine::context::retry::{retry, retry_write};
@@ -18,8 +17,8 @@ use crate::engine::hold::Hold;
 use crate::engine::hold::reentrancy::{Count, ReentrantHold};
 use crate::engine::hold::slot::Releasing;
 use crate::engine::hold::watchdog::Watchdog;
+use crate::engine::send::dispatch;
 use crate::engine::send::replaced::is_replaced;
-use crate::engine::send::{custody, dispatch};
 use crate::engine::spec::hold::HoldSpec;
 use crate::engine::spec::kind::Kind;
 use crate::engine::state::Engine;
@@ -27,8 +26,8 @@ use crate::engine::wait::turns::Turns;
 use crate::error::{Error, Result};
 use crate::model::{Backoff, Timestamp, Ttl};
 use crate::op::reply::Released;
-use crate::store::{Outcome, Purpose, Response};
-use crate::telemetry::{ReleaseOutcome, ReleasedBy, log};
+use crate::store::{Outcome, Response};
+use crate::telemetry::{ReleasedBy, log};
 
 /// The longest scheduled delay between the first and the second repeat of a release.
 const MAX_SECOND_REPEAT_DELAY: Duration = Duration::from_secs(1);
@@ -47,11 +46,14 @@ pub(in crate::engine) fn release_after(
 ) {
     // Count the release before the hold ends: a closed client disconnects when its last hold has
     // ended and no release is pending.
-    let mut release = BackgroundRelease::new(engine, hold.spec.clone(), hold.max_ttl(), in_slot);
-    release.is_held = stop_renewal(engine, hold).is_none();
-    release.hand_off = HandOff::begin(engine, hold, engine.shared.clock.now());
-    release.after = outcome;
-    release.start(engine);
+    let mut task = BackgroundRelease::new(engine, hold.spec.clone(), hold.max_ttl(), in_slot);
+    task.after = outcome;
+    let now = engine.shared.clock.now();
+    let release = Release::begin(engine, hold, ReleasedBy::Reaper, now);
+    task.start(
+        engine,
+        release.unwrap_or_else(|_| Release::after_loss(engine, hold, now)),
+    );
 }
 
 /// Undoes an acquire request whose reply the caller will not use.
@@ -63,7 +65,8 @@ pub(in crate::engine) fn roll_back(
     in_slot: Option<Arc<Releasing>>,
 ) {
     let ttl = spec.initial_ttl();
-    BackgroundRelease::new(engine, spec, ttl, in_slot).start(engine);
+    let release = Release::rollback(&engine.shared, &spec);
+    BackgroundRelease::new(engine, spec, ttl, in_slot).start(engine, release);
 }
 
 struct BackgroundRelease {
@@ -73,9 +76,6 @@ struct BackgroundRelease {
     ttl: Duration,
     watchdog: Arc<Watchdog>,
     turns: Arc<Turns>,
-    /// `false` for a rollback or a lost hold, which must not publish unless it frees the lock.
-    is_held: bool,
-    hand_off: Option<HandOff>,
     after: Option<OutcomeWrite>,
     /// Exists if the hold has an owner.
     in_slot: Option<Arc<Releasing>>,
@@ -95,8 +95,6 @@ impl BackgroundRelease {
             ttl: ttl.as_duration(),
             watchdog: Arc::clone(&engine.watchdog),
             turns: Arc::clone(&engine.turns),
-            is_held: false,
-            hand_off: None,
             after: None,
             in_slot,
             cleanup: Some(cleanup),
@@ -104,66 +102,73 @@ impl BackgroundRelease {
     }
 
     /// Submits the first request. Until its reply, an acquire that finds the lock busy retries.
-    fn start(mut self, engine: &Engine) {
+    fn start(mut self, engine: &Engine, release: Release) {
         let shared = &engine.shared;
-        let deadline = shared.clock.now().after(self.ttl);
-        let span = shared
-            .telemetry
-            .release_span(&self.spec.name, &self.spec.id);
+        let now = shared.clock.now();
         self.set_delayed(self.after.is_some() || !shared.store.executes_at_once());
-        let submit = || self.submit(self.hand_off.as_ref(), deadline);
+        let submit = || self.submit(&release, now.after(self.ttl), true);
         let first = self.after.is_none().then(submit);
-        let run = self.run(first, deadline, span.clone());
+        let span = release.span.clone();
+        let run = self.run(release, first, now);
         shared.reaper.spawn(run.instrument(span));
     }
 
-    async fn run(mut self, first: Option<Response<Released>>, deadline: Timestamp, span: Span) {
+    async fn run(
+        mut self,
+        mut release: Release,
+        first: Option<Response<Released>>,
+        started_at: Timestamp,
+    ) {
         let shared = Arc::clone(&self.shared);
         let has_lease = self.spec.kind.has_lease();
-        let is_confirmed = tokio::select! {
+        let has_ended = tokio::select! {
             biased;
-            is_confirmed = self.finish(first, deadline) => is_confirmed,
+            () = self.send(&mut release, first, started_at) => true,
             // Permits without a lease never expire, so their rollback keeps all of its retries.
             () = close_timeout(&shared), if has_lease => {
                 warn_unreleased_lock(&self.spec.name, &Error::Timeout(shared.call_timeout));
                 false
             }
         };
-        let outcome = if is_confirmed {
-            ReleaseOutcome::Freed
-        } else {
-            ReleaseOutcome::Unconfirmed
-        };
-        let spec = &self.spec;
-        let telemetry = &shared.telemetry;
-        telemetry.released(&span, &spec.name, &spec.id, ReleasedBy::Reaper, outcome);
+        let is_complete = release.finish(&shared, &self.spec, has_ended);
         if let Some(cleanup) = self.cleanup.take()
-            && is_confirmed
+            && is_complete
         {
-            custody::on_release(&shared, spec);
             cleanup.confirm();
         } else if shared.shutdown.check().is_err() {
-            spec.leave_to_recovery();
+            self.spec.leave_to_recovery();
         }
     }
 
-    /// Returns `true` if the store has confirmed the release.
-    async fn finish(&mut self, first: Option<Response<Released>>, deadline: Timestamp) -> bool {
+    async fn send(
+        &mut self,
+        release: &mut Release,
+        first: Option<Response<Released>>,
+        started_at: Timestamp,
+    ) {
         if let Some(outcome) = &self.after {
             outcome.ended().await;
         }
-        let hand_off = self.hand_off.take();
-        let first = first.unwrap_or_else(|| self.submit(hand_off.as_ref(), deadline));
+        let deadline = started_at.after(self.ttl);
+        let first = first.unwrap_or_else(|| self.submit(release, deadline, true));
         let reply = match first.await {
             Outcome::Done(reply) => Some(reply),
-            failed => Box::pin(self.retry(failed, deadline)).await,
+            failed => Box::pin(self.retry(release, failed, started_at)).await,
         };
         self.set_delayed(false);
-        if let Some((hand_off, reply)) = hand_off.zip(reply) {
-            hand_off.on_reply(&self.turns, self.shared.clock, &self.spec.name, reply);
+        self.on_reply(release, reply);
+        if self.spec.in_flight.is_pending() {
+            let reply = self.repeat_for_delayed_acquire(release).await;
+            self.on_reply(release, reply);
         }
-        let repeated = self.spec.in_flight.is_pending() && self.repeat_for_delayed_acquire().await;
-        reply.is_some() || repeated
+    }
+
+    /// Applies the first reply. No caller is left to learn of a loss.
+    fn on_reply(&self, release: &mut Release, reply: Option<Released>) {
+        if let Some(reply) = reply.filter(|_| !release.is_confirmed()) {
+            let (client, in_slot) = ((&*self.shared, &*self.turns), self.in_slot.as_deref());
+            let _ = release.on_reply(client, &self.spec, in_slot, reply);
+        }
     }
 
     fn set_delayed(&mut self, is_delayed: bool) {
@@ -172,31 +177,37 @@ impl BackgroundRelease {
         }
     }
 
-    fn submit(&self, hand_off: Option<&HandOff>, deadline: Timestamp) -> Response<Released> {
+    /// Only the first request hands the lock off, because a local waiter may have it by the next.
+    fn submit(&self, release: &Release, deadline: Timestamp, is_first: bool) -> Response<Released> {
         let mut options = self.spec.options(deadline);
-        options.purpose = Purpose::Release;
         // On a slow link, the reply may take longer than the TTL, and so would that of a retry.
         options.late_reply_until = Some(Timestamp::NEVER);
-        if self.is_held {
-            submit_granted(&self.shared, &self.spec, hand_off, options)
-        } else {
-            dispatch::release(&self.shared.store, &self.spec, options)
-        }
+        release.submit(&self.shared, &self.spec, options, is_first)
     }
 
     /// Retries until the store has replied to a release.
-    async fn retry(&self, failed: Outcome<Released>, mut deadline: Timestamp) -> Option<Released> {
+    async fn retry(
+        &self,
+        release: &Release,
+        failed: Outcome<Released>,
+        started_at: Timestamp,
+    ) -> Option<Released> {
         let clock = self.shared.clock;
+        let mut deadline = started_at.after(self.ttl);
         let mut failed = Some(std::future::ready(failed).left_future());
         let mut has_warned = false;
         let result = loop {
-            let resubmit = || self.submit(None, deadline).right_future();
-            let attempt = || failed.take().unwrap_or_else(resubmit);
+            let resubmit = || self.submit(release, deadline, false).right_future();
+            let on_outcome = |outcome: &_| release.on_outcome(outcome, started_at);
+            let attempt = || failed.take().unwrap_or_else(resubmit).inspect(on_outcome);
             let result = retry_write(&self.shared.store, deadline, attempt).await;
             let error = match &result {
                 Ok(_) | Err(Error::Closed(_)) => break result,
                 Err(error) => error,
             };
+            if is_replaced(&self.shared, &self.spec, error).await {
+                return Some(Released::Gone);
+            }
             if !error.is_retryable() && !has_warned {
                 has_warned = true;
                 log!(
@@ -207,7 +218,7 @@ impl BackgroundRelease {
                     error
                 );
             }
-            if !self.may_outlast_ttl(error) || is_replaced(&self.shared, &self.spec, error).await {
+            if !self.may_outlast_ttl(error) {
                 break result;
             }
             let next_attempt = clock.now().after(Backoff::RETRY.delay(u32::MAX));
@@ -232,23 +243,23 @@ impl BackgroundRelease {
         is_renewed || (may_arrive && error.is_retryable() && self.shared.shutdown.check().is_ok())
     }
 
-    /// Repeats the release a few times, and returns `true` if the last one got a reply.
+    /// Repeats the release a few times, and returns the reply to the last one.
     ///
     /// An acquire that is delayed on an older connection can execute after the first release. The
     /// store kills that connection, but the acquire may run just before, or the server may refuse
     /// `CLIENT KILL`.
-    async fn repeat_for_delayed_acquire(&self) -> bool {
+    async fn repeat_for_delayed_acquire(&self, release: &Release) -> Option<Released> {
         let clock = self.shared.clock;
         let started = clock.now();
         let second_delay = MAX_SECOND_REPEAT_DELAY.min(self.ttl / 3);
         let last_delay = (second_delay * 3).min(self.ttl / 2);
-        let mut confirmed = false;
+        let mut reply = None;
         for delay in [Duration::ZERO, second_delay, last_delay] {
             clock.sleep_until(started.after(delay)).await;
-            let outcome = self.submit(None, self.shared.call_deadline()).await;
-            confirmed = matches!(outcome, Outcome::Done(_));
+            let response = self.submit(release, self.shared.call_deadline(), false);
+            reply = response.await.into_result().ok();
         }
-        confirmed
+        reply
     }
 }
 

@@ -3,9 +3,10 @@
 use std::fs::File;
 use std::sync::Arc;
 
+use super::awaited::release;
 use super::background::{reconcile_in_background, release_after};
 use super::before_release::BeforeRelease;
-use super::send::{release, stop_renewal};
+use super::sequence::stop_renewal;
 use crate::engine::hold::Hold;
 use crate::engine::hold::reentrancy::{Count, ReentrantHold};
 use crate::engine::hold::slot::{Releasing, Slot};

@@ -11,9 +11,8 @@ use super::read::GRACE;
 use super::write;
 use crate::engine::acquire::call::acquire;
 use crate::engine::context::reaper::InFlightGuard;
-use crate::engine::release::hand_off::HandOff;
 use crate::engine::release::owned_hold::OwnedHold;
-use crate::engine::release::send::{on_release_reply, report_release, stop_renewal};
+use crate::engine::release::sequence::Release;
 use crate::engine::send::budget::Budget;
 use crate::engine::spec::request::{AcquireRequest, WaitLimit};
 use crate::engine::spec::value::Ending;
@@ -21,9 +20,10 @@ use crate::engine::state::Engine;
 use crate::error::{Error, Result};
 use crate::model::Timestamp;
 use crate::model::lease::LossReason;
+use crate::op::reply::Released;
 use crate::op::value::{Found, Origin, Update, Write};
 use crate::store::Purpose;
-use crate::telemetry::{in_span, log};
+use crate::telemetry::{ReleasedBy, in_span, log};
 
 /// Dropping it releases the lock.
 pub(crate) struct ValueHold {
@@ -192,27 +192,23 @@ impl Commit {
         let spec = &hold.spec;
         let mut options = spec.options(self.deadline);
         options.purpose = Purpose::Release;
-        if let Some(loss) = stop_renewal(engine, hold) {
-            return Err(loss.into());
-        }
-        let span = shared.telemetry.release_span(&spec.name, &spec.id);
-        let hand_off = HandOff::begin(engine, hold, shared.clock.now());
-        let wake_waiters = || {
-            if let Some(hand_off) = &hand_off {
-                hand_off.on_submitted();
-            }
+        let mut release = Release::begin(engine, hold, ReleasedBy::Caller, shared.clock.now())?;
+        let result = {
+            let wake_waiters = || release.on_submitted();
+            let requests = write::send(engine, &self.op, Some(spec), options, wake_waiters, || ());
+            in_span(&release.span, pin!(requests)).await
         };
-        let requests = write::send(engine, &self.op, Some(spec), options, wake_waiters, || ());
-        let result = in_span(&span, pin!(requests)).await;
-        if let Err(Error::Lost(_)) = result {
-            shared
-                .telemetry
-                .lost(&spec.name, &spec.id, LossReason::NotInStore);
+        let reply = match &result {
+            Ok(reply) => Some(*reply),
+            Err(error) => matches!(error, Error::Lost(_)).then_some(Released::Gone),
+        };
+        if let Some(reply) = reply {
+            // The error of the write also says what has become of the value.
+            let _ = release.on_reply((shared, &engine.turns), spec, None, reply);
         }
-        report_release(shared, &span, spec, result.as_ref().err());
-        on_release_reply(engine, spec, hand_off, result?);
-        spec.unregister();
-        self.hold.owned.disarm();
-        Ok(())
+        if release.finish(shared, spec, result.is_ok()) {
+            self.hold.owned.disarm();
+        }
+        result.map(drop)
     }
 }
