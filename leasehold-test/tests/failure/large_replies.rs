@@ -7,7 +7,7 @@ use leasehold_test::{Server, step};
 /// Returns the error of a call whose script gets this `reply`.
 async fn error_for(reply: String) -> Error {
     let server = Server::start().await;
-    let is_call = |request: &Request| request.words.iter().any(|word| word == "large");
+    let is_call = |request: &Request| request.0.iter().any(|word| word == "large");
     let rule = move |request: &Request| {
         if is_call(request) {
             Handling::Reply(reply.clone())

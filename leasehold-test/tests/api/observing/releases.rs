@@ -15,6 +15,10 @@ enum Way {
 
 const WAYS: [Way; 3] = [Way::Awaited, Way::Dropped, Way::Committed];
 
+async fn capture(script: impl AsyncFnOnce(&Capture)) {
+    isolated_async(async { drop(Capture::run(script).await) }).await;
+}
+
 /// Acquires the lock `name`, runs `meanwhile`, and releases it.
 async fn release(client: &Client, name: &str, way: Way, meanwhile: impl Future<Output = ()>) {
     let guard = client.value_mutex(name).ttl(LONG).lock().await.unwrap();
@@ -35,7 +39,7 @@ async fn outcome(capture: &Capture, name: &str) -> String {
 
 #[tokio::test]
 async fn a_hold_whose_key_is_gone_or_replaced_is_lost_once() {
-    isolated_async(Capture::run(async |capture| {
+    capture(async |capture| {
         let server = Server::start().await;
         let builder = long_timeouts().key_tracking(false);
         let client = builder.connect(&server.url()).await.unwrap();
@@ -51,13 +55,13 @@ async fn a_hold_whose_key_is_gone_or_replaced_is_lost_once() {
         let losses = || capture.traces.named("lost").len();
         eventually("each loss is logged", async || losses() >= 6).await;
         assert_eq!(losses(), 6);
-    }))
+    })
     .await;
 }
 
 #[tokio::test]
 async fn a_denied_publish_is_reported() {
-    isolated_async(Capture::run(async |capture| {
+    capture(async |capture| {
         let server = Server::start().await;
         let () = server
             .query(&["ACL", "SETUSER", "default", "resetchannels"])
@@ -69,13 +73,13 @@ async fn a_denied_publish_is_reported() {
             assert_eq!(outcome(capture, name).await, "freed");
             capture.event("publish_denied", name).await;
         }
-    }))
+    })
     .await;
 }
 
 #[tokio::test]
 async fn a_retry_or_a_rollback_that_finds_nothing_is_no_loss() {
-    isolated_async(Capture::run(async |capture| {
+    capture(async |capture| {
         let server = Server::start().await;
         let proxy = Proxy::start(server.port()).await;
         let client = long_timeouts().connect(&proxy.url()).await.unwrap();
@@ -112,6 +116,6 @@ async fn a_retry_or_a_rollback_that_finds_nothing_is_no_loss() {
         }
         assert_eq!(outcome(capture, "unsent").await, "freed");
         assert!(!capture.traces.has("lost", ""));
-    }))
+    })
     .await;
 }
