@@ -1,39 +1,43 @@
 //! The growth of CPU time when a workload becomes ten times as large.
 
+mod multi_lock;
+mod workload;
+
 use std::time::Duration;
 
-use leasehold::{Client, FairMutex, ReadGuard};
-use tokio::task::JoinSet;
+use leasehold::Client;
 use tokio::time::{sleep, timeout};
 
-use crate::contender::join_all;
-use crate::figures::{Spread, column, figure, median_cell, spread_cell};
+use self::workload::{KINDS, Kind, WARM_UP_SIZE, Workload};
+use crate::figures::{Spread, column, figure, median_cell};
 use crate::process;
 use crate::report::{Report, Target};
 use crate::run::{BoxError, Run, select};
 
 const FACTOR: u32 = 10;
 const MAX_RATIO: f64 = 15.0;
-const MAX_ROUNDS: u32 = 5;
+const MAX_ROUNDS: u32 = 3;
 /// The time after which a run counts as failed.
 const TIMEOUT: Duration = Duration::from_secs(60);
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Workload {
-    Readers,
-    FairWaiters,
-    Members,
-    SemaphoreOps,
-}
-
-const WORKLOADS: [(&str, Workload); 4] = [
+const WORKLOADS: [(&str, Workload); 5] = [
     ("concurrent readers", Workload::Readers),
-    ("canceled fair waiters", Workload::FairWaiters),
+    ("canceled fair waiters", Workload::CanceledFairWaiters),
     ("multi-lock members", Workload::Members),
     ("`Semaphore` ops", Workload::SemaphoreOps),
+    ("adoptions", Workload::Adoptions),
 ];
 
-#[derive(Clone, Copy, Debug)]
+type Shape = fn(Kind) -> Workload;
+
+/// The workloads that run for each kind of lock.
+const SHAPES: [(&str, Shape); 3] = [
+    ("holds", Workload::Holds),
+    ("waiters on one lock", Workload::WaitersOnOneLock),
+    ("locks with one waiter", Workload::WaitersOnOwnLocks),
+];
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Store {
     Memory,
     Local,
@@ -49,6 +53,8 @@ const STORES: [(&str, Store); 3] = [
 /// One workload on one store.
 struct Case {
     label: String,
+    /// The label without the store.
+    name: String,
     workload: Workload,
     store: Store,
     /// The CPU time of the small and the large run in each round, in milliseconds.
@@ -60,15 +66,23 @@ struct Case {
 pub(crate) async fn measure(run: &Run, report: &mut Report, filter: &str) -> Result<(), BoxError> {
     // The local store needs one descriptor per hold.
     process::raise_descriptor_limit()?;
-    let cases = WORKLOADS.into_iter().flat_map(|(name, workload)| {
-        STORES.map(|(store_name, store)| Case {
-            label: format!("{name}, {store_name}"),
-            workload,
-            store,
-            rounds: vec![],
-            error: None,
-        })
+    let for_each_kind = SHAPES.into_iter().flat_map(|(shape, workload)| {
+        KINDS.map(|(name, kind)| (format!("{shape}, {name}"), workload(kind)))
     });
+    let workloads = WORKLOADS.map(|(name, workload)| (name.to_owned(), workload));
+    let cases = workloads
+        .into_iter()
+        .chain(for_each_kind)
+        .flat_map(|(name, workload)| {
+            STORES.map(|(store_name, store)| Case {
+                label: format!("{name}, {store_name}"),
+                name: name.clone(),
+                workload,
+                store,
+                rounds: vec![],
+                error: None,
+            })
+        });
     let mut cases = select(cases, |case| &case.label, filter)?;
     for _ in 0..run.rounds.min(MAX_ROUNDS) {
         for case in cases.iter_mut().filter(|case| case.error.is_none()) {
@@ -76,42 +90,56 @@ pub(crate) async fn measure(run: &Run, report: &mut Report, filter: &str) -> Res
         }
     }
 
-    let caption = "CPU time of the client and the server together, at two sizes of a workload.";
-    let columns = ["Sizes", "Small (ms)", "Large (ms)", "Ratio (min–max)"];
-    report.table("Scaling", caption, "Workload", &columns);
-    for case in &cases {
-        let sizes = [case.size(), case.size() * FACTOR].map(|size| figure(size.into()));
-        let cells = [
-            sizes.join(" / "),
-            median_cell(case.rounds.iter().map(|(small, _)| *small)),
-            median_cell(case.rounds.iter().map(|(_, large)| *large)),
-            spread_cell(&case.ratios()),
-        ];
-        report.row(&case.label, &cells);
+    add_table(report, &cases);
+    let median = |case: &&Case| Spread::of(&case.ratios()).map_or(f64::INFINITY, |all| all.median);
+    if let Some(worst) = cases.iter().max_by(|a, b| median(a).total_cmp(&median(b))) {
+        let metric = format!("CPU for {FACTOR} × the size (worst case: {})", worst.label);
+        report.target(&metric, Target::AtMost(MAX_RATIO), &worst.ratios());
     }
-    for case in &cases {
+    if cases.iter().any(|case| case.workload == Workload::Members) {
+        multi_lock::measure(run, report).await?;
+    }
+    Ok(())
+}
+
+fn add_table(report: &mut Report, cases: &[Case]) {
+    let caption = format!(
+        "The ratio of the CPU time for {FACTOR} times the size, of the client and the server \
+         together. In parentheses are the larger size, and its CPU time in ms."
+    );
+    let columns = ["In-memory store", "Local store", "Redis"];
+    report.table("Scaling", &caption, "Workload", &columns);
+    for row in cases.chunk_by(|a, b| a.workload == b.workload) {
+        let cells = STORES.map(|(_, store)| {
+            let case = row.iter().find(|case| case.store == store);
+            case.map_or_else(|| "–".to_owned(), Case::cell)
+        });
+        report.row(&row[0].name, &cells);
+    }
+    for case in cases {
         if let Some(error) = &case.error {
             report.note(&format!("The run with {} failed: {error}", case.label));
         }
     }
-    let median = |case: &Case| Spread::of(&case.ratios()).map_or(f64::INFINITY, |all| all.median);
-    for stores in cases.chunk_by(|a, b| a.workload == b.workload) {
-        if let Some(worst) = stores.iter().max_by(|a, b| median(a).total_cmp(&median(b))) {
-            let metric = format!("CPU for {FACTOR} × the {} (worst store)", worst.label);
-            report.target(&metric, Target::AtMost(MAX_RATIO), &worst.ratios());
-        }
-    }
-    Ok(())
 }
 
 impl Case {
     /// Returns the size of the small run.
     fn size(&self) -> u32 {
         match (self.workload, self.store) {
-            (Workload::Members, _) => 100,
             (_, Store::Local) => 50,
-            _ => 500,
+            (Workload::Members, _) => 20_000,
+            _ => 1_000,
         }
+    }
+
+    fn cell(&self) -> String {
+        format!(
+            "{} ({}: {})",
+            median_cell(self.ratios().into_iter()),
+            figure((self.size() * FACTOR).into()),
+            median_cell(self.rounds.iter().map(|(_, large)| *large))
+        )
     }
 
     /// Returns the ratio in each round, or nothing if a run failed.
@@ -153,65 +181,11 @@ impl Case {
             tokio::spawn(timeout(TIMEOUT, workload))
         };
         // One-time costs such as loading scripts would inflate the small run and lower the ratio.
-        spawn(2).await???;
+        spawn(WARM_UP_SIZE).await???;
         let before = total().await?;
         spawn(size).await???;
         let cpu = total().await? - before;
         client.close().await;
         Ok(cpu / 1e3)
-    }
-}
-
-impl Workload {
-    async fn run(self, client: Client, name: String, size: u32) -> Result<(), BoxError> {
-        match self {
-            Self::Readers => {
-                let read = |_| {
-                    let lock = client.rw_lock(&name);
-                    async move { lock.read().await }
-                };
-                let guards = join_all((0..size).map(read).collect()).await?;
-                join_all(guards.into_iter().map(ReadGuard::release).collect()).await?;
-            }
-            Self::FairWaiters => {
-                let mutex = client.fair_mutex(&name);
-                let guard = mutex.lock().await?;
-                let wait = |_| {
-                    let mutex = mutex.clone();
-                    async move { mutex.lock().await }
-                };
-                let mut waiters: JoinSet<_> = (0..size).map(wait).collect();
-                await_queue_length(&mutex, size.into()).await?;
-                waiters.shutdown().await;
-                await_queue_length(&mutex, 0).await?;
-                guard.release().await?;
-            }
-            Self::Members => {
-                let names = (0..size).map(|member| format!("{name}:{member}"));
-                client.multi_lock(names).lock().await?.release().await?;
-            }
-            Self::SemaphoreOps => {
-                let semaphore = client.semaphore(&name);
-                semaphore.try_set_permits(1).await?;
-                for _ in 0..size {
-                    semaphore.acquire().await?;
-                    semaphore.release().await?;
-                }
-                semaphore.delete().await?;
-            }
-        }
-        Ok(())
-    }
-}
-
-/// Polls until the queue has `length` waiters. Polls are rare because their CPU time is counted.
-async fn await_queue_length(mutex: &FairMutex, length: u64) -> Result<(), BoxError> {
-    let mut interval = Duration::from_millis(25);
-    loop {
-        sleep(interval).await;
-        if mutex.status().await?.map(|status| status.waiting) == Some(length) {
-            return Ok(());
-        }
-        interval = (interval * 2).min(Duration::from_millis(400));
     }
 }
