@@ -1,9 +1,8 @@
-//! The time that a multi-lock takes, and its progress beside others.
+//! The time that a multi-lock takes, and the size of its scripts.
 
 use std::time::Duration;
 
-use futures_util::future::join_all;
-use leasehold_sim::sim::time::{now, sleep, timeout};
+use leasehold_sim::sim::time::{now, sleep};
 use leasehold_sim::{Client, Member, MultiLock, Wire};
 
 use super::support::{App, millis, secs};
@@ -82,19 +81,19 @@ fn a_waiting_call_holds_no_later_member() {
         let server = Server::start("").await;
         let connect = async || App::connect(Client::builder(), &server.url()).await;
         let (app, other) = (connect().await, connect().await);
-        let [first, middle, last] = ["a", "b", "c"].map(|name| other.client.mutex(name));
-        let locks = MultiLock::of(["0", "a", "b", "c"].map(|name| app.client.mutex(name).fenced()));
-        let (first, middle) = (first.lock().await.unwrap(), middle.lock().await.unwrap());
-        let waiting = app.host.spawn(async move { locks.lock().await });
+        let members = ["a", "b", "c", "d"].map(|name| app.client.mutex(name).fenced());
+        let lock = async |name| other.client.mutex(name).lock().await.unwrap();
+        let (b, c) = (lock("b").await, lock("c").await);
+        let waiting = app
+            .host
+            .spawn(async move { MultiLock::of(members).lock().await });
         sleep(secs(1)).await;
-        first.release().await.unwrap();
-        while !server.has_key("0").await {
-            sleep(millis(1)).await;
-        }
-        sleep(millis(5)).await;
-        assert!(server.has_key("a").await);
-        assert!(!last.is_locked().await.unwrap());
-        middle.release().await.unwrap();
+        assert!(!server.has_key("a").await && !server.has_key("d").await);
+        b.release().await.unwrap();
+        sleep(millis(1)).await;
+        assert!(server.has_key("a").await && server.has_key("b").await);
+        assert!(!server.has_key("d").await);
+        c.release().await.unwrap();
         assert_eq!(waiting.await.unwrap().unwrap().holds().len(), 4);
     });
 }
@@ -115,54 +114,4 @@ fn no_script_has_more_than_a_thousand_locks() {
         assert!(scripts[0].starts_with("calls=1,"), "{scripts:?}");
         assert!(scripts[1].starts_with("calls=3,"), "{scripts:?}");
     });
-}
-
-/// Returns how many holds each of six clients gets in 10 s. Each needs `size` of `total` locks.
-async fn contend(size: usize, total: usize, hold_time: Duration) -> Vec<usize> {
-    let servers = Deployment::start(Topology::Cluster, "").await;
-    let names = Vec::from_iter(names(total));
-    let run = async |index: usize| {
-        let app = App::connect(Client::builder(), &servers.urls()[0]).await;
-        let _distant = app.impair(Effect::Delay(millis(2)));
-        let mut random = leasehold_test::Random::fixed(index as u64);
-        let mut holds = 0;
-        let work = async {
-            loop {
-                let mut members = names.clone();
-                while members.len() > size {
-                    let index = random.between(0, members.len() as u64);
-                    members.swap_remove(usize::try_from(index).unwrap());
-                }
-                let guard = app.client.multi_lock(members).lock().await.unwrap();
-                sleep(hold_time).await;
-                guard.release().await.unwrap();
-                holds += 1;
-            }
-        };
-        let _ = timeout(secs(10), work).await;
-        holds
-    };
-    join_all((0..6).map(run)).await
-}
-
-#[test]
-fn callers_with_overlapping_sets_all_make_progress() {
-    for (size, total, hold) in [
-        (2, 4, 5),
-        (3, 6, 5),
-        (3, 6, 0),
-        (3, 20, 5),
-        (5, 10, 5),
-        (5, 10, 50),
-        (5, 40, 5),
-        (20, 100, 5),
-    ] {
-        simulate(async move {
-            let holds = contend(size, total, millis(hold)).await;
-            println!(
-                "OVERLAP {size} {total} {hold}: {} {holds:?}",
-                holds.iter().sum::<usize>()
-            );
-        });
-    }
 }

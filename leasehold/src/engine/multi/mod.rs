@@ -39,7 +39,7 @@ const HOLD_AND_WAIT: Backoff =
 const ROUND_BACKOFF: Backoff =
     Backoff::exponential(Duration::from_millis(2), Duration::from_millis(100), 2);
 /// A busy lock wastes the tries of all later locks in its batch. Once a call has met one, its batches
-/// start at this size, and grow by this factor.
+/// start with one lock, and grow by this factor.
 const BATCH_GROWTH: usize = 4;
 
 /// One lock of a MultiLock, or several mutexes that one request can acquire.
@@ -89,13 +89,11 @@ impl Member {
         })
     }
 
-    async fn acquire(&self, limit: WaitLimit) -> StepResult {
+    async fn acquire(&self, limit: WaitLimit) -> Result<Option<Vec<OwnedHold>>, AcquireError> {
         let grant = acquire_one(&self.engine, &self.request, limit).await?;
         Ok(grant.map(|grant| std::iter::once(grant.hold).chain(grant.extra).collect()))
     }
 }
-
-type StepResult = Result<Option<Vec<OwnedHold>>, AcquireError>;
 
 /// The mutexes that one request can acquire have equal keys.
 #[derive(PartialEq, Eq, Hash)]
@@ -300,34 +298,37 @@ impl MultiAcquisition {
     /// Acquires the steps other than `blocked_on`. Returns `None` if all locks are then held.
     async fn acquire_others(&mut self) -> Result<Option<RoundFailure>, AcquireError> {
         let is_contended = self.failed_rounds > 0;
-        let mut size = if is_contended {
-            BATCH_GROWTH
-        } else {
-            MAX_LOCKS
-        };
-        let mut next = 0;
+        let (mut next, mut size) = (0, if is_contended { 1 } else { MAX_LOCKS });
         while next < self.steps.len() {
+            if next == self.blocked_on {
+                next += 1;
+                continue;
+            }
             let batch = self.batch(next, size);
+            let waits = size == 1 && self.may_hold_and_wait(next);
             (next, size) = (batch.end, (size * BATCH_GROWTH).min(MAX_LOCKS));
-            let index = match self.try_steps(batch).await? {
+            let index = match self.acquire_steps(batch, waits).await? {
                 None => continue,
                 Some(RoundFailure::Busy(index)) => index,
                 failure => return Ok(failure),
             };
             self.check_not_held_here(&self.steps[index]).await?;
-            if !(is_contended && index > self.blocked_on && self.may_wait()) {
+            if waits || !self.may_hold_and_wait(index) {
                 return Ok(Some(RoundFailure::Busy(index)));
             }
-            if let Some(failure) = self.wait_for_step(index).await? {
-                return Ok(Some(failure));
-            }
-            (next, size) = (index + 1, BATCH_GROWTH);
+            self.release_from(index).await;
+            (next, size) = (index, 1);
         }
         if is_contended {
             self.extend_fixed_leases().await;
         }
         let has_expired = self.holds().any(|held| held.hold().has_ended());
         Ok(has_expired.then_some(RoundFailure::Expired))
+    }
+
+    /// Returns `true` if the round may wait for the step `index` once it has released the later ones.
+    fn may_hold_and_wait(&self, index: usize) -> bool {
+        self.failed_rounds > 0 && index > self.blocked_on && self.may_wait()
     }
 
     fn holds(&self) -> impl Iterator<Item = &OwnedHold> {
@@ -344,51 +345,43 @@ impl MultiAcquisition {
         start..start + steps.count().max(1)
     }
 
-    /// Tries the missing steps of `batch` concurrently. Once all have a result, returns the failure of
-    /// the first that was not granted.
-    async fn try_steps(
+    /// Acquires the missing steps of `batch` concurrently. Once all have a result, returns the failure
+    /// of the first that was not granted. Only a batch of one step `waits`, and only briefly.
+    async fn acquire_steps(
         &mut self,
         batch: Range<usize>,
+        waits: bool,
     ) -> Result<Option<RoundFailure>, AcquireError> {
-        let retry = self.budget.remaining(self.clock.now());
+        let limit = if waits {
+            debug_assert_eq!(batch.len(), 1);
+            self.wait_limit(HOLD_AND_WAIT.delay(self.failed_rounds - 1))
+        } else {
+            let retry = self.budget.remaining(self.clock.now());
+            WaitLimit::NoWait { retry }
+        };
         let missing = Vec::from_iter(batch.filter(|index| *index != self.blocked_on));
-        let try_step = |index: &usize| self.steps[*index].acquire(WaitLimit::NoWait { retry });
-        let results = join_all(missing.iter().map(try_step)).await;
-        let mut first_failure = Ok(None);
+        let results = join_all(
+            missing
+                .iter()
+                .map(|index| self.steps[*index].acquire(limit)),
+        )
+        .await;
+        let mut first_failure = None;
         for (index, result) in missing.into_iter().zip(results) {
-            let failure = self.on_result(index, result);
-            if let Ok(None) = first_failure {
-                first_failure = failure;
-            }
+            let failure = match result {
+                Ok(Some(holds)) => {
+                    self.held.insert(index, holds);
+                    continue;
+                }
+                Ok(None) => Ok(RoundFailure::Busy(index)),
+                Err(AcquireError::Other(error)) if error.is_retryable() => {
+                    Ok(RoundFailure::Unavailable(index, error))
+                }
+                Err(error) => Err(error),
+            };
+            first_failure.get_or_insert(failure);
         }
-        first_failure
-    }
-
-    /// Waits briefly for a busy step, while keeping only the earlier ones.
-    async fn wait_for_step(&mut self, index: usize) -> Result<Option<RoundFailure>, AcquireError> {
-        self.release_from(index).await;
-        let limit = self.wait_limit(HOLD_AND_WAIT.delay(self.failed_rounds - 1));
-        let result = self.steps[index].acquire(limit).await;
-        self.on_result(index, result)
-    }
-
-    /// Keeps the holds of a granted step, or returns why it has failed.
-    fn on_result(
-        &mut self,
-        index: usize,
-        result: StepResult,
-    ) -> Result<Option<RoundFailure>, AcquireError> {
-        match result {
-            Ok(Some(holds)) => {
-                self.held.insert(index, holds);
-                Ok(None)
-            }
-            Ok(None) => Ok(Some(RoundFailure::Busy(index))),
-            Err(AcquireError::Other(error)) if error.is_retryable() => {
-                Ok(Some(RoundFailure::Unavailable(index, error)))
-            }
-            Err(error) => Err(error),
-        }
+        first_failure.transpose()
     }
 
     /// Fails if `busy` is held by this very call, through another client of the same store. Further
