@@ -5,7 +5,7 @@
 use std::net::{IpAddr, SocketAddr};
 
 use super::dial::{Destination, Endpoint};
-use super::master::temporary_key;
+use super::temporary_key::temporary_key;
 use crate::store::redis::error;
 use crate::store::redis::io::dialect::Dialect;
 use crate::store::redis::io::handle::Handle;

@@ -15,8 +15,9 @@ use super::identity::Identity;
 use super::login_error::combine;
 use super::membership::Expected;
 use super::negotiation::RawConnection;
+use super::temporary_key::temporary_key;
 use crate::error::{Error, Refusal, Result};
-use crate::model::{ClientId, Timestamp};
+use crate::model::Timestamp;
 use crate::op::Operation;
 use crate::op::record::WriteRecord;
 use crate::store::redis::error;
@@ -24,7 +25,7 @@ use crate::store::redis::io::codec::Pushes;
 use crate::store::redis::io::handle::Handle;
 use crate::store::redis::pubsub_mode::PubSubMode;
 use crate::store::redis::reply::{info_fields, string};
-use crate::store::redis::resp::{Commands, Value, cmd};
+use crate::store::redis::resp::{Commands, Value};
 use crate::store::redis::script;
 use crate::store::redis::script::ScriptMode;
 use crate::store::{Clock, SharedClientInfo};
@@ -224,18 +225,6 @@ pub(crate) fn parse_peer(reply: &Value) -> Option<Peer> {
         // A restarted server reuses IDs, and all clients of a Unix socket have the address `PATH:0`.
         address: field("addr").filter(|address| !address.ends_with(":0"))?,
     })
-}
-
-/// The lifetime of the temporary key in seconds, in case the client cannot delete it.
-const PROBE_KEY_TTL_SECS: &str = "60";
-
-/// Returns the commands that create and delete a new key, optionally with a hash tag.
-pub(crate) fn temporary_key(tag: Option<&str>) -> (Commands, Commands) {
-    // The documented ACL allows this prefix, for client records.
-    let tag = tag.map(|tag| format!("{{{tag}}}:")).unwrap_or_default();
-    let key = format!("leasehold:client:{tag}{}", ClientId::random());
-    let create = cmd(&["SET", &key, "1", "NX", "EX", PROBE_KEY_TTL_SECS]);
-    (create, cmd(&["DEL", &key]))
 }
 
 /// A host that accepts writes, or reports that it is a master.

@@ -16,3 +16,4 @@ pub(super) mod probe;
 pub(super) mod reauth;
 mod resolver;
 pub(super) mod settings;
+pub(super) mod temporary_key;

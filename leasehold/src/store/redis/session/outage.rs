@@ -8,7 +8,7 @@ use std::time::Duration;
 use super::connection::Connection;
 use crate::model::Timestamp;
 use crate::store::Clock;
-use crate::store::redis::connect::master::temporary_key;
+use crate::store::redis::connect::temporary_key::temporary_key;
 use crate::store::redis::error::{self, Subject};
 use crate::store::redis::io::lanes::Priority;
 use crate::store::redis::resp::Value;
