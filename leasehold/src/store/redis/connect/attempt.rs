@@ -13,7 +13,7 @@ use futures_util::StreamExt;
 use futures_util::future::{BoxFuture, join};
 use futures_util::stream::FuturesUnordered;
 
-use super::dial::{Destination, Endpoint, Stage};
+use super::dial::{Destination, Endpoint, Stage, Transport};
 use super::last_address::LastAddress;
 use super::negotiation::RawConnection;
 use super::resolver;
@@ -36,23 +36,53 @@ pub(crate) type Handshake<T> = for<'a> fn(&'a Endpoint, &'a Handle) -> BoxFuture
 /// Accepts every server.
 pub(crate) const NO_HANDSHAKE: Handshake<()> = |_, _| Box::pin(async { Ok(()) });
 
-pub(super) struct Attempt<'a, T> {
-    pub(super) endpoint: &'a Endpoint,
-    pub(super) credentials: Option<Credentials>,
+struct Attempt<'a, T> {
+    endpoint: &'a Endpoint,
+    credentials: Option<Credentials>,
     /// All connections of the attempt can share this, because none gets a push during its setup.
-    pub(super) pushes: Pushes,
-    pub(super) handshake: Handshake<T>,
-    pub(super) deadline: Timestamp,
+    pushes: Pushes,
+    handshake: Handshake<T>,
+    deadline: Timestamp,
 }
 
 /// The error of one address, and how far its connection got.
-pub(super) struct Failure {
+struct Failure {
     stage: Stage,
-    pub(super) error: Error,
+    error: Error,
+}
+
+impl Endpoint {
+    /// Connects and authenticates, then runs `handshake` within the same timeout.
+    pub(crate) async fn dial<T>(
+        &self,
+        pushes: Pushes,
+        handshake: Handshake<T>,
+    ) -> Result<(RawConnection, T)> {
+        let attempt = self.attempt(pushes, handshake).await?;
+        match &self.transport {
+            Transport::Tcp { address, .. } => attempt.connect_by_name(address).await,
+            Transport::Unix(path) => {
+                let connected = attempt.connect(Destination::Unix(path), None).await;
+                connected.map_err(|failure| failure.error)
+            }
+        }
+    }
+
+    /// Starts the connect timeout, and fetches the credentials.
+    async fn attempt<T>(&self, pushes: Pushes, handshake: Handshake<T>) -> Result<Attempt<'_, T>> {
+        let deadline = Clock::Boot.now().after(self.connect_timeout);
+        Ok(Attempt {
+            endpoint: self,
+            credentials: self.login.credentials(deadline).await?,
+            pushes,
+            handshake,
+            deadline,
+        })
+    }
 }
 
 impl<T> Attempt<'_, T> {
-    pub(super) async fn connect_by_name(&self, name: &Address) -> Result<(RawConnection, T)> {
+    async fn connect_by_name(&self, name: &Address) -> Result<(RawConnection, T)> {
         let while_overdue = async {
             // The name may have left a master that still accepts writes, so an answer gets the time
             // of a whole attempt.
@@ -151,7 +181,7 @@ impl<T> Attempt<'_, T> {
     }
 
     /// Logs in at one address, and runs the handshake if the server has the `expected` store.
-    pub(super) async fn connect(
+    async fn connect(
         &self,
         destination: Destination<'_>,
         expected: Option<&LastAddress>,

@@ -1,4 +1,4 @@
-//! Opens a connection: DNS, TCP, TLS and authentication, all within the connect timeout.
+//! The endpoint of a server, and the steps that open one connection to it: TCP, TLS and the login.
 
 use std::fmt;
 use std::net::SocketAddr;
@@ -11,7 +11,6 @@ use tokio::runtime;
 
 use super::address_choice::AddressChoice;
 use super::address_map::AddressMap;
-use super::attempt::{Attempt, Handshake};
 use super::last_address::LastAddress;
 use super::login_error::LoginError;
 use super::membership::Expected;
@@ -38,8 +37,8 @@ const ROTATION_GRACE: Duration = Duration::from_secs(10);
 /// A server's address, and the settings for connecting to it. `Debug` omits the password.
 #[derive(Clone)]
 pub(crate) struct Endpoint {
-    transport: Transport,
-    login: Login,
+    pub(super) transport: Transport,
+    pub(super) login: Login,
     database: i64,
     pub(crate) connect_timeout: Duration,
     pub(crate) response_timeout: Duration,
@@ -84,7 +83,7 @@ pub(super) enum Stage {
 }
 
 #[derive(Clone)]
-enum Transport {
+pub(super) enum Transport {
     Tcp { address: Address, tls: Option<Tls> },
     Unix(PathBuf),
 }
@@ -179,38 +178,6 @@ impl Endpoint {
             (Transport::Unix(one), Transport::Unix(other)) => one == other,
             _ => self.address() == other.address(),
         }
-    }
-
-    /// Connects and authenticates, then runs `handshake` within the same timeout.
-    pub(crate) async fn dial<T>(
-        &self,
-        pushes: Pushes,
-        handshake: Handshake<T>,
-    ) -> Result<(RawConnection, T)> {
-        let attempt = self.attempt(pushes, handshake).await?;
-        match &self.transport {
-            Transport::Tcp { address, .. } => attempt.connect_by_name(address).await,
-            Transport::Unix(path) => {
-                let connected = attempt.connect(Destination::Unix(path), None).await;
-                connected.map_err(|failure| failure.error)
-            }
-        }
-    }
-
-    /// Starts the connect timeout, and fetches the credentials.
-    pub(super) async fn attempt<T>(
-        &self,
-        pushes: Pushes,
-        handshake: Handshake<T>,
-    ) -> Result<Attempt<'_, T>> {
-        let deadline = Clock::Boot.now().after(self.connect_timeout);
-        Ok(Attempt {
-            endpoint: self,
-            credentials: self.login.credentials(deadline).await?,
-            pushes,
-            handshake,
-            deadline,
-        })
     }
 
     pub(super) fn last_address(&self) -> Option<LastAddress> {
