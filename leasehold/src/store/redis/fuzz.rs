@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use super::address::Address;
 use super::connect::address_map::AddressMap;
-use super::connect::master;
+use super::connect::handshake;
 use super::error::{self, Redirect};
 use super::reply::{info_fields, pairs, string};
 use super::resp::{self, Decoder, ServerError, Value, cmd};
@@ -72,7 +72,11 @@ pub(crate) fn replies(input: &[u8]) {
     let replies = decode(input);
     for reply in &replies {
         let _ = (parse_address(reply), parse_epoch(reply));
-        let _ = (master::parse_peer(reply), info_fields(reply), pairs(reply));
+        let _ = (
+            handshake::parse_peer(reply),
+            info_fields(reply),
+            pairs(reply),
+        );
         if let Value::ServerError(rejection) = reply {
             let class = error::classify(rejection, "key");
             assert!(class.redirect.is_none() || class.no_effect, "{class:?}");

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use super::connection::Connection;
 use crate::error::Result;
 use crate::model::Timestamp;
-use crate::store::redis::connect::master::Peer;
+use crate::store::redis::connect::handshake::Peer;
 use crate::store::redis::io::lanes::Priority;
 use crate::store::redis::resp::{Commands, Value};
 use crate::sync::Mutex;
