@@ -1,7 +1,11 @@
 //! What a call or a task needs from its client: the store, retries, background work and shutdown.
 
+mod counters;
 pub(super) mod delayed;
+mod diagnosis;
+mod execute;
 pub(super) mod exit;
+mod exit_work;
 pub(super) mod oldest;
 pub(super) mod prune;
 pub(super) mod reaper;

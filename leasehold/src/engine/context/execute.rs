@@ -1,0 +1,55 @@
+//! Runs the requests of a call, with retries, until its deadline or until the client is closed.
+
+use std::pin::{Pin, pin};
+
+use super::retry::retry;
+use super::shared::Shared;
+use crate::error::Result;
+use crate::model::Timestamp;
+use crate::store::{Outcome, Purpose, RequestOptions, Response, Store};
+
+impl Shared {
+    /// Submits a request and retries it until `deadline`. A request that is not idempotent is only
+    /// retried if the store certainly did not execute it.
+    pub(crate) async fn execute_until<T>(
+        &self,
+        deadline: Timestamp,
+        purpose: Purpose,
+        submit: impl Fn(&Store, RequestOptions) -> Response<T>,
+    ) -> Result<T> {
+        let mut options = RequestOptions::new(deadline);
+        options.purpose = purpose;
+        let attempt = || {
+            let response = submit(&self.store, options.clone());
+            let idempotent = response.idempotent;
+            async move {
+                match response.await {
+                    Outcome::Unknown(error) if !idempotent => Outcome::Done(Err(error)),
+                    outcome => outcome.map(Ok),
+                }
+            }
+        };
+        retry(self.clock, deadline, attempt).await?
+    }
+
+    /// Submits a request and retries it until the call timeout, or until the client is closed.
+    pub(crate) async fn execute<T>(
+        &self,
+        submit: impl Fn(&Store, RequestOptions) -> Response<T>,
+    ) -> Result<T> {
+        let call = pin!(self.execute_until(self.call_deadline(), Purpose::Independent, submit));
+        self.call(call).await
+    }
+
+    /// Runs a caller's requests until the client is closed.
+    pub(crate) async fn call<T>(
+        &self,
+        requests: Pin<&mut impl Future<Output = Result<T>>>,
+    ) -> Result<T> {
+        let diagnosis = match self.shutdown.while_open(requests).await {
+            Ok(reply) => return Ok(reply),
+            Err(error) => self.diagnose(error),
+        };
+        Err(diagnosis.await)
+    }
+}
