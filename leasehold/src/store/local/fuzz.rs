@@ -2,7 +2,8 @@
 
 use super::file::Record;
 use super::format::{Header, file_len_for};
-use super::hold::{HoldFileState, release_dead_hold};
+use super::hold::HoldFileState;
+use super::hold::reclaim::release_dead_hold;
 use super::tokens;
 use crate::model::{Name, Now};
 use crate::op::Operation;
