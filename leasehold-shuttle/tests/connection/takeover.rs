@@ -5,13 +5,13 @@ use std::sync::Arc;
 use futures_util::poll;
 use shuttle::future::{JoinHandle, spawn, yield_now};
 
-use crate::driver::{IoDriver, OWNER_TIMEOUT, Owner};
+use crate::driver::{IoDriver, IoOwner, OWNER_TIMEOUT};
 use crate::echo::Echo;
 use crate::explore;
 use crate::sync::{Runtime, time};
 
 /// Runs `application` with the owner while two tasks renew, and then stops the connection.
-async fn renew_during<T>(application: impl AsyncFnOnce(Owner, &Arc<IoDriver>, &Echo) -> T) {
+async fn renew_during<T>(application: impl AsyncFnOnce(IoOwner, &Arc<IoDriver>, &Echo) -> T) {
     let echo = Echo::new();
     let driver = IoDriver::new(echo.clone().task(usize::MAX));
     let owner = driver.new_owner(Runtime::Other);
@@ -48,7 +48,7 @@ async fn run_clock_until(is_done: impl Fn() -> bool) {
 }
 
 /// Polls the owner a few times, as a runtime does that is blocked in between.
-async fn run_briefly(owner: &mut Owner) {
+async fn run_briefly(owner: &mut IoOwner) {
     for _ in 0..3 {
         (0..5).for_each(|_| shuttle::thread::yield_now());
         assert!(poll!(&mut *owner).is_pending());

@@ -20,7 +20,7 @@ use futures_util::future::try_join_all;
 use super::attempt::{accept, prepare, register};
 use super::exchange::{Reply, SendOptions};
 use crate::engine::hold::pending::{PendingHold, Stored};
-use crate::engine::hold::send_queue::{Interrupted, Permit};
+use crate::engine::hold::send_queue::{Interrupted, SendPermit};
 use crate::engine::hold::slot::{Acquiring, Ids, LatestRequest, Releasing, RequestNumber, Slot};
 use crate::engine::recovery;
 use crate::engine::release::background::{release_after, roll_back};
@@ -225,7 +225,7 @@ impl<'a> OwnerCall<'a> {
     /// Raises the count in the store for `entry`.
     async fn increment(
         &mut self,
-        mut permit: Permit<'_>,
+        mut permit: SendPermit<'_>,
         entry: OwnedHold,
         time: RequestTime,
     ) -> Result<Reply, Interrupted> {

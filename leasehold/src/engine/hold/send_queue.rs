@@ -6,9 +6,9 @@
 //!
 //! Invariants:
 //!
-//! - At most one [`Permit`] is valid, and its request is dropped before the next one becomes so.
+//! - At most one [`SendPermit`] is valid, and its request is dropped before the next one becomes so.
 //! - A sender is never preempted while it is being polled. The code between two awaits can
-//!   therefore rely on its permit, provided that every await is one of [`Permit::run`].
+//!   therefore rely on its permit, provided that every await is one of [`SendPermit::run`].
 
 use std::any::Any;
 use std::collections::BTreeMap;
@@ -100,10 +100,10 @@ impl State {
 
 impl SendQueue {
     /// Returns `Err` if the permit is not valid yet.
-    fn take_ticket(&self, patience: Patience) -> Result<Permit<'_>, Permit<'_>> {
+    fn take_ticket(&self, patience: Patience) -> Result<SendPermit<'_>, SendPermit<'_>> {
         let mut state = self.0.lock();
         state.last_ticket += 1;
-        let permit = Permit {
+        let permit = SendPermit {
             queue: self,
             patience: patience.limited(),
             has_succeeded: false,
@@ -125,7 +125,7 @@ impl SendQueue {
         name: &Name,
         time: &mut RequestTime,
         patience: Patience,
-    ) -> Result<Permit<'_>, Interrupted> {
+    ) -> Result<SendPermit<'_>, Interrupted> {
         let permit = match self.take_ticket(patience) {
             Ok(permit) => return Ok(permit),
             Err(permit) => permit,
@@ -156,14 +156,14 @@ impl From<Error> for Interrupted {
 }
 
 /// The right to send.
-pub(in crate::engine) struct Permit<'a> {
+pub(in crate::engine) struct SendPermit<'a> {
     queue: &'a SendQueue,
     has_succeeded: bool,
     patience: Patience,
     ticket: Ticket,
 }
 
-impl Permit<'_> {
+impl SendPermit<'_> {
     async fn wait(&self, shared: &Shared, deadline: &mut Timestamp) -> Result<(), Interrupted> {
         let clock = shared.clock;
         let mut was_queued = false;
@@ -265,7 +265,7 @@ impl Permit<'_> {
     }
 }
 
-impl Drop for Permit<'_> {
+impl Drop for SendPermit<'_> {
     fn drop(&mut self) {
         let mut state = self.queue.0.lock();
         state.queued.remove(&self.ticket);

@@ -64,7 +64,7 @@ enum StandbyState {
 }
 
 /// Polls the I/O until the connection ends or gets another owner.
-pub(crate) struct Owner {
+pub(crate) struct IoOwner {
     driver: Arc<IoDriver>,
     generation: u64,
 }
@@ -92,13 +92,13 @@ impl IoDriver {
     }
 
     /// Replaces the owner with the result, which must be spawned on `runtime`.
-    pub(crate) fn new_owner(self: &Arc<Self>, runtime: Runtime) -> Owner {
+    pub(crate) fn new_owner(self: &Arc<Self>, runtime: Runtime) -> IoOwner {
         let mut state = self.state.lock();
         state.wake_owner();
         state.owner = OwnerState::Scheduled;
         state.owner_runtime = Some(runtime);
         state.generation += 1;
-        Owner {
+        IoOwner {
             driver: Arc::clone(self),
             generation: state.generation,
         }
@@ -151,7 +151,7 @@ impl IoDriver {
     }
 }
 
-impl Future for Owner {
+impl Future for IoOwner {
     type Output = ();
 
     fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<()> {
@@ -168,7 +168,7 @@ impl Future for Owner {
     }
 }
 
-impl Drop for Owner {
+impl Drop for IoOwner {
     fn drop(&mut self) {
         let mut state = self.driver.state.lock();
         if state.generation == self.generation {
