@@ -21,7 +21,9 @@ use super::attempt::{accept, prepare, register};
 use super::exchange::{Reply, SendOptions};
 use crate::engine::hold::pending::{PendingHold, Stored};
 use crate::engine::hold::send_queue::{Interrupted, SendPermit};
-use crate::engine::hold::slot::{Acquiring, Ids, LatestRequest, Releasing, RequestNumber, Slot};
+use crate::engine::hold::slot::{
+    Acquiring, Ids, LatestRequest, OwnerSlot, Releasing, RequestNumber,
+};
 use crate::engine::recovery;
 use crate::engine::release::background::{release_after, roll_back};
 use crate::engine::release::owned_hold::OwnedHold;
@@ -45,7 +47,7 @@ pub(super) struct OwnerCall<'a> {
     engine: &'a Arc<Engine>,
     request: &'a AcquireRequest,
     limit: WaitLimit,
-    slot: Arc<Slot>,
+    slot: Arc<OwnerSlot>,
     role: Role,
     caller: &'a Caller,
     patience: Patience,
@@ -516,7 +518,7 @@ pub(crate) fn check_upgrade(engine: &Engine, owner: &Owner, name: &Name) -> Resu
     check_upgrade_in(engine, &engine.owners.slot(owner, name), name)
 }
 
-fn check_upgrade_in(engine: &Engine, slot: &Slot, name: &Name) -> Result<()> {
+fn check_upgrade_in(engine: &Engine, slot: &OwnerSlot, name: &Name) -> Result<()> {
     let mut ids = slot.ids.lock();
     if ids.holds(Kind::Read) && !ids.holds(Kind::Write) {
         return Err(Error::config(format!(

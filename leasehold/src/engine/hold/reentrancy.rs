@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use super::granted::Hold;
 use super::send_queue::Interrupted;
-use super::slot::Slot;
+use super::slot::OwnerSlot;
 use crate::engine::context::retry::Retry;
 use crate::engine::context::shared::Shared;
 use crate::engine::recovery;
@@ -39,7 +39,7 @@ pub(in crate::engine) enum Count {
 #[derive(Clone)]
 pub(in crate::engine) struct ReentrantHold {
     pub(in crate::engine) hold: Arc<Hold>,
-    pub(in crate::engine) slot: Arc<Slot>,
+    pub(in crate::engine) slot: Arc<OwnerSlot>,
 }
 
 impl ReentrantHold {

@@ -16,7 +16,7 @@
 //!
 //! - A mode has at most one ID that is `Acquiring` or `Held`, and no ID returns to an earlier state.
 //! - An ID that the store may have is listed, unless its guard was forgotten or its release has failed.
-//! - Acquires, increments and decrements are sent only with the permit of [`Slot::requests`]. Final
+//! - Acquires, increments and decrements are sent only with the permit of [`OwnerSlot::requests`]. Final
 //!   releases and rollbacks need none.
 
 use std::collections::HashMap;
@@ -45,16 +45,16 @@ type Key = (Owner, Name);
 
 /// The slots of a client that are in use.
 #[derive(Clone, Default)]
-pub(in crate::engine) struct OwnerTable(Arc<Mutex<HashMap<Key, Weak<Slot>>>>);
+pub(in crate::engine) struct OwnerTable(Arc<Mutex<HashMap<Key, Weak<OwnerSlot>>>>);
 
 impl OwnerTable {
-    pub(in crate::engine) fn slot(&self, owner: &Owner, name: &Name) -> Arc<Slot> {
+    pub(in crate::engine) fn slot(&self, owner: &Owner, name: &Name) -> Arc<OwnerSlot> {
         let key = (owner.clone(), name.clone());
         let mut slots = self.0.lock();
         if let Some(slot) = slots.get(&key).and_then(Weak::upgrade) {
             return slot;
         }
-        let slot = Arc::new(Slot {
+        let slot = Arc::new(OwnerSlot {
             key: key.clone(),
             table: self.clone(),
             requests: SendQueue::default(),
@@ -72,7 +72,7 @@ impl OwnerTable {
 }
 
 /// Calls, guards and releases keep it alive.
-pub(in crate::engine) struct Slot {
+pub(in crate::engine) struct OwnerSlot {
     key: Key,
     table: OwnerTable,
     pub(in crate::engine) requests: SendQueue,
@@ -82,14 +82,14 @@ pub(in crate::engine) struct Slot {
     pub(in crate::engine) changed: Notify,
 }
 
-impl Slot {
+impl OwnerSlot {
     pub(in crate::engine) fn owner(&self) -> &Owner {
         &self.key.0
     }
 }
 
 /// A reply that its sender leaves unread may be a grant, which nobody announces to the other calls.
-impl Contended for Slot {
+impl Contended for OwnerSlot {
     fn blockers(&self, _: Timestamp) -> Option<Vec<Caller>> {
         let mut ids = self.ids.lock();
         ids.is_watched = ids.calls > 1;
@@ -103,7 +103,7 @@ impl Contended for Slot {
     }
 }
 
-impl Drop for Slot {
+impl Drop for OwnerSlot {
     fn drop(&mut self) {
         let mut slots = self.table.0.lock();
         // Another call may already have replaced the entry.
@@ -166,11 +166,11 @@ pub(in crate::engine) struct Releasing {
     spec: HoldSpec,
     /// Another call has found the hold in order to release it, so it was not lost before.
     pub(in crate::engine) was_found: AtomicBool,
-    _slot: Arc<Slot>,
+    _slot: Arc<OwnerSlot>,
 }
 
 impl Releasing {
-    pub(in crate::engine) fn new(slot: &Arc<Slot>, spec: &HoldSpec) -> Arc<Self> {
+    pub(in crate::engine) fn new(slot: &Arc<OwnerSlot>, spec: &HoldSpec) -> Arc<Self> {
         Arc::new(Self {
             spec: spec.clone(),
             was_found: AtomicBool::new(false),

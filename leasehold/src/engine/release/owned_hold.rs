@@ -8,7 +8,7 @@ use super::before_release::BeforeRelease;
 use super::send::{release, stop_renewal};
 use crate::engine::hold::Hold;
 use crate::engine::hold::reentrancy::{Count, ReentrantHold};
-use crate::engine::hold::slot::{Releasing, Slot};
+use crate::engine::hold::slot::{OwnerSlot, Releasing};
 use crate::engine::state::Engine;
 use crate::error::Result;
 use crate::model::Owner;
@@ -26,9 +26,9 @@ enum OnDrop {
     /// The ID of an owner stays in its slot meanwhile.
     Release(Option<Arc<Releasing>>),
     /// Remove one entry, and then release or reconcile.
-    Leave(Arc<Slot>),
+    Leave(Arc<OwnerSlot>),
     /// The entry is removed, but the count in the store may still include it.
-    Reconcile(Arc<Slot>),
+    Reconcile(Arc<OwnerSlot>),
 }
 
 impl OwnedHold {
@@ -42,7 +42,7 @@ impl OwnedHold {
     }
 
     /// Makes this responsible for only one entry, which `slot` has already counted.
-    pub(in crate::engine) fn into_entry(mut self, slot: &Arc<Slot>) -> Self {
+    pub(in crate::engine) fn into_entry(mut self, slot: &Arc<OwnerSlot>) -> Self {
         self.on_drop = OnDrop::Leave(Arc::clone(slot));
         self
     }
@@ -56,14 +56,14 @@ impl OwnedHold {
         self.engine.strip_prefix(self.hold.name())
     }
 
-    fn slot(&self) -> Option<&Arc<Slot>> {
+    fn slot(&self) -> Option<&Arc<OwnerSlot>> {
         match &self.on_drop {
             OnDrop::Leave(slot) => Some(slot),
             OnDrop::Nothing | OnDrop::Release(_) | OnDrop::Reconcile(_) => None,
         }
     }
 
-    pub(in crate::engine) fn reentrant(&self, slot: &Arc<Slot>) -> ReentrantHold {
+    pub(in crate::engine) fn reentrant(&self, slot: &Arc<OwnerSlot>) -> ReentrantHold {
         ReentrantHold {
             hold: Arc::clone(&self.hold),
             slot: Arc::clone(slot),

@@ -26,12 +26,12 @@ pub(crate) struct RecoveryFile {
     file: File,
     path: PathBuf,
     codec: Codec,
-    slots: Mutex<Slots>,
+    slots: Mutex<FileSlots>,
     has_warned: AtomicBool,
 }
 
 #[derive(Default)]
-struct Slots {
+struct FileSlots {
     /// The offsets of the erased slots, by their length.
     free: BTreeMap<usize, Vec<u64>>,
     end: u64,
@@ -39,7 +39,7 @@ struct Slots {
 }
 
 #[derive(Clone, Copy)]
-struct Slot {
+struct FileSlot {
     offset: u64,
     length: usize,
 }
@@ -47,7 +47,7 @@ struct Slot {
 /// The listing of one hold. Dropping it erases it.
 pub(crate) struct Entry {
     file: Arc<RecoveryFile>,
-    slot: Mutex<Option<Slot>>,
+    slot: Mutex<Option<FileSlot>>,
 }
 
 impl RecoveryFile {
@@ -98,11 +98,11 @@ impl RecoveryFile {
         }
     }
 
-    fn write(&self, line: &[u8]) -> io::Result<Slot> {
+    fn write(&self, line: &[u8]) -> io::Result<FileSlot> {
         let (mut slots, length) = (self.slots.lock(), line.len());
         if let Some(offset) = slots.free.get_mut(&length).and_then(Vec::pop) {
             drop(slots);
-            let slot = Slot { offset, length };
+            let slot = FileSlot { offset, length };
             let written = self.file.write_all_at(line, offset);
             // The old contents could complete a partial write.
             return written.map(|()| slot).inspect_err(|_| self.erase(slot));
@@ -115,10 +115,10 @@ impl RecoveryFile {
         // A partial write lacks its line break, and the next one replaces it.
         self.file.write_all_at(line, offset)?;
         slots.end = end;
-        Ok(Slot { offset, length })
+        Ok(FileSlot { offset, length })
     }
 
-    fn erase(&self, Slot { offset, length }: Slot) {
+    fn erase(&self, FileSlot { offset, length }: FileSlot) {
         if let Err(error) = self.file.write_all_at(ERASED, offset) {
             // The hold may pass to another process. Either call invalidates the file permanently.
             let _ = self.file.set_len(0);

@@ -40,7 +40,7 @@ pub(super) struct Queue<T, R>(Mutex<State<T, R>>);
 
 struct State<T, R> {
     lanes: Lanes<Queued<T>>,
-    slots: Slab<Slot<R>>,
+    slots: Slab<ReplySlot<R>>,
     task: TaskState,
     in_flight: usize,
     /// The number of replies that must arrive until the connection is no longer overdue.
@@ -71,7 +71,7 @@ impl TaskState {
     }
 }
 
-enum Slot<R> {
+enum ReplySlot<R> {
     Waiting {
         position: Position,
         caller: Option<Waker>,
@@ -98,7 +98,7 @@ impl<T, R> Queue<T, R> {
         let mut state = self.0.lock();
         let ticket = Some(state.slots.vacant_key());
         let position = state.lanes.push(priority, Queued { ticket, request });
-        let ticket = state.slots.insert(Slot::Waiting {
+        let ticket = state.slots.insert(ReplySlot::Waiting {
             position,
             caller: None,
         });
@@ -145,14 +145,14 @@ impl<T, R> Queue<T, R> {
 
     /// Returns a ticket for a reply that needs no request.
     pub(super) fn push_reply(&self, reply: R) -> Ticket {
-        self.0.lock().slots.insert(Slot::Replied(reply))
+        self.0.lock().slots.insert(ReplySlot::Replied(reply))
     }
 
     /// Waits for a reply, which uses up the ticket.
     pub(super) fn poll_reply(&self, ticket: Ticket, context: &Context<'_>) -> Poll<IoResult<R>> {
         let state = &mut *self.0.lock();
-        let Slot::Waiting { caller, .. } = &mut state.slots[ticket] else {
-            let Slot::Replied(reply) = state.free(ticket) else {
+        let ReplySlot::Waiting { caller, .. } = &mut state.slots[ticket] else {
+            let ReplySlot::Replied(reply) = state.free(ticket) else {
                 unreachable!("an abandoned request has no caller");
             };
             return Poll::Ready(Ok(reply));
@@ -167,8 +167,8 @@ impl<T, R> Queue<T, R> {
     /// Gives up on a reply. Returns `true` if the request will never be written.
     pub(super) fn cancel(&self, ticket: Ticket) -> bool {
         let mut state = self.0.lock();
-        let slot = std::mem::replace(&mut state.slots[ticket], Slot::Abandoned);
-        let Slot::Waiting { position, .. } = slot else {
+        let slot = std::mem::replace(&mut state.slots[ticket], ReplySlot::Abandoned);
+        let ReplySlot::Waiting { position, .. } = slot else {
             state.free(ticket);
             return false;
         };
@@ -253,9 +253,9 @@ impl<T, R> Queue<T, R> {
             state.in_flight -= 1;
             state.overdue = state.overdue.saturating_sub(1);
             let Some(ticket) = ticket else { continue };
-            match std::mem::replace(&mut state.slots[ticket], Slot::Replied(reply)) {
-                Slot::Waiting { caller, .. } => wakers.extend(caller),
-                Slot::Replied(_) | Slot::Abandoned => drop(state.free(ticket)),
+            match std::mem::replace(&mut state.slots[ticket], ReplySlot::Replied(reply)) {
+                ReplySlot::Waiting { caller, .. } => wakers.extend(caller),
+                ReplySlot::Replied(_) | ReplySlot::Abandoned => drop(state.free(ticket)),
             }
         }
         // The replies may have made room for a backlog.
@@ -272,7 +272,7 @@ impl<T, R> Queue<T, R> {
         state.closed.get_or_insert_with(|| Arc::new(cause));
         let mut callers = vec![];
         for (_, slot) in &mut state.slots {
-            if let Slot::Waiting { caller, .. } = slot {
+            if let ReplySlot::Waiting { caller, .. } = slot {
                 callers.extend(caller.take());
             }
         }
@@ -282,7 +282,7 @@ impl<T, R> Queue<T, R> {
 }
 
 impl<T, R> State<T, R> {
-    fn free(&mut self, ticket: Ticket) -> Slot<R> {
+    fn free(&mut self, ticket: Ticket) -> ReplySlot<R> {
         let slot = self.slots.remove(ticket);
         if self.slots.is_empty() && self.slots.capacity() > MAX_IDLE_CAPACITY {
             self.slots = Slab::new();
