@@ -72,7 +72,13 @@ impl Acquisition<'_> {
         let shared = &self.engine.shared;
         if self.position.waiter.is_some() && self.sender.owner().is_some_and(OwnerCall::can_reenter)
         {
-            // The queue must not take the wait for other re-entries for a slow store.
+            // A re-entry must leave the local queue. If it stayed as the head, this could happen:
+            //
+            // 1. This call records in the queue that its request is pending.
+            // 2. It waits behind the owner's other re-entries, which are sent one at a time.
+            // 3. A queued waiter reaches its timeout, and finds that the head has had no reply for
+            //    a long time. It returns a timeout error instead of reporting the lock as busy,
+            //    although the store is replying promptly.
             self.position.waiter = None;
         }
         if let Some(since) = self.position.failing_since() {

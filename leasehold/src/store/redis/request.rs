@@ -417,7 +417,14 @@ impl Request {
     ) -> bool {
         // Without scripts, a lock from a native command could be neither renewed nor released.
         let scripts = target.session.connection.capabilities.script_support;
-        // A hand-off saves more than a native command does, which saves more than other merges.
+        // Only script calls can be merged, so both requests of a hand-off must remain scripts. If
+        // either were a native command, this would happen:
+        //
+        // 1. The release runs alone, and publishes a notification.
+        // 2. The acquire of the next local waiter takes the lock.
+        // 3. Every other waiting client wakes up, and sends a request that finds the lock busy.
+        //
+        // Any other merge only saves the start of a script, and a native command runs no script.
         if self.form == Form::First
             && scripts == ScriptSupport::Confirmed
             && self.options.optimistic
