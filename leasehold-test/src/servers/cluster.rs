@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
+use super::port::CLUSTER_BUS_OFFSET;
 use crate::group::{FAILOVER_TIMEOUT, LONG_DOWN_AFTER, SHORT_DOWN_AFTER, multi_host_url};
-use crate::port::CLUSTER_BUS_OFFSET;
 use crate::{Server, eventually};
 
 const SLOTS: usize = 16_384;

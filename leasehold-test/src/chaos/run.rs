@@ -8,11 +8,12 @@ use tempfile::TempDir;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
+use super::observer;
 use crate::history::event::{nanos, record_stalls};
 use crate::history::{EventKind, History, Log, MACHINE, Tail, Verdict};
 use crate::time::{TEST_TIMEOUT, eventually_within};
 use crate::worker::{COUNTS, LATCH, PERMITS, Plan, SEMAPHORE, Worker};
-use crate::{Deployment, Nemesis, Proxy, Random, Server, observer, soak};
+use crate::{Deployment, Nemesis, Proxy, Random, Server, soak};
 
 /// The number of worker processes.
 const WORKERS: u64 = 3;

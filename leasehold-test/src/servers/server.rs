@@ -12,8 +12,9 @@ use tempfile::TempDir;
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::net::TcpStream;
 
+use crate::process::{self, clock};
 use crate::time::eventually_within;
-use crate::{HANG, Port, clock, process};
+use crate::{HANG, Port};
 
 /// The argument that makes a server a sentinel.
 pub(crate) const SENTINEL: &str = "--sentinel";
