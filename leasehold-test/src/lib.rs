@@ -20,7 +20,6 @@ pub mod scripts;
 mod servers;
 mod tasks;
 pub mod time;
-pub mod timing;
 pub mod tolerant;
 
 pub use app::{App, Blocked};
@@ -55,6 +54,6 @@ pub use servers::test_ca::{self, TestCa};
 pub use servers::topology;
 pub use tasks::{TaskSet, spawn};
 pub use time::{
-    HANG, LONG, PAST_TTL, TTL, WAIT, assert_timed_out, eventually, limit, soak, step, within,
-    within_blocking,
+    self as timing, HANG, LONG, PAST_TTL, TTL, WAIT, assert_timed_out, eventually, limit, soak,
+    step, within, within_blocking,
 };
