@@ -11,6 +11,7 @@
 )]
 
 mod app;
+mod cancel;
 mod chaos;
 mod client;
 mod process;
@@ -23,6 +24,7 @@ pub mod time;
 pub mod tolerant;
 
 pub use app::{App, Blocked};
+pub use cancel::Canceler;
 pub use chaos::history::{self, History};
 pub use chaos::long_holds::{self, LongHolds};
 pub use chaos::nemesis::{self, Nemesis};

@@ -32,8 +32,7 @@ macro_rules! common_mutex_tests {
             waiting::a_timed_out_waiter_does_not_affect_the_next,
             waiting::a_cancelled_waiter_passes_its_wakeup_to_the_next,
             waiting::try_lock_does_not_queue_behind_waiters,
-            waiting::a_dropped_lock_future_leaks_nothing,
-            waiting::a_dropped_release_future_still_releases,
+            waiting::a_dropped_waiter_leaks_nothing,
             waiting::a_release_during_the_subscription_is_not_missed,
             lease::a_fixed_lease_expires,
             lease::a_fixed_lease_is_not_renewed,
@@ -98,7 +97,41 @@ macro_rules! pubsub_mutex_tests {
     };
 }
 
+/// Tests that cancel a pending request. The memory store has none: it replies at the first poll.
+macro_rules! canceled_request_tests {
+    ($run:ident $($store:tt)*) => {
+        $run! {
+            $($store)*
+            waiting::a_dropped_lock_future_leaks_nothing,
+            waiting::a_dropped_release_future_still_releases,
+        }
+    };
+}
+
 common_mutex_tests!(on_all_stores);
+
+mod canceled {
+    use super::waiting;
+    canceled_request_tests!(on local Local;);
+    canceled_request_tests!(on redis Redis;);
+
+    mod fenced {
+        use super::waiting;
+        canceled_request_tests!(on redis Redis Fenced;);
+    }
+
+    mod plain {
+        use super::waiting;
+        canceled_request_tests!(on local Local Plain;);
+        canceled_request_tests!(on redis Redis Plain;);
+    }
+
+    mod fair {
+        use super::waiting;
+        canceled_request_tests!(on local Local Fair;);
+        canceled_request_tests!(on redis Redis Fair;);
+    }
+}
 
 mod pubsub {
     use super::{queries, waiting};

@@ -3,10 +3,11 @@
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use futures_util::FutureExt;
 use leasehold::testing::{Stats, stats};
 use leasehold::{Backoff, Client, MutexGuard, Wait};
 use leasehold_test::timing::{assert_no_timer_wake, at_once, busy_timeout, settles};
-use leasehold_test::{Backend, Kind, Random, eventually, limit, spawn, waiters_parked};
+use leasehold_test::{Backend, Canceler, Kind, Random, eventually, limit, spawn, waiters_parked};
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
@@ -227,49 +228,70 @@ pub(super) async fn try_lock_does_not_queue_behind_waiters(kind: Kind) {
     waiter.await.unwrap().release().await.unwrap();
 }
 
+/// Asserts that `client` has nothing left of `m` after its releases, and that `other` can acquire it.
+async fn assert_left_nothing(client: &Client, other: &Client) {
+    eventually("no release is pending", async || stats(client).owed == 0).await;
+    assert_no_leaks(client);
+    let free = other.mutex("m").try_lock().await.unwrap();
+    free.expect("the lock is free").release().await.unwrap();
+}
+
+pub(super) async fn a_dropped_waiter_leaks_nothing(kind: Kind) {
+    let store = Backend::start(kind).await;
+    let (one, two) = store.clients().await;
+    let mut random = Random::seeded("a_dropped_waiter_leaks_nothing");
+    for _ in 0..10 {
+        let guard = one.mutex("m").lock().await.unwrap();
+        let delay = random.up_to(Duration::from_millis(3));
+        let result = tokio::time::timeout(delay, two.mutex("m").lock()).await;
+        assert!(result.is_err(), "{result:?}");
+        guard.release().await.unwrap();
+        assert_left_nothing(&two, &one).await;
+    }
+}
+
 pub(super) async fn a_dropped_lock_future_leaks_nothing(kind: Kind) {
     let store = Backend::start(kind).await;
     let (one, two) = store.clients().await;
+    let mutex = two.mutex("m");
+    assert!(mutex.lock().now_or_never().is_none());
+    assert_left_nothing(&two, &one).await;
+
     let mut random = Random::seeded("a_dropped_lock_future_leaks_nothing");
-    for round in 0..20 {
-        // Every other round the lock is busy, so that a waiter is dropped.
-        let guard = match round % 2 {
-            0 => None,
-            _ => Some(one.mutex("m").lock().await.unwrap()),
-        };
-        let mutex = two.mutex("m");
+    let canceler = Canceler::default();
+    for _ in 0..12 {
         let delay = random.up_to(Duration::from_millis(3));
-        let taken = tokio::time::timeout(delay, mutex.lock()).await;
-        if let Ok(got) = taken {
-            assert!(guard.is_none());
-            got.unwrap().release().await.unwrap();
+        if let Some(guard) = canceler.run(delay, mutex.lock()).await {
+            guard.unwrap().release().await.unwrap();
         }
-        if let Some(guard) = guard {
-            guard.release().await.unwrap();
-        }
-        eventually("no release is pending", async || stats(&two).owed == 0).await;
-        assert_no_leaks(&two);
-        let free = one.mutex("m").try_lock().await.unwrap();
-        free.expect("the lock is free").release().await.unwrap();
+        assert_left_nothing(&two, &one).await;
     }
+    canceler.assert_canceled();
 }
 
 pub(super) async fn a_dropped_release_future_still_releases(kind: Kind) {
     let store = Backend::start(kind).await;
     let (one, two) = store.clients().await;
+    let assert_released = async || {
+        let guard = two.mutex("m").try_lock_for(at_once(kind)).await.unwrap();
+        let guard = guard.expect("the lock was released");
+        guard.release().await.unwrap();
+    };
+    let guard = one.mutex("m").lock().await.unwrap();
+    assert!(guard.release().now_or_never().is_none());
+    assert_released().await;
+
     let mut random = Random::seeded("a_dropped_release_future_still_releases");
-    for _ in 0..10 {
+    let canceler = Canceler::default();
+    for _ in 0..12 {
         let guard = one.mutex("m").lock().await.unwrap();
         let delay = random.up_to(Duration::from_millis(1));
-        let _ = tokio::time::timeout(delay, guard.release()).await;
-        let wait = at_once(kind);
-        let guard = two.mutex("m").try_lock_for(wait).await.unwrap();
-        guard
-            .expect("the lock was released")
-            .release()
-            .await
-            .unwrap();
+        if let Some(released) = canceler.run(delay, guard.release()).await {
+            released.unwrap();
+        }
+        assert_released().await;
     }
+    canceler.assert_canceled();
 }
 
 pub(super) async fn a_release_during_the_subscription_is_not_missed(kind: Kind) {

@@ -4,8 +4,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use futures_util::FutureExt;
 use leasehold::{Error, testing};
-use leasehold_test::{Backend, Kind, Random, TaskSet, eventually};
+use leasehold_test::{Backend, Canceler, Kind, Random, TaskSet, eventually};
 
 use super::{handle, setup};
 
@@ -100,11 +101,16 @@ pub(super) async fn dropping_a_permit_releases_it(kind: Kind) {
 
 pub(super) async fn a_dropped_acquire_leaks_nothing(kind: Kind) {
     let (_store, one, two) = setup(kind, 3).await;
+    assert!(handle(&one).acquire_many(2).now_or_never().is_none());
     let mut random = Random::seeded("a_dropped_acquire_leaks_nothing");
+    let canceler = Canceler::default();
     for _ in 0..40 {
         let delay = Duration::from_micros(random.between(0, 1500));
-        let _ = tokio::time::timeout(delay, handle(&one).acquire_many(2)).await;
+        if let Some(permit) = canceler.run(delay, handle(&one).acquire_many(2)).await {
+            drop(permit.unwrap());
+        }
     }
+    canceler.assert_canceled();
     let all = async || handle(&two).available_permits().await.unwrap() == 3;
     eventually("all permits are available", all).await;
     let left = async || testing::stats(&one).left() == 0;

@@ -28,7 +28,6 @@ on_all_stores! {
     acquire::a_single_permit_provides_mutual_exclusion,
     acquire::concurrent_multi_permit_holders_never_exceed_the_permit_count,
     acquire::dropping_a_permit_releases_it,
-    acquire::a_dropped_acquire_leaks_nothing,
     acquire::bad_input_is_rejected_before_any_request,
     acquire::a_permit_can_be_adopted_by_its_id,
     acquire::adopt_rejects_an_id_that_is_not_a_held_permit,
@@ -60,4 +59,11 @@ on_all_stores! {
     waiting::releasing_several_permits_wakes_several_waiters,
     waiting::a_waiter_for_one_permit_overtakes_a_waiter_for_several,
     waiting::an_uncontended_acquire_never_subscribes,
+}
+
+/// Tests that cancel a pending request. The memory store has none: it replies at the first poll.
+mod canceled {
+    use super::acquire;
+    on!(local Local; acquire::a_dropped_acquire_leaks_nothing);
+    on!(redis Redis; acquire::a_dropped_acquire_leaks_nothing);
 }
