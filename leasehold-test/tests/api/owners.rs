@@ -8,8 +8,8 @@ use leasehold::testing::stats;
 use leasehold::{Client, Error, LeaseState, Mutex, MutexGuard, Refusal};
 use leasehold_test::timing::{LEASE, REPLY_TIMEOUT, assert_held};
 use leasehold_test::{
-    Backend, HANG, HolderProcess, Kind, PAST_TTL, Random, Server, TTL, assert_lost_at_renewal,
-    eventually, spawn, within,
+    Backend, Canceler, HANG, HolderProcess, Kind, PAST_TTL, Random, Server, TTL,
+    assert_lost_at_renewal, eventually, spawn, within,
 };
 use tokio::time::{sleep, timeout};
 
@@ -181,18 +181,19 @@ async fn random_outages_leak_no_hold_count() {
     let client = short_timeout_client(&server, SHORT / 2).await;
     let mutex = client.mutex("m").owner(&client.owner());
     let mut random = Random::seeded("random_outages");
-    let done = Arc::new(AtomicBool::new(false));
+    let (done, canceler) = (Arc::new(AtomicBool::new(false)), Canceler::default());
     let mut tasks = vec![];
     for _ in 0..4 {
         let (mutex, mut random) = (mutex.clone(), Random::fixed(random.number()));
-        let done = Arc::clone(&done);
+        let (done, canceler) = (Arc::clone(&done), canceler.clone());
         tasks.push(spawn(async move {
             let mut guards: Vec<MutexGuard> = vec![];
             while !done.load(Ordering::SeqCst) {
                 let delay = random.up_to(Duration::from_millis(3));
                 match random.between(0, 5) {
                     0 => {
-                        guards.extend(timeout(delay, mutex.lock()).await.ok().and_then(Result::ok));
+                        let result = canceler.run(delay, mutex.lock()).await;
+                        guards.extend(result.and_then(Result::ok));
                     }
                     1 => guards.extend(mutex.try_lock().await.ok().flatten()),
                     2 => drop(guards.pop()),
@@ -220,6 +221,7 @@ async fn random_outages_leak_no_hold_count() {
     for task in tasks {
         task.await.unwrap();
     }
+    canceler.assert_canceled();
     wait_for_releases(&client).await;
     wait_for_count(&server, 0).await;
     assert!(server.keys().await.is_empty());

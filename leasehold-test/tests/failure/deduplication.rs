@@ -7,7 +7,9 @@ use std::time::Duration;
 use leasehold::testing::{self, Call, Count, stats};
 use leasehold::{Client, Error, Refusal, Result};
 use leasehold_test::proxy::{Action, Point, Proxy, Trigger};
-use leasehold_test::{HANG, Random, Server, TaskSet, eventually, long_timeouts, spawn, within};
+use leasehold_test::{
+    Canceler, HANG, Random, Server, TaskSet, eventually, long_timeouts, spawn, within,
+};
 use tokio::task::LocalSet;
 use tokio::time::{sleep, timeout};
 
@@ -208,6 +210,7 @@ async fn permits_are_conserved_under_random_connection_faults() {
     let semaphore = direct.semaphore("s");
     semaphore.try_set_permits(3).await.unwrap();
     let mut random = Random::seeded("permits_are_conserved_under_random_connection_faults");
+    let canceler = Canceler::default();
     let (mut workers, mut clients) = (TaskSet::default(), vec![]);
     for _ in 0..3 {
         let proxy = Proxy::start(server.port()).await;
@@ -215,30 +218,30 @@ async fn permits_are_conserved_under_random_connection_faults() {
         let client = builder.connect(&proxy.url()).await.unwrap();
         proxy.inject_random(random.number(), 15);
         for _ in 0..4 {
-            let (client, direct) = (client.clone(), semaphore.clone());
+            let (client, direct, canceler) = (client.clone(), semaphore.clone(), canceler.clone());
             let mut random = Random::fixed(random.number());
             workers.spawn(async move {
                 let semaphore = client.semaphore("s");
                 for _ in 0..25 {
                     let permits = u32::try_from(random.between(1, 4)).unwrap();
                     let limit = random.up_to(Duration::from_millis(700));
-                    match timeout(limit, semaphore.acquire_many(permits)).await {
-                        Err(_) => continue,
-                        Ok(got) => got.unwrap(),
+                    match canceler.run(limit, semaphore.acquire_many(permits)).await {
+                        None => continue,
+                        Some(got) => got.unwrap(),
                     }
                     let free = direct.available_permits().await.unwrap();
                     let max = PERMITS - i64::from(permits);
                     assert!((0..=max).contains(&free), "{free} free of {max}");
                     let limit = random.up_to(Duration::from_millis(700));
-                    if let Ok(released) = timeout(limit, semaphore.release_many(permits)).await {
-                        released.unwrap();
-                    }
+                    let release = semaphore.release_many(permits);
+                    canceler.run(limit, release).await.transpose().unwrap();
                 }
             });
         }
         clients.push((client, proxy));
     }
     within("the work", workers.join_all()).await;
+    canceler.assert_canceled();
     for (client, proxy) in clients {
         proxy.clear_faults();
         let is_idle = async || stats(&client).left() == 0;

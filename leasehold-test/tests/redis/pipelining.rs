@@ -9,9 +9,8 @@ use leasehold::{Answer, Client, Error, RedLock, Refusal, Wire};
 use leasehold_test::proxy::{Action, Point, Proxy, Trigger};
 use leasehold_test::tolerant::red_lock;
 use leasehold_test::{
-    DURABLE, HANG, Random, Server, TaskSet, eventually, step, within, within_blocking,
+    Canceler, DURABLE, HANG, Random, Server, TaskSet, eventually, step, within, within_blocking,
 };
-use tokio::time::timeout;
 
 const LOCK_COUNT: usize = 64;
 const WIRES: [Wire; 2] = [Wire::Redisson, Wire::Plain];
@@ -128,16 +127,19 @@ async fn killed_connections_neither_lose_nor_leak_a_lock() {
 async fn cancellation_at_any_point_leaks_no_lock() {
     let (servers, clients) = three_servers().await;
     let mut random = Random::seeded("cancellation at any point");
+    let canceler = Canceler::default();
     for round in 0..20 {
         let mut tasks = TaskSet::default();
         for lock in locks(&clients, WIRES[round % 2]) {
             let wait_timeout = random.up_to(Duration::from_millis(4));
-            tasks.spawn(async move { timeout(wait_timeout, lock.lock()).await });
+            let canceler = canceler.clone();
+            tasks.spawn(async move { canceler.run(wait_timeout, lock.lock()).await });
         }
         // This drops some guards, whose releases must also reach the servers.
         tasks.join_all().await;
         assert_no_locks(&servers, &clients).await;
     }
+    canceler.assert_canceled();
 }
 
 /// With a single server, the interpretation of its reply decides the outcome.

@@ -6,7 +6,8 @@ use futures_util::future::join_all;
 use leasehold::{Answer, Client, Error, LeaseState, RedLock, Wire, testing};
 use leasehold_test::tolerant::red_lock;
 use leasehold_test::{
-    DURABLE, HANG, LONG, Server, TTL, TaskSet, WAIT, eventually, long_timeouts, spawn, step, within,
+    Canceler, DURABLE, HANG, LONG, Server, TTL, TaskSet, WAIT, eventually, long_timeouts, spawn,
+    step, within,
 };
 use tokio::time::{Instant, sleep};
 
@@ -383,10 +384,12 @@ async fn a_cancelled_acquire_leaks_no_lock() {
     let servers = servers(3, &DURABLE).await;
     let clients = clients(&servers).await;
     let lock = RedLock::new(&clients, "x");
+    let canceler = Canceler::default();
     for micros in (0..4_000).step_by(100) {
         let time = Duration::from_micros(micros);
-        drop(tokio::time::timeout(time, lock.lock()).await);
+        drop(canceler.run(time, lock.lock()).await);
     }
+    canceler.assert_canceled();
     let settled = async || {
         clients
             .iter()

@@ -157,7 +157,8 @@ fn an_acquire_does_not_pass_a_force_unlock_during_an_overload() {
             sleep(millis(49)).await;
             join(mutex.force_unlock(), mutex.try_lock()).await
         };
-        let (_, _, (was_locked, guard)) = tokio::join!(backlog, patient, calls);
+        let (backlog, _, (was_locked, guard)) = tokio::join!(backlog, patient, calls);
+        assert!(backlog.iter().any(Option::is_none), "no call timed out");
         assert!(!was_locked.unwrap());
         guard.unwrap().unwrap().release().await.unwrap();
     });

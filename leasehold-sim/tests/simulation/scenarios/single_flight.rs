@@ -234,7 +234,7 @@ fn a_waiter_that_stalls_in_its_acquire_delays_the_others_for_a_limited_time() {
         let mutex = app.client.value_mutex("v");
         let call = |byte| mutex.get_or_compute(async move |_| Ok::<_, ()>(vec![byte]));
         let mut stalled = Box::pin(call(1));
-        let _ = timeout(millis(150), &mut stalled).await;
+        assert!(timeout(millis(150), &mut stalled).await.is_none());
         assert_eq!(
             timeout(secs(8), call(2)).await.unwrap().unwrap(),
             Ok(vec![2])
@@ -277,7 +277,7 @@ fn a_reply_from_before_a_restart_does_not_make_an_older_value_look_new() {
         mutex.lock().await.unwrap().commit(vec![2]).await.unwrap();
         let _link = app.impair(Effect::Delay(millis(100)));
         let mut call = Box::pin(mutex.get_or_refresh(|it| it[0] > 2, async |_, _| Err(())));
-        let _ = timeout(millis(50), &mut call).await;
+        assert!(timeout(millis(50), &mut call).await.is_none());
         sleep(secs(1)).await;
         server.kill();
         server.launch(&[]);
@@ -295,7 +295,7 @@ fn a_reconnect_during_a_long_wait_is_no_outage() {
         let _guard = mutex.lock().await.unwrap();
         let _link = app.impair(Effect::Delay(millis(100)));
         let mut call = Box::pin(mutex.get_or_compute(async |_| Err(())));
-        let _ = timeout(millis(50), &mut call).await;
+        assert!(timeout(millis(50), &mut call).await.is_none());
         sleep(secs(1)).await;
         let _: u32 = server.query(&["CLIENT", "KILL", "TYPE", "normal"]).await;
         sleep(secs(3)).await;

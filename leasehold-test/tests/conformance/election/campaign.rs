@@ -173,6 +173,8 @@ pub(super) async fn a_dropped_campaign_leaves_no_leader(kind: Kind) {
             "after {polls} polls"
         );
         if is_complete {
+            // The memory store replies at the first poll.
+            assert!(polls > 1 || kind == Kind::Memory, "nothing was canceled");
             return;
         }
     }

@@ -45,14 +45,18 @@ pub(super) async fn a_dropped_waiter_is_dequeued_and_the_next_acquires(kind: Kin
     let mut random = Random::seeded("a_dropped_waiter_is_dequeued_and_the_next_acquires");
     // An abandoned queue entry would outlast the hang guard.
     let waiter_ttl = 30 * HANG;
-    for _ in 0..10 {
+    for round in 0..=10 {
         let guard = one.fair_mutex("m").lock().await.unwrap();
         let first = waiter(&two, &two.fair_mutex("m").keep_place(waiter_ttl)).await;
         let second = waiter(&one, &one.fair_mutex("m").keep_place(waiter_ttl)).await;
         let release = spawn(guard.release());
-        sleep(random.up_to(Duration::from_millis(2))).await;
+        // Only the first round is certain to drop the waiter before it has acquired the lock.
+        if round > 0 {
+            sleep(random.up_to(Duration::from_millis(2))).await;
+        }
         first.abort();
-        let _ = first.await;
+        let was_dropped = first.await.is_err_and(|error| error.is_cancelled());
+        assert!(was_dropped || round > 0);
         release.await.unwrap().unwrap();
         let second = timeout(at_once(kind), second).await;
         let second = second.expect("the next waiter acquires").unwrap();

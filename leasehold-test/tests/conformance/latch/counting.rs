@@ -1,5 +1,6 @@
 //! Setting, decrementing and deleting a latch.
 
+use futures_util::FutureExt;
 use leasehold::Error;
 use leasehold_test::{Backend, Kind};
 
@@ -75,12 +76,7 @@ pub(super) async fn a_dropped_count_down_still_decrements(kind: Kind) {
     let latch = one.latch("l");
     latch.try_set(11).await.unwrap();
     for _ in 0..10 {
-        let mut counting = Box::pin(latch.count_down());
-        // Poll the future once, then drop it.
-        let polled = std::future::poll_fn(|context| {
-            std::task::Poll::Ready(counting.as_mut().poll(context).is_ready())
-        });
-        polled.await;
+        assert!(latch.count_down().now_or_never().is_none());
     }
     assert_eq!(one.close().await.unreleased, 0);
     assert_eq!(two.latch("l").count().await.unwrap(), 1);

@@ -8,8 +8,8 @@ use leasehold::testing::stats;
 use leasehold::{Client, Error, LeaseState, Mutex, MutexGuard};
 use leasehold_test::timing::{assert_held, at_once};
 use leasehold_test::{
-    Backend, Kind, PAST_TTL, Random, TTL, assert_lost_at_renewal, eventually, isolated_async,
-    limit, spawn, waiters_parked,
+    Backend, Canceler, Kind, PAST_TTL, Random, TTL, assert_lost_at_renewal, eventually,
+    isolated_async, limit, spawn, waiters_parked,
 };
 use tokio::time::{sleep, timeout};
 
@@ -290,10 +290,15 @@ pub(super) async fn random_reentries_leak_nothing(kind: Kind) {
     let mut random = Random::seeded("random_reentries_leak_nothing");
     let (owner, inside) = (client.owner(), Arc::new(AtomicU64::new(0)));
     let mutex = client.mutex("m").owner(&owner);
-    let mut tasks = vec![];
+    let (mut tasks, canceler) = (vec![], Canceler::default());
     for _ in 0..6 {
-        let random = Random::fixed(random.number());
-        tasks.push(spawn(churn(mutex.clone(), Arc::clone(&inside), random)));
+        let (inside, random) = (Arc::clone(&inside), Random::fixed(random.number()));
+        tasks.push(spawn(churn(
+            mutex.clone(),
+            inside,
+            random,
+            canceler.clone(),
+        )));
     }
     let competitor = spawn(async move {
         let mutex = other.mutex("m");
@@ -312,6 +317,10 @@ pub(super) async fn random_reentries_leak_nothing(kind: Kind) {
     for task in competitor.await.unwrap() {
         task.await.unwrap();
     }
+    // The memory store replies at the first poll.
+    if kind != Kind::Memory {
+        canceler.assert_canceled();
+    }
     eventually("no release is pending", async || stats(&client).owed == 0).await;
     eventually("the lock is free", async || {
         !mutex.is_locked().await.unwrap()
@@ -326,14 +335,14 @@ pub(super) async fn random_reentries_leak_nothing(kind: Kind) {
 }
 
 /// Acquires, releases and cancels at random.
-async fn churn(mutex: Mutex, inside: Arc<AtomicU64>, mut random: Random) {
+async fn churn(mutex: Mutex, inside: Arc<AtomicU64>, mut random: Random, canceler: Canceler) {
     let mut guards: Vec<MutexGuard> = vec![];
     for _ in 0..150 {
         let delay = random.up_to(Duration::from_micros(700));
         match random.between(0, 8) {
             // Drop the future at a random point.
             0 | 1 => {
-                if let Ok(guard) = timeout(delay, mutex.lock()).await {
+                if let Some(guard) = canceler.run(delay, mutex.lock()).await {
                     inside.fetch_add(1, Ordering::SeqCst);
                     guards.push(guard.unwrap());
                 }
@@ -350,7 +359,8 @@ async fn churn(mutex: Mutex, inside: Arc<AtomicU64>, mut random: Random) {
             }
             5 if !guards.is_empty() => {
                 inside.fetch_sub(1, Ordering::SeqCst);
-                let _ = timeout(delay, guards.remove(0).release()).await;
+                let release = guards.remove(0).release();
+                canceler.run(delay, release).await.transpose().unwrap();
             }
             6 => {
                 inside.fetch_sub(guards.len() as u64, Ordering::SeqCst);

@@ -48,11 +48,17 @@ on_all_stores! {
     upgrade::a_read_lock_with_several_guards_is_not_upgraded,
     upgrade::a_lost_read_lock_is_not_upgraded,
     upgrade::an_expired_reader_does_not_prevent_an_upgrade,
-    upgrade::a_canceled_upgrade_keeps_the_read_lock,
     upgrade::both_locks_of_an_upgrade_are_renewed,
     queries::queries_report_readers_and_writers,
     queries::a_free_lock_has_no_status,
     queries::a_hold_can_be_adopted_only_in_its_own_mode,
     queries::only_fenced_writers_get_a_token,
     queries::invalid_settings_are_rejected,
+}
+
+/// Tests that cancel a pending request. The memory store has none: it replies at the first poll.
+mod canceled {
+    use super::upgrade;
+    on!(local Local; upgrade::a_canceled_upgrade_keeps_the_read_lock);
+    on!(redis Redis; upgrade::a_canceled_upgrade_keeps_the_read_lock);
 }

@@ -137,8 +137,7 @@ pub(super) async fn a_canceled_upgrade_keeps_the_read_lock(kind: Kind) {
     let (one, two) = store.clients().await;
     let other = two.rw_lock("m");
     let reader = one.rw_lock("m").read().await.unwrap();
-    // A server is still executing the request after one poll. Another store may have replied.
-    drop(reader.try_upgrade().now_or_never());
+    assert!(reader.try_upgrade().now_or_never().is_none());
     eventually("the rollback ends", async || stats(&one).owed == 0).await;
     let second = step("another reader", other.read()).await.unwrap();
     second.release().await.unwrap();

@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
+use futures_util::FutureExt;
 use leasehold::testing;
-use leasehold_test::{Backend, Kind, Random, TaskSet, eventually};
+use leasehold_test::{Backend, Canceler, Kind, Random, TaskSet, eventually};
 use tokio::time::timeout;
 
 pub(super) async fn a_dropped_wait_acquires_nothing(kind: Kind) {
@@ -25,13 +26,7 @@ pub(super) async fn a_dropped_release_still_releases(kind: Kind) {
     let store = Backend::start(kind).await;
     let (one, two) = store.clients().await;
     for _ in 0..10 {
-        let semaphore = one.semaphore("s");
-        let mut release = Box::pin(semaphore.release());
-        // Poll the future once, then drop it.
-        let polled = std::future::poll_fn(|context| {
-            std::task::Poll::Ready(release.as_mut().poll(context).is_ready())
-        });
-        polled.await;
+        assert!(one.semaphore("s").release().now_or_never().is_none());
     }
     let report = one.close().await;
     assert_eq!(report.unreleased, 0);
@@ -46,23 +41,25 @@ pub(super) async fn random_cancellation_preserves_the_permit_count(kind: Kind) {
     semaphore.try_set_permits(PERMITS).await.unwrap();
     let mut random = Random::seeded("random_cancellation_preserves_the_permit_count");
     let (mut workers, mut clients) = (TaskSet::default(), vec![]);
+    let (acquires, releases) = (Canceler::default(), Canceler::default());
     for _ in 0..3 {
         let client = store.client().await;
         for _ in 0..4 {
             let (semaphore, mut random) = (client.semaphore("s"), Random::fixed(random.number()));
+            let (acquires, releases) = (acquires.clone(), releases.clone());
             workers.spawn(async move {
                 for _ in 0..15 {
                     let permits = u32::try_from(random.between(1, 4)).unwrap();
                     let delay = random.up_to(Duration::from_millis(3));
-                    let got = timeout(delay, semaphore.acquire_many(permits)).await;
-                    if let Ok(got) = got {
+                    let got = acquires.run(delay, semaphore.acquire_many(permits)).await;
+                    if let Some(got) = got {
                         got.unwrap();
                         let free = semaphore.available_permits().await.unwrap();
                         assert!((0..=3 - i64::from(permits)).contains(&free), "{free} free");
                         let delay = random.up_to(Duration::from_millis(1));
                         // The release takes effect even if its reply is not awaited.
-                        let mut release = Box::pin(semaphore.release_many(permits));
-                        let _ = timeout(delay, release.as_mut()).await;
+                        let release = semaphore.release_many(permits);
+                        releases.run(delay, release).await.transpose().unwrap();
                     }
                 }
             });
@@ -70,6 +67,8 @@ pub(super) async fn random_cancellation_preserves_the_permit_count(kind: Kind) {
         clients.push(client);
     }
     workers.join_all().await;
+    acquires.assert_canceled();
+    releases.assert_canceled();
     for client in clients {
         eventually("no state remains", async || {
             testing::stats(&client).left() == 0

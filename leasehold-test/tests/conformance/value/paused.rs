@@ -100,6 +100,7 @@ async fn a_waiter_that_is_not_polled_delays_no_other() {
 async fn random_callers_wait_only_for_computations_and_share_only_their_errors() {
     const TICK: Duration = Duration::from_millis(5);
     let mut random = Random::seeded("single flight");
+    let canceled = &Cell::new(0);
     for _ in 0..200 {
         let memory = Memory::new();
         let clients = [value_of(&memory), value_of(&memory)];
@@ -138,7 +139,8 @@ async fn random_callers_wait_only_for_computations_and_share_only_their_errors()
                         assert!(matches!(error, Error::ComputationFailed), "{error}");
                         assert!(shares && errors.get() > errors_before);
                     }
-                    Ok(Ok(Err(()))) | Err(_) => {}
+                    Ok(Ok(Err(()))) => {}
+                    Err(_) => canceled.set(canceled.get() + 1),
                 }
             }
         });
@@ -148,6 +150,7 @@ async fn random_callers_wait_only_for_computations_and_share_only_their_errors()
             "a caller has missed a release"
         );
     }
+    assert!(canceled.get() > 0, "no caller was canceled");
 }
 
 #[tokio::test(start_paused = true)]

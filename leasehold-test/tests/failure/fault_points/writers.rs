@@ -38,7 +38,7 @@ async fn upgrade_with_fault(server: Arc<Server>, case: Case) {
         tokio::select! {
             biased;
             _ = fault.fired() => {}
-            result = reader.try_upgrade() => drop(result),
+            result = reader.try_upgrade() => panic!("{label}: ended before the fault: {result:?}"),
         }
     }
     eventually(&label, async || stats(&subject).owed == 0).await;

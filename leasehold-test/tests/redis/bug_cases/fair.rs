@@ -185,7 +185,8 @@ async fn a_dead_first_waiter_causes_no_busy_polling(server: Server) {
 async fn a_grant_that_races_with_a_timeout_is_released(server: Server) {
     let [a, b, c] = clients(&server).await;
     let mut random = Random::seeded("grant at the timeout");
-    for round in 0..30 {
+    let mut has_timed_out = false;
+    for round in 1.. {
         let held = a.fair_mutex("x").lock().await.unwrap();
         let hold = 40 * MILLI;
         let wait = hold - 5 * MILLI + random.up_to(10 * MILLI);
@@ -193,9 +194,11 @@ async fn a_grant_that_races_with_a_timeout_is_released(server: Server) {
         let tried = spawn(async move {
             // A reply that misses the timeout is an error, which also leaves no hold.
             let got = mutex.try_lock_for(wait).await.ok().flatten();
+            let timed_out = got.is_none();
             if let Some(guard) = got {
                 guard.release().await.unwrap();
             }
+            timed_out
         });
         let next = without_timers(&c);
         let next = spawn(async move { next.lock().await.unwrap() });
@@ -204,7 +207,10 @@ async fn a_grant_that_races_with_a_timeout_is_released(server: Server) {
         let next = timeout(HANG, next).await;
         let next = next.unwrap_or_else(|_| panic!("round {round}: C waits behind a stale entry"));
         next.unwrap().release().await.unwrap();
-        tried.await.unwrap();
+        has_timed_out |= tried.await.unwrap();
+        if round >= 30 && has_timed_out {
+            break;
+        }
     }
     wait_for_no_lock_keys(&server).await;
 }
