@@ -1,7 +1,8 @@
 //! Reproducible random numbers.
 
-use std::hash::{BuildHasher, Hasher};
 use std::time::Duration;
+
+use fastrand::Rng;
 
 /// Returns `thorough` if `LEASEHOLD_THOROUGH=1`, and `default` otherwise.
 #[must_use]
@@ -12,9 +13,9 @@ pub fn iterations(default: usize, thorough: usize) -> usize {
     }
 }
 
-/// A seeded pseudorandom number generator (SplitMix64).
+/// A seeded pseudorandom number generator.
 #[derive(Clone, Debug)]
-pub struct Random(u64);
+pub struct Random(Rng);
 
 impl Random {
     /// Uses the seed in the environment variable `SEED`, and prints it. The default is a constant,
@@ -27,39 +28,33 @@ impl Random {
     pub fn seeded(what: &str) -> Self {
         let seed = match std::env::var("SEED") {
             Ok(text) => text.parse().expect("SEED must be a decimal number"),
-            Err(_) if std::env::var_os("SOAK").is_some() => {
-                std::hash::RandomState::new().build_hasher().finish()
-            }
+            Err(_) if std::env::var_os("SOAK").is_some() => fastrand::u64(..),
             Err(_) => 1,
         };
         eprintln!("{what}: SEED={seed}");
-        Self(seed)
+        Self::fixed(seed)
     }
 
     /// Creates a generator with the given seed.
     #[must_use]
     pub fn fixed(seed: u64) -> Self {
-        Self(seed)
+        Self(Rng::with_seed(seed))
     }
 
     /// Returns the seed that reproduces the rest of the sequence.
     #[must_use]
     pub fn seed(&self) -> u64 {
-        self.0
+        self.0.get_seed()
     }
 
     /// Returns the next number.
     pub fn number(&mut self) -> u64 {
-        self.0 = self.0.wrapping_add(0x9E37_79B9_7F4A_7C15);
-        let mut mixed = self.0;
-        mixed = (mixed ^ (mixed >> 30)).wrapping_mul(0xBF58_476D_1CE4_E5B9);
-        mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94D0_49BB_1331_11EB);
-        mixed ^ (mixed >> 31)
+        self.0.u64(..)
     }
 
     /// Returns a number in `low..high`.
     pub fn between(&mut self, low: u64, high: u64) -> u64 {
-        low + self.number() % (high - low)
+        self.0.u64(low..high)
     }
 
     /// Returns a duration of at most `max`, with microsecond resolution.
@@ -74,7 +69,6 @@ impl Random {
     ///
     /// If `choices` is empty.
     pub fn one_of<'a, T>(&mut self, choices: &'a [T]) -> &'a T {
-        let index = self.number() % choices.len() as u64;
-        &choices[usize::try_from(index).expect("index out of range")]
+        self.0.choice(choices).expect("there are no choices")
     }
 }
