@@ -17,7 +17,7 @@ part_mutants() (
     for server in $(servers_of_mutants "${patches[@]}"); do
         need_server "${!server}"
     done
-    enter_copy_of_sources
+    enter_repository_for_mutants
     omit_unnamed_tests
     export CARGO_TARGET_DIR=$mutants_dir/target CARGO_INCREMENTAL=1
 
@@ -47,13 +47,8 @@ part_mutants() (
     [ ${#missed[@]} = 0 ] || die "undetected mutants: ${missed[*]}"
 )
 
-enter_copy_of_sources() {
-    local copy=$mutants_dir/sources
-    rm -rf "$copy"
-    mkdir -p "$copy"
-    # New modification times keep cargo from reusing the last mutant of the previous run.
-    tar -c --exclude=target -- * | tar -x --touch -C "$copy"
-    cd "$copy" || exit
+enter_repository_for_mutants() {
+    enter_copy_of_sources "$mutants_dir/sources"
     # Git must not find the enclosing repository, which a hook also names in these variables.
     unset GIT_DIR GIT_WORK_TREE GIT_INDEX_FILE
     git init --quiet

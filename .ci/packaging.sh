@@ -37,6 +37,18 @@ part_oldest() (
         --features calendar,metrics,metrics-0_25,serde --test platform
 )
 
+# Runs the tests of "Assumptions about tokio" in ARCHITECTURE.md with the newest tokio.
+part_tokio() (
+    need redis-server redis-server
+    local dir=$PWD/target/tokio
+    enter_copy_of_sources "$dir/sources"
+    # An application's compiler can be newer than the oldest one that the library supports.
+    CARGO_RESOLVER_INCOMPATIBLE_RUST_VERSIONS=allow cargo update tokio
+    echo "check: testing with $(cargo pkgid tokio)"
+    cargo_test --target-dir="$dir/target" --lib -- sync::tests:: platform::socket:: io::handle::
+    cargo_test --target-dir="$dir/target" --test failure -- exit::
+)
+
 # Checks that the CLI installed under ROOT holds its lock while a job runs.
 assert_runs_a_job() {
     local cli=$1/bin/leasehold held

@@ -131,3 +131,43 @@ impl PartialEq for Runtime {
 /// Precedes each reply of the memory store. Under the deterministic scheduler it yields, so that
 /// other tasks can run, or cancel the caller, while the request is in flight.
 pub(crate) async fn reply_latency() {}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::HashSet;
+    use std::sync::mpsc::{self, TryRecvError};
+
+    use tokio::runtime::Builder;
+
+    use super::*;
+
+    fn new_runtime() -> tokio::runtime::Runtime {
+        let mut builder = Builder::new_current_thread();
+        builder.max_blocking_threads(1).build().unwrap()
+    }
+
+    #[test]
+    fn a_runtime_that_has_shut_down_drops_a_new_task_at_once() {
+        let runtime = Runtime::from(new_runtime().handle().clone());
+        let (sender, receiver) = mpsc::channel();
+        runtime.spawn(async move { sender.send(()).unwrap() });
+        assert_eq!(receiver.try_recv(), Err(TryRecvError::Disconnected));
+    }
+
+    #[test]
+    #[expect(clippy::disallowed_methods, reason = "occupies the blocking pool")]
+    fn a_queued_wait_delays_the_shutdown_of_another_runtime() {
+        let (runtime, other) = (Runtime::from(new_runtime().handle().clone()), new_runtime());
+        other.spawn_blocking(|| std::thread::sleep(Duration::from_millis(100)));
+        let (sender, receiver) = mpsc::channel();
+        other.block_on(async { runtime.block_exit(move || sender.send(()).unwrap()) });
+        drop(other);
+        assert_eq!(receiver.try_recv(), Ok(()));
+    }
+
+    #[test]
+    fn a_new_runtime_does_not_reuse_the_id_of_an_earlier_one() {
+        let ids: HashSet<_> = (0..100).map(|_| new_runtime().handle().id()).collect();
+        assert_eq!(ids.len(), 100);
+    }
+}

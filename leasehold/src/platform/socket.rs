@@ -86,3 +86,26 @@ impl<S: Registered> AsyncWrite for Socket<S> {
         self.stream()?.poll_shutdown(context)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::io::Write;
+    use std::net::TcpListener;
+
+    use tokio::io::AsyncReadExt;
+    use tokio::runtime::Builder;
+
+    use super::*;
+
+    #[test]
+    fn a_socket_outlives_the_runtime_that_opened_it() {
+        let new_runtime = || Builder::new_current_thread().enable_io().build().unwrap();
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let address = listener.local_addr().unwrap();
+        let connect = async { Socket::new(TcpStream::connect(address).await.unwrap()) };
+        let mut socket = new_runtime().block_on(connect);
+        let (mut server, _) = listener.accept().unwrap();
+        server.write_all(&[7]).unwrap();
+        assert_eq!(new_runtime().block_on(socket.read_u8()).unwrap(), 7);
+    }
+}

@@ -292,6 +292,28 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn a_gathering_task_is_woken_when_its_thread_has_no_other_work() {
+        let mut link = Link::new();
+        let wakeups = start_gathering(&mut link).await;
+        assert!(wakeups.is_empty());
+        tokio::task::yield_now().await;
+        assert!(!wakeups.is_empty());
+    }
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+    async fn a_request_within_block_in_place_wakes_a_gathering_task() {
+        let on_worker = tokio::spawn(async {
+            let mut link = Link::new();
+            let wakeups = start_gathering(&mut link).await;
+            tokio::task::block_in_place(|| {
+                let _pending = link.submit("C");
+                assert!(!wakeups.is_empty());
+            });
+        });
+        on_worker.await.unwrap();
+    }
+
+    #[tokio::test]
     async fn awaited_requests_wake_a_gathering_task_only_with_a_full_batch() {
         let mut link = Link::new();
         let wakeups = start_gathering(&mut link).await;
