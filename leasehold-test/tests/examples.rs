@@ -69,6 +69,28 @@ fn every_example_has_a_test_and_is_in_the_cookbook() {
 }
 
 #[tokio::test]
+async fn demo_shows_a_wait_a_reentry_a_renewal_and_a_loss() {
+    for output in run_on_both_stores("demo").await {
+        let expected = [
+            "A acquires lock:leasehold-demo with a TTL of 2s",
+            "B finds it busy, and waits",
+            "A re-enters it as the same owner: the hold count is 2",
+            "A works for 3s",
+            "A still holds the lock",
+            "A releases it",
+            "B is woken",
+            "B starts a minute of work",
+            "An operator force-unlocks it",
+            "B learns that it has lost the lock (Removed)",
+        ];
+        assert_eq!(output.lines().count(), expected.len(), "{output}");
+        for (line, start) in output.lines().zip(expected) {
+            assert!(line.starts_with(start), "{output}");
+        }
+    }
+}
+
+#[tokio::test]
 async fn fenced_write_rejects_the_stale_writer() {
     for output in run_on_both_stores("fenced_write").await {
         assert!(output.contains("rejected balance 90"), "{output}");

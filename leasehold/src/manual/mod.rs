@@ -36,6 +36,7 @@ pub mod cookbook {
         axum_orders,
         blocking,
         concurrency_limit,
+        demo,
         fenced_write,
         idempotent_request,
         leader_election,
