@@ -65,8 +65,14 @@ part_install() (
     cargo new --vcs none readme
     cd readme || exit
     cargo add leasehold --git "file://$repository"
-    cargo add tokio --features macros,rt-multi-thread
-    awk '/^```/ { in_rust = /rust/; next } in_rust' "$repository/README.md" |
-        sed "s|redis://127.0.0.1/|$LEASEHOLD_URL|" >src/main.rs
-    cargo run
+    cargo add tokio --features macros,rt-multi-thread,time
+    # Each Rust block is a program. Run it as written, and then on the server.
+    mkdir src/bin
+    awk '/^```/ { in_rust = /rust/; n += in_rust; next }
+        in_rust { print >("src/bin/block" n ".rs") }' "$repository/README.md"
+    for program in src/bin/*.rs; do
+        cargo run --bin "$(basename "$program" .rs)"
+        sed -i "s|\"memory:\"|\"$LEASEHOLD_URL\"|" "$program"
+        cargo run --bin "$(basename "$program" .rs)"
+    done
 )

@@ -2,11 +2,8 @@
 
 use crate::rustc;
 
-const PAGES: [&str; 3] = [
-    include_str!("../../../README.md"),
-    include_str!("../../../leasehold/src/manual/leases_and_loss.md"),
-    include_str!("../../../leasehold/src/manual/migrating.md"),
-];
+const README: &str = include_str!("../../../README.md");
+const MIGRATING: &str = include_str!("../../../leasehold/src/manual/migrating.md");
 
 const GENERAL_ERRORS: [&str; 2] = ["anyhow::Error", "Box<dyn std::error::Error>"];
 const APP_ERROR: &str = "
@@ -16,12 +13,17 @@ const APP_ERROR: &str = "
     }
 ";
 
+fn rust_blocks(page: &str) -> impl Iterator<Item = &str> {
+    let blocks = page.split("```").skip(1).step_by(2);
+    blocks.filter_map(|block| block.strip_prefix("rust\n"))
+}
+
 #[test]
-fn the_first_example_of_each_page_compiles_with_any_error_type() {
-    for page in PAGES {
-        let block = page.split("```").nth(1).expect("the page has an example");
-        let (_, example) = block.split_once('\n').expect("the example has code");
-        assert!(example.contains("Canceled(loss)"), "{example}");
+fn the_first_programs_compile_with_any_error_type() {
+    let examples = Vec::from_iter(rust_blocks(README).chain(rust_blocks(MIGRATING).take(1)));
+    assert_eq!(examples.len(), 3);
+    assert!(examples[2].contains("Error::from(loss)"));
+    for example in examples {
         assert!(example.contains("-> leasehold::Result<"), "{example}");
         let example = example.replace("leasehold::Result<", "AppResult<");
         for error in GENERAL_ERRORS.into_iter().chain(["AppError"]) {
