@@ -25,9 +25,7 @@ use crate::error::{Error, Result};
 /// round trip is over 130 ms longer than theirs. Tens of milliseconds can be enough if they wait
 /// between their holds, or if many share a semaphore. A `FairMutex` has no such limit.
 ///
-/// A `RedLock`'s client can also starve if it lists the servers in another order, or if the first
-/// server's reply arrives over 5 ms after a majority for some clients but not for others. So can a
-/// distant one whose timeout is shorter than the holds.
+/// A `RedLock`'s turn is always one hold. `try_lock` and new clients can overtake its waiters.
 ///
 /// # Order within a client
 ///
