@@ -31,6 +31,22 @@ pub use builder::ClientBuilder;
 ///
 /// Cloning is cheap, and all clones share the same connections and state.
 ///
+/// # Examples
+///
+/// ```
+/// # #[tokio::main(flavor = "current_thread")]
+/// # async fn main() -> leasehold::Result<()> {
+/// use leasehold::Client;
+///
+/// let client = Client::memory(); // or Client::connect("redis://127.0.0.1/").await?
+/// let guard = client.mutex("lock:orders:42").lock().await?;
+/// // Critical section.
+/// guard.release().await?;
+/// client.close().await;
+/// # Ok(())
+/// # }
+/// ```
+///
 /// # Runtime
 ///
 /// The client's I/O runs on the tokio runtime that created it. Its watchdog (the task that renews
@@ -44,6 +60,18 @@ pub use builder::ClientBuilder;
 /// Dropping a guard queues its release for a background task. The runtime's shutdown waits up to
 /// two seconds for those releases, so an [ordinary exit](crate::manual::cancelling#exiting) leaves
 /// no lock held. [`Client::close`] waits longer, and reports the result.
+///
+/// # Background releases
+///
+/// If a caller drops an acquire that is in flight, the client sends a release after it on the same
+/// connection. If that connection was lost, it releases on a new one, and again later in case the
+/// acquire was delayed.
+///
+/// If the store is unavailable, the client retries a background release for one full TTL, by which
+/// time the lock has expired on its own.
+///
+/// An async client that is dropped without `close` retries its releases until their leases expire,
+/// or its runtime shuts down. Dropping the last handle of a blocking client closes it.
 ///
 /// # Name collisions
 ///
@@ -66,33 +94,15 @@ pub use builder::ClientBuilder;
 /// the same number. If a mutex shares that name, whichever is used second fails because the key has
 /// the wrong type.
 ///
-/// # Background releases
+/// A client that does not check for collisions, such as another library, can damage either lock.
 ///
-/// If a caller drops an acquire that is in flight, the client sends a release after it on the same
-/// connection. If that connection was lost, it releases on a new one, and again later in case the
-/// acquire was delayed.
+/// # Long names
 ///
-/// If the store is unavailable, the client retries a background release for one full TTL, by which
-/// time the lock has expired on its own.
-///
-/// An async client that is dropped without `close` retries its releases until their leases expire,
-/// or its runtime shuts down. Dropping the last handle of a blocking client closes it.
-///
-/// # Examples
-///
-/// ```
-/// # #[tokio::main(flavor = "current_thread")]
-/// # async fn main() -> leasehold::Result<()> {
-/// use leasehold::Client;
-///
-/// let client = Client::memory(); // or Client::connect("redis://127.0.0.1/").await?
-/// let guard = client.mutex("lock:orders:42").lock().await?;
-/// // Critical section.
-/// guard.release().await?;
-/// client.close().await;
-/// # Ok(())
-/// # }
-/// ```
+/// Redis rejects a request with a key or channel above its `proto-max-bulk-len`, 512 MB by default.
+/// Those that are derived from a name are up to about 100 bytes longer than it, so a name just below
+/// the limit may fail only at its release. The request fails with [`Error::Protocol`]. The server
+/// also closes the connection, and the client's other calls have to retry. Several such requests
+/// per second stall them all.
 #[doc(alias = "RedissonClient")]
 #[derive(Clone)]
 pub struct Client {
