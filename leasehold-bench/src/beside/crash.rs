@@ -101,7 +101,7 @@ async fn throughput(run: &Run, report: &mut Report, dir: &Path) -> Result<(), Bo
     let timings = run.interleave(&mut variants, sample).await?;
     let caption = "64 tasks share one client. Each has its own lock.";
     report.table(
-        "The cost of listing locks",
+        "The cost of a recovery directory",
         caption,
         "Recovery directory",
         &Timing::COLUMNS,

@@ -42,7 +42,7 @@ impl Client {
         self.driver.call(self.driver.client.recover())
     }
 
-    /// Returns the file in which the client lists its locks, for a child process to inherit.
+    /// Returns the file in which the client records its locks, for a child process to inherit.
     ///
     /// See the async [`recovery_file`](crate::Client::recovery_file).
     ///

@@ -13,9 +13,9 @@ impl ClientBuilder {
     /// Enables [crash recovery](crate::manual::crash_recovery): if this process dies, another one
     /// on the same host releases its locks, instead of leaving them to their TTL.
     ///
-    /// The client lists its renewed locks in a file in `dir`, and releases those of dead processes
-    /// that used the same directory, hosts and database. Unless it is [`lazy`](Self::lazy),
-    /// connecting waits for those releases, for up to one more
+    /// The client records its renewed locks in a file in `dir`, and releases those of dead
+    /// processes that used the same directory, hosts and database. Unless it is
+    /// [`lazy`](Self::lazy), connecting waits for those releases, for up to one more
     /// [connect timeout](Self::connect_timeout).
     ///
     /// The directory is created if its parent exists. It must belong to this user, must not be
@@ -41,12 +41,12 @@ impl ClientBuilder {
     /// wait for a frozen Cluster master, they delay the rest until the client has given up on its
     /// connection.
     ///
-    /// # Unlisted locks
+    /// # Unrecorded locks
     ///
     /// A lock lasts for its TTL if the file was damaged or removed, or had no room for the lock:
     /// the disk was full, or the client had more than about 260,000 holds. A client warns once if
-    /// it cannot list a lock, and acquires it anyway. A client that has lost its file, or could not
-    /// create it, lists no further locks.
+    /// it cannot record a lock, and acquires it anyway. A client that has lost its file, or could
+    /// not create it, records no further locks.
     ///
     /// # Examples
     ///
@@ -100,7 +100,7 @@ impl Client {
         }
     }
 
-    /// Returns the file in which the client lists its locks, or `None` without a
+    /// Returns the file in which the client records its locks, or `None` without a
     /// [recovery directory](ClientBuilder::recovery_dir) or if the disk was full.
     ///
     /// No lock of this client is recovered while any process has this descriptor or a copy of it
