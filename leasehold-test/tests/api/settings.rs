@@ -52,15 +52,15 @@ async fn rejected_pairs<L: Clone>(
     rejected
 }
 
-/// Returns the rows of the manual's table of incompatible settings.
-fn manual() -> impl Iterator<Item = &'static str> {
-    let manual = include_str!("../../../leasehold/src/manual/choosing.md");
-    let rows = manual.split("## Incompatible settings").nth(1).unwrap();
+/// Returns the rows of the table of incompatible settings.
+fn documented() -> impl Iterator<Item = &'static str> {
+    let page = include_str!("../../../docs/design/interface.md");
+    let rows = page.split("## Incompatible settings").nth(1).unwrap();
     rows.lines().filter(|line| line.starts_with("| "))
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_rejected_pairs_of_settings_match_the_manual() {
+async fn the_rejected_pairs_of_settings_are_documented() {
     let mutex = rejected_pairs(
         |client| client.mutex("m"),
         common![Mutex;
@@ -112,7 +112,7 @@ async fn the_rejected_pairs_of_settings_match_the_manual() {
     assert_eq!(multi.await, [fixed]);
     for pair in [fixed, owned, ["owner", "wire"], ["keep_place", "wait"]] {
         let documents = |row: &str| pair.iter().all(|name| row.contains(name));
-        assert!(manual().any(documents), "{pair:?}");
+        assert!(documented().any(documents), "{pair:?}");
     }
 }
 
