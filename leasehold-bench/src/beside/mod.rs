@@ -40,10 +40,12 @@ pub(crate) async fn measure(run: &Run, report: &mut Report, folder: &Path) -> Re
     let hand_overs = run.interleave(&mut peers, turn).await?;
     let caption = "As in [Hand-off](#hand-off), but the lock is held for 20–220 ms and the holder\n\
                    does not reacquire it until the waiter has succeeded.";
-    let columns = ["p50 (µs)", "p99 (µs)", "Samples"];
+    // There are too few samples for a p99.
+    let columns = ["p50 (µs)", "Samples"];
     report.table("Hand-off after a long wait", caption, "Library", &columns);
     for (peer, rounds) in peers.iter().zip(&hand_overs) {
-        report.row(&peer.library.title(), &pooled_cells(rounds));
+        let [p50, _, samples] = pooled_cells(rounds);
+        report.row(&peer.library.title(), &[p50, samples]);
     }
 
     let contended = contention::measure(&bench, &mut peers, Kind::Mutex, report).await?;
