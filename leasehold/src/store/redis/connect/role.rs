@@ -2,7 +2,7 @@
 
 use std::fmt::Display;
 
-use crate::error::{Error, Refusal, Result};
+use crate::error::{Error, Refusal, Result, excerpt};
 use crate::store::redis::error;
 use crate::store::redis::reply::string;
 use crate::store::redis::resp::Value;
@@ -38,7 +38,8 @@ pub(crate) fn check_role(
              deployment with one master",
         )),
         other => Err(Error::protocol(format!(
-            "expected a master, but ROLE returned {other:?}"
+            "expected a master, but ROLE returned {}",
+            excerpt(other)
         ))),
     }
 }
