@@ -129,9 +129,7 @@ impl Kind {
             async move { acquire.await?.await }
         };
         let waiters = awaited.iter().map(wait).collect();
-        if held.len().max(awaited.len()) > WARM_UP_SIZE as usize {
-            sleep(DWELL_TIME).await;
-        }
+        dwell(held.len().max(awaited.len())).await;
         join_all(releases.into_iter().collect()).await?;
         join_all(waiters).await?;
         Ok(())
@@ -166,7 +164,11 @@ impl Workload {
                 await_queue_length(&mutex, 0).await?;
                 guard.release().await?;
             }
-            Self::Members => client.multi_lock(names()).lock().await?.release().await?,
+            Self::Members => {
+                let guard = client.multi_lock(names()).lock().await?;
+                dwell(guard.holds().len()).await;
+                guard.release().await?;
+            }
             Self::SemaphoreOps => {
                 let semaphore = client.semaphore(&name);
                 semaphore.try_set_permits(1).await?;
@@ -185,6 +187,13 @@ impl Workload {
             }
         }
         Ok(())
+    }
+}
+
+/// Without this, only a large run would last long enough to pay for checks and polls.
+async fn dwell(size: usize) {
+    if size > WARM_UP_SIZE as usize {
+        sleep(DWELL_TIME).await;
     }
 }
 
