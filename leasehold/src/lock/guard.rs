@@ -94,9 +94,9 @@ mod sealed {
 
 /// An RAII guard that releases its lock when dropped.
 ///
-/// The guard wraps no data, because a distributed lock can be lost while its guard exists. Pass
-/// your work to [`run`](Self::run), or use [`with`] if the work is safe to repeat. If it must not
-/// be canceled, or does not fit in a closure, hold the guard yourself and watch [`lost`]. If a
+/// The guard wraps no data, because a distributed lock can be lost while its guard exists. Hold
+/// the guard yourself if the work is short or must not be canceled, and watch [`lost`]. Use
+/// [`run`](Self::run) if it should stop at a loss, or [`with`] if it is also safe to repeat. If a
 /// delayed write could cause damage, have the resource check a [fencing token](Self::token).
 ///
 /// # Release

@@ -185,7 +185,7 @@ impl Drop for Entry {
 
 pub(super) fn warn_unlisted(path: &Path, error: &io::Error) {
     config_warning(&format!(
-        "cannot list locks in {path:?}: {error}; if this process dies, they may stay held until \
+        "cannot record locks in {path:?}: {error}; if this process dies, they may stay held until \
          their TTL expires"
     ));
 }
