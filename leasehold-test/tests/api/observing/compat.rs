@@ -7,7 +7,7 @@ use leasehold_test::{Backend, Kind, isolated_async};
 use super::{Capture, trigger_all_telemetry};
 
 /// Name, type, and `label=value` pairs.
-const RELEASED: [(&str, &str, &str); 17] = [
+const RELEASED: [(&str, &str, &str); 20] = [
     (
         "leasehold_wait_seconds",
         "histogram",
@@ -71,6 +71,9 @@ const RELEASED: [(&str, &str, &str); 17] = [
         "store=redis lock=j",
     ),
     ("leasehold_recovered_total", "counter", "store=redis"),
+    ("leasehold_failover_grace", "gauge", ""),
+    ("leasehold_longest_wait_seconds", "gauge", "store=redis"),
+    ("leasehold_oldest_hold_seconds", "gauge", "store=redis"),
 ];
 
 #[tokio::test]

@@ -27,6 +27,8 @@ mod v0_1_2;
 mod v0_1_2_blocking;
 mod v0_1_3;
 mod v0_1_3_blocking;
+mod v0_1_4;
+mod v0_1_4_blocking;
 mod values;
 
 /// Requires that a future can still be spawned on a multi-threaded runtime.
