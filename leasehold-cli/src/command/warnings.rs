@@ -10,7 +10,7 @@ use tracing::field::Field;
 use tracing::span::{Attributes, Id, Record};
 use tracing::{Event, Level, Metadata, Subscriber};
 
-use super::{grace, notice};
+use super::{notice, status_line};
 use crate::cli::Sources;
 use crate::output;
 
@@ -110,7 +110,7 @@ impl Subscriber for Printer {
             // Only the event of a failover grace has this field, which its message repeats.
             "remaining_ms" => {
                 let millis = format!("{value:?}").parse().unwrap_or(0);
-                grace::record(Duration::from_millis(millis));
+                status_line::record_grace(Duration::from_millis(millis));
             }
             name => fields.push(format!(" {name}={value:?}")),
         });
