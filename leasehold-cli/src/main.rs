@@ -13,7 +13,6 @@ mod output;
 mod pages;
 mod platform;
 mod signals;
-mod stderr;
 mod supervise;
 mod view;
 
@@ -24,6 +23,7 @@ use clap::error::{ContextKind, ContextValue, ErrorKind};
 
 use crate::cli::{Cli, Command};
 use crate::exit::Exit;
+use crate::output::stderr;
 
 fn main() -> ExitCode {
     if std::env::args_os().eq([&*supervise::RELEASER.to_string_lossy()]) {

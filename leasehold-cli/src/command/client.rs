@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use leasehold::{Client, ClientBuilder, Error, Memory, Status, Wire};
 
-use super::notice;
 use super::rotation::follow_url_file;
 use crate::config::{LockRef, StoreConfig};
+use crate::output::notice;
 
 /// Returns a builder with the connection options applied. Reads the TLS files.
 pub(super) fn builder(store: &StoreConfig, label: &str) -> Result<ClientBuilder, Error> {

@@ -9,11 +9,11 @@ use serde_json::json;
 use tokio::time::sleep;
 
 use super::client::dry_run_client;
-use super::{busy, notice, progress};
+use super::{busy, progress};
 use crate::config::{Count, CountOp, LockRef, StoreConfig, WaitLimit};
 use crate::error::CommandError;
 use crate::exit::Exit;
-use crate::output::{json_text, print_line};
+use crate::output::{json_text, notice, print_line};
 
 /// The result of an operation.
 enum Outcome {

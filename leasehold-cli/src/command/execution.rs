@@ -21,9 +21,9 @@ use super::session::Cleanup;
 use crate::config::{JobSpec, Mode, Run, StoreConfig};
 use crate::error::CommandError;
 use crate::exit::Exit;
+use crate::output::stderr::NonBlocking;
 use crate::output::{format_duration, print_stderr, quoted};
 use crate::signals::{Signals, is_forwarded};
-use crate::stderr::NonBlocking;
 use crate::supervise::{
     CLEANUP_TIME_MS, Helpers, Job, Recovery, Report, SupervisorHandle, describe_failure,
     erase_for_survivor, reap_orphans,

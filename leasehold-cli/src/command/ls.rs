@@ -12,12 +12,13 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
-use super::status_line::StatusLine;
-use super::{job, notice};
+use super::job;
 use crate::cli::{Ls, SortKey};
 use crate::error::CommandError;
 use crate::exit::Exit;
-use crate::{output, view};
+use crate::output::status_line::StatusLine;
+use crate::output::{self, notice};
+use crate::view;
 
 /// How long a page is retried, which is enough for most failovers.
 const MAX_OUTAGE: Duration = Duration::from_secs(30);

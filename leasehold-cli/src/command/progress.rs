@@ -11,9 +11,9 @@ use tokio::time::{Instant, sleep};
 use super::client::lock_status;
 use super::locks::{AnyLock, OUTAGE_TIMEOUT};
 use super::red_lock::snapshot::Snapshot;
-use super::status_line::StatusLine;
 use crate::cli::Sources;
 use crate::config::{Kind, LockRef, LockSpec, WaitLimit};
+use crate::output::status_line::StatusLine;
 use crate::output::{abbreviated, escaped, format_duration, print_stderr, quoted};
 use crate::view;
 

@@ -14,7 +14,7 @@ use super::{hints, unlock, wait};
 use crate::config::{LockRef, Request, StoreConfig, WaitLimit};
 use crate::error::CommandError;
 use crate::exit::Exit;
-use crate::output::{escaped, json_text, print_line, print_stderr};
+use crate::output::{escaped, json_text, notice, print_line, print_stderr};
 use crate::view;
 
 use snapshot::Snapshot;
@@ -61,7 +61,7 @@ async fn status(store: &StoreConfig, lock: RedLock, json: bool) -> Result<Exit, 
     let lock = lock.answer_timeout(REPLY_TIMEOUT);
     let snapshot = Snapshot::read(&lock).await?;
     let exit = if snapshot.is_free() {
-        super::notice::if_pattern(lock.name());
+        notice::if_pattern(lock.name());
         Exit::Free
     } else if snapshot.held().is_some() {
         Exit::Success

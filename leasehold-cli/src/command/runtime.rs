@@ -8,7 +8,7 @@ use tokio::runtime::{Builder, Runtime};
 use tokio::sync::oneshot;
 
 use crate::exit::Exit;
-use crate::output::print_stderr;
+use crate::output::{print_stderr, stderr};
 use crate::signals::is_init;
 use crate::supervise::reap_orphans;
 
@@ -72,7 +72,7 @@ fn exit_if_tokio_lacks_a_resource() {
         } else {
             return previous(panic);
         }
-        crate::stderr::flush();
+        stderr::flush();
         std::process::exit(Exit::Internal.code().into());
     }));
 }

@@ -4,11 +4,12 @@ use leasehold::{Client, Status};
 use serde_json::json;
 
 use super::client::lock_status;
-use super::{job, notice};
+use super::job;
 use crate::config::LockRef;
 use crate::error::CommandError;
 use crate::exit::Exit;
-use crate::{output, view};
+use crate::output::{self, notice};
+use crate::view;
 
 pub(super) async fn status(
     client: &Client,

@@ -3,11 +3,10 @@
 use leasehold::{Client, Error, HoldId, Holder, LockKind, Refusal, Status, Wire};
 
 use super::client::lock_status;
-use super::notice;
 use crate::config::LockRef;
 use crate::error::CommandError;
 use crate::exit::Exit;
-use crate::output::{escaped, print_line, print_stderr};
+use crate::output::{escaped, notice, print_line, print_stderr};
 use crate::view;
 
 /// How often to read a lock again whose holder has changed before it could be evicted.

@@ -8,10 +8,11 @@ use tokio::time::{Instant, sleep_until};
 use super::client::lock_status;
 use super::locks::OUTAGE_TIMEOUT;
 use super::red_lock::snapshot::Snapshot;
-use super::{busy, notice, progress};
+use super::{busy, progress};
 use crate::config::{LockRef, Wait, WaitLimit};
 use crate::error::CommandError;
 use crate::exit::Exit;
+use crate::output::notice;
 use crate::view;
 
 /// The delay after the first poll. It doubles after each poll.

@@ -10,9 +10,8 @@ use tracing::field::Field;
 use tracing::span::{Attributes, Id, Record};
 use tracing::{Event, Level, Metadata, Subscriber};
 
-use super::{notice, status_line};
 use crate::cli::Sources;
-use crate::output;
+use crate::output::{self, notice, status_line};
 
 const TARGET: &str = "leasehold::config";
 /// The most lines that are kept while a [`Deferred`] exists.

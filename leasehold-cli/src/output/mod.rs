@@ -1,5 +1,9 @@
 //! Writes to stdout and stderr, and formats values for display.
 
+pub(crate) mod notice;
+pub(crate) mod status_line;
+pub(crate) mod stderr;
+
 use std::borrow::Cow;
 use std::io::{self, Write};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -20,7 +24,7 @@ pub(crate) fn print_stderr(line: &str) {
 pub(crate) fn print_stderr_lines<'a>(lines: impl IntoIterator<Item = &'a str>) {
     let format = |line| format!("leasehold: {}\n", escaped(&shortened(line)));
     let text: String = lines.into_iter().map(format).collect();
-    crate::stderr::write(text);
+    stderr::write(text);
 }
 
 /// Prints one line on stdout and flushes it.

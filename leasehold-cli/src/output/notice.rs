@@ -2,27 +2,27 @@
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use crate::output::print_stderr;
+use super::print_stderr;
 
 static QUIET: AtomicBool = AtomicBool::new(false);
 
-pub(super) fn set_quiet(quiet: bool) {
+pub(crate) fn set_quiet(quiet: bool) {
     QUIET.store(quiet, Ordering::Relaxed);
 }
 
-pub(super) fn is_quiet() -> bool {
+pub(crate) fn is_quiet() -> bool {
     QUIET.load(Ordering::Relaxed)
 }
 
 /// Prints `line` on stderr, unless `--quiet` is set.
-pub(super) fn print(line: &str) {
+pub(crate) fn print(line: &str) {
     if !is_quiet() {
         print_stderr(line);
     }
 }
 
 /// Tells a user who has found the lock `name` free that it was not expanded, if it looks like a pattern.
-pub(super) fn if_pattern(name: &str) {
+pub(crate) fn if_pattern(name: &str) {
     if name.contains(['*', '?']) {
         print(&format!(
             "{name:?} was taken as one name; only `leasehold ls` takes patterns"

@@ -8,8 +8,7 @@ use rustix::process::getpgrp;
 use rustix::termios::{tcgetpgrp, tcgetwinsize};
 use tokio::time::Instant;
 
-use crate::output::format_duration;
-use crate::stderr;
+use super::{format_duration, stderr};
 
 /// Moves the cursor to the start of the line and erases the line.
 const CLEAR_LINE: &str = "\r\x1b[K";
@@ -18,10 +17,10 @@ const CLEAR_LINE: &str = "\r\x1b[K";
 static GRACE_END: Mutex<Option<Instant>> = Mutex::new(None);
 
 /// A status line on the terminal, erased on drop.
-pub(super) struct StatusLine;
+pub(crate) struct StatusLine;
 
 impl StatusLine {
-    pub(super) fn show(&self, text: &str) {
+    pub(crate) fn show(&self, text: &str) {
         // A background job must not overwrite the output of the foreground job.
         if tcgetpgrp(io::stderr()).is_ok_and(|group| group == getpgrp()) {
             // A terminal of unknown width reports 0.
@@ -44,7 +43,7 @@ impl Drop for StatusLine {
 }
 
 /// Records that a failover grace lasts for the `remaining` time.
-pub(super) fn record_grace(remaining: Duration) {
+pub(crate) fn record_grace(remaining: Duration) {
     let mut end = GRACE_END.lock().unwrap_or_else(PoisonError::into_inner);
     *end = (*end).max(Instant::now().checked_add(remaining));
 }
