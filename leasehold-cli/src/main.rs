@@ -12,9 +12,11 @@ mod input;
 mod output;
 mod pages;
 mod platform;
+mod runtime;
 mod signals;
 mod supervise;
 mod view;
+mod warnings;
 
 use std::io::{self, IsTerminal};
 use std::process::ExitCode;

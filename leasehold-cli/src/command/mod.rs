@@ -25,7 +25,6 @@ mod release;
 mod renew;
 mod rotation;
 mod run;
-mod runtime;
 mod scheduled_run;
 mod session;
 mod status;
@@ -33,7 +32,6 @@ mod top;
 mod unlock;
 mod value;
 mod wait;
-mod warnings;
 
 use leasehold::{Client, Error};
 
@@ -42,6 +40,7 @@ use crate::error::{CommandError, report};
 use crate::exit::Exit;
 use crate::output::notice;
 use crate::signals::Signals;
+use crate::{runtime, warnings};
 
 use client::{dry_run_client, lock_status};
 pub(crate) use orphaned_locks::release_orphaned_locks;

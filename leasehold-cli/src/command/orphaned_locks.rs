@@ -11,11 +11,11 @@ use super::client::builder;
 use super::held_locks::{Lock, ReleaserInput};
 use super::locks::{OUTAGE_TIMEOUT, RETRY_DELAY};
 use super::rotation::follow_url_file;
-use super::{runtime, warnings};
 use crate::config::StoreConfig;
 use crate::error::report;
 use crate::exit::Exit;
 use crate::output::print_stderr;
+use crate::{runtime, warnings};
 
 /// Releases the locks that stdin lists.
 pub(crate) fn release_orphaned_locks() -> Exit {

@@ -7,8 +7,8 @@ use std::{io, thread};
 use leasehold::{ClientBuilder, Credentials, StoreUrl};
 use tokio::sync::oneshot;
 
-use super::warnings::warn;
 use crate::config::{StoreConfig, url_file};
+use crate::warnings::warn;
 
 /// Adds credentials providers for the URL at `index` if it came from a file that can be read again.
 /// Returns the builder and the URL to connect it to.

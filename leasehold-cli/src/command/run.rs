@@ -13,7 +13,6 @@ use super::hints::{self, Expected};
 use super::locks::AnyGuard;
 use super::scheduled_run;
 use super::session::{Acquisition, Cleanup, connect_all};
-use super::warnings::warn;
 use crate::config::{LeaseMode, Mode, Run, StoreConfig, WaitLimit};
 use crate::error::CommandError;
 use crate::exit::Exit;
@@ -21,6 +20,7 @@ use crate::output::{print_stderr, quoted};
 use crate::platform::platform;
 use crate::signals::Signals;
 use crate::supervise::SupervisorHandle;
+use crate::warnings::warn;
 
 /// How long to wait for the remaining clients to close once a majority has closed.
 const MINORITY_CLOSE_TIMEOUT: Duration = Duration::from_millis(500);

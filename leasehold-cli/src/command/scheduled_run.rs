@@ -10,10 +10,10 @@ use super::job::{claiming_run, run_text};
 use super::locks::AnyGuard;
 use super::predecessor::Predecessor;
 use super::session::Attempt;
-use super::warnings::warn;
 use crate::config::{JobSpec, Periods, Run, WaitLimit};
 use crate::exit::Exit;
 use crate::output::{format_duration, format_time, notice};
+use crate::warnings::warn;
 
 /// How far daylight saving time moves the clocks.
 const CLOCK_CHANGE: Duration = Duration::from_secs(3600);

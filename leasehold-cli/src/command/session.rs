@@ -12,13 +12,13 @@ use tokio::time::{Instant, sleep, timeout, timeout_at};
 use super::client::{builder, connect};
 use super::locks::{AnyGuard, AnyLock, OUTAGE_TIMEOUT};
 use super::rotation::follow_url_file;
-use super::warnings::warn;
 use super::{busy, progress};
 use crate::config::{Kind, LockSpec, StoreConfig, WaitLimit};
 use crate::error::CommandError;
 use crate::exit::Exit;
 use crate::output::{format_duration, notice, print_stderr, quoted};
 use crate::signals::Signals;
+use crate::warnings::warn;
 
 /// The delay between connection attempts. A refused connection fails immediately, so retries would
 /// otherwise spin.

@@ -25,13 +25,13 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, MissedTickBehavior, interval, timeout};
 
 use super::client::connect;
-use super::warnings::Deferred;
 use crate::cli::Top;
 use crate::config::StoreConfig;
 use crate::error::CommandError;
 use crate::exit::Exit;
 use crate::output::print_stderr;
 use crate::signals::{Caught, Signals};
+use crate::warnings::Deferred;
 
 use keys::Action;
 use purpose::Purpose;

@@ -16,7 +16,7 @@ use crate::supervise::reap_orphans;
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_millis(250);
 
 /// Runs `command` on this thread, and its tasks too unless it `needs_worker`.
-pub(super) fn block_on(needs_worker: bool, command: impl Future<Output = Exit>) -> Exit {
+pub(crate) fn block_on(needs_worker: bool, command: impl Future<Output = Exit>) -> Exit {
     exit_if_tokio_lacks_a_resource();
     let runtime = match Builder::new_current_thread().enable_all().build() {
         Ok(runtime) => runtime,

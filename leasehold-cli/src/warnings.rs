@@ -21,7 +21,7 @@ const MAX_DEFERRED: usize = 10_000;
 static DEFERRED: Mutex<Option<Vec<String>>> = Mutex::new(None);
 
 /// Starts printing warnings. Each is printed once, however often the command retries connecting.
-pub(super) fn install(sources: Sources, log: Option<Level>) {
+pub(crate) fn install(sources: Sources, log: Option<Level>) {
     let printed = Mutex::default();
     // This fails only if a subscriber is already installed.
     let _ = tracing::subscriber::set_global_default(Printer {
@@ -32,23 +32,23 @@ pub(super) fn install(sources: Sources, log: Option<Level>) {
 }
 
 /// Prints a warning of the CLI in the same way.
-pub(super) fn warn(message: &str) {
+pub(crate) fn warn(message: &str) {
     tracing::warn!(target: TARGET, "{message}");
 }
 
 /// Collects warnings, and prints them on drop.
-pub(super) struct Deferred {
+pub(crate) struct Deferred {
     returned: usize,
 }
 
 impl Deferred {
-    pub(super) fn start() -> Self {
+    pub(crate) fn start() -> Self {
         *deferred() = Some(Vec::new());
         Self { returned: 0 }
     }
 
     /// Returns the oldest warning that this method has not returned yet.
-    pub(super) fn next_warning(&mut self) -> Option<String> {
+    pub(crate) fn next_warning(&mut self) -> Option<String> {
         let line = deferred().as_ref()?.get(self.returned)?.clone();
         self.returned += 1;
         Some(line)
