@@ -6,6 +6,7 @@ compile_error!("the leasehold CLI requires Linux or macOS; build the library wit
 mod cli;
 mod command;
 mod config;
+mod connect;
 mod error;
 mod exit;
 mod input;

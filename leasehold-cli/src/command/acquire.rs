@@ -2,12 +2,13 @@
 
 use leasehold::{Client, Error};
 
-use super::client::dry_run_client;
 use super::grace;
 use super::hints::{self, Expected};
 use super::locks::AnyLock;
-use super::session::{Acquisition, Cleanup, busy_message, connect_within};
+use super::session::{Acquisition, Cleanup, busy_message};
 use crate::config::{Acquire, LeaseMode, StoreConfig, WaitLimit};
+use crate::connect::client::dry_run_client;
+use crate::connect::connect_within;
 use crate::error::CommandError;
 use crate::exit::Exit;
 use crate::output;

@@ -7,9 +7,9 @@ use tokio::task::JoinSet;
 use tracing::instrument::WithSubscriber;
 use tracing::subscriber::NoSubscriber;
 
-use super::client::lock_status;
 use super::red_lock::snapshot::Snapshot;
 use crate::config::{LockRef, WaitLimit};
+use crate::connect::client::lock_status;
 use crate::view;
 
 /// How long an unresponsive server of a RedLock may delay the message.

@@ -3,9 +3,9 @@
 use leasehold::{Examined, Finding, Severity};
 use serde_json::json;
 
-use super::client::{builder, connect};
 use super::red_lock;
 use crate::config::StoreConfig;
+use crate::connect::client::{builder, connect};
 use crate::error::CommandError;
 use crate::exit::Exit;
 use crate::output::{escaped, json_text, print_line};

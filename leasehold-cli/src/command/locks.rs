@@ -11,9 +11,8 @@ use leasehold::{
 use tokio::time::{Instant, sleep};
 
 use crate::config::{Kind, LeaseMode, LockRef, LockSpec, WaitLimit};
+use crate::connect::OUTAGE_TIMEOUT;
 
-/// How long to retry while the store is unavailable. Matches the library's default outage timeout.
-pub(super) const OUTAGE_TIMEOUT: Duration = Duration::from_secs(30);
 /// The delay between retries while the store is unavailable.
 pub(super) const RETRY_DELAY: Duration = Duration::from_millis(100);
 

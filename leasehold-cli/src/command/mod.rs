@@ -3,7 +3,6 @@
 mod acquire;
 mod attempt;
 mod busy;
-mod client;
 mod count;
 mod doctor;
 mod elect;
@@ -23,7 +22,6 @@ mod recover;
 mod red_lock;
 mod release;
 mod renew;
-mod rotation;
 mod run;
 mod scheduled_run;
 mod session;
@@ -36,15 +34,15 @@ mod wait;
 use leasehold::{Client, Error};
 
 use crate::config::{Config, LockRef, Mode, Request, StoreConfig, Task, WaitLimit};
+use crate::connect::client::{dry_run_client, lock_status};
+use crate::connect::connect_within;
 use crate::error::{CommandError, report};
 use crate::exit::Exit;
 use crate::output::notice;
 use crate::signals::Signals;
 use crate::{runtime, warnings};
 
-use client::{dry_run_client, lock_status};
 pub(crate) use orphaned_locks::release_orphaned_locks;
-use session::connect_within;
 
 /// Starts a runtime and runs the subcommand on it.
 pub(crate) fn run(config: Config) -> Exit {

@@ -7,11 +7,12 @@ use leasehold::{Client, Error};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
-use super::client::builder;
 use super::held_locks::{Lock, ReleaserInput};
-use super::locks::{OUTAGE_TIMEOUT, RETRY_DELAY};
-use super::rotation::follow_url_file;
+use super::locks::RETRY_DELAY;
 use crate::config::StoreConfig;
+use crate::connect::OUTAGE_TIMEOUT;
+use crate::connect::client::builder;
+use crate::connect::credentials::follow_url_file;
 use crate::error::report;
 use crate::exit::Exit;
 use crate::output::print_stderr;

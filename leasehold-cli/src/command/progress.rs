@@ -8,11 +8,12 @@ use std::time::Duration;
 use leasehold::{Client, Holder, RedLock};
 use tokio::time::{Instant, sleep};
 
-use super::client::lock_status;
-use super::locks::{AnyLock, OUTAGE_TIMEOUT};
+use super::locks::AnyLock;
 use super::red_lock::snapshot::Snapshot;
 use crate::cli::Sources;
 use crate::config::{Kind, LockRef, LockSpec, WaitLimit};
+use crate::connect::OUTAGE_TIMEOUT;
+use crate::connect::client::lock_status;
 use crate::output::status_line::StatusLine;
 use crate::output::{abbreviated, escaped, format_duration, print_stderr, quoted};
 use crate::view;

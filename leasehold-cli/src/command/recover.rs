@@ -3,8 +3,8 @@
 use leasehold::{Client, Error};
 use tokio::task::JoinSet;
 
-use super::session::connect_all;
 use crate::config::{StoreConfig, WaitLimit};
+use crate::connect::connect_all;
 use crate::error::CommandError;
 use crate::exit::Exit;
 use crate::output::print_line;

@@ -8,10 +8,10 @@ use leasehold::{Answer, Client, Error, RedLock, Wire};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
-use super::client::too_many_urls;
-use super::session::connect_all;
 use super::{hints, unlock, wait};
 use crate::config::{LockRef, Request, StoreConfig, WaitLimit};
+use crate::connect::client::too_many_urls;
+use crate::connect::connect_all;
 use crate::error::CommandError;
 use crate::exit::Exit;
 use crate::output::{escaped, json_text, notice, print_line, print_stderr};

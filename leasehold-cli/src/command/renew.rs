@@ -2,9 +2,9 @@
 
 use leasehold::{Client, Error};
 
-use super::client::dry_run_client;
 use super::locks::adopt;
 use crate::config::{Renew, StoreConfig};
+use crate::connect::client::dry_run_client;
 use crate::error::CommandError;
 use crate::exit::Exit;
 

@@ -7,13 +7,14 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout};
 
 use super::attempt::{attempt, locks};
-use super::client::dry_run_client;
 use super::execution::{execute, report_setup_failure, warn_unless_recorded};
 use super::hints::{self, Expected};
 use super::locks::AnyGuard;
 use super::scheduled_run;
-use super::session::{Acquisition, Cleanup, connect_all};
+use super::session::{Acquisition, Cleanup};
 use crate::config::{LeaseMode, Mode, Run, StoreConfig, WaitLimit};
+use crate::connect::client::dry_run_client;
+use crate::connect::connect_all;
 use crate::error::CommandError;
 use crate::exit::Exit;
 use crate::output::{print_stderr, quoted};

@@ -1,28 +1,21 @@
-//! The phases of a subcommand that may wait: connect, acquire, clean up.
+//! The phases of a subcommand that may wait: acquire and clean up.
 
 use std::convert::Infallible;
-use std::io;
 use std::pin::pin;
 use std::time::Duration;
 
 use leasehold::{Client, Error};
-use tokio::task::JoinSet;
-use tokio::time::{Instant, sleep, timeout, timeout_at};
+use tokio::time::{Instant, timeout, timeout_at};
 
-use super::client::{builder, connect};
-use super::locks::{AnyGuard, AnyLock, OUTAGE_TIMEOUT};
-use super::rotation::follow_url_file;
+use super::locks::{AnyGuard, AnyLock};
 use super::{busy, progress};
-use crate::config::{Kind, LockSpec, StoreConfig, WaitLimit};
+use crate::config::{Kind, LockSpec, WaitLimit};
 use crate::error::CommandError;
 use crate::exit::Exit;
-use crate::output::{format_duration, notice, print_stderr, quoted};
+use crate::output::{format_duration, notice, quoted};
 use crate::signals::Signals;
 use crate::warnings::warn;
 
-/// The delay between connection attempts. A refused connection fails immediately, so retries would
-/// otherwise spin.
-const CONNECT_RETRY_DELAY: Duration = Duration::from_millis(250);
 /// How long cleanup may continue after the lease has expired.
 const CLEANUP_MARGIN: Duration = Duration::from_secs(1);
 /// How long the cleanup of a job or an election may continue after a signal. With the exit, that is
@@ -30,88 +23,6 @@ const CLEANUP_MARGIN: Duration = Duration::from_secs(1);
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_millis(4500);
 /// How long the search for the holders may delay a busy message.
 const HOLDERS_TIMEOUT: Duration = Duration::from_secs(2);
-
-/// Creates one client per URL, and returns the remaining wait limit.
-///
-/// Of several clients, only a majority is awaited, because a RedLock tolerates unreachable servers.
-/// A single client connects as in [`connect_within`].
-pub(super) async fn connect_all(
-    store: &StoreConfig,
-    label: &str,
-    wait_limit: WaitLimit,
-) -> Result<(Vec<Client>, WaitLimit), Error> {
-    if store.urls.len() < 2 {
-        let (client, remaining) = connect_within(store, label, wait_limit).await?;
-        return Ok((vec![client], remaining));
-    }
-    let start = Instant::now();
-    let mut clients = vec![];
-    for index in 0..store.urls.len() {
-        let (builder, url) = follow_url_file(builder(store, label)?, store, index);
-        clients.push(builder.lazy().connect(url).await?);
-    }
-    wait_for_majority(&clients).await;
-    Ok((clients, wait_limit.after(start.elapsed())))
-}
-
-/// Waits until a majority has connected or cannot, so that connecting does not count toward the
-/// RedLock's per-node timeout. The RedLock reports any errors.
-async fn wait_for_majority(clients: &[Client]) {
-    let check = |client: Client| async move { client.check_health().await };
-    let mut checks: JoinSet<_> = clients.iter().cloned().map(check).collect();
-    let mut missing = clients.len() / 2 + 1;
-    while (1..=checks.len()).contains(&missing) {
-        missing -= usize::from(matches!(checks.join_next().await, Some(Ok(Ok(())))));
-    }
-}
-
-/// Connects, and returns the remaining wait limit.
-///
-/// The wait does not cancel an attempt, which has its own timeout.
-pub(super) async fn connect_within(
-    store: &StoreConfig,
-    label: &str,
-    wait_limit: WaitLimit,
-) -> Result<(Client, WaitLimit), Error> {
-    let start = Instant::now();
-    let mut limit = Duration::ZERO;
-    let mut has_reported = false;
-    loop {
-        let error = match connect(store, label).await {
-            Ok(client) => return Ok((client, wait_limit.after(start.elapsed()))),
-            Err(error) => error,
-        };
-        limit = limit.max(retry_limit(wait_limit, &error));
-        let remaining = limit.saturating_sub(start.elapsed());
-        if remaining.is_zero() || !error.is_retryable() {
-            return Err(error);
-        }
-        if !std::mem::replace(&mut has_reported, true) {
-            let error = store.sources.describe(&error);
-            print_stderr(&format!(
-                "{error}; retrying for {}",
-                format_duration(remaining)
-            ));
-        }
-        sleep(CONNECT_RETRY_DELAY.min(remaining)).await;
-    }
-}
-
-/// Returns for how long to retry a connection that has failed with `error`.
-///
-/// An unbounded wait retries only if a server has replied, as one that is full does. Otherwise the
-/// address may be mistyped.
-fn retry_limit(wait_limit: WaitLimit, error: &Error) -> Duration {
-    let cause = match error {
-        Error::Unavailable { source, .. } => source.as_ref().and_then(|it| it.downcast_ref()),
-        _ => None,
-    };
-    match (wait_limit, cause.map(io::Error::kind)) {
-        (WaitLimit::Timeout(wait), _) => wait,
-        (WaitLimit::Unbounded, Some(io::ErrorKind::ResourceBusy)) => OUTAGE_TIMEOUT,
-        (WaitLimit::Unbounded | WaitLimit::NoWait, _) => Duration::ZERO,
-    }
-}
 
 /// The guard of an acquired lock, or a message that says why the lock is busy.
 pub(super) type Attempt = Result<AnyGuard, String>;

@@ -3,9 +3,9 @@
 use leasehold::{Client, Status};
 use serde_json::json;
 
-use super::client::lock_status;
 use super::job;
 use crate::config::LockRef;
+use crate::connect::client::lock_status;
 use crate::error::CommandError;
 use crate::exit::Exit;
 use crate::output::{self, notice};

@@ -2,8 +2,8 @@
 
 use leasehold::{Client, Error, HoldId, Holder, LockKind, Refusal, Status, Wire};
 
-use super::client::lock_status;
 use crate::config::LockRef;
+use crate::connect::client::lock_status;
 use crate::error::CommandError;
 use crate::exit::Exit;
 use crate::output::{escaped, notice, print_line, print_stderr};

@@ -4,8 +4,8 @@ use std::io::{self, IsTerminal};
 
 use leasehold::{Client, Error};
 
-use super::client::dry_run_client;
 use crate::config::{StoreConfig, Value};
+use crate::connect::client::dry_run_client;
 use crate::error::CommandError;
 use crate::exit::Exit;
 use crate::output::{escaped, print, print_line};

@@ -5,11 +5,11 @@ use std::time::Duration;
 use leasehold::{Client, Error, LockKind, RedLock, Status};
 use tokio::time::{Instant, sleep_until};
 
-use super::client::lock_status;
-use super::locks::OUTAGE_TIMEOUT;
 use super::red_lock::snapshot::Snapshot;
 use super::{busy, progress};
 use crate::config::{LockRef, Wait, WaitLimit};
+use crate::connect::OUTAGE_TIMEOUT;
+use crate::connect::client::lock_status;
 use crate::error::CommandError;
 use crate::exit::Exit;
 use crate::output::notice;

@@ -24,9 +24,9 @@ use tokio::sync::{Notify, mpsc};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, MissedTickBehavior, interval, timeout};
 
-use super::client::connect;
 use crate::cli::Top;
 use crate::config::StoreConfig;
+use crate::connect::client::connect;
 use crate::error::CommandError;
 use crate::exit::Exit;
 use crate::output::print_stderr;

@@ -4,12 +4,12 @@ use std::time::Duration;
 
 use leasehold::{Client, ClientBuilder, Error, Memory, Status, Wire};
 
-use super::rotation::follow_url_file;
+use super::credentials::follow_url_file;
 use crate::config::{LockRef, StoreConfig};
 use crate::output::notice;
 
 /// Returns a builder with the connection options applied. Reads the TLS files.
-pub(super) fn builder(store: &StoreConfig, label: &str) -> Result<ClientBuilder, Error> {
+pub(crate) fn builder(store: &StoreConfig, label: &str) -> Result<ClientBuilder, Error> {
     let builder = common_builder(store, label);
     // `--wait` limits the wait for a lock. A request has the same timeouts as with `--no-wait`.
     let builder = builder.min_request_time(Duration::MAX);
@@ -35,7 +35,7 @@ pub(super) fn builder(store: &StoreConfig, label: &str) -> Result<ClientBuilder,
 }
 
 /// Connects to the configured store. Without a URL, opens the local store and prints a notice.
-pub(super) async fn connect(store: &StoreConfig, label: &str) -> Result<Client, Error> {
+pub(crate) async fn connect(store: &StoreConfig, label: &str) -> Result<Client, Error> {
     let builder = builder(store, label)?;
     let [_, others @ ..] = store.urls.as_slice() else {
         let client = builder.connect("local:").await?;
@@ -51,7 +51,7 @@ pub(super) async fn connect(store: &StoreConfig, label: &str) -> Result<Client, 
 }
 
 /// Returns the error of a subcommand that supports only one URL.
-pub(super) fn too_many_urls(store: &StoreConfig) -> Error {
+pub(crate) fn too_many_urls(store: &StoreConfig) -> Error {
     Error::Config(format!(
         "{} supplies {} URLs, but only the subcommands run, status, wait, unlock, recover and \
          doctor support more than one",
@@ -61,7 +61,7 @@ pub(super) fn too_many_urls(store: &StoreConfig) -> Error {
 }
 
 /// Returns the status of `lock`, whatever its kind.
-pub(super) async fn lock_status(client: &Client, lock: &LockRef) -> Result<Option<Status>, Error> {
+pub(crate) async fn lock_status(client: &Client, lock: &LockRef) -> Result<Option<Status>, Error> {
     if lock.plain {
         return client.mutex(&lock.name).wire(Wire::Plain).status().await;
     }
@@ -69,7 +69,7 @@ pub(super) async fn lock_status(client: &Client, lock: &LockRef) -> Result<Optio
 }
 
 /// Returns a client on an in-memory store. It validates settings as a connected client would.
-pub(super) fn dry_run_client(store: &StoreConfig, label: &str) -> Client {
+pub(crate) fn dry_run_client(store: &StoreConfig, label: &str) -> Client {
     common_builder(store, label).memory(&Memory::new())
 }
 

@@ -12,7 +12,7 @@ use crate::warnings::warn;
 
 /// Adds credentials providers for the URL at `index` if it came from a file that can be read again.
 /// Returns the builder and the URL to connect it to.
-pub(super) fn follow_url_file(
+pub(crate) fn follow_url_file(
     mut builder: ClientBuilder,
     store: &StoreConfig,
     index: usize,
