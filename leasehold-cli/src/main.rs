@@ -10,6 +10,7 @@ mod connect;
 mod error;
 mod exit;
 mod input;
+mod locking;
 mod output;
 mod pages;
 mod platform;

@@ -2,15 +2,16 @@
 
 use leasehold::{Client, Error};
 
-use super::grace;
-use super::hints::{self, Expected};
-use super::locks::AnyLock;
-use super::session::{Acquisition, Cleanup, busy_message};
 use crate::config::{Acquire, LeaseMode, StoreConfig, WaitLimit};
 use crate::connect::client::dry_run_client;
 use crate::connect::connect_within;
 use crate::error::CommandError;
 use crate::exit::Exit;
+use crate::locking::acquisition::{Acquisition, busy_message};
+use crate::locking::cleanup::Cleanup;
+use crate::locking::grace;
+use crate::locking::hints::{self, Expected};
+use crate::locking::locks::AnyLock;
 use crate::output;
 use crate::signals::Signals;
 

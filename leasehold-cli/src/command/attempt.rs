@@ -3,11 +3,12 @@
 use leasehold::{Client, Error};
 use tokio::time::sleep;
 
-use super::locks::AnyLock;
 use super::predecessor::Predecessor;
-use super::session::{Attempt, busy_message};
-use super::{elect, flock, grace, scheduled_run};
+use super::{elect, flock, scheduled_run};
 use crate::config::{Mode, Run, StoreConfig, WaitLimit};
+use crate::locking::acquisition::{Attempt, busy_message};
+use crate::locking::grace;
+use crate::locking::locks::AnyLock;
 
 pub(super) fn locks(clients: &[Client], store: &StoreConfig, task: &Run) -> Result<AnyLock, Error> {
     match clients {

@@ -8,11 +8,11 @@ use leasehold::{Client, Error, Latch, Semaphore};
 use serde_json::json;
 use tokio::time::sleep;
 
-use super::{busy, progress};
 use crate::config::{Count, CountOp, LockRef, StoreConfig, WaitLimit};
 use crate::connect::client::dry_run_client;
 use crate::error::CommandError;
 use crate::exit::Exit;
+use crate::locking::{busy, progress};
 use crate::output::{json_text, notice, print_line};
 
 /// The result of an operation.

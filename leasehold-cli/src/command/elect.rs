@@ -5,8 +5,8 @@ use std::time::Duration;
 use leasehold::{Client, Error, Refusal};
 use tokio::time::{Instant, sleep};
 
-use super::locks::AnyGuard;
 use crate::config::{Run, StoreConfig};
+use crate::locking::locks::AnyGuard;
 use crate::output::print_stderr;
 
 /// How long the store may be unavailable before that is reported.

@@ -15,12 +15,12 @@ use tokio::time::{Instant, MissedTickBehavior, Sleep, interval_at, sleep, timeou
 
 use self::stop::StopRequests;
 use super::held_locks::HeldLocks;
-use super::locks::AnyGuard;
 use super::scheduled_run;
-use super::session::Cleanup;
 use crate::config::{JobSpec, Mode, Run, StoreConfig};
 use crate::error::CommandError;
 use crate::exit::Exit;
+use crate::locking::cleanup::Cleanup;
+use crate::locking::locks::AnyGuard;
 use crate::output::stderr::NonBlocking;
 use crate::output::{format_duration, print_stderr, quoted};
 use crate::signals::{Signals, is_forwarded};

@@ -13,8 +13,8 @@ use std::time::Duration;
 use leasehold::{Client, Error, LockKind, Member, MultiLock};
 use tokio::time::{Instant, sleep_until};
 
-use super::locks::{AnyGuard, AnyLock, rw_lock};
 use crate::config::{Kind, Run, WaitLimit};
+use crate::locking::locks::{AnyGuard, AnyLock, rw_lock};
 
 /// How often to retry a rejected request if no lock has changed its kind. Either the holder has
 /// left in the meantime, or the error has another cause.

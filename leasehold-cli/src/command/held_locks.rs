@@ -9,10 +9,10 @@ use std::time::Duration;
 use leasehold::{Client, HoldId, LockKind, Wire};
 use serde::{Deserialize, Serialize};
 
-use super::locks::AnyGuard;
 use super::predecessor::Presence;
 use crate::config::{Kind, Mode, Run, StoreConfig};
 use crate::error::CommandError;
+use crate::locking::locks::AnyGuard;
 use crate::platform::sys::SharedMemory;
 use crate::supervise::Recovery;
 

@@ -8,13 +8,13 @@ use leasehold::{Client, Election, Leader};
 use serde_json::json;
 use tokio::time::sleep;
 
-use super::hints::{self, Expected};
 use super::job::unix_millis;
 use crate::cli;
 use crate::config::StoreConfig;
 use crate::connect::client::{connect, dry_run_client};
 use crate::error::CommandError;
 use crate::exit::Exit;
+use crate::locking::hints::{self, Expected};
 use crate::output::{escaped, json_text, print_line, print_stderr};
 
 /// How often `--watch` checks that the store is available.

@@ -8,13 +8,13 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
 use super::held_locks::{Lock, ReleaserInput};
-use super::locks::RETRY_DELAY;
 use crate::config::StoreConfig;
 use crate::connect::OUTAGE_TIMEOUT;
 use crate::connect::client::builder;
 use crate::connect::credentials::follow_url_file;
 use crate::error::report;
 use crate::exit::Exit;
+use crate::locking::locks::RETRY_DELAY;
 use crate::output::print_stderr;
 use crate::{runtime, warnings};
 

@@ -1,23 +1,21 @@
 //! Requests to the independent servers of a RedLock.
 
-pub(super) mod snapshot;
-
 use std::time::Duration;
 
 use leasehold::{Answer, Client, Error, RedLock, Wire};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
-use super::{hints, unlock, wait};
+use super::{unlock, wait};
 use crate::config::{LockRef, Request, StoreConfig, WaitLimit};
 use crate::connect::client::too_many_urls;
 use crate::connect::connect_all;
 use crate::error::CommandError;
 use crate::exit::Exit;
+use crate::locking::hints;
+use crate::locking::snapshot::Snapshot;
 use crate::output::{escaped, json_text, notice, print_line, print_stderr};
 use crate::view;
-
-use snapshot::Snapshot;
 
 /// How long a server may take to connect and reply, if the subcommand does not retry.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(2);

@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use leasehold::{Client, HoldId};
 
-use super::locks::adopt;
 use crate::config::LockRef;
 use crate::error::CommandError;
 use crate::exit::Exit;
+use crate::locking::locks::adopt;
 
 /// `adopt` requires a lease, but does not change the hold's expiry.
 const PLACEHOLDER_LEASE: Duration = Duration::from_secs(30);

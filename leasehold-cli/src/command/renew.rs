@@ -2,11 +2,11 @@
 
 use leasehold::{Client, Error};
 
-use super::locks::adopt;
 use crate::config::{Renew, StoreConfig};
 use crate::connect::client::dry_run_client;
 use crate::error::CommandError;
 use crate::exit::Exit;
+use crate::locking::locks::adopt;
 
 pub(super) async fn renew(client: &Client, task: Renew) -> Result<Exit, CommandError> {
     let guard = adopt(client, &task.lock, task.hold, task.lease).await?;

@@ -7,11 +7,11 @@ use leasehold::{ActiveRun, Client, Error, Job, JobOutcome, RunOutcome, cli_suppo
 use tokio::time::{Instant, sleep};
 
 use super::job::{claiming_run, run_text};
-use super::locks::AnyGuard;
 use super::predecessor::Predecessor;
-use super::session::Attempt;
 use crate::config::{JobSpec, Periods, Run, WaitLimit};
 use crate::exit::Exit;
+use crate::locking::acquisition::Attempt;
+use crate::locking::locks::AnyGuard;
 use crate::output::{format_duration, format_time, notice};
 use crate::warnings::warn;
 

@@ -5,13 +5,13 @@ use std::time::Duration;
 use leasehold::{Client, Error, LockKind, RedLock, Status};
 use tokio::time::{Instant, sleep_until};
 
-use super::red_lock::snapshot::Snapshot;
-use super::{busy, progress};
 use crate::config::{LockRef, Wait, WaitLimit};
 use crate::connect::OUTAGE_TIMEOUT;
 use crate::connect::client::lock_status;
 use crate::error::CommandError;
 use crate::exit::Exit;
+use crate::locking::snapshot::Snapshot;
+use crate::locking::{busy, progress};
 use crate::output::notice;
 use crate::view;
 

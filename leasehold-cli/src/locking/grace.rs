@@ -7,7 +7,7 @@ use tokio::time::sleep;
 ///
 /// Its own limit is for a busy lock. A cron job may be the first client to see a new master, hours
 /// after the failover, and must not fail because of the grace that it has started itself.
-pub(super) async fn outlast<T>(attempt: impl AsyncFn() -> Result<T, Error>) -> Result<T, Error> {
+pub(crate) async fn outlast<T>(attempt: impl AsyncFn() -> Result<T, Error>) -> Result<T, Error> {
     loop {
         let result = attempt().await;
         match result.as_ref().err().and_then(Error::grace_remaining) {

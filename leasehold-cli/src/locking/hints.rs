@@ -7,7 +7,7 @@ use crate::error::CommandError;
 
 /// What a command expects a key to hold.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Expected {
+pub(crate) enum Expected {
     /// The lock that `run` or `acquire` requests.
     Lock(Kind),
     /// The mutex of a job or an election, whose kind no option can change.
@@ -20,7 +20,7 @@ pub(super) enum Expected {
 }
 
 /// Returns the names that `request` reads, and what it expects them to hold.
-pub(super) fn expected_by(request: &Request) -> (Vec<String>, Expected) {
+pub(crate) fn expected_by(request: &Request) -> (Vec<String>, Expected) {
     let expected = match request {
         Request::Count(count) => return (vec![count.name.clone()], Expected::Number),
         Request::Wait(wait) if wait.semaphore => Expected::Number,
@@ -32,7 +32,7 @@ pub(super) fn expected_by(request: &Request) -> (Vec<String>, Expected) {
 }
 
 /// Extends an [`Error::Protocol`] with what each key holds and the options that match it.
-pub(super) async fn add_hints<T>(
+pub(crate) async fn add_hints<T>(
     client: &Client,
     names: &[String],
     expected: Expected,

@@ -9,7 +9,7 @@ use leasehold::{Client, Holder, RedLock};
 use tokio::time::{Instant, sleep};
 
 use super::locks::AnyLock;
-use super::red_lock::snapshot::Snapshot;
+use super::snapshot::Snapshot;
 use crate::cli::Sources;
 use crate::config::{Kind, LockRef, LockSpec, WaitLimit};
 use crate::connect::OUTAGE_TIMEOUT;
@@ -27,7 +27,7 @@ const MAX_FREE_UPDATES: u32 = 5;
 const LONG_WAIT: Duration = Duration::from_secs(60);
 
 /// Warns of a deadlock, then shows progress until dropped.
-pub(super) async fn of_acquisition(
+pub(crate) async fn of_acquisition(
     clients: &[Client],
     lock: &AnyLock,
     spec: &LockSpec,
@@ -74,7 +74,7 @@ async fn long_nested_wait(names: &[String], inherited: &str) -> String {
 /// Shows the servers that delay a RedLock until dropped, if stderr is a terminal.
 ///
 /// A wait for anything but a busy lock looks like a hang, so it is announced once in any case.
-pub(super) async fn of_red_lock(lock: &RedLock, wait_limit: WaitLimit) -> Infallible {
+pub(crate) async fn of_red_lock(lock: &RedLock, wait_limit: WaitLimit) -> Infallible {
     let (start, is_terminal) = (Instant::now(), io::stderr().is_terminal());
     let (mut announced, mut free_updates) = (false, 0);
     let mut status_line = None;
@@ -154,7 +154,7 @@ async fn warn_of_deadlock(client: &Client, locks: &[LockRef], is_shared: bool) {
 }
 
 /// Shows the current holder once per second until dropped, if stderr is a terminal.
-pub(super) async fn show_progress(client: &Client, locks: &[LockRef]) -> Infallible {
+pub(crate) async fn show_progress(client: &Client, locks: &[LockRef]) -> Infallible {
     if !io::stderr().is_terminal() {
         return pending().await;
     }

@@ -14,11 +14,11 @@ use crate::config::{Kind, LeaseMode, LockRef, LockSpec, WaitLimit};
 use crate::connect::OUTAGE_TIMEOUT;
 
 /// The delay between retries while the store is unavailable.
-pub(super) const RETRY_DELAY: Duration = Duration::from_millis(100);
+pub(crate) const RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// A configured lock handle.
 #[derive(Debug)]
-pub(super) enum AnyLock {
+pub(crate) enum AnyLock {
     Multi(MultiLock),
     /// A lock on a majority of independent servers.
     RedLock(RedLock),
@@ -27,7 +27,7 @@ pub(super) enum AnyLock {
 
 /// The guard of an acquired or adopted lock.
 #[derive(Debug)]
-pub(super) enum AnyGuard {
+pub(crate) enum AnyGuard {
     Mutex(MutexGuard),
     Read(ReadGuard),
     Write(WriteGuard),
@@ -51,7 +51,7 @@ macro_rules! acquire_within {
 }
 
 impl AnyLock {
-    pub(super) fn new(client: &Client, spec: &LockSpec, lease: LeaseMode) -> Self {
+    pub(crate) fn new(client: &Client, spec: &LockSpec, lease: LeaseMode) -> Self {
         let (names, fenced) = (spec.names.iter(), spec.fenced);
         let rw_lock = |name: &String| rw_lock(client, spec, name);
         let locks = match spec.kind {
@@ -77,7 +77,7 @@ impl AnyLock {
         Self::multi(locks, lease)
     }
 
-    pub(super) fn multi(locks: MultiLock, lease: LeaseMode) -> Self {
+    pub(crate) fn multi(locks: MultiLock, lease: LeaseMode) -> Self {
         Self::Multi(match lease {
             LeaseMode::Fixed(lease) => locks.fixed_lease(lease),
             LeaseMode::Renewed(ttl) => locks.ttl(ttl),
@@ -85,7 +85,7 @@ impl AnyLock {
     }
 
     /// Creates a RedLock with one node per client.
-    pub(super) fn red_lock(
+    pub(crate) fn red_lock(
         clients: &[Client],
         spec: &LockSpec,
         lease: LeaseMode,
@@ -109,7 +109,7 @@ impl AnyLock {
     }
 
     /// Acquires the lock. Returns `None` if it is still busy when the wait limit expires.
-    pub(super) async fn acquire(&self, wait_limit: WaitLimit) -> Result<Option<AnyGuard>, Error> {
+    pub(crate) async fn acquire(&self, wait_limit: WaitLimit) -> Result<Option<AnyGuard>, Error> {
         match self {
             Self::Multi(locks) => {
                 let guard = acquire_within!(locks, wait_limit, lock, try_lock, try_lock_for)?;
@@ -170,7 +170,7 @@ async fn ensure_permits(semaphore: &PermitSemaphore, permits: u32) -> Result<(),
 }
 
 impl AnyGuard {
-    pub(super) fn lease(&self) -> Lease {
+    pub(crate) fn lease(&self) -> Lease {
         match self {
             Self::Mutex(guard) | Self::Job(guard, _) => guard.lease(),
             Self::Read(guard) => guard.lease(),
@@ -183,7 +183,7 @@ impl AnyGuard {
     }
 
     /// Returns each hold ID with its fencing token, sorted by lock name.
-    pub(super) fn holds(&self) -> Vec<(HoldId, Option<Token>)> {
+    pub(crate) fn holds(&self) -> Vec<(HoldId, Option<Token>)> {
         match self {
             Self::Mutex(guard) | Self::Job(guard, _) => {
                 vec![(guard.hold_id().clone(), guard.token())]
@@ -204,7 +204,7 @@ impl AnyGuard {
     }
 
     /// Returns the fencing tokens of the holds that have one.
-    pub(super) fn tokens(&self) -> Vec<Token> {
+    pub(crate) fn tokens(&self) -> Vec<Token> {
         match self {
             Self::RedLock(guard) => guard.token().into_iter().collect(),
             other => other
@@ -216,7 +216,7 @@ impl AnyGuard {
     }
 
     /// Returns the hold files of local locks. A hold lasts while any process has its file open.
-    pub(super) fn hold_files(&self) -> Result<Vec<File>, Error> {
+    pub(crate) fn hold_files(&self) -> Result<Vec<File>, Error> {
         match self {
             Self::Mutex(guard) | Self::Job(guard, _) => guard.hold_file().map(Vec::from_iter),
             Self::Read(guard) => guard.hold_file().map(Vec::from_iter),
@@ -229,7 +229,7 @@ impl AnyGuard {
     }
 
     /// Releases the lock, unless another process still has its hold file open.
-    pub(super) async fn hand_over(self) -> Result<bool, Error> {
+    pub(crate) async fn hand_over(self) -> Result<bool, Error> {
         match self {
             Self::Mutex(guard) | Self::Job(guard, _) => guard.hand_over().await,
             Self::Read(guard) => guard.hand_over().await,
@@ -241,7 +241,7 @@ impl AnyGuard {
     }
 
     /// Extends the lease to `lease` from now. Never shortens it.
-    pub(super) async fn extend(&self, lease: Duration) -> Result<(), Error> {
+    pub(crate) async fn extend(&self, lease: Duration) -> Result<(), Error> {
         match self {
             Self::Mutex(guard) | Self::Job(guard, _) => guard.extend(lease).await,
             Self::Read(guard) => guard.extend(lease).await,
@@ -254,7 +254,7 @@ impl AnyGuard {
         }
     }
 
-    pub(super) async fn release(self) -> Result<(), Error> {
+    pub(crate) async fn release(self) -> Result<(), Error> {
         match self {
             Self::Mutex(guard) | Self::Job(guard, _) => guard.release().await,
             Self::Read(guard) => guard.release().await,
@@ -267,7 +267,7 @@ impl AnyGuard {
     }
 
     /// Drops the guard without releasing the lock. A leader cannot do that, and resigns.
-    pub(super) fn forget(self) {
+    pub(crate) fn forget(self) {
         match self {
             Self::Mutex(guard) | Self::Job(guard, _) => drop(guard.forget()),
             Self::Read(guard) => drop(guard.forget()),
@@ -281,7 +281,7 @@ impl AnyGuard {
 }
 
 /// Returns the read-write lock `name`, with the settings of `spec`.
-pub(super) fn rw_lock(client: &Client, spec: &LockSpec, name: &str) -> RwLock {
+pub(crate) fn rw_lock(client: &Client, spec: &LockSpec, name: &str) -> RwLock {
     let mut lock = client.rw_lock(name);
     if spec.fenced {
         lock = lock.fenced();
@@ -293,7 +293,7 @@ pub(super) fn rw_lock(client: &Client, spec: &LockSpec, name: &str) -> RwLock {
 }
 
 /// Adopts a hold that `acquire` or `run` created, detecting the kind of lock.
-pub(super) async fn adopt(
+pub(crate) async fn adopt(
     client: &Client,
     lock: &LockRef,
     hold: HoldId,

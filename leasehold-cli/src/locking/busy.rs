@@ -7,7 +7,7 @@ use tokio::task::JoinSet;
 use tracing::instrument::WithSubscriber;
 use tracing::subscriber::NoSubscriber;
 
-use super::red_lock::snapshot::Snapshot;
+use super::snapshot::Snapshot;
 use crate::config::{LockRef, WaitLimit};
 use crate::connect::client::lock_status;
 use crate::view;
@@ -18,7 +18,7 @@ const REPLY_TIMEOUT: Duration = Duration::from_millis(500);
 /// Fails if a busy result follows a wait, and the store cannot serve `names` now.
 ///
 /// A waiter sleeps until it is notified, so it may not have noticed that the server stopped.
-pub(super) async fn confirm(
+pub(crate) async fn confirm(
     client: &Client,
     names: &[String],
     wait_limit: WaitLimit,
@@ -30,7 +30,7 @@ pub(super) async fn confirm(
 }
 
 /// Fails if the store cannot serve `names`, without retrying for the whole call timeout.
-pub(super) async fn check_available(client: &Client, names: &[String]) -> Result<(), Error> {
+pub(crate) async fn check_available(client: &Client, names: &[String]) -> Result<(), Error> {
     let mut reads = JoinSet::new();
     for name in names {
         let (client, name) = (client.clone(), name.clone());
@@ -57,7 +57,7 @@ fn replied(read: Result<bool, Error>) -> Result<(), Error> {
 }
 
 /// Describes the holders of the first of `locks` that has any.
-pub(super) async fn holders(client: &Client, locks: &[LockRef]) -> Option<String> {
+pub(crate) async fn holders(client: &Client, locks: &[LockRef]) -> Option<String> {
     for lock in locks {
         let status = read_holders(client, lock).await.ok()?;
         if let Some(holders) = status.as_ref().and_then(view::holders) {
@@ -83,13 +83,13 @@ async fn read_holders(client: &Client, lock: &LockRef) -> Result<Option<Status>,
     lock_status(client, lock).await
 }
 
-pub(super) async fn red_lock_holders(lock: &RedLock) -> Option<String> {
+pub(crate) async fn red_lock_holders(lock: &RedLock) -> Option<String> {
     let lock = lock.clone().answer_timeout(REPLY_TIMEOUT);
     Snapshot::read(&lock).await.ok()?.holders()
 }
 
 /// Appends the holders to a busy message, if they are known.
-pub(super) fn with_holders(message: String, holders: Option<String>) -> String {
+pub(crate) fn with_holders(message: String, holders: Option<String>) -> String {
     match holders {
         Some(holders) => format!("{message}; {holders}"),
         None => message,

@@ -21,7 +21,7 @@ pub(crate) struct Server {
     pub(crate) address: String,
     pub(crate) answer: Answer,
     /// The lock on this server, if another client holds it.
-    pub(super) held: Option<Status>,
+    pub(crate) held: Option<Status>,
 }
 
 impl Snapshot {
@@ -152,7 +152,7 @@ impl Snapshot {
 
     /// Returns the IDs that the clients of `evicted` may have kept since `before`, if they could
     /// still be a majority.
-    pub(super) fn remaining_majority(&self, before: &Self, evicted: &[String]) -> Vec<&str> {
+    pub(crate) fn remaining_majority(&self, before: &Self, evicted: &[String]) -> Vec<&str> {
         let is_evicted = |holder: &&Holder| evicted.iter().any(|id| id == holder.hold.as_str());
         let is_kept = |holder: &&Holder| {
             let mut evicted = before.all_holders().filter(is_evicted);
@@ -206,7 +206,7 @@ impl Server {
     }
 
     /// Appends this server's address to the description of a holder.
-    pub(super) fn at(&self, holder: &str) -> String {
+    pub(crate) fn at(&self, holder: &str) -> String {
         format!("{holder} at {}", escaped(&self.address))
     }
 

@@ -1,0 +1,10 @@
+//! Acquires, describes and releases locks for the subcommands.
+
+pub(crate) mod acquisition;
+pub(crate) mod busy;
+pub(crate) mod cleanup;
+pub(crate) mod grace;
+pub(crate) mod hints;
+pub(crate) mod locks;
+pub(crate) mod progress;
+pub(crate) mod snapshot;
