@@ -1,18 +1,23 @@
 //! `leasehold doctor`.
 
-use leasehold::{Examined, Finding, Severity};
+use leasehold::{Answer, Error, Examined, Finding, Severity};
 use serde_json::json;
 
-use super::red_lock;
-use crate::config::StoreConfig;
+use crate::config::{StoreConfig, WaitLimit};
 use crate::connect::client::{builder, connect};
+use crate::connect::connect_all;
 use crate::error::CommandError;
 use crate::exit::Exit;
-use crate::output::{escaped, json_text, print_line};
+use crate::locking::red_lock::{self, REPLY_TIMEOUT};
+use crate::locking::snapshot::Snapshot;
+use crate::output::{escaped, json_text, print_line, print_stderr};
+
+/// The name that `doctor` reads. It never creates the key.
+const PROBE_NAME: &str = "leasehold:doctor";
 
 pub(super) async fn doctor(store: &StoreConfig, as_json: bool) -> Result<Exit, CommandError> {
     if store.urls.len() > 1 {
-        red_lock::check_servers(store).await?;
+        check_servers(store).await?;
     }
     let mut reports = vec![];
     for url in &store.urls {
@@ -68,4 +73,23 @@ fn report_text(server: &Examined) -> String {
         format!("\n  {severity}: {topic}: {seen}\n    impact: {why}{fix}")
     };
     head + &server.findings.iter().map(row).collect::<String>()
+}
+
+/// Checks whether the servers make a RedLock that tolerates the failure of one.
+async fn check_servers(store: &StoreConfig) -> Result<(), Error> {
+    let (clients, _) = connect_all(store, "", WaitLimit::NoWait).await?;
+    let lock = red_lock::handle(&clients, store, PROBE_NAME, false).answer_timeout(REPLY_TIMEOUT);
+    let snapshot = Snapshot::read(&lock).await;
+    red_lock::close(clients).await;
+    for server in snapshot?.servers {
+        if let Answer::Forgetful(_) = server.answer {
+            print_stderr(&format!("warning: {}", server.line(&store.sources)));
+        }
+    }
+    if store.urls.len() == 2 {
+        print_stderr(
+            "warning: a RedLock on two servers needs both; use three to tolerate a failure",
+        );
+    }
+    Ok(())
 }

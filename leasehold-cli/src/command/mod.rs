@@ -14,7 +14,6 @@ mod ls;
 mod orphaned_locks;
 mod predecessor;
 mod recover;
-mod red_lock;
 mod release;
 mod renew;
 mod run;
@@ -28,11 +27,11 @@ mod wait;
 use leasehold::{Client, Error};
 
 use crate::config::{Config, LockRef, Mode, Request, StoreConfig, Task, WaitLimit};
-use crate::connect::client::{dry_run_client, lock_status};
-use crate::connect::connect_within;
+use crate::connect::client::{dry_run_client, lock_status, too_many_urls};
+use crate::connect::{connect_all, connect_within};
 use crate::error::{CommandError, report};
 use crate::exit::Exit;
-use crate::locking::hints;
+use crate::locking::{hints, red_lock};
 use crate::output::notice;
 use crate::signals::Signals;
 use crate::{runtime, warnings};
@@ -80,7 +79,7 @@ async fn dispatch(config: Config) -> Result<Exit, CommandError> {
         other => validate(&config.store, other.lock()).await?,
     }
     if config.store.urls.len() > 1 {
-        return red_lock::execute(&config.store, request).await;
+        return execute_on_red_lock(&config.store, request).await;
     }
     let (client, wait_limit) = connect_within(&config.store, "", request.wait_limit()).await?;
     let (names, expected) = hints::expected_by(&request);
@@ -127,6 +126,40 @@ async fn execute(
         Request::Job(args) => job::job(client, &args).await,
         Request::Count(task) => count::count(client, &task, wait_limit).await,
     }
+}
+
+/// Runs a request on the independent servers of a RedLock.
+async fn execute_on_red_lock(
+    store: &StoreConfig,
+    mut request: Request,
+) -> Result<Exit, CommandError> {
+    if matches!(request, Request::Job(_)) {
+        return Err(too_many_urls(store).into());
+    }
+    let (clients, remaining) = connect_all(store, "", request.wait_limit()).await?;
+    if let Request::Wait(task) = &mut request {
+        task.wait_limit = remaining;
+    }
+    let open = |lock: &LockRef| red_lock::handle(&clients, store, &lock.name, lock.plain);
+    let result = match &request {
+        Request::Status { lock, json } => status::red_lock_status(store, open(lock), *json).await,
+        Request::Unlock { lock, holds } if holds.is_empty() => {
+            unlock::red_lock::force_unlock(store, open(lock), lock).await
+        }
+        Request::Unlock { lock, holds } => {
+            unlock::red_lock::evict(store, &clients, lock, holds).await
+        }
+        Request::Wait(task) if !task.semaphore => {
+            wait::wait_for_red_lock(&open(&task.lock), task).await
+        }
+        _ => Err(too_many_urls(store).into()),
+    };
+    let mut result = red_lock::add_hints(&clients, &request, result).await;
+    if let Some(lock) = request.lock() {
+        result = result.map_err(|error| error.with_addresses(&open(lock)));
+    }
+    red_lock::close(clients).await;
+    result
 }
 
 /// Validates the lock name on an in-memory store, before any request is sent.

@@ -1,14 +1,16 @@
 //! `leasehold status`.
 
-use leasehold::{Client, Status};
+use leasehold::{Client, RedLock, Status};
 use serde_json::json;
 
 use super::job;
-use crate::config::LockRef;
+use crate::config::{LockRef, StoreConfig};
 use crate::connect::client::lock_status;
 use crate::error::CommandError;
 use crate::exit::Exit;
-use crate::output::{self, notice};
+use crate::locking::red_lock::REPLY_TIMEOUT;
+use crate::locking::snapshot::Snapshot;
+use crate::output::{escaped, json_text, notice, print_line};
 use crate::view;
 
 pub(super) async fn status(
@@ -25,14 +27,14 @@ pub(super) async fn status(
             object["claimed_until_ms"] = job::unix_millis(claim.until).into();
             object["last_run"] = json!(claim.last_run);
         }
-        output::json_text(&object)
+        json_text(&object)
     } else {
-        let free = || format!("{}: free", output::escaped(&lock.name));
+        let free = || format!("{}: free", escaped(&lock.name));
         let mut text = found.as_ref().map_or_else(free, view::text);
         text.extend(claim.map(|claim| format!("\n  job: {}", claim.text)));
         text
     };
-    output::print_line(&line)?;
+    print_line(&line)?;
     // A semaphore, latch or counter counts as held whenever its key exists.
     let is_held = |status: &Status| !status.is_free() || status.number.is_some();
     Ok(if found.as_ref().is_some_and(is_held) {
@@ -41,4 +43,34 @@ pub(super) async fn status(
         notice::if_pattern(&lock.name);
         Exit::Free
     })
+}
+
+/// Prints the state of a RedLock, and then that of each server.
+pub(super) async fn red_lock_status(
+    store: &StoreConfig,
+    lock: RedLock,
+    json: bool,
+) -> Result<Exit, CommandError> {
+    let lock = lock.answer_timeout(REPLY_TIMEOUT);
+    let snapshot = Snapshot::read(&lock).await?;
+    let exit = if snapshot.is_free() {
+        notice::if_pattern(lock.name());
+        Exit::Free
+    } else if snapshot.held().is_some() {
+        Exit::Success
+    } else if snapshot.no_quorum().is_retryable() {
+        Exit::Unavailable
+    } else {
+        return Err(snapshot.no_quorum().into());
+    };
+    if json {
+        print_line(&json_text(&snapshot.json(lock.name(), &store.sources)))?;
+    } else {
+        let mut text = format!("{}: {}", escaped(lock.name()), snapshot.verdict());
+        for server in &snapshot.servers {
+            text += &format!("\n  {}", escaped(&server.line(&store.sources)));
+        }
+        print_line(&text)?;
+    }
+    Ok(exit)
 }

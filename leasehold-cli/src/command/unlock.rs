@@ -1,5 +1,7 @@
 //! `leasehold unlock --force`.
 
+pub(super) mod red_lock;
+
 use leasehold::{Client, Error, HoldId, Holder, LockKind, Refusal, Status, Wire};
 
 use crate::config::LockRef;
@@ -72,11 +74,7 @@ pub(super) fn sole_holder(status: &Status) -> Option<&Holder> {
 }
 
 /// Evicts those of `holds` that hold the lock, and describes them.
-pub(super) async fn evict(
-    client: &Client,
-    status: &Status,
-    holds: &[String],
-) -> Result<Vec<String>, Error> {
+async fn evict(client: &Client, status: &Status, holds: &[String]) -> Result<Vec<String>, Error> {
     // A semaphore is only a number once its last permit has been released.
     let is_permit = |id: &String| id.parse::<HoldId>().is_ok() && !id.contains(':');
     if status.kind == LockKind::Number && !holds.iter().all(is_permit) {
@@ -100,7 +98,7 @@ pub(super) async fn evict(
 }
 
 /// Reports the result of `--hold`, and the `state` of the lock after it.
-pub(super) fn print_evicted(
+fn print_evicted(
     lock: &LockRef,
     evicted: &[String],
     state: Result<String, Error>,
@@ -118,11 +116,7 @@ pub(super) fn print_evicted(
     print(lock, &format!("now {state}"), evicted)
 }
 
-pub(super) fn print_outcome(
-    lock: &LockRef,
-    was_held: bool,
-    evicted: &[String],
-) -> Result<Exit, CommandError> {
+fn print_outcome(lock: &LockRef, was_held: bool, evicted: &[String]) -> Result<Exit, CommandError> {
     if was_held {
         print(lock, "was held; it is free now", evicted)
     } else {

@@ -7,4 +7,5 @@ pub(crate) mod grace;
 pub(crate) mod hints;
 pub(crate) mod locks;
 pub(crate) mod progress;
+pub(crate) mod red_lock;
 pub(crate) mod snapshot;
