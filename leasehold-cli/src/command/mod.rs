@@ -1,23 +1,15 @@
 //! The subcommands. Each takes validated arguments and returns an exit status.
 
 mod acquire;
-mod attempt;
 mod count;
 mod doctor;
-mod elect;
-mod execution;
-mod flock;
-mod held_locks;
 mod job;
 mod leader;
 mod ls;
-mod orphaned_locks;
-mod predecessor;
 mod recover;
 mod release;
 mod renew;
 mod run;
-mod scheduled_run;
 mod status;
 mod top;
 mod unlock;
@@ -36,7 +28,7 @@ use crate::output::notice;
 use crate::signals::Signals;
 use crate::{runtime, warnings};
 
-pub(crate) use orphaned_locks::release_orphaned_locks;
+pub(crate) use run::orphaned_locks::release_orphaned_locks;
 
 /// Starts a runtime and runs the subcommand on it.
 pub(crate) fn run(config: Config) -> Exit {

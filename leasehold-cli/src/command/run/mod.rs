@@ -1,14 +1,22 @@
 //! `leasehold run` and `leasehold elect`, which differ in how they acquire the lock.
 
+mod attempt;
+mod elect;
+mod execution;
+mod flock;
+mod held_locks;
+pub(super) mod orphaned_locks;
+mod predecessor;
+mod scheduled_run;
+
 use std::time::Duration;
 
 use leasehold::{Client, Error, RunOutcome};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout};
 
-use super::attempt::{attempt, locks};
-use super::execution::{execute, report_setup_failure, warn_unless_recorded};
-use super::scheduled_run;
+use self::attempt::{attempt, locks};
+use self::execution::{execute, report_setup_failure, warn_unless_recorded};
 use crate::config::{LeaseMode, Mode, Run, StoreConfig, WaitLimit};
 use crate::connect::client::dry_run_client;
 use crate::connect::connect_all;

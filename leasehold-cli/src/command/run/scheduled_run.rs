@@ -6,8 +6,8 @@ use std::time::{Duration, SystemTime};
 use leasehold::{ActiveRun, Client, Error, Job, JobOutcome, RunOutcome, cli_support};
 use tokio::time::{Instant, sleep};
 
-use super::job::{claiming_run, run_text};
 use super::predecessor::Predecessor;
+use crate::command::job::{claiming_run, run_text};
 use crate::config::{JobSpec, Periods, Run, WaitLimit};
 use crate::exit::Exit;
 use crate::locking::acquisition::Attempt;
