@@ -6,7 +6,7 @@ use std::time::Duration;
 use leasehold::{Client, Error};
 use tokio::time::timeout;
 
-use super::cleanup::Cleanup;
+use super::cleanup::{Cleanup, Stop};
 use super::locks::{AnyGuard, AnyLock};
 use super::{busy, progress};
 use crate::config::{Kind, LockSpec, WaitLimit};
@@ -49,17 +49,19 @@ impl Acquisition<'_> {
         signals: &mut Signals,
         cleanup: &mut Cleanup,
     ) -> Result<Result<AnyGuard, Exit>, CommandError> {
-        cleanup.is_rollback = true;
+        cleanup.begin_acquisition();
         let result = tokio::select! {
             biased;
             number = signals.interrupted() => {
-                cleanup.signalled = true;
+                cleanup.record_stop(Stop::Requested);
                 return Ok(Err(Exit::Signal(number)));
             }
             result = self.complete(attempt) => result,
             never = self.show_progress() => match never {},
         };
-        cleanup.is_rollback = !matches!(result, Ok(Ok(_)));
+        if matches!(result, Ok(Ok(_))) {
+            cleanup.record_acquired();
+        }
         let attempt = result.map_err(|error| match self.locks {
             AnyLock::RedLock(lock) => CommandError::from(error).with_addresses(lock),
             _ => error.into(),

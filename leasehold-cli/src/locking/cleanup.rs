@@ -16,26 +16,73 @@ const CLEANUP_MARGIN: Duration = Duration::from_secs(1);
 /// within the library's call timeout.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_millis(4500);
 
-/// Bounds the time that releasing locks and closing clients may take.
+/// Whether a signal has asked this process to exit.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Stop {
+    NotRequested,
+    /// The next signal aborts the cleanup.
+    Requested,
+}
+
+/// How long the cleanup may continue once a stop is requested.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum OnStop {
+    /// Until its deadline.
+    Continue,
+    /// For at most [`SHUTDOWN_TIMEOUT`].
+    Hurry,
+}
+
+/// How far the acquisition has come.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Stage {
+    NotStarted,
+    /// It has not returned a guard, so closing the clients rolls back its request.
+    Requested,
+    Acquired,
+}
+
+/// Bounds the time that releasing locks and closing clients may take, for one acquisition.
 #[derive(Debug)]
 pub(crate) struct Cleanup {
     deadline: Option<Instant>,
-    /// Whether the acquisition has ended without a guard.
-    pub(super) is_rollback: bool,
-    /// Whether a signal has already requested an exit. The next one aborts the cleanup.
-    pub(crate) signalled: bool,
-    /// Whether [`SHUTDOWN_TIMEOUT`] applies.
-    pub(crate) hurries_after_signal: bool,
+    stage: Stage,
+    stop: Stop,
+    on_stop: OnStop,
 }
 
 impl Cleanup {
     pub(crate) const fn new() -> Self {
         Self {
             deadline: None,
-            is_rollback: false,
-            signalled: false,
-            hurries_after_signal: false,
+            stage: Stage::NotStarted,
+            stop: Stop::NotRequested,
+            on_stop: OnStop::Continue,
         }
+    }
+
+    pub(super) fn begin_acquisition(&mut self) {
+        debug_assert_eq!(self.stage, Stage::NotStarted);
+        self.stage = Stage::Requested;
+    }
+
+    pub(super) fn record_acquired(&mut self) {
+        debug_assert_eq!(self.stage, Stage::Requested);
+        self.stage = Stage::Acquired;
+    }
+
+    /// Records what the signals before the cleanup have requested. [`Self::run`] handles later ones.
+    pub(crate) fn record_stop(&mut self, stop: Stop) {
+        debug_assert_eq!(self.stop, Stop::NotRequested, "a request to stop is final");
+        self.stop = stop;
+    }
+
+    pub(crate) fn is_stop_requested(&self) -> bool {
+        self.stop == Stop::Requested
+    }
+
+    pub(crate) fn set_on_stop(&mut self, on_stop: OnStop) {
+        self.on_stop = on_stop;
     }
 
     /// Sets the deadline to shortly after `remaining`, when the store expires the hold anyway. Only
@@ -57,7 +104,7 @@ impl Cleanup {
     ) {
         self.set_deadline(lease);
         tracing::debug!("closing the client");
-        if self.run(signals, close).await != Some(true) && self.is_rollback {
+        if self.run(signals, close).await != Some(true) && self.stage == Stage::Requested {
             warn(&format!(
                 "the store did not confirm the cleanup of the request for {}; if the request was \
                  queued, it may delay other waiters; if it was granted, the name may stay locked \
@@ -79,15 +126,18 @@ impl Cleanup {
         let mut work = pin!(work);
         loop {
             let deadline = self.deadline.get_or_insert_with(Instant::now);
-            if self.signalled && self.hurries_after_signal {
+            if (self.stop, self.on_stop) == (Stop::Requested, OnStop::Hurry) {
                 *deadline = (*deadline).min(Instant::now() + SHUTDOWN_TIMEOUT);
             }
             tokio::select! {
                 biased;
                 result = timeout_at(*deadline, &mut work) => return result.ok(),
-                _ = signals.interrupted() => if std::mem::replace(&mut self.signalled, true) {
-                    self.deadline = Some(Instant::now());
-                    return None;
+                _ = signals.interrupted() => match self.stop {
+                    Stop::NotRequested => self.stop = Stop::Requested,
+                    Stop::Requested => {
+                        self.deadline = Some(Instant::now());
+                        return None;
+                    }
                 },
             }
         }

@@ -19,7 +19,7 @@ use super::scheduled_run;
 use crate::config::{JobSpec, Mode, Run, StoreConfig};
 use crate::error::CommandError;
 use crate::exit::Exit;
-use crate::locking::cleanup::Cleanup;
+use crate::locking::cleanup::{Cleanup, OnStop, Stop};
 use crate::locking::locks::AnyGuard;
 use crate::output::stderr::NonBlocking;
 use crate::output::{format_duration, print_stderr, quoted};
@@ -82,13 +82,13 @@ pub(super) async fn execute(
     };
     let (supervised, ()) = tokio::join!(execution.supervise(), explain_loss);
     let (outcome, mut helpers) = supervised?;
-    cleanup.signalled = outcome.stop_requests.any(outcome.exit, outcome.lost);
+    let mut stop = outcome.stop_requests.decide(outcome.exit, outcome.lost);
     wait_after_kill(outcome.exit, task, store, &lease).await;
     // Even an expired timer waits for the next tick.
-    if !outcome.lost && !cleanup.signalled && !task.min_hold.is_zero() {
+    if !outcome.lost && stop == Stop::NotRequested && !task.min_hold.is_zero() {
         // `--min-hold` may keep this process alive for hours, so do not let orphans become zombies.
         drop(std::mem::take(&mut helpers));
-        cleanup.signalled = wait_for_min_hold(min_hold, &lease, signals).await;
+        stop = wait_for_min_hold(min_hold, &lease, signals).await;
     }
     // Release a lost lock too, so that waiters need not wait for it to expire, but allow little
     // time for that.
@@ -101,16 +101,17 @@ pub(super) async fn execute(
         && let Some(run) = run.take()
     {
         let ending = ending_of(&outcome, spec);
-        // How the command ended shows whether a signal was a request to stop.
-        if ending == RunOutcome::Interrupted {
-            cleanup.signalled = true;
-        } else if ending.is_success() && outcome.stop_requests.are_all_hangups() {
-            cleanup.signalled = false;
-        }
+        cleanup.record_stop(stop_after_job(stop, &ending, &outcome.stop_requests));
         // Another host would repeat a success that is not recorded.
-        cleanup.hurries_after_signal = !ending.is_success() || run.attempt() >= spec.attempts;
+        cleanup.set_on_stop(if ending.is_success() && run.attempt() < spec.attempts {
+            OnStop::Continue
+        } else {
+            OnStop::Hurry
+        });
         let record = cleanup.run(signals, run.finish(ending));
         warn_unless_recorded(reap_during(record, std::mem::take(&mut helpers)).await);
+    } else {
+        cleanup.record_stop(stop);
     }
     let released = reap_during(cleanup.run(signals, guard.hand_over()), helpers).await;
     let exit = if outcome.lost {
@@ -118,10 +119,10 @@ pub(super) async fn execute(
     } else {
         exit_after_release(released, outcome.exit)
     };
-    if outcome.lost && cleanup.signalled && matches!(task.mode, Mode::Elect(_)) {
+    if outcome.lost && cleanup.is_stop_requested() && matches!(task.mode, Mode::Elect(_)) {
         print_stderr("received a termination signal, so the campaign ends");
     }
-    let may_restart = outcome.lost && !cleanup.signalled && outcome.terminated;
+    let may_restart = outcome.lost && !cleanup.is_stop_requested() && outcome.terminated;
     Ok(Finished { exit, may_restart })
 }
 
@@ -142,17 +143,17 @@ async fn wait_after_kill(exit: Exit, task: &Run, store: &StoreConfig, lease: &Le
     let _ = timeout(delay, lease.lost()).await;
 }
 
-/// Returns `true` if a signal has ended the wait.
-async fn wait_for_min_hold(min_hold: Sleep, lease: &Lease, signals: &mut Signals) -> bool {
+/// Waits until `min_hold` ends, the lock is lost, or a signal requests a stop.
+async fn wait_for_min_hold(min_hold: Sleep, lease: &Lease, signals: &mut Signals) -> Stop {
     let reap = async {
         reap_orphans().await;
         pending::<()>().await;
     };
     tokio::select! {
-        () = min_hold => false,
-        () = reap => false,
-        () = lease.lost() => false,
-        _ = signals.interrupted() => true,
+        () = min_hold => Stop::NotRequested,
+        () = reap => Stop::NotRequested,
+        () = lease.lost() => Stop::NotRequested,
+        _ = signals.interrupted() => Stop::Requested,
     }
 }
 
@@ -179,6 +180,17 @@ fn ending_of(outcome: &Outcome, spec: &JobSpec) -> RunOutcome {
         RunOutcome::Interrupted
     } else {
         scheduled_run::outcome_of(outcome.exit)
+    }
+}
+
+/// Corrects `stop` for a job, whose `ending` shows whether a signal was a request to stop.
+fn stop_after_job(stop: Stop, ending: &RunOutcome, requests: &StopRequests) -> Stop {
+    if *ending == RunOutcome::Interrupted {
+        Stop::Requested
+    } else if ending.is_success() && requests.are_all_hangups() {
+        Stop::NotRequested
+    } else {
+        stop
     }
 }
 

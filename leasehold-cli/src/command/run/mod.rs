@@ -23,7 +23,7 @@ use crate::connect::connect_all;
 use crate::error::CommandError;
 use crate::exit::Exit;
 use crate::locking::acquisition::Acquisition;
-use crate::locking::cleanup::Cleanup;
+use crate::locking::cleanup::{Cleanup, OnStop, Stop};
 use crate::locking::hints::{self, Expected};
 use crate::locking::locks::AnyGuard;
 use crate::output::{print_stderr, quoted};
@@ -125,7 +125,10 @@ async fn run_under_lock(
         busy: task.busy,
     };
     loop {
-        cleanup.hurries_after_signal = matches!(task.mode, Mode::Job(_) | Mode::Elect(_));
+        cleanup.set_on_stop(match task.mode {
+            Mode::Job(_) | Mode::Elect(_) => OnStop::Hurry,
+            Mode::Exact | Mode::Flock { .. } => OnStop::Continue,
+        });
         let start = Instant::now();
         let attempt = attempt(clients, store, task, acquisition.locks);
         let guard = match acquisition.run(attempt, signals, cleanup).await? {
@@ -134,9 +137,10 @@ async fn run_under_lock(
             Err(exit) => return Ok(exit),
         };
         report_acquired(task, &guard, start.elapsed());
-        // A full stderr can delay that report until a signal arrives.
+        // The report blocks if stderr is full, and a signal can arrive meanwhile. Without this
+        // check, the command would start although the caller has already asked `run` to stop.
         if let Some(number) = signals.try_interrupted() {
-            cleanup.signalled = true;
+            cleanup.record_stop(Stop::Requested);
             if let AnyGuard::Job(guard, Some(run)) = guard {
                 cleanup.set_deadline(guard.lease().remaining());
                 warn_unless_recorded(

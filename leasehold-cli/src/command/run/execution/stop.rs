@@ -8,6 +8,7 @@ use libc::{SIGHUP, SIGINT, SIGQUIT};
 use rustix::process::Pid;
 
 use crate::exit::Exit;
+use crate::locking::cleanup::Stop;
 use crate::platform::sys::Received;
 use crate::signals::is_terminating;
 
@@ -39,8 +40,9 @@ impl StopRequests {
         self.received.iter().all(|(number, ..)| *number == SIGHUP)
     }
 
-    pub(super) fn any(&self, exit: Exit, lost: bool) -> bool {
-        self.received.iter().any(|&(number, sender, after_loss)| {
+    /// Decides whether any signal was a request to stop, once the command has ended with `exit`.
+    pub(super) fn decide(&self, exit: Exit, lost: bool) -> Stop {
+        let is_requested = self.received.iter().any(|&(number, sender, after_loss)| {
             // A daemon that is still running takes SIGHUP as a request to reload.
             let is_reload = number == SIGHUP && lost && !after_loss;
             let may_be_for_command = self.anonymous.contains(&sender)
@@ -51,6 +53,11 @@ impl StopRequests {
                 };
             let is_handled = may_be_for_command && exit.code() != Exit::Signal(number).code();
             !(is_reload || is_handled || self.own.contains(&sender))
-        })
+        });
+        if is_requested {
+            Stop::Requested
+        } else {
+            Stop::NotRequested
+        }
     }
 }
