@@ -1,6 +1,7 @@
 //! Runs CMD under a lock that is already held, and then releases the lock.
 
 mod cause;
+mod state;
 mod stop;
 
 use std::ffi::OsString;
@@ -13,6 +14,7 @@ use leasehold::{Client, Error, Lease, LeaseState, RunOutcome};
 use tokio::sync::oneshot;
 use tokio::time::{Instant, MissedTickBehavior, Sleep, interval_at, sleep, timeout};
 
+use self::state::{Ending, HoldState, Supervision};
 use self::stop::StopRequests;
 use super::held_locks::HeldLocks;
 use super::scheduled_run;
@@ -54,7 +56,8 @@ pub(super) async fn execute(
     // A full stderr must delay neither renewals, nor the deadline's updates, nor the release.
     let _stderr = NonBlocking::start();
     let (lease, (on_loss, loss)) = (guard.lease(), oneshot::channel());
-    // Dropped after the helpers have exited, so that no other `run` takes this one for dead.
+    // This must outlive the helpers. If it were dropped first, another `run` could find only their
+    // socket bound, conclude that this process has died, and wait for a recovery.
     let held_locks = HeldLocks::new(task, store, clients, &guard)?;
     let execution = Execution {
         task,
@@ -62,15 +65,12 @@ pub(super) async fn execute(
         guard: &guard,
         held_locks: held_locks.as_ref(),
         signals,
-        lost: false,
-        has_reported_loss: false,
+        hold: HoldState::Held,
+        ending: Ending::Unforced,
+        supervision: Supervision::Unfinished,
         on_loss: Some(on_loss),
         stop_requests: StopRequests::default(),
-        terminated: false,
-        has_exited: false,
-        timed_out: false,
         exit: None,
-        finished: false,
         pause: None,
     };
     let explain_loss = async {
@@ -82,17 +82,18 @@ pub(super) async fn execute(
     };
     let (supervised, ()) = tokio::join!(execution.supervise(), explain_loss);
     let (outcome, mut helpers) = supervised?;
-    let mut stop = outcome.stop_requests.decide(outcome.exit, outcome.lost);
+    let lost = !outcome.hold.is_usable();
+    let mut stop = outcome.stop_requests.decide(outcome.exit, lost);
     wait_after_kill(outcome.exit, task, store, &lease).await;
     // Even an expired timer waits for the next tick.
-    if !outcome.lost && stop == Stop::NotRequested && !task.min_hold.is_zero() {
+    if !lost && stop == Stop::NotRequested && !task.min_hold.is_zero() {
         // `--min-hold` may keep this process alive for hours, so do not let orphans become zombies.
         drop(std::mem::take(&mut helpers));
         stop = wait_for_min_hold(min_hold, &lease, signals).await;
     }
     // Release a lost lock too, so that waiters need not wait for it to expire, but allow little
     // time for that.
-    cleanup.set_deadline(if outcome.lost {
+    cleanup.set_deadline(if lost {
         Duration::ZERO
     } else {
         lease.remaining()
@@ -100,29 +101,29 @@ pub(super) async fn execute(
     if let (AnyGuard::Job(_, run), Mode::Job(spec)) = (&mut guard, &task.mode)
         && let Some(run) = run.take()
     {
-        let ending = ending_of(&outcome, spec);
-        cleanup.record_stop(stop_after_job(stop, &ending, &outcome.stop_requests));
+        let result = run_outcome(&outcome, spec);
+        cleanup.record_stop(stop_after_job(stop, &result, &outcome.stop_requests));
         // Another host would repeat a success that is not recorded.
-        cleanup.set_on_stop(if ending.is_success() && run.attempt() < spec.attempts {
+        cleanup.set_on_stop(if result.is_success() && run.attempt() < spec.attempts {
             OnStop::Continue
         } else {
             OnStop::Hurry
         });
-        let record = cleanup.run(signals, run.finish(ending));
+        let record = cleanup.run(signals, run.finish(result));
         warn_unless_recorded(reap_during(record, std::mem::take(&mut helpers)).await);
     } else {
         cleanup.record_stop(stop);
     }
     let released = reap_during(cleanup.run(signals, guard.hand_over()), helpers).await;
-    let exit = if outcome.lost {
+    let exit = if lost {
         Exit::Lost
     } else {
         exit_after_release(released, outcome.exit)
     };
-    if outcome.lost && cleanup.is_stop_requested() && matches!(task.mode, Mode::Elect(_)) {
+    if lost && cleanup.is_stop_requested() && matches!(task.mode, Mode::Elect(_)) {
         print_stderr("received a termination signal, so the campaign ends");
     }
-    let may_restart = outcome.lost && !cleanup.is_stop_requested() && outcome.terminated;
+    let may_restart = lost && !cleanup.is_stop_requested() && outcome.ending == Ending::Terminated;
     Ok(Finished { exit, may_restart })
 }
 
@@ -168,11 +169,11 @@ async fn reap_during<T>(release: impl Future<Output = T>, helpers: Helpers) -> T
     }
 }
 
-fn ending_of(outcome: &Outcome, spec: &JobSpec) -> RunOutcome {
-    if outcome.timed_out {
+fn run_outcome(outcome: &Outcome, spec: &JobSpec) -> RunOutcome {
+    if outcome.hold.is_timed_out() {
         let (exit_code, message) = (None, "ran longer than --max-hold".to_owned());
         RunOutcome::Failed { exit_code, message }
-    } else if outcome.lost {
+    } else if !outcome.hold.is_usable() {
         RunOutcome::Lost
     } else if outcome.stop_requests.any_from_outside()
         && spec.interrupted_code == Some(outcome.exit.code())
@@ -183,11 +184,11 @@ fn ending_of(outcome: &Outcome, spec: &JobSpec) -> RunOutcome {
     }
 }
 
-/// Corrects `stop` for a job, whose `ending` shows whether a signal was a request to stop.
-fn stop_after_job(stop: Stop, ending: &RunOutcome, requests: &StopRequests) -> Stop {
-    if *ending == RunOutcome::Interrupted {
+/// Corrects `stop` for a job, whose `result` shows whether a signal was a request to stop.
+fn stop_after_job(stop: Stop, result: &RunOutcome, requests: &StopRequests) -> Stop {
+    if *result == RunOutcome::Interrupted {
         Stop::Requested
-    } else if ending.is_success() && requests.are_all_hangups() {
+    } else if result.is_success() && requests.are_all_hangups() {
         Stop::NotRequested
     } else {
         stop
@@ -231,23 +232,14 @@ struct Execution<'a> {
     guard: &'a AnyGuard,
     held_locks: Option<&'a HeldLocks<'a>>,
     signals: &'a mut Signals,
-    /// Whether the command is being terminated because the lock is lost or about to expire.
-    lost: bool,
-    /// Whether the lease has in fact ended, and the user has been told.
-    has_reported_loss: bool,
+    hold: HoldState,
+    ending: Ending,
+    supervision: Supervision,
     /// Starts the search for the cause of a loss, given the length of a recent pause.
     on_loss: Option<oneshot::Sender<Option<Duration>>>,
     stop_requests: StopRequests,
-    /// Whether the supervisor is terminating the command, and has not given up on a process.
-    terminated: bool,
-    /// Whether the command exited before the supervisor began to terminate it.
-    has_exited: bool,
-    /// Whether the command is being terminated because of `--max-hold`.
-    timed_out: bool,
     /// The first result that was reported. A command that was terminated has none.
     exit: Option<Exit>,
-    /// Whether the supervisor or the monitor has seen the job to its end.
-    finished: bool,
     /// The end and the length of the last pause of this process that could cost the lease.
     pause: Option<(Instant, Duration)>,
 }
@@ -255,10 +247,9 @@ struct Execution<'a> {
 /// How the command ended.
 struct Outcome {
     exit: Exit,
-    lost: bool,
+    hold: HoldState,
+    ending: Ending,
     stop_requests: StopRequests,
-    terminated: bool,
-    timed_out: bool,
 }
 
 impl Execution<'_> {
@@ -284,17 +275,17 @@ impl Execution<'_> {
                 Helpers::default()
             }
         };
-        // The job's last signal must not interrupt what follows.
+        // The job can signal its group and exit before this process has read the signal. If the
+        // signal stayed in the socket, it would end `--min-hold` or count against the cleanup.
         while let Some(signal) = self.signals.try_receive() {
-            self.stop_requests.record(signal, self.lost);
+            self.stop_requests.record(signal, self.hold);
         }
         let exit = self.exit.unwrap_or(Exit::Internal);
         let outcome = Outcome {
             exit,
-            lost: self.lost,
+            hold: self.hold,
+            ending: self.ending,
             stop_requests: self.stop_requests,
-            terminated: self.terminated && !self.has_exited,
-            timed_out: self.timed_out,
         };
         Ok((outcome, helpers))
     }
@@ -306,7 +297,7 @@ impl Execution<'_> {
         loop {
             tokio::select! {
                 biased;
-                () = lease.lost(), if !self.has_reported_loss => {
+                () = lease.lost(), if !self.hold.is_lost() => {
                     supervisor.terminate();
                     self.on_lock_lost(&supervisor);
                 }
@@ -318,7 +309,7 @@ impl Execution<'_> {
                     }
                 }
                 signal = self.signals.receive() => if is_forwarded(signal.number) {
-                    self.stop_requests.record(signal, self.lost);
+                    self.stop_requests.record(signal, self.hold);
                     supervisor.forward(signal.number);
                 },
                 report = supervisor.next() => match report {
@@ -327,7 +318,7 @@ impl Execution<'_> {
                 },
             }
         }
-        if self.finished {
+        if self.supervision == Supervision::Finished {
             supervisor.into_helpers()
         } else {
             self.on_supervisor_killed();
@@ -367,25 +358,25 @@ impl Execution<'_> {
             Report::OwnSignal(pid) => _ = self.stop_requests.own.insert(pid),
             Report::AnonymousSignal(pid) => _ = self.stop_requests.anonymous.insert(pid),
             Report::Closed => {}
-            Report::Orphaned => self.has_exited = true,
+            Report::Orphaned => self.ending.on_exit(),
             Report::OrphanTerminated(pid) => print_stderr(&format!(
                 "the command ended after a signal, or with a signal's exit code; terminating the \
                  processes that it left, including pid {pid}"
             )),
             Report::Draining(pid) => self.report_drain(pid),
             Report::Expiring => {
-                self.terminated = true;
+                self.ending.on_termination();
                 self.on_lock_lost(supervisor);
             }
             Report::SupervisorKilled => self.on_supervisor_killed(),
-            Report::Survived(_) if self.has_reported_loss => {}
+            Report::Survived(_) if self.hold.is_lost() => {}
             Report::Survived(pid) => self.report_survivor(pid),
             Report::Finished(survivors) => self.on_finished(survivors),
         }
     }
 
     fn on_max_hold(&mut self) {
-        (self.lost, self.timed_out) = (true, true);
+        self.hold.on_max_hold();
         let name = self.names();
         print_stderr(&format!(
             "held {name} for longer than --max-hold; terminating the command"
@@ -395,7 +386,7 @@ impl Execution<'_> {
     fn on_supervisor_killed(&mut self) {
         if self.exit.replace(Exit::Internal) != Some(Exit::Internal) {
             print_stderr("the supervisor was killed; terminating the command");
-            self.terminated = self.lost;
+            self.ending.on_takeover(self.hold);
         }
     }
 
@@ -450,9 +441,9 @@ impl Execution<'_> {
     }
 
     fn on_finished(&mut self, survivors: u64) {
-        self.finished = true;
+        self.supervision = Supervision::Finished;
         if survivors > 0 {
-            self.terminated = false;
+            self.ending.on_survivors();
             print_stderr(&format!(
                 "cannot kill {survivors} of the command's processes; they are running without the \
                  lock"
@@ -472,9 +463,14 @@ impl Execution<'_> {
 
     /// Records that the lock is lost or about to expire, and reports what is new.
     fn on_lock_lost(&mut self, supervisor: &SupervisorHandle) {
-        let is_lost = self.guard.lease().state() == LeaseState::Lost;
-        let is_new_loss = is_lost && !std::mem::replace(&mut self.has_reported_loss, true);
-        let was_terminating = std::mem::replace(&mut self.lost, true);
+        let before = self.hold;
+        if self.guard.lease().state() == LeaseState::Lost {
+            self.hold.on_loss();
+        } else {
+            self.hold.on_expiring();
+        }
+        let is_new_loss = self.hold.is_lost() && !before.is_lost();
+        let was_terminating = !before.is_usable();
         let name = self.names();
         print_stderr(&match (is_new_loss, was_terminating) {
             (true, false) => format!("lost the lock on {name}; terminating the command"),

@@ -7,6 +7,7 @@ use std::collections::HashSet;
 use libc::{SIGHUP, SIGINT, SIGQUIT};
 use rustix::process::Pid;
 
+use super::state::HoldState;
 use crate::exit::Exit;
 use crate::locking::cleanup::Stop;
 use crate::platform::sys::Received;
@@ -23,10 +24,11 @@ pub(super) struct StopRequests {
 }
 
 impl StopRequests {
-    pub(super) fn record(&mut self, signal: Received, after_loss: bool) {
+    pub(super) fn record(&mut self, signal: Received, hold: HoldState) {
         if is_terminating(signal.number) {
             let sender = Pid::as_raw(signal.sender).unsigned_abs().into();
-            self.received.insert((signal.number, sender, after_loss));
+            self.received
+                .insert((signal.number, sender, !hold.is_usable()));
         }
     }
 
