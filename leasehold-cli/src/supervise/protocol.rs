@@ -3,7 +3,7 @@
 use std::fs::File;
 use std::io::{self, Read, Write};
 use std::os::unix::net::UnixStream;
-use std::sync::atomic::Ordering::SeqCst;
+use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
 
 use rustix::process::{Pid, getpid};
 
@@ -142,14 +142,42 @@ impl Report {
 /// A process whose pid is in the [`State`].
 #[derive(Clone, Copy)]
 pub(super) enum Role {
-    Supervisor = 1,
-    Command = 2,
+    Supervisor,
+    Command,
+}
+
+impl Role {
+    fn cell(self) -> Cell {
+        match self {
+            Self::Supervisor => Cell::SupervisorPid,
+            Self::Command => Cell::CommandPid,
+        }
+    }
+}
+
+/// The cells of the shared memory, each of which starts at zero.
+///
+/// A monitor from a newer version may map them, so their order is part of the protocol whose
+/// version `spawn` checks.
+#[derive(Clone, Copy)]
+enum Cell {
+    Deadline,
+    SupervisorPid,
+    CommandPid,
+    Finished,
+    ReportedUntil,
+    Lost,
+    ReleaseClaimed,
+}
+
+impl Cell {
+    const COUNT: usize = Self::ReleaseClaimed as usize + 1;
 }
 
 /// What a process needs to end the job, whichever others are stopped or dead.
 #[derive(Debug)]
 pub(super) struct State {
-    memory: SharedMemory<7>,
+    memory: SharedMemory<{ Cell::COUNT }>,
     /// Milliseconds between `SIGTERM` and `SIGKILL`.
     pub(super) grace: u64,
     /// Whether the command gets a new process group, whose ID is the supervisor's pid.
@@ -167,57 +195,62 @@ impl State {
             })
     }
 
+    fn cell(&self, cell: Cell) -> &AtomicU64 {
+        &self.memory[cell as usize]
+    }
+
     /// Returns when the lease expires, in milliseconds since boot.
     pub(super) fn deadline(&self) -> u64 {
-        self.memory[0].load(SeqCst)
+        self.cell(Cell::Deadline).load(SeqCst)
     }
 
     pub(super) fn extend_deadline(&self, deadline: u64) {
-        self.memory[0].fetch_max(deadline, SeqCst);
+        self.cell(Cell::Deadline).fetch_max(deadline, SeqCst);
     }
 
     /// Returns `true` once `run` has seen the loss of the lease.
     pub(super) fn is_lost(&self) -> bool {
-        self.memory[5].load(SeqCst) != 0
+        self.cell(Cell::Lost).load(SeqCst) != 0
     }
 
     pub(super) fn mark_lost(&self) {
-        self.memory[5].store(1, SeqCst);
+        self.cell(Cell::Lost).store(1, SeqCst);
     }
 
     /// Returns `true` once the supervisor has seen the job to its end.
     pub(super) fn is_finished(&self) -> bool {
-        self.memory[3].load(SeqCst) != 0
+        self.cell(Cell::Finished).load(SeqCst) != 0
     }
 
     pub(super) fn finish(&self) {
-        self.memory[3].store(1, SeqCst);
+        self.cell(Cell::Finished).store(1, SeqCst);
     }
 
     /// Returns `true` once `run` or a helper has made the release of the locks its own task.
     pub(super) fn is_release_claimed(&self) -> bool {
-        self.memory[6].load(SeqCst) != 0
+        self.cell(Cell::ReleaseClaimed).load(SeqCst) != 0
     }
 
     pub(super) fn claim_release(&self) {
-        self.memory[6].store(1, SeqCst);
+        self.cell(Cell::ReleaseClaimed).store(1, SeqCst);
     }
 
     /// Returns a time until which `run` has sent an instruction for each of its signals.
     pub(super) fn reported_until(&self) -> u64 {
-        self.memory[4].load(SeqCst)
+        self.cell(Cell::ReportedUntil).load(SeqCst)
     }
 
     pub(super) fn set_reported_until(&self, time: u64) {
-        self.memory[4].store(time, SeqCst);
+        self.cell(Cell::ReportedUntil).store(time, SeqCst);
     }
 
     pub(super) fn pid(&self, role: Role) -> Option<Pid> {
-        Pid::from_raw(self.memory[role as usize].load(SeqCst).try_into().ok()?)
+        Pid::from_raw(self.cell(role.cell()).load(SeqCst).try_into().ok()?)
     }
 
     /// Records that the calling process has this role.
     pub(super) fn register(&self, role: Role) {
-        self.memory[role as usize].store(getpid().as_raw_pid().unsigned_abs().into(), SeqCst);
+        self.cell(role.cell())
+            .store(getpid().as_raw_pid().unsigned_abs().into(), SeqCst);
     }
 }
