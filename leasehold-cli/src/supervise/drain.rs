@@ -3,7 +3,6 @@
 use std::collections::HashMap;
 
 use libc::SIGCONT;
-use rustix::process::Pid;
 
 use super::clock;
 use super::deliveries::MIN_AGE_MS;
@@ -63,16 +62,15 @@ impl Drain {
                 && clock::now() < orphan.started.min(started_at) + CLEANUP_TIME_MS
         };
         let orphans = descendants.terminate_missed(may_be_cleanup);
-        let number = |pid: Pid| pid.as_raw_pid().unsigned_abs().into();
         if let Some(pid) = orphans.terminated
             && !std::mem::replace(&mut self.is_explained, true)
         {
-            context.report(Report::OrphanTerminated(number(pid)));
+            context.report(Report::OrphanTerminated(pid));
         }
         if let Some(pid) = orphans.any
             && self.notice_at.take_if(|at| clock::now() >= *at).is_some()
         {
-            context.report(Report::Draining(number(pid)));
+            context.report(Report::Draining(pid));
         }
         false
     }

@@ -214,7 +214,7 @@ impl SupervisorHandle {
         &self,
         lease: &Lease,
         mut report: impl FnMut(Report),
-    ) -> u64 {
+    ) -> usize {
         let mut descendants = Descendants::new(&self.state);
         descendants.add_job(&self.state);
         let mut termination = Termination::start(&mut descendants, &self.state);

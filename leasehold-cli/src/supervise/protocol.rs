@@ -20,6 +20,15 @@ fn send(mut socket: &UnixStream, tag: u8, small: i32, large: u64) {
     let _ = socket.write(&frame);
 }
 
+/// Encodes a pid for a message or a cell. `None` becomes 0.
+fn encode_pid(pid: Option<Pid>) -> u64 {
+    Pid::as_raw(pid).unsigned_abs().into()
+}
+
+fn decode_pid(number: u64) -> Option<Pid> {
+    Pid::from_raw(number.try_into().ok()?)
+}
+
 /// A message to the supervisor.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Instruction {
@@ -75,23 +84,23 @@ pub(crate) enum Report {
     /// The command has exited without being terminated, and its descendants must exit too.
     Orphaned,
     /// The command has exited, and the supervisor is waiting for descendants such as this one.
-    Draining(u64),
+    Draining(Pid),
     /// This descendant was sent `SIGTERM` only because of a hangup or the command's exit status.
-    OrphanTerminated(u64),
+    OrphanTerminated(Pid),
     Exited(i32),
     Signaled(i32),
     /// The supervisor has died, so the command is being terminated.
     SupervisorKilled,
-    /// The process with this pid, or an unknown one (0), has survived `SIGKILL`.
-    Survived(u64),
+    /// The process with this pid, or an unknown one, has survived `SIGKILL`.
+    Survived(Option<Pid>),
     /// Supervision has ended. This many processes could not be killed before the lease ended.
-    Finished(u64),
+    Finished(usize),
     /// The command has run for `--max-hold`. [`Self::Expiring`] follows.
     TimedOut,
     /// The job's process with this pid has signalled the caller's group.
-    OwnSignal(u64),
-    /// The terminal (0), or a process that no longer exists, has signalled the caller's group.
-    AnonymousSignal(u64),
+    OwnSignal(Pid),
+    /// The terminal (`None`), or a process that no longer exists, has signalled the caller's group.
+    AnonymousSignal(Option<Pid>),
     /// The monitor or the supervisor has closed its hold files.
     Closed,
 }
@@ -103,38 +112,39 @@ impl Report {
             Self::ExecFailed(errno) => send(socket, 1, errno, 0),
             Self::Expiring => send(socket, 2, 0, 0),
             Self::Orphaned => send(socket, 3, 0, 0),
-            Self::Draining(pid) => send(socket, 4, 0, pid),
+            Self::Draining(pid) => send(socket, 4, 0, encode_pid(Some(pid))),
             Self::Exited(code) => send(socket, 5, code, 0),
             Self::Signaled(number) => send(socket, 6, number, 0),
             Self::SupervisorKilled => send(socket, 7, 0, 0),
-            Self::Finished(survivors) => send(socket, 8, 0, survivors),
+            Self::Finished(survivors) => send(socket, 8, 0, survivors as u64),
             Self::TimedOut => send(socket, 9, 0, 0),
-            Self::OwnSignal(pid) => send(socket, 10, 0, pid),
-            Self::AnonymousSignal(pid) => send(socket, 11, 0, pid),
+            Self::OwnSignal(pid) => send(socket, 10, 0, encode_pid(Some(pid))),
+            Self::AnonymousSignal(pid) => send(socket, 11, 0, encode_pid(pid)),
             Self::Closed => send(socket, 12, 0, 0),
-            Self::Survived(pid) => send(socket, 13, 0, pid),
-            Self::OrphanTerminated(pid) => send(socket, 14, 0, pid),
+            Self::Survived(pid) => send(socket, 13, 0, encode_pid(pid)),
+            Self::OrphanTerminated(pid) => send(socket, 14, 0, encode_pid(Some(pid))),
         }
     }
 
     pub(super) fn decode([tag, small, large @ ..]: Frame) -> Self {
         let (small, large) = (small.into(), u64::from_ne_bytes(large));
+        let pid = || decode_pid(large).expect("the sender has encoded a pid");
         match tag {
             0 => Self::SetupFailed(small),
             1 => Self::ExecFailed(small),
             2 => Self::Expiring,
             3 => Self::Orphaned,
-            4 => Self::Draining(large),
+            4 => Self::Draining(pid()),
             5 => Self::Exited(small),
             6 => Self::Signaled(small),
             7 => Self::SupervisorKilled,
-            8 => Self::Finished(large),
+            8 => Self::Finished(large.try_into().unwrap_or(usize::MAX)),
             9 => Self::TimedOut,
-            10 => Self::OwnSignal(large),
-            11 => Self::AnonymousSignal(large),
+            10 => Self::OwnSignal(pid()),
+            11 => Self::AnonymousSignal(decode_pid(large)),
             12 => Self::Closed,
-            13 => Self::Survived(large),
-            _ => Self::OrphanTerminated(large),
+            13 => Self::Survived(decode_pid(large)),
+            _ => Self::OrphanTerminated(pid()),
         }
     }
 }
@@ -245,12 +255,12 @@ impl State {
     }
 
     pub(super) fn pid(&self, role: Role) -> Option<Pid> {
-        Pid::from_raw(self.cell(role.cell()).load(SeqCst).try_into().ok()?)
+        decode_pid(self.cell(role.cell()).load(SeqCst))
     }
 
     /// Records that the calling process has this role.
     pub(super) fn register(&self, role: Role) {
         self.cell(role.cell())
-            .store(getpid().as_raw_pid().unsigned_abs().into(), SeqCst);
+            .store(encode_pid(Some(getpid())), SeqCst);
     }
 }

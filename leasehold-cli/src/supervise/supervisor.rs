@@ -91,7 +91,7 @@ struct Supervisor<'a> {
 impl Supervisor<'_> {
     /// Handles all events. Once the lock may be released, returns how many processes could not be
     /// killed.
-    fn step(&mut self) -> Option<u64> {
+    fn step(&mut self) -> Option<usize> {
         // Take the time first, so that no signal is due before its copies are received.
         let (now, reported_until) = (clock::now(), self.context.state.reported_until());
         self.receive();
@@ -177,11 +177,10 @@ impl Supervisor<'_> {
         let job = self.descendants.record(number, |group| group == self.home);
         let pids = job.iter().map(|process| process.pid);
         let mut pids = pids.chain(self.context.state.pid(Role::Command));
-        let id = Pid::as_raw(sender).unsigned_abs().into();
-        if pids.any(|pid| Some(pid) == sender) {
-            self.context.report_if_room(Report::OwnSignal(id));
+        if let Some(pid) = pids.find(|&pid| Some(pid) == sender) {
+            self.context.report_if_room(Report::OwnSignal(pid));
         } else if sender.is_none_or(|pid| !sys::kill(pid.as_raw_pid(), 0)) {
-            self.context.report_if_room(Report::AnonymousSignal(id));
+            self.context.report_if_room(Report::AnonymousSignal(sender));
         }
     }
 

@@ -4,7 +4,6 @@
 //! has exited, unless waiting no longer keeps the lock.
 
 use libc::{SIGCONT, SIGTERM};
-use rustix::process::Pid;
 
 use super::clock;
 use super::processes::Descendants;
@@ -65,7 +64,7 @@ impl Termination {
         descendants: &mut Descendants,
         keeps_lock: bool,
         report: impl FnOnce(Report),
-    ) -> Option<u64> {
+    ) -> Option<usize> {
         let overdue = clock::now().checked_sub(self.kill_at);
         descendants.refresh();
         if overdue.is_some() {
@@ -86,11 +85,11 @@ impl Termination {
         }
         // A scan can miss the processes that remain.
         if !keeps_lock {
-            return Some(descendants.scan().len().max(1) as u64);
+            return Some(descendants.scan().len().max(1));
         }
         if !std::mem::replace(&mut self.has_survivors, true) {
             let pid = descendants.scan().first().map(|process| process.pid);
-            report(Report::Survived(Pid::as_raw(pid).unsigned_abs().into()));
+            report(Report::Survived(pid));
         }
         None
     }

@@ -11,6 +11,7 @@ use std::pin::pin;
 use std::time::Duration;
 
 use leasehold::{Client, Error, Lease, LeaseState, RunOutcome};
+use rustix::process::Pid;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, MissedTickBehavior, Sleep, interval_at, sleep, timeout};
 
@@ -419,7 +420,7 @@ impl Execution<'_> {
         quoted(&self.task.locks.sorted_names(), " and ")
     }
 
-    fn report_drain(&self, pid: u64) {
+    fn report_drain(&self, pid: Pid) {
         let name = self.names();
         print_stderr(&format!(
             "the command has exited; holding {name} until its descendants exit, including pid \
@@ -428,11 +429,11 @@ impl Execution<'_> {
         ));
     }
 
-    fn report_survivor(&self, pid: u64) {
+    fn report_survivor(&self, pid: Option<Pid>) {
         let name = self.names();
         let example = match pid {
-            0 => String::new(),
-            pid => format!(", including pid {pid}"),
+            None => String::new(),
+            Some(pid) => format!(", including pid {pid}"),
         };
         print_stderr(&format!(
             "warning: cannot kill some of the command's processes{example}; holding {name} until \
@@ -440,7 +441,7 @@ impl Execution<'_> {
         ));
     }
 
-    fn on_finished(&mut self, survivors: u64) {
+    fn on_finished(&mut self, survivors: usize) {
         self.supervision = Supervision::Finished;
         if survivors > 0 {
             self.ending.on_survivors();

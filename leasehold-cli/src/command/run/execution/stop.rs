@@ -16,25 +16,28 @@ use crate::signals::is_terminating;
 #[derive(Default)]
 pub(super) struct StopRequests {
     /// Each signal, its sender, and whether the lock was already lost.
-    received: HashSet<(i32, u64, bool)>,
+    received: HashSet<(i32, Option<Pid>, bool)>,
     /// The senders that belong to the job.
-    pub(super) own: HashSet<u64>,
+    pub(super) own: HashSet<Pid>,
     /// The senders of signals to the group that could not be identified.
-    pub(super) anonymous: HashSet<u64>,
+    pub(super) anonymous: HashSet<Option<Pid>>,
 }
 
 impl StopRequests {
     pub(super) fn record(&mut self, signal: Received, hold: HoldState) {
         if is_terminating(signal.number) {
-            let sender = Pid::as_raw(signal.sender).unsigned_abs().into();
             self.received
-                .insert((signal.number, sender, !hold.is_usable()));
+                .insert((signal.number, signal.sender, !hold.is_usable()));
         }
     }
 
     /// Returns `true` if a termination signal has arrived that the job is not known to have sent.
     pub(super) fn any_from_outside(&self) -> bool {
-        (self.received.iter()).any(|(_, sender, _)| !self.own.contains(sender))
+        (self.received.iter()).any(|&(_, sender, _)| !self.is_own(sender))
+    }
+
+    fn is_own(&self, sender: Option<Pid>) -> bool {
+        sender.is_some_and(|pid| self.own.contains(&pid))
     }
 
     /// Returns `true` if every signal may have been a request to reload.
@@ -49,12 +52,12 @@ impl StopRequests {
             let is_reload = number == SIGHUP && lost && !after_loss;
             let may_be_for_command = self.anonymous.contains(&sender)
                 && match sender {
-                    0 => matches!(number, SIGINT | SIGQUIT) && !after_loss,
+                    None => matches!(number, SIGINT | SIGQUIT) && !after_loss,
                     // If in doubt, keep a minimum hold, but do not start the command again.
-                    _ => !lost,
+                    Some(_) => !lost,
                 };
             let is_handled = may_be_for_command && exit.code() != Exit::Signal(number).code();
-            !(is_reload || is_handled || self.own.contains(&sender))
+            !(is_reload || is_handled || self.is_own(sender))
         });
         if is_requested {
             Stop::Requested
