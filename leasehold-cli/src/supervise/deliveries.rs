@@ -1,37 +1,42 @@
 //! Tracks which processes have been asked to exit.
 
 use std::collections::{BTreeMap, HashSet};
+use std::time::Duration;
 
 use libc::{SIGINT, SIGQUIT, SIGTERM};
-use rustix::process::Pid;
+use rustix::process::{Pid, RawPid};
 
+use super::clock::Timestamp;
 use crate::platform::{Process, platform};
 use crate::signals::is_terminating;
 
 /// A process that is younger than this may have started after the signal, or lost it in an exec.
-pub(super) const MIN_AGE_MS: u64 = 50;
+pub(super) const MIN_AGE: Duration = Duration::from_millis(50);
 
 /// When each process first received each terminating signal.
 #[derive(Debug, Default)]
-pub(super) struct Deliveries(BTreeMap<(u64, i32), BTreeMap<i32, u64>>);
+pub(super) struct Deliveries(BTreeMap<Key, BTreeMap<i32, Timestamp>>);
 
-/// The start time distinguishes the processes that have had the same pid.
-fn key(process: &Process) -> (u64, i32) {
-    (process.started, process.pid.as_raw_pid())
+/// The start time distinguishes the processes that have had the same pid. [`Pid`] has no order.
+type Key = (Timestamp, RawPid);
+
+fn key(process: &Process) -> Key {
+    (Timestamp::start_of(process), process.pid.as_raw_pid())
 }
 
 impl Deliveries {
-    pub(super) fn record(&mut self, process: &Process, number: i32, at: u64) {
-        if is_terminating(number) && process.started <= at {
+    pub(super) fn record(&mut self, process: &Process, number: i32, at: Timestamp) {
+        let started = Timestamp::start_of(process);
+        if is_terminating(number) && started <= at {
             let signals = self.0.entry(key(process)).or_default();
             let first = signals.entry(number).or_insert(at);
-            if *first < process.started + MIN_AGE_MS {
+            if *first < started + MIN_AGE {
                 *first = at;
             }
         }
     }
 
-    pub(super) fn forget(&mut self, number: i32, since: u64) {
+    pub(super) fn forget(&mut self, number: i32, since: Timestamp) {
         for signals in self.0.values_mut() {
             signals.retain(|&other, at| other != number || *at < since);
         }
@@ -45,6 +50,7 @@ impl Deliveries {
 
     /// Returns `true` if no signal has asked the process to exit.
     pub(super) fn missed(&self, process: &Process) -> bool {
+        let started = Timestamp::start_of(process);
         // A shell starts the background jobs of a script with these two ignored.
         let in_background = process.ignores(SIGINT) && process.ignores(SIGQUIT);
         self.0
@@ -53,7 +59,7 @@ impl Deliveries {
             .flatten()
             .all(|(&number, &at)| {
                 let is_immune = in_background && number != SIGTERM && process.ignores(number);
-                is_immune || (at < process.started + MIN_AGE_MS && !process.survives(number))
+                is_immune || (at < started + MIN_AGE && !process.survives(number))
             })
     }
 
@@ -61,7 +67,7 @@ impl Deliveries {
     pub(super) fn into_existing(self) -> impl Iterator<Item = Pid> {
         self.0.into_keys().filter_map(|(started, pid)| {
             let process = platform().process(Pid::from_raw(pid)?)?;
-            (process.started == started).then_some(process.pid)
+            (Timestamp::start_of(&process) == started).then_some(process.pid)
         })
     }
 }
@@ -76,7 +82,7 @@ mod tests {
         for (offset, is_same) in [(0, true), (10, false)] {
             let (mut deliveries, mut recorded) = (Deliveries::default(), this);
             recorded.started -= offset;
-            deliveries.record(&recorded, SIGTERM, u64::MAX);
+            deliveries.record(&recorded, SIGTERM, Timestamp::NEVER);
             assert_eq!(deliveries.missed(&this), !is_same);
             assert_eq!(deliveries.into_existing().count(), usize::from(is_same));
         }

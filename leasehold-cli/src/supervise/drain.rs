@@ -1,11 +1,12 @@
 //! Waits for the descendants of a command that exited after a signal.
 
 use std::collections::HashMap;
+use std::time::Duration;
 
 use libc::SIGCONT;
 
-use super::clock;
-use super::deliveries::MIN_AGE_MS;
+use super::clock::{self, Timestamp};
+use super::deliveries::MIN_AGE;
 use super::helper::Context;
 use super::processes::{Descendants, Group};
 use super::protocol::Report;
@@ -13,16 +14,16 @@ use crate::platform::Process;
 use crate::signals::is_terminating;
 
 /// How long to wait before reporting why `run` has not exited.
-const NOTICE_DELAY_MS: u64 = 2_000;
+const NOTICE_DELAY: Duration = Duration::from_secs(2);
 /// How long an orphan that a signal handler may have started can run before it gets `SIGTERM`.
-pub(crate) const CLEANUP_TIME_MS: u64 = 5_000;
+pub(crate) const CLEANUP_TIME: Duration = Duration::from_secs(5);
 
 #[derive(Default)]
 pub(super) struct Drain {
     /// The groups that have received a terminating signal, and when first.
-    signalled: HashMap<Group, u64>,
-    started_at: Option<u64>,
-    notice_at: Option<u64>,
+    signalled: HashMap<Group, Timestamp>,
+    started_at: Option<Timestamp>,
+    notice_at: Option<Timestamp>,
     /// The user has been told why the orphans are terminated.
     is_explained: bool,
 }
@@ -44,7 +45,7 @@ impl Drain {
 
     pub(super) fn start(&mut self, descendants: &mut Descendants) {
         let now = clock::now();
-        (self.started_at, self.notice_at) = (Some(now), Some(now + NOTICE_DELAY_MS));
+        (self.started_at, self.notice_at) = (Some(now), Some(now + NOTICE_DELAY));
         // A stopped process cannot handle the signal.
         descendants.signal(&[SIGCONT], |group| self.signalled.contains_key(&group));
         descendants.reap(false);
@@ -57,9 +58,10 @@ impl Drain {
             return true;
         };
         let may_be_cleanup = |orphan: &Process| {
+            let started = Timestamp::start_of(orphan);
             let signalled_at = self.signalled.get(&orphan.group);
-            signalled_at.is_some_and(|&at| at < orphan.started + MIN_AGE_MS)
-                && clock::now() < orphan.started.min(started_at) + CLEANUP_TIME_MS
+            signalled_at.is_some_and(|&at| at < started + MIN_AGE)
+                && clock::now() < started.min(started_at) + CLEANUP_TIME
         };
         let orphans = descendants.terminate_missed(may_be_cleanup);
         if let Some(pid) = orphans.terminated

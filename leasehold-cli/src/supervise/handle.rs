@@ -14,13 +14,14 @@ use rustix::process::Pid;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::sleep;
 
+use super::clock::{self, Timestamp};
 use super::helper::{Context, MONITOR};
 use super::launcher::Program;
 use super::processes::{Descendants, reap_helper, resume_if_stopped};
 use super::protocol::{Frame, Instruction, Report, Role, State};
 use super::recovery::Recovery;
 use super::termination::Termination;
-use super::{clock, monitor, spawn};
+use super::{monitor, spawn};
 use crate::platform::{open_terminal, platform, sys};
 
 /// The command to supervise, and its lease.
@@ -50,7 +51,7 @@ pub(crate) struct SupervisorHandle {
     reports: tokio::net::UnixStream,
     instructions: UnixStream,
     /// The times of the last two calls of [`Self::sync`], oldest first.
-    synced: [u64; 2],
+    synced: [Timestamp; 2],
     /// How many of the two processes may still have the hold files open.
     open: u8,
 }
@@ -87,7 +88,7 @@ impl SupervisorHandle {
         let own_group = !platform().adopts_orphans() && open_terminal().is_err();
         let must_spawn = !platform().can_fork_after_connecting();
         let state_file = must_spawn.then(spawn::state_file).transpose()?;
-        let grace = clock::millis(job.grace).max(1);
+        let grace = job.grace.max(Duration::from_millis(1));
         let state = State::new(grace, own_group, state_file.as_ref())?;
         state.extend_deadline(deadline(job.lease));
         let (reports, report_writer) = UnixStream::pair()?;
@@ -113,7 +114,9 @@ impl SupervisorHandle {
             program: Program::new(job.command, job.environment)?,
             names: job.names,
             state: &state,
-            timeout_at: clock::now().saturating_add(job.max_hold.map_or(u64::MAX, clock::millis)),
+            timeout_at: job
+                .max_hold
+                .map_or(Timestamp::NEVER, |limit| clock::now() + limit),
             signals_command_only: job.signals_command_only,
             hold_files: job.hold_files.into(),
             recovery_files,
@@ -139,7 +142,7 @@ impl SupervisorHandle {
             state,
             reports,
             instructions,
-            synced: [0, started],
+            synced: [Timestamp::BOOT, started],
             open: 2,
         })
     }
@@ -201,7 +204,7 @@ impl SupervisorHandle {
 
     /// Returns the time since the last [`Self::sync`], including any system suspend.
     pub(crate) fn since_sync(&self) -> Duration {
-        Duration::from_millis(clock::now() - self.synced[1])
+        self.synced[1].elapsed()
     }
 
     /// Terminates the command after both processes were killed. Returns the number of processes
@@ -221,7 +224,7 @@ impl SupervisorHandle {
         loop {
             match termination.poll(&mut descendants, lease.loss().is_none(), &mut report) {
                 Some(survivors) => return survivors,
-                None => sleep(Duration::from_millis(termination.sleep_millis())).await,
+                None => sleep(termination.sleep_time()).await,
             }
         }
     }
@@ -237,11 +240,13 @@ fn without_signals(fork: impl FnOnce() -> io::Result<Pid>) -> io::Result<Pid> {
 
 /// Returns when the lease expires, on the shared clock. Reads the clock first, so that a delay
 /// makes the result early instead of late.
-fn deadline(lease: &Lease) -> u64 {
+fn deadline(lease: &Lease) -> Timestamp {
     let now = clock::now();
-    match clock::millis(lease.remaining()) {
-        // A lost lease must not move the deadline to the present.
-        0 => 0,
-        remaining => now.saturating_add(remaining),
+    let deadline = now + lease.remaining();
+    // A lost lease must not move the deadline to the present.
+    if deadline == now {
+        Timestamp::BOOT
+    } else {
+        deadline
     }
 }

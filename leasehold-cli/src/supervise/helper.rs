@@ -6,10 +6,12 @@ use std::fs::File;
 use std::io::{self, Read};
 use std::os::fd::AsFd;
 use std::os::unix::net::UnixStream;
+use std::time::Duration;
 
 use nix::poll::{PollFd, PollFlags, poll};
 use nix::sys::signal::SigSet;
 
+use super::clock::Timestamp;
 use super::launcher::Program;
 use super::protocol::{Report, State};
 use super::recovery::{Recovery, erase_for_survivor, release_if_orphaned};
@@ -21,7 +23,7 @@ pub(super) const MONITOR: &CStr = c"hold-monitor";
 pub(super) const SUPERVISOR: &CStr = c"hold-supervisor";
 
 /// The longest sleep between clock checks. Timers do not advance during system suspend.
-const MAX_SLEEP_MS: u16 = 500;
+const MAX_SLEEP: Duration = Duration::from_millis(500);
 
 /// What both processes inherit from `run`.
 pub(super) struct Context<'a> {
@@ -29,8 +31,8 @@ pub(super) struct Context<'a> {
     /// The lock names, for use in a message.
     pub(super) names: &'a str,
     pub(super) state: &'a State,
-    /// When `--max-hold` ends, in milliseconds since boot.
-    pub(super) timeout_at: u64,
+    /// When `--max-hold` ends.
+    pub(super) timeout_at: Timestamp,
     /// While the command runs, its descendants get no forwarded signal.
     pub(super) signals_command_only: bool,
     pub(super) hold_files: RefCell<Vec<File>>,
@@ -96,13 +98,18 @@ impl Helper {
         })
     }
 
-    /// Waits up to `millis` for a signal, for the death of `run`, or for data on `socket`.
-    pub(super) fn wait(&mut self, context: &Context<'_>, socket: Option<&UnixStream>, millis: u64) {
+    /// Waits up to `timeout` for a signal, for the death of `run`, or for data on `socket`.
+    pub(super) fn wait(
+        &mut self,
+        context: &Context<'_>,
+        socket: Option<&UnixStream>,
+        timeout: Duration,
+    ) {
         let run = (!self.run_has_died).then_some(&context.reports);
         let sockets = [run, Some(&self.signals), socket].into_iter().flatten();
         let mut polled = Vec::from_iter(sockets.map(|s| PollFd::new(s.as_fd(), PollFlags::POLLIN)));
-        let timeout = MAX_SLEEP_MS.min(millis.try_into().unwrap_or(u16::MAX));
-        let _ = with_signals(|| poll(&mut polled, timeout));
+        let millis = u16::try_from(timeout.min(MAX_SLEEP).as_millis()).unwrap_or(u16::MAX);
+        let _ = with_signals(|| poll(&mut polled, millis));
         self.run_has_died |= polled[0].any() == Some(true);
     }
 

@@ -22,7 +22,7 @@ mod supervisor;
 mod suspension;
 mod termination;
 
-pub(crate) use drain::CLEANUP_TIME_MS;
+pub(crate) use drain::CLEANUP_TIME;
 pub(crate) use handle::{Helpers, Job, SupervisorHandle};
 pub(crate) use launcher::describe_failure;
 pub(crate) use processes::reap_orphans;

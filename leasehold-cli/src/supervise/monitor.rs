@@ -3,6 +3,7 @@
 //! It is the only process that `SIGSTOP` or `SIGKILL` for the caller's group does not reach.
 
 use std::io;
+use std::time::Duration;
 
 use rustix::process::{WaitOptions, getppid, setpgid, setsid, waitpid};
 
@@ -59,7 +60,7 @@ pub(super) fn main(context: &Context<'_>) -> io::Result<()> {
         }
         resume_if_stopped(supervisor);
         descendants.refresh();
-        helper.wait(context, None, u64::MAX);
+        helper.wait(context, None, Duration::MAX);
         for Received { number, sender } in helper
             .take_signals()
             .filter(|signal| is_forwarded(signal.number))
@@ -80,7 +81,7 @@ pub(super) fn main(context: &Context<'_>) -> io::Result<()> {
     let mut termination = Termination::start(&mut descendants, context.state);
     loop {
         if helper.run_has_died {
-            termination.kill_within(0);
+            termination.kill_within(Duration::ZERO);
         }
         let keeps_lock = helper.keeps_lock(context);
         let report = |report| context.report(report);
@@ -88,7 +89,7 @@ pub(super) fn main(context: &Context<'_>) -> io::Result<()> {
             context.report(Report::Finished(survivors));
             return Ok(());
         }
-        helper.wait(context, None, termination.sleep_millis());
+        helper.wait(context, None, termination.sleep_time());
         drop(helper.take_signals());
     }
 }

@@ -1,6 +1,7 @@
 //! Finds, signals and reaps the command's processes.
 
 use std::collections::{HashSet, VecDeque};
+use std::time::Duration;
 
 use libc::{SIGCONT, SIGKILL, SIGTERM};
 use rustix::process::{
@@ -8,16 +9,16 @@ use rustix::process::{
 };
 use tokio::signal::unix::{SignalKind, signal};
 
-use super::clock;
+use super::clock::{self, Timestamp};
 use super::deliveries::Deliveries;
 use super::protocol::{Role, State};
 use crate::platform::{Process, platform, subtrees, sys};
 use crate::signals::is_terminating;
 
 /// How often to scan if neither adoption nor a process group identifies orphans.
-const SCAN_INTERVAL_MS: u64 = 500;
+const SCAN_INTERVAL: Duration = Duration::from_millis(500);
 /// How long a delivery looks for new children, so that a job that keeps forking cannot prolong it.
-const LISTING_TIMEOUT_MS: u64 = 20;
+const LISTING_TIMEOUT: Duration = Duration::from_millis(20);
 /// How many pids after that of an exited process are checked for a child that replaced it.
 const SUCCESSORS: i32 = 64;
 
@@ -41,7 +42,7 @@ pub(super) struct Descendants {
     own_group: Option<Pid>,
     /// The IDs of the processes and groups that belong to the job, if orphans are not adopted.
     known: HashSet<Pid>,
-    next_scan: Option<u64>,
+    next_scan: Option<Timestamp>,
     deliveries: Deliveries,
 }
 
@@ -54,7 +55,8 @@ pub(super) struct Orphans {
 
 impl Descendants {
     pub(super) fn new(state: &State) -> Self {
-        let next_scan = (!platform().adopts_orphans() && !state.own_group).then_some(0);
+        let next_scan =
+            (!platform().adopts_orphans() && !state.own_group).then_some(Timestamp::BOOT);
         Self {
             next_scan,
             ..Self::default()
@@ -113,7 +115,7 @@ impl Descendants {
         self.own_group = self.own_group.filter(exists);
         if self.next_scan.is_some_and(|at| clock::now() >= at) {
             self.scan();
-            self.next_scan = Some(clock::now() + SCAN_INTERVAL_MS);
+            self.next_scan = Some(clock::now() + SCAN_INTERVAL);
         }
     }
 
@@ -134,7 +136,7 @@ impl Descendants {
     }
 
     /// Undoes [`Self::record`] for a signal that has not reached the job after all.
-    pub(super) fn forget(&mut self, number: i32, since: u64) {
+    pub(super) fn forget(&mut self, number: i32, since: Timestamp) {
         self.deliveries.forget(number, since);
     }
 
@@ -208,7 +210,7 @@ impl Descendants {
                 continue;
             }
             // List them before the signal, whose handler may start more.
-            let may_list = is_terminating(first) && clock::now() < start + LISTING_TIMEOUT_MS;
+            let may_list = is_terminating(first) && clock::now() < start + LISTING_TIMEOUT;
             let children = may_list.then(|| platform().children(process.pid));
             sys::kill(process.pid.as_raw_pid(), first);
             self.deliveries.record(&process, first, clock::now());

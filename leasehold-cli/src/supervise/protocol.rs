@@ -4,9 +4,11 @@ use std::fs::File;
 use std::io::{self, Read, Write};
 use std::os::unix::net::UnixStream;
 use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
+use std::time::Duration;
 
 use rustix::process::{Pid, getpid};
 
+use super::clock::Timestamp;
 use crate::platform::sys::SharedMemory;
 
 /// An encoded message. It is written at once, so several processes can share a socket.
@@ -35,7 +37,7 @@ pub(super) enum Instruction {
     /// Terminate the command now.
     Terminate,
     /// `run` has received a signal, at some time after `since`.
-    RunSignalled { number: i32, since: u64 },
+    RunSignalled { number: i32, since: Timestamp },
     /// The monitor has received a signal, possibly together with every process of the job.
     MonitorSignalled { number: i32, reached_all: bool },
 }
@@ -44,7 +46,7 @@ impl Instruction {
     pub(super) fn send(self, socket: &UnixStream) {
         match self {
             Self::Terminate => send(socket, 0, 0, 0),
-            Self::RunSignalled { number, since } => send(socket, 1, number, since),
+            Self::RunSignalled { number, since } => send(socket, 1, number, since.as_millis()),
             Self::MonitorSignalled {
                 number,
                 reached_all,
@@ -61,7 +63,7 @@ impl Instruction {
         Some(match tag {
             1 => Self::RunSignalled {
                 number,
-                since: large,
+                since: Timestamp::from_millis(large),
             },
             2 => Self::MonitorSignalled {
                 number,
@@ -188,15 +190,15 @@ impl Cell {
 #[derive(Debug)]
 pub(super) struct State {
     memory: SharedMemory<{ Cell::COUNT }>,
-    /// Milliseconds between `SIGTERM` and `SIGKILL`.
-    pub(super) grace: u64,
+    /// The time between `SIGTERM` and `SIGKILL`.
+    pub(super) grace: Duration,
     /// Whether the command gets a new process group, whose ID is the supervisor's pid.
     pub(super) own_group: bool,
 }
 
 impl State {
     /// Without a `file`, only forks share the state.
-    pub(super) fn new(grace: u64, own_group: bool, file: Option<&File>) -> io::Result<Self> {
+    pub(super) fn new(grace: Duration, own_group: bool, file: Option<&File>) -> io::Result<Self> {
         file.map_or_else(SharedMemory::new, SharedMemory::in_file)
             .map(|memory| Self {
                 memory,
@@ -209,13 +211,14 @@ impl State {
         &self.memory[cell as usize]
     }
 
-    /// Returns when the lease expires, in milliseconds since boot.
-    pub(super) fn deadline(&self) -> u64 {
-        self.cell(Cell::Deadline).load(SeqCst)
+    /// Returns when the lease expires.
+    pub(super) fn deadline(&self) -> Timestamp {
+        Timestamp::from_millis(self.cell(Cell::Deadline).load(SeqCst))
     }
 
-    pub(super) fn extend_deadline(&self, deadline: u64) {
-        self.cell(Cell::Deadline).fetch_max(deadline, SeqCst);
+    pub(super) fn extend_deadline(&self, deadline: Timestamp) {
+        self.cell(Cell::Deadline)
+            .fetch_max(deadline.as_millis(), SeqCst);
     }
 
     /// Returns `true` once `run` has seen the loss of the lease.
@@ -246,12 +249,13 @@ impl State {
     }
 
     /// Returns a time until which `run` has sent an instruction for each of its signals.
-    pub(super) fn reported_until(&self) -> u64 {
-        self.cell(Cell::ReportedUntil).load(SeqCst)
+    pub(super) fn reported_until(&self) -> Timestamp {
+        Timestamp::from_millis(self.cell(Cell::ReportedUntil).load(SeqCst))
     }
 
-    pub(super) fn set_reported_until(&self, time: u64) {
-        self.cell(Cell::ReportedUntil).store(time, SeqCst);
+    pub(super) fn set_reported_until(&self, time: Timestamp) {
+        self.cell(Cell::ReportedUntil)
+            .store(time.as_millis(), SeqCst);
     }
 
     pub(super) fn pid(&self, role: Role) -> Option<Pid> {

@@ -15,7 +15,6 @@ use std::time::Duration;
 
 use rustix::stdio::{dup2_stdin, dup2_stdout, stderr};
 
-use super::clock;
 use super::processes::{Descendants, reap_helper};
 use super::protocol::{Report, Role, State};
 use crate::platform::platform;
@@ -86,7 +85,7 @@ pub(super) fn release_if_orphaned(recovery: &dyn Recovery, state: &State, mut ru
 /// The releaser inherits the blocked signals, because a service manager sends `SIGTERM` to all that
 /// remains of a service whose main process has died.
 fn run_releaser(recovery: &dyn Recovery, state: &State) -> io::Result<()> {
-    let remaining = Duration::from_millis(state.deadline().saturating_sub(clock::now()));
+    let remaining = state.deadline().remaining();
     // This path stays valid if the program is upgraded or deleted.
     let mut command = Command::new("/proc/self/exe");
     let name = RELEASER.to_string_lossy();

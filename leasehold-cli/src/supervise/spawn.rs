@@ -9,17 +9,19 @@ use std::io::{self, BufReader, Write};
 use std::os::fd::{AsFd, AsRawFd, OwnedFd, RawFd};
 use std::os::unix::process::CommandExt;
 use std::process::{Command, ExitCode};
+use std::time::Duration;
 
 use rustix::io::{FdFlags, fcntl_getfd, fcntl_setfd};
 use rustix::process::Pid;
 use rustix::shm;
 use serde::{Deserialize, Serialize};
 
+use super::clock::Timestamp;
 use super::helper::{Context, MONITOR};
 use super::launcher::Program;
 use super::protocol::State;
 use crate::exit::Exit;
-use crate::output::print_stderr;
+use crate::output::{millis, print_stderr};
 use crate::platform::sys::{self, Action};
 use crate::signals::is_forwarded;
 
@@ -32,10 +34,11 @@ const PROTOCOL_VERSION: &str = "1";
 struct Setup {
     program: Program,
     names: String,
-    timeout_at: u64,
+    timeout_at: Timestamp,
     signals_command_only: bool,
     ignored_signals: Vec<i32>,
-    grace: u64,
+    #[serde(rename = "grace")]
+    grace_millis: u64,
     own_group: bool,
     state_file: Descriptor,
     hold_files: Vec<Descriptor>,
@@ -94,7 +97,7 @@ pub(super) fn monitor(context: &Context<'_>, state_file: &File) -> io::Result<Pi
         timeout_at: context.timeout_at,
         signals_command_only: context.signals_command_only,
         ignored_signals: ignored.collect(),
-        grace: context.state.grace,
+        grace_millis: millis(context.state.grace),
         own_group: context.state.own_group,
         state_file: Descriptor::pass(state_file)?,
         hold_files: pass_all(&context.hold_files.borrow())?,
@@ -152,7 +155,7 @@ fn run(pipe: RawFd) -> io::Result<()> {
         program: setup.program,
         names: &setup.names,
         state: &State::new(
-            setup.grace,
+            Duration::from_millis(setup.grace_millis),
             setup.own_group,
             Some(&setup.state_file.take()?),
         )?,

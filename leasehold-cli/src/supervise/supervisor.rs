@@ -1,11 +1,13 @@
 //! The supervisor: starts the command, forwards signals and enforces the lease deadline.
 
 use std::io;
+use std::time::Duration;
 
 use libc::{SIGCONT, SIGHUP, SIGTERM, SIGWINCH};
 use rustix::process::{Pid, WaitStatus, getpid, setpgid};
 use rustix::termios::Termios;
 
+use super::clock::{self, Timestamp};
 use super::drain::Drain;
 use super::foreground::{Foreground, terminal_modes};
 use super::helper::{Context, Helper, SUPERVISOR};
@@ -13,19 +15,19 @@ use super::launcher::{self, Gate};
 use super::processes::{Descendants, Group, group_of};
 use super::protocol::{Instruction, Report, Role};
 use super::relay::Relay;
-use super::termination::{POLL_INTERVAL_MS, Termination};
-use super::{clock, suspension};
+use super::suspension;
+use super::termination::{POLL_INTERVAL, Termination};
 use crate::platform::sys::{self, Received};
 use crate::signals::{is_forwarded, is_terminating};
 
 /// The upper limit on the grace period after `run` has died.
-const MAX_ORPHAN_GRACE_MS: u64 = 2_000;
+const MAX_ORPHAN_GRACE: Duration = Duration::from_secs(2);
 
 /// Fails only before the command starts.
 pub(super) fn main(context: &Context<'_>, gate: &mut Gate) -> io::Result<()> {
     let (helper, state) = (Helper::start(SUPERVISOR)?, context.state);
     state.register(Role::Supervisor);
-    if clock::now().saturating_add(state.grace) >= state.deadline() {
+    if clock::now() + state.grace >= state.deadline() {
         context.report(Report::Expiring);
         context.report(Report::Finished(0));
         return Ok(());
@@ -65,8 +67,8 @@ pub(super) fn main(context: &Context<'_>, gate: &mut Gate) -> io::Result<()> {
             context.report(Report::Finished(survivors));
             return Ok(());
         }
-        let (socket, millis) = (&context.instruction_reader, supervisor.sleep_millis());
-        supervisor.helper.wait(context, Some(socket), millis);
+        let (socket, timeout) = (&context.instruction_reader, supervisor.sleep_time());
+        supervisor.helper.wait(context, Some(socket), timeout);
     }
 }
 
@@ -120,7 +122,7 @@ impl Supervisor<'_> {
             }
         }
         if self.helper.run_has_died {
-            self.terminate().kill_within(MAX_ORPHAN_GRACE_MS);
+            self.terminate().kill_within(MAX_ORPHAN_GRACE);
         } else if clock::now() >= self.terminate_at() {
             self.terminate();
         }
@@ -186,7 +188,7 @@ impl Supervisor<'_> {
 
     /// Signals the descendants in the command's group or, once the command has exited, in the
     /// groups of its orphans.
-    fn forward_due(&mut self, now: u64) {
+    fn forward_due(&mut self, now: Timestamp) {
         while let Some(signal) = self.relay.pop_due(now) {
             let mut groups = vec![self.first_group];
             match self.descendants.command {
@@ -219,7 +221,7 @@ impl Supervisor<'_> {
     fn on_exit(&mut self, status: WaitStatus) {
         // The signal that ended the command may have arrived since the last call.
         self.receive();
-        self.forward_due(u64::MAX);
+        self.forward_due(Timestamp::NEVER);
         let code = status.exit_status();
         let signaled = Report::Signaled(status.terminating_signal().unwrap_or(SIGTERM));
         self.context.report(code.map_or(signaled, Report::Exited));
@@ -228,7 +230,7 @@ impl Supervisor<'_> {
             self.context.report(Report::Orphaned);
             if self.context.signals_command_only {
                 // The workers that have survived a reload were not asked to exit.
-                self.descendants.forget(SIGHUP, 0);
+                self.descendants.forget(SIGHUP, Timestamp::BOOT);
             }
             self.drain.start(&mut self.descendants);
         }
@@ -245,20 +247,20 @@ impl Supervisor<'_> {
         })
     }
 
-    fn terminate_at(&self) -> u64 {
+    fn terminate_at(&self) -> Timestamp {
         let state = self.context.state;
-        let expiring_at = state.deadline().saturating_sub(state.grace);
+        let expiring_at = state.deadline() - state.grace;
         expiring_at.min(self.context.timeout_at)
     }
 
-    fn sleep_millis(&self) -> u64 {
+    fn sleep_time(&self) -> Duration {
         if self.must_warn {
-            return POLL_INTERVAL_MS;
+            return POLL_INTERVAL;
         }
         if let Some(termination) = &self.termination {
-            return termination.sleep_millis();
+            return termination.sleep_time();
         }
-        let next = self.relay.next_due().unwrap_or(u64::MAX);
-        next.min(self.terminate_at()).saturating_sub(clock::now())
+        let next = self.relay.next_due().unwrap_or(Timestamp::NEVER);
+        next.min(self.terminate_at()).remaining()
     }
 }

@@ -3,11 +3,9 @@
 //! The supervisor does this, so that `run` needs no handler and stops exactly when its group does.
 
 use std::io::{ErrorKind, Write};
-use std::time::Duration;
 
 use nix::unistd::{getpgrp, getsid};
 
-use super::clock;
 use super::helper::Context;
 use crate::output::{escaped, format_duration, shortened};
 use crate::platform::{open_terminal, sys};
@@ -21,11 +19,11 @@ pub(super) fn stops_run(number: i32) -> bool {
 
 /// Writes to the terminal, because stderr could block. Returns `false` if the terminal is busy.
 pub(super) fn try_warn(context: &Context<'_>) -> bool {
-    let remaining = context.state.deadline().saturating_sub(clock::now());
+    let remaining = context.state.deadline().remaining();
     let line = format!(
         "leasehold: suspended; the lease on {} expires in {} unless the job is resumed\n",
         escaped(&shortened(context.names)),
-        format_duration(Duration::from_millis(remaining)),
+        format_duration(remaining),
     );
     let written = open_terminal().and_then(|mut terminal| terminal.write(line.as_bytes()));
     !written.is_err_and(|error| error.kind() == ErrorKind::WouldBlock)

@@ -3,28 +3,30 @@
 //! A process that survives both may still be working, so the termination lasts until that process
 //! has exited, unless waiting no longer keeps the lock.
 
+use std::time::Duration;
+
 use libc::{SIGCONT, SIGTERM};
 
-use super::clock;
+use super::clock::{self, Timestamp};
 use super::processes::Descendants;
 use super::protocol::{Report, State};
 
 /// How often to look for an event that is expected soon.
-pub(super) const POLL_INTERVAL_MS: u64 = 10;
+pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// How often to scan while survivors run, which can take hours.
-const SURVIVOR_INTERVAL_MS: u64 = 500;
+const SURVIVOR_INTERVAL: Duration = Duration::from_millis(500);
 /// The least time between two scans during the grace period.
-const SCAN_INTERVAL_MS: u64 = 100;
+const SCAN_INTERVAL: Duration = Duration::from_millis(100);
 /// How long before the lease expires `SIGKILL` is sent, unless half the grace period is shorter.
-const KILL_MARGIN_MS: u64 = 500;
+const KILL_MARGIN: Duration = Duration::from_millis(500);
 /// How long after `SIGKILL` is due a process, such as one that root owns, counts as a survivor.
-const KILL_TIMEOUT_MS: u64 = 2_000;
+const KILL_TIMEOUT: Duration = Duration::from_secs(2);
 
 pub(super) struct Termination {
-    kill_at: u64,
+    kill_at: Timestamp,
     /// When to look for orphans that `SIGTERM` has missed.
-    scan_at: u64,
-    scan_interval: u64,
+    scan_at: Timestamp,
+    scan_interval: Duration,
     has_survivors: bool,
 }
 
@@ -33,28 +35,28 @@ impl Termination {
         let (now, grace) = (clock::now(), state.grace);
         // A stopped process cannot handle the signal.
         descendants.signal(&[SIGTERM, SIGCONT], |_| true);
-        let kill_at = kill_time(now.saturating_add(grace), state.deadline(), grace).max(now);
-        let scan_interval = SCAN_INTERVAL_MS.max((clock::now() - now) * 4);
+        let kill_at = kill_time(now + grace, state.deadline(), grace).max(now);
+        let scan_interval = SCAN_INTERVAL.max(now.elapsed() * 4);
         Self {
             kill_at,
-            scan_at: now + POLL_INTERVAL_MS,
+            scan_at: now + POLL_INTERVAL,
             scan_interval,
             has_survivors: false,
         }
     }
 
     /// Returns the time until the next call of [`Self::poll`].
-    pub(super) fn sleep_millis(&self) -> u64 {
+    pub(super) fn sleep_time(&self) -> Duration {
         if self.has_survivors {
-            SURVIVOR_INTERVAL_MS
+            SURVIVOR_INTERVAL
         } else {
-            POLL_INTERVAL_MS
+            POLL_INTERVAL
         }
     }
 
-    /// Shortens the rest of the grace period to at most `millis`.
-    pub(super) fn kill_within(&mut self, millis: u64) {
-        self.kill_at = self.kill_at.min(clock::now() + millis);
+    /// Shortens the rest of the grace period to at most `limit`.
+    pub(super) fn kill_within(&mut self, limit: Duration) {
+        self.kill_at = self.kill_at.min(clock::now() + limit);
     }
 
     /// Sends `SIGKILL` if it is due. At the end, returns how many processes could not be killed,
@@ -65,13 +67,11 @@ impl Termination {
         keeps_lock: bool,
         report: impl FnOnce(Report),
     ) -> Option<usize> {
-        let overdue = clock::now().checked_sub(self.kill_at);
+        let overdue = self.kill_at.checked_elapsed();
         descendants.refresh();
         if overdue.is_some() {
             descendants.kill();
-        } else if (self.scan_at..self.kill_at.saturating_sub(self.scan_interval))
-            .contains(&clock::now())
-        {
+        } else if (self.scan_at..self.kill_at - self.scan_interval).contains(&clock::now()) {
             // A later scan could delay `SIGKILL`.
             descendants.terminate_missed(|_| false);
             self.scan_at = clock::now() + self.scan_interval;
@@ -80,7 +80,7 @@ impl Termination {
         if descendants.all_reaped() {
             return Some(0);
         }
-        if overdue? < KILL_TIMEOUT_MS {
+        if overdue? < KILL_TIMEOUT {
             return None;
         }
         // A scan can miss the processes that remain.
@@ -97,8 +97,8 @@ impl Termination {
 
 /// Returns when to send `SIGKILL`: at `requested`, or shortly before the lease's `deadline` if that
 /// is sooner.
-fn kill_time(requested: u64, deadline: u64, grace: u64) -> u64 {
-    requested.min(deadline.saturating_sub(KILL_MARGIN_MS.min(grace / 2)))
+fn kill_time(requested: Timestamp, deadline: Timestamp, grace: Duration) -> Timestamp {
+    requested.min(deadline - KILL_MARGIN.min(grace / 2))
 }
 
 #[cfg(test)]
@@ -107,8 +107,12 @@ mod tests {
 
     #[test]
     fn sigkill_is_scheduled_before_the_lease_expires() {
-        assert_eq!(kill_time(6_000, 30_000, 5_000), 6_000);
-        assert_eq!(kill_time(30_000, 30_000, 5_000), 29_500);
-        assert_eq!(kill_time(u64::MAX, 30_000, 100), 29_950);
+        let (at, millis) = (Timestamp::from_millis, Duration::from_millis);
+        assert_eq!(kill_time(at(6_000), at(30_000), millis(5_000)), at(6_000));
+        assert_eq!(kill_time(at(30_000), at(30_000), millis(5_000)), at(29_500));
+        assert_eq!(
+            kill_time(Timestamp::NEVER, at(30_000), millis(100)),
+            at(29_950)
+        );
     }
 }

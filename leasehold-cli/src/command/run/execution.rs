@@ -28,7 +28,7 @@ use crate::output::stderr::NonBlocking;
 use crate::output::{format_duration, print_stderr, quoted};
 use crate::signals::{Signals, is_forwarded};
 use crate::supervise::{
-    CLEANUP_TIME_MS, Helpers, Job, Recovery, Report, SupervisorHandle, describe_failure,
+    CLEANUP_TIME, Helpers, Job, Recovery, Report, SupervisorHandle, describe_failure,
     erase_for_survivor, reap_orphans,
 };
 
@@ -425,7 +425,7 @@ impl Execution<'_> {
         print_stderr(&format!(
             "the command has exited; holding {name} until its descendants exit, including pid \
              {pid}; those that the signal has missed get SIGTERM after {}",
-            format_duration(Duration::from_millis(CLEANUP_TIME_MS))
+            format_duration(CLEANUP_TIME)
         ));
     }
 
