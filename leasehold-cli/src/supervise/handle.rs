@@ -125,7 +125,8 @@ impl SupervisorHandle {
             instruction_reader,
             instruction_writer: &instructions,
         };
-        // The command can start, and this process be stopped, before the fork returns.
+        // Read the clock before the fork. The command can start, and this process can be stopped,
+        // before the fork returns. A later reading would hide that pause from `since_sync`.
         let started = clock::now();
         let monitor = without_signals(|| {
             if let Some(state_file) = &state_file {
@@ -164,7 +165,8 @@ impl SupervisorHandle {
             }
             return Some(report);
         }
-        // They are exiting, but may not have closed the hold files yet.
+        // An exiting helper can close its socket before its hold files. If `run` released the lock
+        // in between, the files would still be locked, so wait until both have exited.
         self.helpers().for_each(reap_helper);
         None
     }
@@ -238,9 +240,10 @@ fn without_signals(fork: impl FnOnce() -> io::Result<Pid>) -> io::Result<Pid> {
     child
 }
 
-/// Returns when the lease expires, on the shared clock. Reads the clock first, so that a delay
-/// makes the result early instead of late.
+/// Returns when the lease expires, on the shared clock.
 fn deadline(lease: &Lease) -> Timestamp {
+    // Read the clock first. If this process read the remaining time, were stopped, and then read
+    // the clock, the deadline would be late by that pause, and the command could outlive the lease.
     let now = clock::now();
     let deadline = now + lease.remaining();
     // A lost lease must not move the deadline to the present.

@@ -42,7 +42,8 @@ pub(super) fn main(context: &Context<'_>) -> io::Result<()> {
         // orphaned, which changes its job control. The call fails only for a group leader.
         let _ = setsid();
     }
-    // These were sent to the caller's group, so `run` has them too.
+    // A signal to the caller's group can arrive before this process has left that group. If it
+    // reported its copy, the relay would conclude that the signal was not sent to the group.
     drop(helper.take_signals());
     gate.open();
 

@@ -209,7 +209,8 @@ impl Descendants {
             if !selected(&process, &self.deliveries) {
                 continue;
             }
-            // List them before the signal, whose handler may start more.
+            // List the children before sending the signal. Otherwise its handler could start a
+            // child for its cleanup, and that child would be listed and signalled too.
             let may_list = is_terminating(first) && clock::now() < start + LISTING_TIMEOUT;
             let children = may_list.then(|| platform().children(process.pid));
             sys::kill(process.pid.as_raw_pid(), first);

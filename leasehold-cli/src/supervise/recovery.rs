@@ -50,7 +50,9 @@ pub(super) fn release_if_orphaned(recovery: &dyn Recovery, state: &State, mut ru
     if !platform().adopts_orphans() {
         return;
     }
-    // If `run` was killed together with the job, it may still be exiting.
+    // The job can end before `run` has read the last report, or while a killed `run` is still
+    // exiting. The release is unclaimed in both cases, so wait until `run` has closed the socket.
+    // Otherwise this process could start a recovery for a `run` that is alive.
     let _ = run.read(&mut [0]);
     if state.is_release_claimed() {
         return;

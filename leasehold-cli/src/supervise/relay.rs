@@ -103,7 +103,9 @@ impl Relay {
         let number = pending.number;
         let (own, _) = self.own.entry(number).or_default();
         let reached_group = *own > 0 && !pending.by_monitor;
-        // The copy of `run` may be late, and must then still find that of the supervisor.
+        // An enclosing `run` signals every process, and the monitor's copy can become due before
+        // that of `run` arrives. If this consumed the supervisor's copy, the late one would look
+        // like a signal to `run` alone, and the command would receive it twice.
         *own = own.saturating_sub((pending.by_run || !pending.reached_all).into());
         if reached_group && *own == 0 {
             // The sender has signalled both `run` and its group.

@@ -43,7 +43,9 @@ pub(super) fn main(context: &Context<'_>, gate: &mut Gate) -> io::Result<()> {
         // This fails only if the monitor has died. `run` then takes over after a `SIGKILL`.
         let _ = setpgid(None, home);
     }
-    // The command may not have existed when these were sent, so those of `run` must be forwarded.
+    // A signal to the group can arrive before the fork, and then misses the command. If this
+    // process kept its copy, the relay would conclude that the command has the signal too, and
+    // would not forward the copy of `run`.
     drop(helper.take_signals());
     gate.open();
     let mut descendants = Descendants::new(state);
@@ -94,7 +96,9 @@ impl Supervisor<'_> {
     /// Handles all events. Once the lock may be released, returns how many processes could not be
     /// killed.
     fn step(&mut self) -> Option<usize> {
-        // Take the time first, so that no signal is due before its copies are received.
+        // Read both times before the signals. Otherwise this process could be stopped after
+        // `receive`, miss a copy that arrives meanwhile, and then find the signal due. It would
+        // forward a signal that the command already has.
         let (now, reported_until) = (clock::now(), self.context.state.reported_until());
         self.receive();
         self.must_warn = self.must_warn && !suspension::try_warn(self.context);
@@ -115,7 +119,9 @@ impl Supervisor<'_> {
                 && self.drain.poll(&mut self.descendants, self.context)
             {
                 if self.drain.has_started() {
-                    // The last descendant may have sent a signal.
+                    // The last descendant can signal the group and exit after the `receive` above.
+                    // Unless this process reports the sender, `run` takes that signal for a request
+                    // to stop.
                     self.receive();
                 }
                 return Some(0);
@@ -219,7 +225,9 @@ impl Supervisor<'_> {
 
     /// Reports the command's exit, and starts the drain unless the command ended by itself.
     fn on_exit(&mut self, status: WaitStatus) {
-        // The signal that ended the command may have arrived since the last call.
+        // A signal to the group can arrive after the last `receive`, and end the command before it
+        // is reaped. Without this call, the drain would not know of the signal, and would skip the
+        // descendants or signal them a second time.
         self.receive();
         self.forward_due(Timestamp::NEVER);
         let code = status.exit_status();

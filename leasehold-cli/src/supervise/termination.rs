@@ -72,7 +72,8 @@ impl Termination {
         if overdue.is_some() {
             descendants.kill();
         } else if (self.scan_at..self.kill_at - self.scan_interval).contains(&clock::now()) {
-            // A later scan could delay `SIGKILL`.
+            // No scan starts in the last interval of the grace period. It could still be running
+            // when `SIGKILL` is due, and the signal would then be late.
             descendants.terminate_missed(|_| false);
             self.scan_at = clock::now() + self.scan_interval;
         }
@@ -83,7 +84,8 @@ impl Termination {
         if overdue? < KILL_TIMEOUT {
             return None;
         }
-        // A scan can miss the processes that remain.
+        // A process can fork and exit during the scan, which then finds neither it nor its child. A
+        // count of 0 would report that the job has ended, although a child is not reaped.
         if !keeps_lock {
             return Some(descendants.scan().len().max(1));
         }
