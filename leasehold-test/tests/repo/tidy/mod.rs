@@ -13,9 +13,9 @@ mod source;
 use std::collections::{BTreeMap, BTreeSet};
 
 use rules::{
-    ASYNC_ONLY, LAYERS, UNLAYERED, UPWARD_DEPENDENCIES, dependencies, forbidden_words,
-    foreign_types, found, guards, may_use, module_path, named_tests, other_locks, public_methods,
-    script_header, upward_engine_uses, used_modules,
+    ASYNC_ONLY, LAYERS, UNLAYERED, dependencies, forbidden_words, foreign_types, found, guards,
+    may_use, module_path, named_tests, other_locks, public_methods, script_header,
+    upward_engine_uses, used_modules,
 };
 use source::{blank, clean, each, files, read};
 
@@ -46,23 +46,6 @@ fn engine_modules_depend_only_on_lower_levels() {
         "mod.rs" => vec![],
         _ => upward_engine_uses(path, &clean(text)),
     });
-}
-
-#[test]
-fn every_layering_exception_is_needed() {
-    let mut edges = BTreeSet::new();
-    for (path, text) in files("leasehold/src", "rs") {
-        let module = module_path(&path);
-        for to in used_modules(&clean(&text), &module) {
-            edges.insert((module.first().cloned().unwrap_or_default(), to));
-        }
-    }
-    for (from, to, _) in UPWARD_DEPENDENCIES {
-        assert!(
-            edges.contains(&(from.to_owned(), to.to_owned())),
-            "{from} no longer uses {to}: remove the exception"
-        );
-    }
 }
 
 #[test]

@@ -41,7 +41,8 @@ fn detects_an_upward_dependency() {
     );
     assert!(!may_use("op", "engine") && may_use("engine", "op") && may_use("op", "op"));
     assert!(may_use("model", "error") && !may_use("error", "model"));
-    assert!(may_use("client", "lock") && !may_use("engine", "client"));
+    assert!(may_use("client", "lock") && !may_use("lock", "client"));
+    assert!(!may_use("engine", "client"));
     assert!(may_use("testing", "client") && !may_use("client", "testing"));
 }
 

@@ -9,20 +9,13 @@ use super::source::{block_end, is_start_of_word, line_at, word};
 pub(crate) const LAYERS: [&str; 8] = [
     "cli_support",
     "blocking",
-    "lock",
     "client",
+    "lock",
     "engine",
     "store",
     "op",
     "model",
 ];
-
-/// The permitted dependencies on a higher layer, each with its reason.
-pub(crate) const UPWARD_DEPENDENCIES: [(&str, &str, &str); 1] = [(
-    "client",
-    "lock",
-    "the client creates handles and lists holds, so it names the handle types but never calls them",
-)];
 
 /// Modules outside the layers. [`may_use`] defines their permitted dependencies.
 pub(crate) const UNLAYERED: [&str; 8] = [
@@ -38,11 +31,6 @@ pub(crate) const UNLAYERED: [&str; 8] = [
 
 pub(crate) fn may_use(from: &str, to: &str) -> bool {
     let level = |module| LAYERS.iter().position(|layer| *layer == module);
-    let listed = || {
-        UPWARD_DEPENDENCIES
-            .iter()
-            .any(|(a, b, _)| (*a, *b) == (from, to))
-    };
     match (from, to) {
         _ if from == to => true,
         ("error", _) | ("lock", "store") => false,
@@ -56,7 +44,7 @@ pub(crate) fn may_use(from: &str, to: &str) -> bool {
         ("store", "platform") => true,
         (_, "testing" | "manual" | "planted" | "platform" | "sync") => false,
         ("manual" | "planted" | "platform" | "sync", _) => false,
-        _ => level(from) < level(to) || listed(),
+        _ => level(from) < level(to),
     }
 }
 
