@@ -14,8 +14,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use rules::{
     ASYNC_ONLY, LAYERS, UNLAYERED, dependencies, forbidden_words, foreign_types, found, guards,
-    may_use, module_path, named_tests, other_locks, public_methods, script_header,
-    upward_engine_uses, used_modules,
+    may_use, misplaced_command_code, module_path, named_tests, other_locks, public_methods,
+    script_header, subcommand_modules, upward_cli_uses, upward_engine_uses, used_modules,
 };
 use source::{blank, clean, each, files, read};
 
@@ -45,6 +45,23 @@ fn engine_modules_depend_only_on_lower_levels() {
     each("leasehold/src/engine", "rs", |path, text| match path {
         "mod.rs" => vec![],
         _ => upward_engine_uses(path, &clean(text)),
+    });
+}
+
+#[test]
+fn cli_modules_depend_only_on_lower_levels() {
+    each("leasehold-cli/src", "rs", |path, text| match path {
+        "main.rs" => vec![],
+        _ => upward_cli_uses(path, &clean(text)),
+    });
+}
+
+#[test]
+fn the_command_folder_holds_only_subcommands() {
+    let subcommands = subcommand_modules(&clean(&read("leasehold-cli/src/cli/mod.rs")));
+    each("leasehold-cli/src/command", "rs", |path, text| match path {
+        "mod.rs" => vec![],
+        _ => misplaced_command_code(path, &clean(text), &subcommands),
     });
 }
 

@@ -1,8 +1,9 @@
 //! Shows that each rule detects a violation.
 
 use super::rules::{
-    LAYERS, UNLAYERED, dependencies, forbidden_words, foreign_types, guards, may_use, named_tests,
-    other_locks, public_methods, roots, script_header, upward_engine_uses, used_modules,
+    LAYERS, UNLAYERED, dependencies, forbidden_words, foreign_types, guards, may_use,
+    misplaced_command_code, named_tests, other_locks, public_methods, roots, script_header,
+    subcommand_modules, upward_cli_uses, upward_engine_uses, used_modules,
 };
 use super::source::clean;
 
@@ -53,6 +54,37 @@ fn detects_an_upward_dependency_in_the_engine() {
         upward_engine_uses("wait/queue.rs", code),
         ["wait uses Hold", "wait uses job", "wait uses recovery"]
     );
+}
+
+#[test]
+fn detects_an_upward_dependency_in_the_cli() {
+    let code =
+        "use crate::{command::run, output};\nuse super::super::locking::X;\nuse super::client;";
+    assert_eq!(
+        upward_cli_uses("connect/credentials.rs", code),
+        ["connect uses command", "connect uses locking"]
+    );
+    assert_eq!(
+        upward_cli_uses("exit.rs", "use crate::output;"),
+        ["exit uses output"]
+    );
+    assert_eq!(upward_cli_uses("util.rs", ""), ["util has no level"]);
+}
+
+#[test]
+fn detects_misplaced_code_in_the_command_folder() {
+    let syntax = "enum Command {\n    #[command(x)]\n    Job(Job),\n    Latch(Latch),\n    Ls(Ls),\n}\n\
+                  enum Other {\n    Busy,\n}\n";
+    let subcommands = subcommand_modules(syntax);
+    assert_eq!(
+        subcommands,
+        ["count", "job", "ls"].map(str::to_owned).into()
+    );
+    let check = |path, code| misplaced_command_code(path, code, &subcommands);
+    assert_eq!(check("busy/mod.rs", ""), ["busy is not a subcommand"]);
+    let code = "use crate::command::{count, job};\nuse crate::output;\nuse super::table;";
+    assert_eq!(check("ls/rows.rs", code), ["ls uses count"]);
+    assert_eq!(check("job.rs", "use super::unlock;"), ["job uses unlock"]);
 }
 
 #[test]

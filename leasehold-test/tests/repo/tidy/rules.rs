@@ -69,22 +69,88 @@ const ENGINE_LEVELS: [&[&str]; 9] = [
     &["context", "spec", "stall"],
 ];
 
+/// The levels of the CLI below `main.rs`, under the same rule.
+const CLI_LEVELS: [&[&str]; 10] = [
+    &["command", "pages"],
+    &["locking", "runtime"],
+    &["connect"],
+    &["config", "warnings"],
+    &["error"],
+    &["cli"],
+    &["input", "supervise", "view"],
+    &["exit", "output"],
+    &["signals"],
+    &["platform"],
+];
+
+/// The subcommands that others may use, because those show a job or evict a holder too.
+const SHARED_SUBCOMMANDS: [&str; 2] = ["job", "unlock"];
+
 /// Finds the uses of the same or a higher level in the file at `path` below `engine/`.
 pub(crate) fn upward_engine_uses(path: &str, code: &str) -> Vec<String> {
-    let level = |name: &str| ENGINE_LEVELS.iter().position(|level| level.contains(&name));
+    upward_uses(&ENGINE_LEVELS, path, &as_own_crate(code, "engine"))
+}
+
+/// Finds the uses of the same or a higher level in the file at `path` below the CLI's `src/`.
+pub(crate) fn upward_cli_uses(path: &str, code: &str) -> Vec<String> {
+    upward_uses(&CLI_LEVELS, path, code)
+}
+
+fn upward_uses(levels: &[&[&str]], path: &str, code: &str) -> Vec<String> {
+    let level = |name: &str| levels.iter().position(|level| level.contains(&name));
     let module = module_path(path);
     let from = &module[0];
     let Some(own_level) = level(from) else {
         return vec![format!("{from} has no level")];
     };
-    let as_own_crate = code
-        .replace("crate::", "outer::")
-        .replace("outer::engine::", "crate::");
-    let used = used_names(&as_own_crate, &module);
+    let used = used_names(code, &module);
     // A re-export has no level, and could hide any module.
     let wrong = used
         .iter()
         .filter(|to| *to != from && level(to) <= Some(own_level));
+    wrong.map(|to| format!("{from} uses {to}")).collect()
+}
+
+/// Rewrites the paths in `code` as if the top-level `module` were the crate's root.
+fn as_own_crate(code: &str, module: &str) -> String {
+    code.replace("crate::", "outer::")
+        .replace(&format!("outer::{module}::"), "crate::")
+}
+
+/// Returns the module name for each variant of the CLI's `enum Command`.
+pub(crate) fn subcommand_modules(syntax: &str) -> BTreeSet<String> {
+    let start = syntax
+        .find("enum Command {")
+        .expect("the CLI has no `enum Command`");
+    let lines = syntax[start..block_end(syntax, start)].lines();
+    let names = lines.map(|line| word(line.trim()));
+    let variants = names.filter(|name| name.starts_with(char::is_uppercase));
+    variants
+        .map(|variant| match variant {
+            "Elect" => "run".to_owned(),
+            "Counter" | "Latch" | "Semaphore" => "count".to_owned(),
+            other => other.to_lowercase(),
+        })
+        .collect()
+}
+
+/// Checks that the file at `path` below `command/` belongs to one of the `subcommands`, and uses
+/// only the shared ones. Those use no other.
+pub(crate) fn misplaced_command_code(
+    path: &str,
+    code: &str,
+    subcommands: &BTreeSet<String>,
+) -> Vec<String> {
+    let module = module_path(path);
+    let from = &module[0];
+    if !subcommands.contains(from) {
+        return vec![format!("{from} is not a subcommand")];
+    }
+    let is_shared = |name: &str| SHARED_SUBCOMMANDS.contains(&name);
+    let used = used_names(&as_own_crate(code, "command"), &module);
+    let wrong = used
+        .iter()
+        .filter(|to| *to != from && (is_shared(from) || !is_shared(to)));
     wrong.map(|to| format!("{from} uses {to}")).collect()
 }
 
