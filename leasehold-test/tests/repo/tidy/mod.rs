@@ -170,7 +170,12 @@ fn every_script_guards_its_first_call_and_probes_for_a_replica() {
 
 #[test]
 fn no_test_is_skipped() {
-    each(".", "rs", |_, text| found(&blank(text), &["#[ignore"]));
+    each(".", "rs", |_, text| {
+        if !text.contains("#[ignore") {
+            return vec![];
+        }
+        found(&blank(text), &["#[ignore"])
+    });
 }
 
 #[test]
@@ -278,11 +283,12 @@ fn every_public_method_has_a_blocking_equivalent() {
 /// Returns the given test names that no source file defines.
 fn missing_tests(named: &[String]) -> Vec<&String> {
     assert!(!named.is_empty());
-    let sources: String = files(".", "rs").into_iter().map(|(_, text)| text).collect();
-    let code = blank(&sources);
-    let missing = named
-        .iter()
-        .filter(|name| !code.contains(&format!("fn {name}(")));
+    let sources = files(".", "rs");
+    let missing = named.iter().filter(|name| {
+        let head = format!("fn {name}(");
+        let defines = |text: &str| text.contains(&head) && blank(text).contains(&head);
+        !sources.iter().any(|(_, text)| defines(text))
+    });
     missing.collect()
 }
 

@@ -5,7 +5,7 @@ use super::rules::{
     misplaced_command_code, named_tests, other_locks, public_methods, roots, script_header,
     subcommand_modules, upward_cli_uses, upward_engine_uses, used_modules,
 };
-use super::source::clean;
+use super::source::{blank, clean};
 
 #[test]
 fn cleaning_removes_comments_and_strings() {
@@ -19,12 +19,23 @@ fn cleaning_removes_comments_and_strings() {
 }
 
 #[test]
+fn cleaning_keeps_macro_bodies_and_the_position_of_each_token() {
+    let text = "//! \u{e9}\nm! { /** d */ spawn('\"', \"\u{e9}\n\", 1 / 2) }";
+    assert_eq!(
+        clean(text),
+        "      \nm! {          spawn(___, ___\n_, 1 / 2) }"
+    );
+}
+
+#[test]
 fn cleaning_drops_test_modules() {
     let code =
         clean("fn a() {}\n#[cfg(test)]\nmod tests {\n    fn b() { x.unwrap() }\n}\nfn c() {}\n");
     assert!(code.contains("fn a()") && code.contains("fn c()"));
     assert!(!code.contains("fn b()"));
     assert!(clean("#[cfg(test)]\nmod tests;\nfn a() {}\n").contains("fn a()"));
+    assert!(clean("#[cfg(not(test))]\nmod real { fn a() {} }").contains("fn a()"));
+    assert!(blank("#[cfg(test)]\nmod tests { fn b() {} }").contains("fn b()"));
 }
 
 #[test]

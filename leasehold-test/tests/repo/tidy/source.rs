@@ -1,123 +1,118 @@
 //! Reads and preprocesses source files.
 
+use std::collections::BTreeMap;
 use std::fs;
+use std::ops::Range;
 use std::path::{Path, PathBuf};
+use std::sync::{Mutex, PoisonError};
 
-/// Blanks comments and strings, and removes test modules.
+use proc_macro2::{Delimiter, TokenStream, TokenTree};
+
+/// Blanks comments, strings and test modules, preserving line numbers.
 pub(crate) fn clean(text: &str) -> String {
-    let mut code = blank(text);
-    let marker = "#[cfg(test)]";
-    let mut from = 0;
-    while let Some(at) = code[from..].find(marker).map(|at| from + at) {
-        from = at + marker.len();
-        if !code[from..].trim_start().starts_with("mod ") {
-            continue;
-        }
-        let Some(open) = code[from..].find(['{', ';']) else {
-            break;
-        };
-        if code[from + open..].starts_with(';') {
-            continue;
-        }
-        let end = block_end(&code, from + open);
-        let removed: String = code[at..end].chars().filter(|c| *c == '\n').collect();
-        code.replace_range(at..end, &removed);
-        from = at;
-    }
-    code
+    cached(text, TestModules::Blank)
 }
 
 /// Blanks comments and strings, preserving line numbers.
 pub(crate) fn blank(text: &str) -> String {
-    let mut code = String::with_capacity(text.len());
-    let mut rest = text;
-    while let Some(c) = rest.chars().next() {
-        let (taken, shown) = token(rest, c, code.chars().next_back());
-        let (removed, after) = rest.split_at(taken);
-        match shown {
-            Shown::Whole => code.push_str(removed),
-            Shown::Masked => code.extend(removed.chars().map(|c| if c == '\n' { c } else { '_' })),
-            Shown::Nothing => code.extend(removed.chars().filter(|c| *c == '\n')),
-        }
-        rest = after;
-    }
-    code
+    cached(text, TestModules::Keep)
 }
 
-/// How a token appears in the blanked text.
-pub(crate) enum Shown {
-    Whole,
-    Masked,
-    Nothing,
+/// Blanks each text once. Many rules read the same files, and a debug build tokenizes slowly.
+fn cached(text: &str, test_modules: TestModules) -> String {
+    static CACHE: Mutex<BTreeMap<(TestModules, String), String>> = Mutex::new(BTreeMap::new());
+    let mut cache = CACHE.lock().unwrap_or_else(PoisonError::into_inner);
+    let entry = cache.entry((test_modules, text.to_owned()));
+    entry
+        .or_insert_with(|| Blanked::of(text, test_modules))
+        .clone()
 }
 
-/// Returns the length of the first token in `rest`, and how it appears in the blanked text.
-pub(crate) fn token(rest: &str, c: char, before: Option<char>) -> (usize, Shown) {
-    let in_word = before.is_some_and(|c| c.is_alphanumeric() || c == '_');
-    if rest.starts_with("//") {
-        return (rest.find('\n').unwrap_or(rest.len()), Shown::Nothing);
-    }
-    if rest.starts_with("/*") {
-        return (comment_end(rest), Shown::Nothing);
-    }
-    if c == '"' {
-        return (string_end(rest), Shown::Masked);
-    }
-    if c == 'r' && !in_word {
-        let hashes = rest[1..].bytes().take_while(|b| *b == b'#').count();
-        if rest[1 + hashes..].starts_with('"') {
-            let close = format!("\"{}", "#".repeat(hashes));
-            let body = 2 + hashes;
-            let end = rest[body..]
-                .find(&close)
-                .map_or(rest.len(), |at| body + at + close.len());
-            return (end, Shown::Masked);
-        }
-    }
-    if c == '\'' {
-        let mut chars = rest.char_indices().skip(1);
-        let second = chars.next().map(|(_, c)| c);
-        let third = chars.next();
-        if second == Some('\\') {
-            let end = rest[3..].find('\'').map_or(rest.len(), |at| at + 4);
-            return (end, Shown::Masked);
-        }
-        if let Some((at, '\'')) = third {
-            return (at + 1, Shown::Masked);
-        }
-    }
-    (c.len_utf8(), Shown::Whole)
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum TestModules {
+    Keep,
+    Blank,
 }
 
-pub(crate) fn comment_end(rest: &str) -> usize {
-    let (mut depth, mut at) = (0_usize, 0);
-    while at < rest.len() {
-        let here = &rest.as_bytes()[at..];
-        if here.starts_with(b"/*") {
-            (depth, at) = (depth + 1, at + 2);
-        } else if here.starts_with(b"*/") {
-            (depth, at) = (depth - 1, at + 2);
-            if depth == 0 {
-                return at;
+/// A copy of `text` that starts as whitespace, and receives each token that the rules may see.
+///
+/// It walks tokens and not the syntax tree, because syn's visitor skips the bodies of macros.
+struct Blanked<'a> {
+    text: &'a str,
+    code: Vec<u8>,
+    test_modules: TestModules,
+}
+
+impl<'a> Blanked<'a> {
+    fn of(text: &'a str, test_modules: TestModules) -> String {
+        let mut this = Self {
+            text,
+            code: vec![b' '; text.len()],
+            test_modules,
+        };
+        for (at, _) in text.match_indices('\n') {
+            this.code[at] = b'\n';
+        }
+        this.walk(text.parse().expect("the text is not Rust"));
+        String::from_utf8(this.code).unwrap()
+    }
+
+    fn walk(&mut self, stream: TokenStream) {
+        let tokens = Vec::from_iter(stream);
+        let mut rest = tokens.as_slice();
+        while let [token, after @ ..] = rest {
+            if self.test_modules == TestModules::Blank
+                && let Some(after) = after_test_module(rest)
+            {
+                rest = after;
+                continue;
             }
-        } else {
-            at += 1;
+            let Range { start, end } = token.span().byte_range();
+            match (token, &self.text.as_bytes()[start..end]) {
+                // A doc comment becomes an attribute, whose tokens have the span of the comment.
+                (_, [b'/', b'/' | b'*', ..]) => {}
+                (TokenTree::Group(group), _) => {
+                    self.copy(start..start + 1);
+                    self.walk(group.stream());
+                    self.copy(end - 1..end);
+                }
+                (TokenTree::Literal(_), [.., b'"' | b'\'' | b'#']) => self.mask(start..end),
+                _ => self.copy(start..end),
+            }
+            rest = after;
         }
     }
-    rest.len()
+
+    fn copy(&mut self, range: Range<usize>) {
+        self.code[range.clone()].copy_from_slice(self.text[range].as_bytes());
+    }
+
+    fn mask(&mut self, range: Range<usize>) {
+        for byte in self.code[range].iter_mut().filter(|byte| **byte != b'\n') {
+            *byte = b'_';
+        }
+    }
 }
 
-pub(crate) fn string_end(rest: &str) -> usize {
-    let mut escaped = false;
-    for (at, c) in rest.char_indices().skip(1) {
-        match c {
-            _ if escaped => escaped = false,
-            '\\' => escaped = true,
-            '"' => return at + 1,
-            _ => {}
-        }
-    }
-    rest.len()
+/// Returns the tokens after `#[cfg(test)] mod name { .. }`, if `tokens` start with that.
+fn after_test_module(tokens: &[TokenTree]) -> Option<&[TokenTree]> {
+    use TokenTree::{Group, Ident, Punct};
+    let [
+        Punct(hash),
+        Group(attribute),
+        Ident(keyword),
+        Ident(_),
+        Group(body),
+        rest @ ..,
+    ] = tokens
+    else {
+        return None;
+    };
+    let is_test_module = hash.as_char() == '#'
+        && keyword == "mod"
+        && body.delimiter() == Delimiter::Brace
+        && attribute.to_string().replace(' ', "") == "[cfg(test)]";
+    is_test_module.then_some(rest)
 }
 
 /// Returns the offset just after the brace that closes the one at `open`.
