@@ -6,16 +6,19 @@ compile_error!("the leasehold CLI requires Linux or macOS; build the library wit
 mod cli;
 mod command;
 mod config;
+mod connect;
 mod error;
 mod exit;
 mod input;
+mod locking;
 mod output;
 mod pages;
 mod platform;
+mod runtime;
 mod signals;
-mod stderr;
 mod supervise;
 mod view;
+mod warnings;
 
 use std::io::{self, IsTerminal};
 use std::process::ExitCode;
@@ -24,6 +27,7 @@ use clap::error::{ContextKind, ContextValue, ErrorKind};
 
 use crate::cli::{Cli, Command};
 use crate::exit::Exit;
+use crate::output::stderr;
 
 fn main() -> ExitCode {
     if std::env::args_os().eq([&*supervise::RELEASER.to_string_lossy()]) {

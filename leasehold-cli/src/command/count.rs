@@ -8,12 +8,12 @@ use leasehold::{Client, Error, Latch, Semaphore};
 use serde_json::json;
 use tokio::time::sleep;
 
-use super::client::dry_run_client;
-use super::{busy, notice, progress};
 use crate::config::{Count, CountOp, LockRef, StoreConfig, WaitLimit};
+use crate::connect::client::dry_run_client;
 use crate::error::CommandError;
 use crate::exit::Exit;
-use crate::output::{json_text, print_line};
+use crate::locking::{busy, progress};
+use crate::output::{json_text, notice, print_line};
 
 /// The result of an operation.
 enum Outcome {

@@ -14,13 +14,14 @@ use rustix::process::Pid;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::sleep;
 
+use super::clock::{self, Timestamp};
 use super::helper::{Context, MONITOR};
 use super::launcher::Program;
 use super::processes::{Descendants, reap_helper, resume_if_stopped};
 use super::protocol::{Frame, Instruction, Report, Role, State};
 use super::recovery::Recovery;
 use super::termination::Termination;
-use super::{clock, monitor, spawn};
+use super::{monitor, spawn};
 use crate::platform::{open_terminal, platform, sys};
 
 /// The command to supervise, and its lease.
@@ -50,7 +51,7 @@ pub(crate) struct SupervisorHandle {
     reports: tokio::net::UnixStream,
     instructions: UnixStream,
     /// The times of the last two calls of [`Self::sync`], oldest first.
-    synced: [u64; 2],
+    synced: [Timestamp; 2],
     /// How many of the two processes may still have the hold files open.
     open: u8,
 }
@@ -87,7 +88,7 @@ impl SupervisorHandle {
         let own_group = !platform().adopts_orphans() && open_terminal().is_err();
         let must_spawn = !platform().can_fork_after_connecting();
         let state_file = must_spawn.then(spawn::state_file).transpose()?;
-        let grace = clock::millis(job.grace).max(1);
+        let grace = job.grace.max(Duration::from_millis(1));
         let state = State::new(grace, own_group, state_file.as_ref())?;
         state.extend_deadline(deadline(job.lease));
         let (reports, report_writer) = UnixStream::pair()?;
@@ -113,7 +114,9 @@ impl SupervisorHandle {
             program: Program::new(job.command, job.environment)?,
             names: job.names,
             state: &state,
-            timeout_at: clock::now().saturating_add(job.max_hold.map_or(u64::MAX, clock::millis)),
+            timeout_at: job
+                .max_hold
+                .map_or(Timestamp::NEVER, |limit| clock::now() + limit),
             signals_command_only: job.signals_command_only,
             hold_files: job.hold_files.into(),
             recovery_files,
@@ -122,7 +125,8 @@ impl SupervisorHandle {
             instruction_reader,
             instruction_writer: &instructions,
         };
-        // The command can start, and this process be stopped, before the fork returns.
+        // Read the clock before the fork. The command can start, and this process can be stopped,
+        // before the fork returns. A later reading would hide that pause from `since_sync`.
         let started = clock::now();
         let monitor = without_signals(|| {
             if let Some(state_file) = &state_file {
@@ -139,7 +143,7 @@ impl SupervisorHandle {
             state,
             reports,
             instructions,
-            synced: [0, started],
+            synced: [Timestamp::BOOT, started],
             open: 2,
         })
     }
@@ -161,7 +165,8 @@ impl SupervisorHandle {
             }
             return Some(report);
         }
-        // They are exiting, but may not have closed the hold files yet.
+        // An exiting helper can close its socket before its hold files. If `run` released the lock
+        // in between, the files would still be locked, so wait until both have exited.
         self.helpers().for_each(reap_helper);
         None
     }
@@ -201,7 +206,7 @@ impl SupervisorHandle {
 
     /// Returns the time since the last [`Self::sync`], including any system suspend.
     pub(crate) fn since_sync(&self) -> Duration {
-        Duration::from_millis(clock::now() - self.synced[1])
+        self.synced[1].elapsed()
     }
 
     /// Terminates the command after both processes were killed. Returns the number of processes
@@ -214,14 +219,14 @@ impl SupervisorHandle {
         &self,
         lease: &Lease,
         mut report: impl FnMut(Report),
-    ) -> u64 {
+    ) -> usize {
         let mut descendants = Descendants::new(&self.state);
         descendants.add_job(&self.state);
         let mut termination = Termination::start(&mut descendants, &self.state);
         loop {
             match termination.poll(&mut descendants, lease.loss().is_none(), &mut report) {
                 Some(survivors) => return survivors,
-                None => sleep(Duration::from_millis(termination.sleep_millis())).await,
+                None => sleep(termination.sleep_time()).await,
             }
         }
     }
@@ -235,13 +240,16 @@ fn without_signals(fork: impl FnOnce() -> io::Result<Pid>) -> io::Result<Pid> {
     child
 }
 
-/// Returns when the lease expires, on the shared clock. Reads the clock first, so that a delay
-/// makes the result early instead of late.
-fn deadline(lease: &Lease) -> u64 {
+/// Returns when the lease expires, on the shared clock.
+fn deadline(lease: &Lease) -> Timestamp {
+    // Read the clock first. If this process read the remaining time, were stopped, and then read
+    // the clock, the deadline would be late by that pause, and the command could outlive the lease.
     let now = clock::now();
-    match clock::millis(lease.remaining()) {
-        // A lost lease must not move the deadline to the present.
-        0 => 0,
-        remaining => now.saturating_add(remaining),
+    let deadline = now + lease.remaining();
+    // A lost lease must not move the deadline to the present.
+    if deadline == now {
+        Timestamp::BOOT
+    } else {
+        deadline
     }
 }

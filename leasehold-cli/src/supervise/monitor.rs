@@ -3,6 +3,7 @@
 //! It is the only process that `SIGSTOP` or `SIGKILL` for the caller's group does not reach.
 
 use std::io;
+use std::time::Duration;
 
 use rustix::process::{WaitOptions, getppid, setpgid, setsid, waitpid};
 
@@ -41,7 +42,8 @@ pub(super) fn main(context: &Context<'_>) -> io::Result<()> {
         // orphaned, which changes its job control. The call fails only for a group leader.
         let _ = setsid();
     }
-    // These were sent to the caller's group, so `run` has them too.
+    // A signal to the caller's group can arrive before this process has left that group. If it
+    // reported its copy, the relay would conclude that the signal was not sent to the group.
     drop(helper.take_signals());
     gate.open();
 
@@ -59,7 +61,7 @@ pub(super) fn main(context: &Context<'_>) -> io::Result<()> {
         }
         resume_if_stopped(supervisor);
         descendants.refresh();
-        helper.wait(context, None, u64::MAX);
+        helper.wait(context, None, Duration::MAX);
         for Received { number, sender } in helper
             .take_signals()
             .filter(|signal| is_forwarded(signal.number))
@@ -80,7 +82,7 @@ pub(super) fn main(context: &Context<'_>) -> io::Result<()> {
     let mut termination = Termination::start(&mut descendants, context.state);
     loop {
         if helper.run_has_died {
-            termination.kill_within(0);
+            termination.kill_within(Duration::ZERO);
         }
         let keeps_lock = helper.keeps_lock(context);
         let report = |report| context.report(report);
@@ -88,7 +90,7 @@ pub(super) fn main(context: &Context<'_>) -> io::Result<()> {
             context.report(Report::Finished(survivors));
             return Ok(());
         }
-        helper.wait(context, None, termination.sleep_millis());
+        helper.wait(context, None, termination.sleep_time());
         drop(helper.take_signals());
     }
 }

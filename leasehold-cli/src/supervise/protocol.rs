@@ -3,10 +3,12 @@
 use std::fs::File;
 use std::io::{self, Read, Write};
 use std::os::unix::net::UnixStream;
-use std::sync::atomic::Ordering::SeqCst;
+use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
+use std::time::Duration;
 
 use rustix::process::{Pid, getpid};
 
+use super::clock::Timestamp;
 use crate::platform::sys::SharedMemory;
 
 /// An encoded message. It is written at once, so several processes can share a socket.
@@ -20,13 +22,22 @@ fn send(mut socket: &UnixStream, tag: u8, small: i32, large: u64) {
     let _ = socket.write(&frame);
 }
 
+/// Encodes a pid for a message or a cell. `None` becomes 0.
+fn encode_pid(pid: Option<Pid>) -> u64 {
+    Pid::as_raw(pid).unsigned_abs().into()
+}
+
+fn decode_pid(number: u64) -> Option<Pid> {
+    Pid::from_raw(number.try_into().ok()?)
+}
+
 /// A message to the supervisor.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Instruction {
     /// Terminate the command now.
     Terminate,
     /// `run` has received a signal, at some time after `since`.
-    RunSignalled { number: i32, since: u64 },
+    RunSignalled { number: i32, since: Timestamp },
     /// The monitor has received a signal, possibly together with every process of the job.
     MonitorSignalled { number: i32, reached_all: bool },
 }
@@ -35,7 +46,7 @@ impl Instruction {
     pub(super) fn send(self, socket: &UnixStream) {
         match self {
             Self::Terminate => send(socket, 0, 0, 0),
-            Self::RunSignalled { number, since } => send(socket, 1, number, since),
+            Self::RunSignalled { number, since } => send(socket, 1, number, since.as_millis()),
             Self::MonitorSignalled {
                 number,
                 reached_all,
@@ -52,7 +63,7 @@ impl Instruction {
         Some(match tag {
             1 => Self::RunSignalled {
                 number,
-                since: large,
+                since: Timestamp::from_millis(large),
             },
             2 => Self::MonitorSignalled {
                 number,
@@ -75,23 +86,23 @@ pub(crate) enum Report {
     /// The command has exited without being terminated, and its descendants must exit too.
     Orphaned,
     /// The command has exited, and the supervisor is waiting for descendants such as this one.
-    Draining(u64),
+    Draining(Pid),
     /// This descendant was sent `SIGTERM` only because of a hangup or the command's exit status.
-    OrphanTerminated(u64),
+    OrphanTerminated(Pid),
     Exited(i32),
     Signaled(i32),
     /// The supervisor has died, so the command is being terminated.
     SupervisorKilled,
-    /// The process with this pid, or an unknown one (0), has survived `SIGKILL`.
-    Survived(u64),
+    /// The process with this pid, or an unknown one, has survived `SIGKILL`.
+    Survived(Option<Pid>),
     /// Supervision has ended. This many processes could not be killed before the lease ended.
-    Finished(u64),
+    Finished(usize),
     /// The command has run for `--max-hold`. [`Self::Expiring`] follows.
     TimedOut,
     /// The job's process with this pid has signalled the caller's group.
-    OwnSignal(u64),
-    /// The terminal (0), or a process that no longer exists, has signalled the caller's group.
-    AnonymousSignal(u64),
+    OwnSignal(Pid),
+    /// The terminal (`None`), or a process that no longer exists, has signalled the caller's group.
+    AnonymousSignal(Option<Pid>),
     /// The monitor or the supervisor has closed its hold files.
     Closed,
 }
@@ -103,38 +114,39 @@ impl Report {
             Self::ExecFailed(errno) => send(socket, 1, errno, 0),
             Self::Expiring => send(socket, 2, 0, 0),
             Self::Orphaned => send(socket, 3, 0, 0),
-            Self::Draining(pid) => send(socket, 4, 0, pid),
+            Self::Draining(pid) => send(socket, 4, 0, encode_pid(Some(pid))),
             Self::Exited(code) => send(socket, 5, code, 0),
             Self::Signaled(number) => send(socket, 6, number, 0),
             Self::SupervisorKilled => send(socket, 7, 0, 0),
-            Self::Finished(survivors) => send(socket, 8, 0, survivors),
+            Self::Finished(survivors) => send(socket, 8, 0, survivors as u64),
             Self::TimedOut => send(socket, 9, 0, 0),
-            Self::OwnSignal(pid) => send(socket, 10, 0, pid),
-            Self::AnonymousSignal(pid) => send(socket, 11, 0, pid),
+            Self::OwnSignal(pid) => send(socket, 10, 0, encode_pid(Some(pid))),
+            Self::AnonymousSignal(pid) => send(socket, 11, 0, encode_pid(pid)),
             Self::Closed => send(socket, 12, 0, 0),
-            Self::Survived(pid) => send(socket, 13, 0, pid),
-            Self::OrphanTerminated(pid) => send(socket, 14, 0, pid),
+            Self::Survived(pid) => send(socket, 13, 0, encode_pid(pid)),
+            Self::OrphanTerminated(pid) => send(socket, 14, 0, encode_pid(Some(pid))),
         }
     }
 
     pub(super) fn decode([tag, small, large @ ..]: Frame) -> Self {
         let (small, large) = (small.into(), u64::from_ne_bytes(large));
+        let pid = || decode_pid(large).expect("the sender has encoded a pid");
         match tag {
             0 => Self::SetupFailed(small),
             1 => Self::ExecFailed(small),
             2 => Self::Expiring,
             3 => Self::Orphaned,
-            4 => Self::Draining(large),
+            4 => Self::Draining(pid()),
             5 => Self::Exited(small),
             6 => Self::Signaled(small),
             7 => Self::SupervisorKilled,
-            8 => Self::Finished(large),
+            8 => Self::Finished(large.try_into().unwrap_or(usize::MAX)),
             9 => Self::TimedOut,
-            10 => Self::OwnSignal(large),
-            11 => Self::AnonymousSignal(large),
+            10 => Self::OwnSignal(pid()),
+            11 => Self::AnonymousSignal(decode_pid(large)),
             12 => Self::Closed,
-            13 => Self::Survived(large),
-            _ => Self::OrphanTerminated(large),
+            13 => Self::Survived(decode_pid(large)),
+            _ => Self::OrphanTerminated(pid()),
         }
     }
 }
@@ -142,23 +154,51 @@ impl Report {
 /// A process whose pid is in the [`State`].
 #[derive(Clone, Copy)]
 pub(super) enum Role {
-    Supervisor = 1,
-    Command = 2,
+    Supervisor,
+    Command,
+}
+
+impl Role {
+    fn cell(self) -> Cell {
+        match self {
+            Self::Supervisor => Cell::SupervisorPid,
+            Self::Command => Cell::CommandPid,
+        }
+    }
+}
+
+/// The cells of the shared memory, each of which starts at zero.
+///
+/// A monitor from a newer version may map them, so their order is part of the protocol whose
+/// version `spawn` checks.
+#[derive(Clone, Copy)]
+enum Cell {
+    Deadline,
+    SupervisorPid,
+    CommandPid,
+    Finished,
+    ReportedUntil,
+    Lost,
+    ReleaseClaimed,
+}
+
+impl Cell {
+    const COUNT: usize = Self::ReleaseClaimed as usize + 1;
 }
 
 /// What a process needs to end the job, whichever others are stopped or dead.
 #[derive(Debug)]
 pub(super) struct State {
-    memory: SharedMemory<7>,
-    /// Milliseconds between `SIGTERM` and `SIGKILL`.
-    pub(super) grace: u64,
+    memory: SharedMemory<{ Cell::COUNT }>,
+    /// The time between `SIGTERM` and `SIGKILL`.
+    pub(super) grace: Duration,
     /// Whether the command gets a new process group, whose ID is the supervisor's pid.
     pub(super) own_group: bool,
 }
 
 impl State {
     /// Without a `file`, only forks share the state.
-    pub(super) fn new(grace: u64, own_group: bool, file: Option<&File>) -> io::Result<Self> {
+    pub(super) fn new(grace: Duration, own_group: bool, file: Option<&File>) -> io::Result<Self> {
         file.map_or_else(SharedMemory::new, SharedMemory::in_file)
             .map(|memory| Self {
                 memory,
@@ -167,57 +207,64 @@ impl State {
             })
     }
 
-    /// Returns when the lease expires, in milliseconds since boot.
-    pub(super) fn deadline(&self) -> u64 {
-        self.memory[0].load(SeqCst)
+    fn cell(&self, cell: Cell) -> &AtomicU64 {
+        &self.memory[cell as usize]
     }
 
-    pub(super) fn extend_deadline(&self, deadline: u64) {
-        self.memory[0].fetch_max(deadline, SeqCst);
+    /// Returns when the lease expires.
+    pub(super) fn deadline(&self) -> Timestamp {
+        Timestamp::from_millis(self.cell(Cell::Deadline).load(SeqCst))
+    }
+
+    pub(super) fn extend_deadline(&self, deadline: Timestamp) {
+        self.cell(Cell::Deadline)
+            .fetch_max(deadline.as_millis(), SeqCst);
     }
 
     /// Returns `true` once `run` has seen the loss of the lease.
     pub(super) fn is_lost(&self) -> bool {
-        self.memory[5].load(SeqCst) != 0
+        self.cell(Cell::Lost).load(SeqCst) != 0
     }
 
     pub(super) fn mark_lost(&self) {
-        self.memory[5].store(1, SeqCst);
+        self.cell(Cell::Lost).store(1, SeqCst);
     }
 
     /// Returns `true` once the supervisor has seen the job to its end.
     pub(super) fn is_finished(&self) -> bool {
-        self.memory[3].load(SeqCst) != 0
+        self.cell(Cell::Finished).load(SeqCst) != 0
     }
 
     pub(super) fn finish(&self) {
-        self.memory[3].store(1, SeqCst);
+        self.cell(Cell::Finished).store(1, SeqCst);
     }
 
     /// Returns `true` once `run` or a helper has made the release of the locks its own task.
     pub(super) fn is_release_claimed(&self) -> bool {
-        self.memory[6].load(SeqCst) != 0
+        self.cell(Cell::ReleaseClaimed).load(SeqCst) != 0
     }
 
     pub(super) fn claim_release(&self) {
-        self.memory[6].store(1, SeqCst);
+        self.cell(Cell::ReleaseClaimed).store(1, SeqCst);
     }
 
     /// Returns a time until which `run` has sent an instruction for each of its signals.
-    pub(super) fn reported_until(&self) -> u64 {
-        self.memory[4].load(SeqCst)
+    pub(super) fn reported_until(&self) -> Timestamp {
+        Timestamp::from_millis(self.cell(Cell::ReportedUntil).load(SeqCst))
     }
 
-    pub(super) fn set_reported_until(&self, time: u64) {
-        self.memory[4].store(time, SeqCst);
+    pub(super) fn set_reported_until(&self, time: Timestamp) {
+        self.cell(Cell::ReportedUntil)
+            .store(time.as_millis(), SeqCst);
     }
 
     pub(super) fn pid(&self, role: Role) -> Option<Pid> {
-        Pid::from_raw(self.memory[role as usize].load(SeqCst).try_into().ok()?)
+        decode_pid(self.cell(role.cell()).load(SeqCst))
     }
 
     /// Records that the calling process has this role.
     pub(super) fn register(&self, role: Role) {
-        self.memory[role as usize].store(getpid().as_raw_pid().unsigned_abs().into(), SeqCst);
+        self.cell(role.cell())
+            .store(encode_pid(Some(getpid())), SeqCst);
     }
 }

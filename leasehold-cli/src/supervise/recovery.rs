@@ -15,7 +15,6 @@ use std::time::Duration;
 
 use rustix::stdio::{dup2_stdin, dup2_stdout, stderr};
 
-use super::clock;
 use super::processes::{Descendants, reap_helper};
 use super::protocol::{Report, Role, State};
 use crate::platform::platform;
@@ -51,7 +50,9 @@ pub(super) fn release_if_orphaned(recovery: &dyn Recovery, state: &State, mut ru
     if !platform().adopts_orphans() {
         return;
     }
-    // If `run` was killed together with the job, it may still be exiting.
+    // The job can end before `run` has read the last report, or while a killed `run` is still
+    // exiting. The release is unclaimed in both cases, so wait until `run` has closed the socket.
+    // Otherwise this process could start a recovery for a `run` that is alive.
     let _ = run.read(&mut [0]);
     if state.is_release_claimed() {
         return;
@@ -86,7 +87,7 @@ pub(super) fn release_if_orphaned(recovery: &dyn Recovery, state: &State, mut ru
 /// The releaser inherits the blocked signals, because a service manager sends `SIGTERM` to all that
 /// remains of a service whose main process has died.
 fn run_releaser(recovery: &dyn Recovery, state: &State) -> io::Result<()> {
-    let remaining = Duration::from_millis(state.deadline().saturating_sub(clock::now()));
+    let remaining = state.deadline().remaining();
     // This path stays valid if the program is upgraded or deleted.
     let mut command = Command::new("/proc/self/exe");
     let name = RELEASER.to_string_lossy();

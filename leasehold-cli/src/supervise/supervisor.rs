@@ -1,11 +1,13 @@
 //! The supervisor: starts the command, forwards signals and enforces the lease deadline.
 
 use std::io;
+use std::time::Duration;
 
 use libc::{SIGCONT, SIGHUP, SIGTERM, SIGWINCH};
 use rustix::process::{Pid, WaitStatus, getpid, setpgid};
 use rustix::termios::Termios;
 
+use super::clock::{self, Timestamp};
 use super::drain::Drain;
 use super::foreground::{Foreground, terminal_modes};
 use super::helper::{Context, Helper, SUPERVISOR};
@@ -13,19 +15,19 @@ use super::launcher::{self, Gate};
 use super::processes::{Descendants, Group, group_of};
 use super::protocol::{Instruction, Report, Role};
 use super::relay::Relay;
-use super::termination::{POLL_INTERVAL_MS, Termination};
-use super::{clock, suspension};
+use super::suspension;
+use super::termination::{POLL_INTERVAL, Termination};
 use crate::platform::sys::{self, Received};
 use crate::signals::{is_forwarded, is_terminating};
 
 /// The upper limit on the grace period after `run` has died.
-const MAX_ORPHAN_GRACE_MS: u64 = 2_000;
+const MAX_ORPHAN_GRACE: Duration = Duration::from_secs(2);
 
 /// Fails only before the command starts.
 pub(super) fn main(context: &Context<'_>, gate: &mut Gate) -> io::Result<()> {
     let (helper, state) = (Helper::start(SUPERVISOR)?, context.state);
     state.register(Role::Supervisor);
-    if clock::now().saturating_add(state.grace) >= state.deadline() {
+    if clock::now() + state.grace >= state.deadline() {
         context.report(Report::Expiring);
         context.report(Report::Finished(0));
         return Ok(());
@@ -41,7 +43,9 @@ pub(super) fn main(context: &Context<'_>, gate: &mut Gate) -> io::Result<()> {
         // This fails only if the monitor has died. `run` then takes over after a `SIGKILL`.
         let _ = setpgid(None, home);
     }
-    // The command may not have existed when these were sent, so those of `run` must be forwarded.
+    // A signal to the group can arrive before the fork, and then misses the command. If this
+    // process kept its copy, the relay would conclude that the command has the signal too, and
+    // would not forward the copy of `run`.
     drop(helper.take_signals());
     gate.open();
     let mut descendants = Descendants::new(state);
@@ -65,8 +69,8 @@ pub(super) fn main(context: &Context<'_>, gate: &mut Gate) -> io::Result<()> {
             context.report(Report::Finished(survivors));
             return Ok(());
         }
-        let (socket, millis) = (&context.instruction_reader, supervisor.sleep_millis());
-        supervisor.helper.wait(context, Some(socket), millis);
+        let (socket, timeout) = (&context.instruction_reader, supervisor.sleep_time());
+        supervisor.helper.wait(context, Some(socket), timeout);
     }
 }
 
@@ -91,8 +95,10 @@ struct Supervisor<'a> {
 impl Supervisor<'_> {
     /// Handles all events. Once the lock may be released, returns how many processes could not be
     /// killed.
-    fn step(&mut self) -> Option<u64> {
-        // Take the time first, so that no signal is due before its copies are received.
+    fn step(&mut self) -> Option<usize> {
+        // Read both times before the signals. Otherwise this process could be stopped after
+        // `receive`, miss a copy that arrives meanwhile, and then find the signal due. It would
+        // forward a signal that the command already has.
         let (now, reported_until) = (clock::now(), self.context.state.reported_until());
         self.receive();
         self.must_warn = self.must_warn && !suspension::try_warn(self.context);
@@ -113,14 +119,16 @@ impl Supervisor<'_> {
                 && self.drain.poll(&mut self.descendants, self.context)
             {
                 if self.drain.has_started() {
-                    // The last descendant may have sent a signal.
+                    // The last descendant can signal the group and exit after the `receive` above.
+                    // Unless this process reports the sender, `run` takes that signal for a request
+                    // to stop.
                     self.receive();
                 }
                 return Some(0);
             }
         }
         if self.helper.run_has_died {
-            self.terminate().kill_within(MAX_ORPHAN_GRACE_MS);
+            self.terminate().kill_within(MAX_ORPHAN_GRACE);
         } else if clock::now() >= self.terminate_at() {
             self.terminate();
         }
@@ -177,17 +185,16 @@ impl Supervisor<'_> {
         let job = self.descendants.record(number, |group| group == self.home);
         let pids = job.iter().map(|process| process.pid);
         let mut pids = pids.chain(self.context.state.pid(Role::Command));
-        let id = Pid::as_raw(sender).unsigned_abs().into();
-        if pids.any(|pid| Some(pid) == sender) {
-            self.context.report_if_room(Report::OwnSignal(id));
+        if let Some(pid) = pids.find(|&pid| Some(pid) == sender) {
+            self.context.report_if_room(Report::OwnSignal(pid));
         } else if sender.is_none_or(|pid| !sys::kill(pid.as_raw_pid(), 0)) {
-            self.context.report_if_room(Report::AnonymousSignal(id));
+            self.context.report_if_room(Report::AnonymousSignal(sender));
         }
     }
 
     /// Signals the descendants in the command's group or, once the command has exited, in the
     /// groups of its orphans.
-    fn forward_due(&mut self, now: u64) {
+    fn forward_due(&mut self, now: Timestamp) {
         while let Some(signal) = self.relay.pop_due(now) {
             let mut groups = vec![self.first_group];
             match self.descendants.command {
@@ -218,9 +225,11 @@ impl Supervisor<'_> {
 
     /// Reports the command's exit, and starts the drain unless the command ended by itself.
     fn on_exit(&mut self, status: WaitStatus) {
-        // The signal that ended the command may have arrived since the last call.
+        // A signal to the group can arrive after the last `receive`, and end the command before it
+        // is reaped. Without this call, the drain would not know of the signal, and would skip the
+        // descendants or signal them a second time.
         self.receive();
-        self.forward_due(u64::MAX);
+        self.forward_due(Timestamp::NEVER);
         let code = status.exit_status();
         let signaled = Report::Signaled(status.terminating_signal().unwrap_or(SIGTERM));
         self.context.report(code.map_or(signaled, Report::Exited));
@@ -229,7 +238,7 @@ impl Supervisor<'_> {
             self.context.report(Report::Orphaned);
             if self.context.signals_command_only {
                 // The workers that have survived a reload were not asked to exit.
-                self.descendants.forget(SIGHUP, 0);
+                self.descendants.forget(SIGHUP, Timestamp::BOOT);
             }
             self.drain.start(&mut self.descendants);
         }
@@ -246,20 +255,20 @@ impl Supervisor<'_> {
         })
     }
 
-    fn terminate_at(&self) -> u64 {
+    fn terminate_at(&self) -> Timestamp {
         let state = self.context.state;
-        let expiring_at = state.deadline().saturating_sub(state.grace);
+        let expiring_at = state.deadline() - state.grace;
         expiring_at.min(self.context.timeout_at)
     }
 
-    fn sleep_millis(&self) -> u64 {
+    fn sleep_time(&self) -> Duration {
         if self.must_warn {
-            return POLL_INTERVAL_MS;
+            return POLL_INTERVAL;
         }
         if let Some(termination) = &self.termination {
-            return termination.sleep_millis();
+            return termination.sleep_time();
         }
-        let next = self.relay.next_due().unwrap_or(u64::MAX);
-        next.min(self.terminate_at()).saturating_sub(clock::now())
+        let next = self.relay.next_due().unwrap_or(Timestamp::NEVER);
+        next.min(self.terminate_at()).remaining()
     }
 }

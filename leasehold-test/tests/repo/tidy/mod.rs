@@ -13,9 +13,9 @@ mod source;
 use std::collections::{BTreeMap, BTreeSet};
 
 use rules::{
-    ASYNC_ONLY, LAYERS, UNLAYERED, UPWARD_DEPENDENCIES, dependencies, forbidden_words,
-    foreign_types, found, guards, may_use, module_path, named_tests, other_locks, public_methods,
-    script_header, upward_engine_uses, used_modules,
+    ASYNC_ONLY, LAYERS, UNLAYERED, dependencies, forbidden_words, foreign_types, found, guards,
+    may_use, misplaced_command_code, module_path, named_tests, other_locks, public_methods,
+    script_header, subcommand_modules, upward_cli_uses, upward_engine_uses, used_modules,
 };
 use source::{blank, clean, each, files, read};
 
@@ -49,20 +49,20 @@ fn engine_modules_depend_only_on_lower_levels() {
 }
 
 #[test]
-fn every_layering_exception_is_needed() {
-    let mut edges = BTreeSet::new();
-    for (path, text) in files("leasehold/src", "rs") {
-        let module = module_path(&path);
-        for to in used_modules(&clean(&text), &module) {
-            edges.insert((module.first().cloned().unwrap_or_default(), to));
-        }
-    }
-    for (from, to, _) in UPWARD_DEPENDENCIES {
-        assert!(
-            edges.contains(&(from.to_owned(), to.to_owned())),
-            "{from} no longer uses {to}: remove the exception"
-        );
-    }
+fn cli_modules_depend_only_on_lower_levels() {
+    each("leasehold-cli/src", "rs", |path, text| match path {
+        "main.rs" => vec![],
+        _ => upward_cli_uses(path, &clean(text)),
+    });
+}
+
+#[test]
+fn the_command_folder_holds_only_subcommands() {
+    let subcommands = subcommand_modules(&clean(&read("leasehold-cli/src/cli/mod.rs")));
+    each("leasehold-cli/src/command", "rs", |path, text| match path {
+        "mod.rs" => vec![],
+        _ => misplaced_command_code(path, &clean(text), &subcommands),
+    });
 }
 
 #[test]
@@ -170,7 +170,12 @@ fn every_script_guards_its_first_call_and_probes_for_a_replica() {
 
 #[test]
 fn no_test_is_skipped() {
-    each(".", "rs", |_, text| found(&blank(text), &["#[ignore"]));
+    each(".", "rs", |_, text| {
+        if !text.contains("#[ignore") {
+            return vec![];
+        }
+        found(&blank(text), &["#[ignore"])
+    });
 }
 
 #[test]
@@ -278,11 +283,12 @@ fn every_public_method_has_a_blocking_equivalent() {
 /// Returns the given test names that no source file defines.
 fn missing_tests(named: &[String]) -> Vec<&String> {
     assert!(!named.is_empty());
-    let sources: String = files(".", "rs").into_iter().map(|(_, text)| text).collect();
-    let code = blank(&sources);
-    let missing = named
-        .iter()
-        .filter(|name| !code.contains(&format!("fn {name}(")));
+    let sources = files(".", "rs");
+    let missing = named.iter().filter(|name| {
+        let head = format!("fn {name}(");
+        let defines = |text: &str| text.contains(&head) && blank(text).contains(&head);
+        !sources.iter().any(|(_, text)| defines(text))
+    });
     missing.collect()
 }
 

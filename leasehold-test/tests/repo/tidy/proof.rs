@@ -1,10 +1,11 @@
 //! Shows that each rule detects a violation.
 
 use super::rules::{
-    LAYERS, UNLAYERED, dependencies, forbidden_words, foreign_types, guards, may_use, named_tests,
-    other_locks, public_methods, roots, script_header, upward_engine_uses, used_modules,
+    LAYERS, UNLAYERED, dependencies, forbidden_words, foreign_types, guards, may_use,
+    misplaced_command_code, named_tests, other_locks, public_methods, roots, script_header,
+    subcommand_modules, upward_cli_uses, upward_engine_uses, used_modules,
 };
-use super::source::clean;
+use super::source::{blank, clean};
 
 #[test]
 fn cleaning_removes_comments_and_strings() {
@@ -18,12 +19,23 @@ fn cleaning_removes_comments_and_strings() {
 }
 
 #[test]
+fn cleaning_keeps_macro_bodies_and_the_position_of_each_token() {
+    let text = "//! \u{e9}\nm! { /** d */ spawn('\"', \"\u{e9}\n\", 1 / 2) }";
+    assert_eq!(
+        clean(text),
+        "      \nm! {          spawn(___, ___\n_, 1 / 2) }"
+    );
+}
+
+#[test]
 fn cleaning_drops_test_modules() {
     let code =
         clean("fn a() {}\n#[cfg(test)]\nmod tests {\n    fn b() { x.unwrap() }\n}\nfn c() {}\n");
     assert!(code.contains("fn a()") && code.contains("fn c()"));
     assert!(!code.contains("fn b()"));
     assert!(clean("#[cfg(test)]\nmod tests;\nfn a() {}\n").contains("fn a()"));
+    assert!(clean("#[cfg(not(test))]\nmod real { fn a() {} }").contains("fn a()"));
+    assert!(blank("#[cfg(test)]\nmod tests { fn b() {} }").contains("fn b()"));
 }
 
 #[test]
@@ -41,7 +53,8 @@ fn detects_an_upward_dependency() {
     );
     assert!(!may_use("op", "engine") && may_use("engine", "op") && may_use("op", "op"));
     assert!(may_use("model", "error") && !may_use("error", "model"));
-    assert!(may_use("client", "lock") && !may_use("engine", "client"));
+    assert!(may_use("client", "lock") && !may_use("lock", "client"));
+    assert!(!may_use("engine", "client"));
     assert!(may_use("testing", "client") && !may_use("client", "testing"));
 }
 
@@ -52,6 +65,37 @@ fn detects_an_upward_dependency_in_the_engine() {
         upward_engine_uses("wait/queue.rs", code),
         ["wait uses Hold", "wait uses job", "wait uses recovery"]
     );
+}
+
+#[test]
+fn detects_an_upward_dependency_in_the_cli() {
+    let code =
+        "use crate::{command::run, output};\nuse super::super::locking::X;\nuse super::client;";
+    assert_eq!(
+        upward_cli_uses("connect/credentials.rs", code),
+        ["connect uses command", "connect uses locking"]
+    );
+    assert_eq!(
+        upward_cli_uses("exit.rs", "use crate::output;"),
+        ["exit uses output"]
+    );
+    assert_eq!(upward_cli_uses("util.rs", ""), ["util has no level"]);
+}
+
+#[test]
+fn detects_misplaced_code_in_the_command_folder() {
+    let syntax = "enum Command {\n    #[command(x)]\n    Job(Job),\n    Latch(Latch),\n    Ls(Ls),\n}\n\
+                  enum Other {\n    Busy,\n}\n";
+    let subcommands = subcommand_modules(syntax);
+    assert_eq!(
+        subcommands,
+        ["count", "job", "ls"].map(str::to_owned).into()
+    );
+    let check = |path, code| misplaced_command_code(path, code, &subcommands);
+    assert_eq!(check("busy/mod.rs", ""), ["busy is not a subcommand"]);
+    let code = "use crate::command::{count, job};\nuse crate::output;\nuse super::table;";
+    assert_eq!(check("ls/rows.rs", code), ["ls uses count"]);
+    assert_eq!(check("job.rs", "use super::unlock;"), ["job uses unlock"]);
 }
 
 #[test]

@@ -8,7 +8,7 @@ use tokio::runtime::{Builder, Runtime};
 use tokio::sync::oneshot;
 
 use crate::exit::Exit;
-use crate::output::print_stderr;
+use crate::output::{print_stderr, stderr};
 use crate::signals::is_init;
 use crate::supervise::reap_orphans;
 
@@ -16,7 +16,7 @@ use crate::supervise::reap_orphans;
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_millis(250);
 
 /// Runs `command` on this thread, and its tasks too unless it `needs_worker`.
-pub(super) fn block_on(needs_worker: bool, command: impl Future<Output = Exit>) -> Exit {
+pub(crate) fn block_on(needs_worker: bool, command: impl Future<Output = Exit>) -> Exit {
     exit_if_tokio_lacks_a_resource();
     let runtime = match Builder::new_current_thread().enable_all().build() {
         Ok(runtime) => runtime,
@@ -72,7 +72,7 @@ fn exit_if_tokio_lacks_a_resource() {
         } else {
             return previous(panic);
         }
-        crate::stderr::flush();
+        stderr::flush();
         std::process::exit(Exit::Internal.code().into());
     }));
 }

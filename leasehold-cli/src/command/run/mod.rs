@@ -1,26 +1,36 @@
 //! `leasehold run` and `leasehold elect`, which differ in how they acquire the lock.
 
+mod attempt;
+mod elect;
+mod execution;
+mod flock;
+mod held_locks;
+pub(super) mod orphaned_locks;
+mod predecessor;
+mod scheduled_run;
+
 use std::time::Duration;
 
 use leasehold::{Client, Error, RunOutcome};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout};
 
-use super::attempt::{attempt, locks};
-use super::client::dry_run_client;
-use super::execution::{execute, report_setup_failure, warn_unless_recorded};
-use super::hints::{self, Expected};
-use super::locks::AnyGuard;
-use super::scheduled_run;
-use super::session::{Acquisition, Cleanup, connect_all};
-use super::warnings::warn;
+use self::attempt::{attempt, locks};
+use self::execution::{execute, report_setup_failure, warn_unless_recorded};
 use crate::config::{LeaseMode, Mode, Run, StoreConfig, WaitLimit};
+use crate::connect::client::dry_run_client;
+use crate::connect::connect_all;
 use crate::error::CommandError;
 use crate::exit::Exit;
+use crate::locking::acquisition::Acquisition;
+use crate::locking::cleanup::{Cleanup, OnStop, Stop};
+use crate::locking::hints::{self, Expected};
+use crate::locking::locks::AnyGuard;
 use crate::output::{print_stderr, quoted};
 use crate::platform::platform;
 use crate::signals::Signals;
 use crate::supervise::SupervisorHandle;
+use crate::warnings::warn;
 
 /// How long to wait for the remaining clients to close once a majority has closed.
 const MINORITY_CLOSE_TIMEOUT: Duration = Duration::from_millis(500);
@@ -115,7 +125,10 @@ async fn run_under_lock(
         busy: task.busy,
     };
     loop {
-        cleanup.hurries_after_signal = matches!(task.mode, Mode::Job(_) | Mode::Elect(_));
+        cleanup.set_on_stop(match task.mode {
+            Mode::Job(_) | Mode::Elect(_) => OnStop::Hurry,
+            Mode::Exact | Mode::Flock { .. } => OnStop::Continue,
+        });
         let start = Instant::now();
         let attempt = attempt(clients, store, task, acquisition.locks);
         let guard = match acquisition.run(attempt, signals, cleanup).await? {
@@ -124,9 +137,10 @@ async fn run_under_lock(
             Err(exit) => return Ok(exit),
         };
         report_acquired(task, &guard, start.elapsed());
-        // A full stderr can delay that report until a signal arrives.
+        // The report blocks if stderr is full, and a signal can arrive meanwhile. Without this
+        // check, the command would start although the caller has already asked `run` to stop.
         if let Some(number) = signals.try_interrupted() {
-            cleanup.signalled = true;
+            cleanup.record_stop(Stop::Requested);
             if let AnyGuard::Job(guard, Some(run)) = guard {
                 cleanup.set_deadline(guard.lease().remaining());
                 warn_unless_recorded(

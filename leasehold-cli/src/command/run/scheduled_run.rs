@@ -6,15 +6,14 @@ use std::time::{Duration, SystemTime};
 use leasehold::{ActiveRun, Client, Error, Job, JobOutcome, RunOutcome, cli_support};
 use tokio::time::{Instant, sleep};
 
-use super::job::{claiming_run, run_text};
-use super::locks::AnyGuard;
-use super::notice;
 use super::predecessor::Predecessor;
-use super::session::Attempt;
-use super::warnings::warn;
+use crate::command::job::{claiming_run, run_text};
 use crate::config::{JobSpec, Periods, Run, WaitLimit};
 use crate::exit::Exit;
-use crate::output::{format_duration, format_time};
+use crate::locking::acquisition::Attempt;
+use crate::locking::locks::AnyGuard;
+use crate::output::{format_duration, format_time, notice};
+use crate::warnings::warn;
 
 /// How far daylight saving time moves the clocks.
 const CLOCK_CHANGE: Duration = Duration::from_secs(3600);
