@@ -264,9 +264,9 @@ pub(crate) struct Global {
     )]
     pub(crate) failover_grace: Option<Duration>,
 
-    /// Directory in which processes list their locks for crash recovery
+    /// Directory in which processes record their locks for crash recovery
     ///
-    /// `run` and `elect` list their locks there, so that another process can release them even if
+    /// `run` and `elect` record their locks there, so that another process can release them even if
     /// the helper processes are killed too. A descendant of CMD then delays the release only if it
     /// keeps its inherited descriptors, which sudo and Python's subprocess close. So use this where
     /// the whole job is killed together, as in a container or a systemd unit.
