@@ -53,13 +53,11 @@ pub(crate) enum Task {
 impl Task {
     /// Returns `true` if the task acquires or renews a lease.
     fn relies_on_lease(&self) -> bool {
-        matches!(
-            self,
-            Self::Run(_)
-                | Self::Acquire(_)
-                | Self::Doctor { .. }
-                | Self::Request(Request::Renew(_))
-        )
+        match self {
+            Self::Run(_) | Self::Acquire(_) | Self::Doctor { .. } => true,
+            Self::Request(request) => matches!(request, Request::Renew(_)),
+            Self::Leader(_) | Self::Top(_) | Self::Recover(_) => false,
+        }
     }
 }
 

@@ -72,8 +72,8 @@ impl Termination {
         if overdue.is_some() {
             descendants.kill();
         } else if (self.scan_at..self.kill_at - self.scan_interval).contains(&clock::now()) {
-            // No scan starts in the last interval of the grace period. It could still be running
-            // when `SIGKILL` is due, and the signal would then be late.
+            // This scan does not start in the last interval of the grace period. It could still be
+            // running when `SIGKILL` is due, and the signal would then be late.
             descendants.terminate_missed(|_| false);
             self.scan_at = clock::now() + self.scan_interval;
         }
