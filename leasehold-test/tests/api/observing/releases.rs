@@ -2,7 +2,7 @@
 
 use leasehold::Client;
 use leasehold_test::proxy::{Action, Point, Trigger};
-use leasehold_test::{LONG, Proxy, Server, eventually, isolated_async, long_timeouts};
+use leasehold_test::{LONG, Proxy, Server, WAIT, eventually, isolated_async, long_timeouts};
 
 use super::Capture;
 
@@ -115,6 +115,28 @@ async fn a_retry_or_a_rollback_that_finds_nothing_is_no_loss() {
             _ = mutex.lock() => panic!("the request is dropped"),
         }
         assert_eq!(outcome(capture, "unsent").await, "freed");
+        assert!(!capture.traces.has("lost", ""));
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn a_lease_that_expires_after_its_guard_was_dropped_is_no_loss() {
+    capture(async |capture| {
+        let server = Server::start().await;
+        let proxy = Proxy::start(server.port()).await;
+        let client = long_timeouts().connect(&proxy.url()).await.unwrap();
+        let guard = client.mutex("late").fixed_lease(WAIT).lock().await.unwrap();
+        let has_name = Trigger::matching(|words| words.iter().any(|word| word == "late"));
+        let fault = proxy.inject(has_name, Point::BeforeExecution, Action::Stall);
+        drop(guard);
+        eventually("the key has expired", async || {
+            !server.query::<bool>(&["EXISTS", "late"]).await
+        })
+        .await;
+        fault.resume();
+        assert_eq!(outcome(capture, "late").await, "lost");
+        client.close().await;
         assert!(!capture.traces.has("lost", ""));
     })
     .await;

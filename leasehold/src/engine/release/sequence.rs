@@ -1,4 +1,4 @@
-//! The steps of every release, whether a caller awaits it, a task sends it, or it commits a value.
+//! The steps of a release, whether a caller awaits it, a task sends it, or it commits a value.
 //!
 //! 1. [`Release::begin`] stops the renewal, opens the span and prepares the hand-off.
 //! 2. The caller sends its request, with its own retry policy.
@@ -181,7 +181,9 @@ impl Release {
         }
         self.outcome = ReleaseOutcome::Lost;
         let reason = LossReason::NotInStore;
-        if self.target != Target::LostHold {
+        // A guard is dropped, an outage delays its release, and the key expires. The lease has then
+        // lasted for all of the work, and no caller gets an error.
+        if self.by == ReleasedBy::Caller || self.lease_end(shared.clock.now()).is_some() {
             shared.telemetry.lost(&spec.name, &spec.id, reason);
         }
         Err(reason)
