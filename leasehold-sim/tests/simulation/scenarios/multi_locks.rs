@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use futures_util::FutureExt;
 use leasehold_sim::sim::time::{now, sleep};
 use leasehold_sim::{Client, Member, MultiLock, Wire};
 
@@ -113,5 +114,39 @@ fn no_script_has_more_than_a_thousand_locks() {
         }
         assert!(scripts[0].starts_with("calls=1,"), "{scripts:?}");
         assert!(scripts[1].starts_with("calls=3,"), "{scripts:?}");
+    });
+}
+
+#[test]
+fn a_busy_member_ends_a_try_although_a_later_store_is_silent() {
+    simulate(async {
+        let (up, down) = (Server::start("").await, Server::start("").await);
+        let connect = async |server: Server| App::connect(Client::builder(), &server.url()).await;
+        let (near, other, far) = (connect(up).await, connect(up).await, connect(down).await);
+        let _busy = other.client.mutex("b").lock().await.unwrap();
+        let [a, b] = ["a", "b"].map(|name| near.client.mutex(name).fenced());
+        let locks = MultiLock::of([a, b, far.client.mutex("z")]);
+        let silence = far.impair(Effect::Silence);
+        let started = now();
+        assert!(locks.try_lock().await.unwrap().is_none());
+        assert!(now() - started < millis(300));
+        assert!(!up.has_key("a").await);
+        drop(silence);
+        sleep(secs(2)).await;
+        assert!(!down.has_key("z").await);
+    });
+}
+
+#[test]
+fn a_release_that_is_no_longer_polled_keeps_no_member() {
+    simulate(async {
+        let server = Server::start("").await;
+        let app = App::connect(Client::builder().ttl(secs(3)), &server.url()).await;
+        let guard = app.client.multi_lock(names(1100)).lock().await.unwrap();
+        let mut release = Box::pin(guard.release());
+        assert!((&mut release).now_or_never().is_none());
+        sleep(secs(4)).await;
+        let left: Vec<String> = server.query(&["KEYS", "lock:*"]).await;
+        assert_eq!(left.len(), 0);
     });
 }

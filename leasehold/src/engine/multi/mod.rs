@@ -13,7 +13,8 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::join_all;
+use futures_util::stream::FuturesOrdered;
+use futures_util::{FutureExt, StreamExt};
 
 use self::batches::{MAX_LOCKS, in_batches, release_all};
 pub(crate) use self::holds::MultiHolds;
@@ -21,7 +22,7 @@ use super::acquire::acquisition::AcquireError;
 use super::acquire::call::acquire as acquire_one;
 use super::acquire::existing_hold::extend;
 use super::release::owned_hold::OwnedHold;
-use super::send::budget::Budget;
+use super::send::budget::{Budget, MIN_ROLLBACK_TIME};
 use super::send::dispatch;
 use super::spec::kind::Kind;
 use super::spec::request::{AcquireRequest, WaitLimit};
@@ -345,8 +346,8 @@ impl MultiAcquisition {
         start..start + steps.count().max(1)
     }
 
-    /// Acquires the missing steps of `batch` concurrently. Once all have a result, returns the failure
-    /// of the first that was not granted. Only a batch of one step `waits`, and only briefly.
+    /// Acquires the missing steps of `batch` concurrently. Returns the failure of the first that was
+    /// not granted, once the others have replied. Only a batch of one step `waits`, and only briefly.
     async fn acquire_steps(
         &mut self,
         batch: Range<usize>,
@@ -359,15 +360,13 @@ impl MultiAcquisition {
             let retry = self.budget.remaining(self.clock.now());
             WaitLimit::NoWait { retry }
         };
-        let missing = Vec::from_iter(batch.filter(|index| *index != self.blocked_on));
-        let results = join_all(
-            missing
-                .iter()
-                .map(|index| self.steps[*index].acquire(limit)),
-        )
-        .await;
-        let mut first_failure = None;
-        for (index, result) in missing.into_iter().zip(results) {
+        let acquire = |index: usize| self.steps[index].acquire(limit).map(move |it| (index, it));
+        let missing = batch.filter(|index| *index != self.blocked_on);
+        let mut results = FuturesOrdered::from_iter(missing.map(acquire));
+        let (mut first_failure, mut deadline) = (None, Timestamp::NEVER);
+        while let Some(Some((index, result))) =
+            self.clock.timeout_at(deadline, results.next()).await
+        {
             let failure = match result {
                 Ok(Some(holds)) => {
                     self.held.insert(index, holds);
@@ -380,6 +379,8 @@ impl MultiAcquisition {
                 Err(error) => Err(error),
             };
             first_failure.get_or_insert(failure);
+            // The store of a later step may be down. Dropping its try rolls it back.
+            deadline = deadline.min(self.clock.now().after(MIN_ROLLBACK_TIME));
         }
         first_failure.transpose()
     }
