@@ -62,7 +62,7 @@ pub(crate) struct Endpoint {
 struct History {
     /// The dialect of the latest command connection, or `None` before the first.
     dialect: Option<Dialect>,
-    /// When the server first rejected the credentials since it last accepted a login.
+    /// When the server first rejected this client since it last accepted a login.
     rejected_at: Option<Timestamp>,
     last_address: Option<LastAddress>,
 }
@@ -243,6 +243,13 @@ impl Endpoint {
         self.history.lock().rejected_at = None;
     }
 
+    fn on_failure(&self, error: &Error) {
+        if !error.is_retryable() {
+            let mut history = self.history.lock();
+            history.rejected_at.get_or_insert_with(|| Clock::Boot.now());
+        }
+    }
+
     /// Converts the failure of a login.
     fn login_failed(&self, cause: LoginError, used: Option<&Credentials>) -> Error {
         let server = self.to_string();
@@ -253,20 +260,15 @@ impl Endpoint {
             LoginError::Refused(_) => None,
         };
         let mut error = tls_error.unwrap_or_else(|| cause.into_error(&server, used, is_plaintext));
-        if error.is_retryable() {
-            return error;
-        }
-        let (mut history, now) = (self.history.lock(), Clock::Boot.now());
-        let is_recent = now.since(*history.rejected_at.get_or_insert(now)) < ROTATION_GRACE;
-        let was_accepted = history.dialect.is_some();
-        drop(history);
+        self.on_failure(&error);
         if let Error::Refused(Refusal::Auth(reason)) = &mut error {
             if let Some(mistake) = used.and_then(Credentials::likely_mistake) {
                 *reason = format!("{}; {mistake}", reason.trim_end_matches('.'));
             }
             self.login.on_rejected(used);
             // A server that has accepted the provider's credentials is probably rotating them.
-            if self.login.provider.is_some() && was_accepted && is_recent {
+            let is_recent = |since| Clock::Boot.now().since(since) < ROTATION_GRACE;
+            if self.login.provider.is_some() && self.rejects_since().is_some_and(is_recent) {
                 return Error::unavailable(format!("waiting for new credentials: {reason}"));
             }
         }
@@ -290,7 +292,10 @@ impl Endpoint {
         let is_subscriber = pushes.is_pubsub();
         let mut connection = match negotiation.run(pushes).await {
             Ok(negotiated) => negotiated,
-            Err(Failure::Connect(error)) => return Err(error),
+            Err(Failure::Connect(error)) => {
+                self.on_failure(&error);
+                return Err(error);
+            }
             Err(Failure::Login(cause)) => {
                 return Err(self.login_failed(cause, credentials.as_ref()));
             }

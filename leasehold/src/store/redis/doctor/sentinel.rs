@@ -17,7 +17,7 @@ use crate::store::redis::reply::pairs;
 use crate::store::redis::resp::{Value, cmd};
 use crate::store::redis::topology::sentinel::Group;
 use crate::store::redis::topology::sentinel::choice::{Report, leading};
-use crate::store::redis::topology::sentinel::query::{Contact, query_id, query_master};
+use crate::store::redis::topology::sentinel::query::{parse_run_id, query_id, query_master};
 
 /// With fewer sentinels, one host failure may leave no majority.
 const MIN_SENTINELS: u64 = 3;
@@ -113,7 +113,7 @@ async fn query(
     let (state, master) = query_master(&connection, service).await?;
     let check = cmd(&["SENTINEL", "CKQUORUM", service]);
     let quorum = &connection.send(&check).await?;
-    let run_id = Contact::parse(&state, &master).run_id;
+    let run_id = parse_run_id(&state, &master);
     let state = pairs(&state);
     let number = |name: &str| state.get(name).and_then(|value| value.parse::<u64>().ok());
     let quorum_error = match quorum {

@@ -40,10 +40,13 @@ pub(super) struct Replies {
 }
 
 impl Replies {
-    /// Returns `true` if a node has described the cluster, or if most have rejected this client.
-    pub(super) fn has_evidence(&self) -> bool {
-        let rejections = self.errors.iter().filter(|error| !error.is_retryable());
-        !self.views.is_empty() || rejections.count() * 2 > self.errors.len()
+    /// Returns `true` if a node has described the `known` cluster, or if a rejection of this client is
+    /// not just that of one server while the others are down.
+    pub(super) fn has_evidence(&self, known: &Slots) -> bool {
+        let is_rejection = |error: &&Error| !error.is_retryable();
+        let rejections = self.errors.iter().filter(is_rejection).count();
+        self.views.iter().any(|view| view.describes(known))
+            || rejections >= self.errors.len().clamp(1, 2)
     }
 }
 

@@ -96,7 +96,7 @@ impl Refresher {
         if let Err(error) = self.cluster.update_layout(apply, None) {
             log!(warn, node_unusable, "cannot use a cluster node", error);
         }
-        if replies.has_evidence() {
+        if replies.has_evidence(&routes.layout.slots) {
             *self.cluster.refreshed_at.lock() = Some(started_at);
         }
         for View {

@@ -30,36 +30,41 @@ pub(super) struct SentinelConnection {
 }
 
 /// What a sentinel hears from the master that it names.
-pub(crate) struct Contact {
-    /// Identifies the master's process, whichever name or address leads to it.
-    pub(crate) run_id: Option<String>,
+pub(super) struct Contact {
+    pub(super) run_id: Option<String>,
     /// The sentinel's pings fail, or have not been answered lately.
     pub(super) is_silent: bool,
-    /// When the master last answered one of them.
+    /// The master has answered one of them at this time or later.
     pub(super) heard_at: Timestamp,
 }
 
 impl Contact {
-    /// Parses the reply to `SENTINEL MASTER` of a sentinel that names `master`.
-    pub(crate) fn parse(reply: &Value, master: &Address) -> Self {
-        let mut fields = pairs(reply);
+    /// Parses the reply to a `SENTINEL MASTER` that was sent at `asked_at`.
+    fn parse(reply: &Value, master: &Address, asked_at: Timestamp) -> Self {
+        let fields = pairs(reply);
         let age = |name| Some(Duration::from_millis(fields.get(name)?.parse().ok()?));
         let last_success = age("last-ok-ping-reply");
         // A sentinel also pings once per second.
         let is_silent = last_success > age("last-ping-reply")
             || last_success > Some(POLL_INTERVAL * 2)
             || (fields.get("flags")).is_some_and(|flags| flags.contains("disconnected"));
-        // The leader of a failover names the new master while this reply describes the old one.
-        let is_named = fields.get("ip") == Some(&master.host)
-            && fields.get("port") == Some(&master.port.to_string());
-        let run_id = fields.remove("runid");
-        let run_id = run_id.filter(|id| is_named && !id.is_empty());
         Self {
-            run_id,
+            run_id: parse_run_id(reply, master),
             is_silent,
-            heard_at: Clock::Boot.now().before(last_success.unwrap_or_default()),
+            heard_at: asked_at.before(last_success.unwrap_or_default()),
         }
     }
+}
+
+/// Extracts the run ID of `master` from the reply to `SENTINEL MASTER`. It identifies that process,
+/// whichever name or address leads to it.
+pub(crate) fn parse_run_id(reply: &Value, master: &Address) -> Option<String> {
+    let mut fields = pairs(reply);
+    // The leader of a failover names the new master while this reply describes the old one.
+    let is_named = fields.get("ip") == Some(&master.host)
+        && fields.get("port") == Some(&master.port.to_string());
+    let run_id = fields.remove("runid");
+    run_id.filter(|id| is_named && !id.is_empty())
 }
 
 impl SentinelConnection {
@@ -78,9 +83,10 @@ impl SentinelConnection {
     }
 
     pub(super) async fn report(&self, service: &str) -> Result<(Report, Contact)> {
+        let asked_at = Clock::Boot.now();
         let (state, master) = query_master(&self.connection, service).await?;
         let epoch = parse_epoch(&state);
-        let contact = Contact::parse(&state, &master);
+        let contact = Contact::parse(&state, &master, asked_at);
         Ok((Report { epoch, master }, contact))
     }
 
