@@ -64,6 +64,8 @@ pub(crate) struct WitnessReport {
     /// Identifies the witness, which may be listed under several names.
     pub(crate) id: String,
     pub(crate) master: String,
+    /// Identifies the master's process, which witnesses may name in different ways.
+    pub(crate) run_id: Option<String>,
     pub(crate) epoch: u64,
     /// When the query was sent. The witness may have seen a failover at any time since.
     pub(crate) asked_at: Timestamp,
@@ -93,11 +95,6 @@ pub(crate) enum Verdict {
 impl Witness {
     fn is_alias_of(&self, other: &Self) -> bool {
         matches!((&self.report, &other.report), (Some(own), Some(other)) if own.id == other.id)
-    }
-
-    fn report_of(&self, master: &str, epoch: u64) -> Option<&WitnessReport> {
-        let report = self.report.as_ref()?;
-        (report.epoch == epoch && report.master == master).then_some(report)
     }
 }
 
@@ -134,11 +131,12 @@ impl Witnesses {
     pub(crate) fn verdict(&self, master: &str, epoch: u64, read_at: Timestamp) -> Verdict {
         // Like a lease, a report loses 1% to clock drift.
         let is_recent = |witness: &Witness| {
-            let report = witness.report_of(master, epoch);
+            let report = self.report_of(witness, master, epoch);
             report.is_some_and(|report| read_at.since(report.asked_at) <= SLACK - SLACK / 100)
         };
         let may_confirm = |witness: &Witness| {
-            let agrees = witness.report.is_none() || witness.report_of(master, epoch).is_some();
+            let agrees =
+                witness.report.is_none() || self.report_of(witness, master, epoch).is_some();
             is_recent(witness) || (agrees && witness.failure.is_none())
         };
         if self.count(is_recent) >= self.quorum() {
@@ -188,8 +186,24 @@ impl Witnesses {
         self.0.len().div_ceil(2)
     }
 
+    /// Returns the report of `witness` if that is about `master` in `epoch`, under whichever name.
+    fn report_of<'a>(
+        &self,
+        witness: &'a Witness,
+        master: &str,
+        epoch: u64,
+    ) -> Option<&'a WitnessReport> {
+        let report = witness.report.as_ref().filter(|it| it.epoch == epoch)?;
+        let shows_same_process = |other: &WitnessReport| {
+            (other.master == master && other.epoch == epoch)
+                && (report.run_id.is_some() && other.run_id == report.run_id)
+        };
+        let mut others = self.0.iter().filter_map(|other| other.report.as_ref());
+        (report.master == master || others.any(shows_same_process)).then_some(report)
+    }
+
     fn votes(&self, master: &str, epoch: u64) -> usize {
-        self.count(|witness| witness.report_of(master, epoch).is_some())
+        self.count(|witness| self.report_of(witness, master, epoch).is_some())
     }
 
     /// Counts the selected witnesses. Those with one ID count once.
@@ -216,6 +230,7 @@ mod tests {
         Ok(WitnessReport {
             id: id.to_owned(),
             master: master.to_owned(),
+            run_id: None,
             epoch,
             asked_at: at(asked_at),
         })
@@ -228,6 +243,20 @@ mod tests {
             witnesses.record(index, report(&index.to_string(), MASTER, epoch, 0));
         }
         witnesses
+    }
+
+    #[test]
+    fn another_name_counts_only_for_the_same_process_and_epoch() {
+        for (run_id, epoch, counts) in [("p", 1, true), ("q", 1, false), ("p", 2, false)] {
+            let mut witnesses = Witnesses::new(3);
+            for (index, master, run_id, epoch) in [(0, MASTER, "p", 1), (1, "b:1", run_id, epoch)] {
+                let mut report = report(&index.to_string(), master, epoch, 0).unwrap();
+                report.run_id = Some(run_id.to_owned());
+                witnesses.record(index, Ok(report));
+            }
+            assert_eq!(witnesses.may_start(MASTER, 1), counts);
+            assert!(!witnesses.may_start(MASTER, 2));
+        }
     }
 
     #[test]

@@ -160,21 +160,14 @@ struct View {
 }
 
 impl View {
-    fn run_id_at(&self, address: &Address) -> Option<&String> {
-        let (_, contact) = self.contacts.values().find(|(at, _)| at == address)?;
-        contact.run_id.as_ref()
-    }
-
     /// Returns `true` if the sentinels reach the same process at each of `addresses`.
     fn is_one_server(&self, addresses: &BTreeSet<Address>) -> bool {
-        let run_ids: BTreeSet<_> = addresses.iter().map(|at| self.run_id_at(at)).collect();
+        let run_id = |address| {
+            let (_, contact) = self.contacts.values().find(|(at, _)| at == address)?;
+            contact.run_id.as_ref()
+        };
+        let run_ids: BTreeSet<_> = addresses.iter().map(run_id).collect();
         run_ids.len() == 1 && !run_ids.contains(&None)
-    }
-
-    /// Returns the chosen master's address if `contact` is with that server, under whichever name.
-    fn chosen_address_of(&self, contact: &Contact) -> Option<Address> {
-        let chosen = self.choice.as_ref()?.master();
-        (self.run_id_at(chosen)? == contact.run_id.as_ref()?).then(|| chosen.clone())
     }
 
     fn master(&self) -> Master {
@@ -277,12 +270,11 @@ impl SentinelState {
         let asked_at = Clock::Boot.now();
         let (report, id) = tokio::join!(connection.report(&self.service), connection.id());
         let (report, contact) = report?;
-        let chosen = self.view.lock().chosen_address_of(&contact);
-        let address = chosen.as_ref().unwrap_or(&report.master);
-        let master = self.server.at(address)?.to_string();
+        let master = self.server.at(&report.master)?.to_string();
         let result = id.map(|id| WitnessReport {
             id,
             master,
+            run_id: contact.run_id.clone(),
             epoch: report.epoch,
             asked_at,
         });
