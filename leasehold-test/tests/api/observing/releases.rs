@@ -71,7 +71,9 @@ async fn a_denied_publish_is_reported() {
             let name = &format!("{way:?}");
             release(&client, name, way, async {}).await;
             assert_eq!(outcome(capture, name).await, "freed");
-            capture.event("publish_denied", name).await;
+            let is_reported =
+                |text: &String| text.contains("publish_denied") && text.contains(name);
+            assert!(capture.traces.warnings().iter().any(is_reported), "{name}");
         }
     })
     .await;

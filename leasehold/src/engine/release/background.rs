@@ -121,16 +121,16 @@ impl BackgroundRelease {
     ) {
         let shared = Arc::clone(&self.shared);
         let has_lease = self.spec.kind.has_lease();
-        let has_ended = tokio::select! {
+        let is_last = tokio::select! {
             biased;
-            () = self.send(&mut release, first, started_at) => true,
+            is_last = self.send(&mut release, first, started_at) => is_last,
             // Permits without a lease never expire, so their rollback keeps all of its retries.
             () = close_timeout(&shared), if has_lease => {
                 warn_unreleased_lock(&self.spec.name, &Error::Timeout(shared.call_timeout));
                 false
             }
         };
-        let is_complete = release.finish(&shared, &self.spec, has_ended);
+        let is_complete = release.finish(&shared, &self.spec, is_last);
         if let Some(cleanup) = self.cleanup.take()
             && is_complete
         {
@@ -140,27 +140,35 @@ impl BackgroundRelease {
         }
     }
 
+    /// Returns `false` if the store has rejected the release, and so may keep a damaged key.
     async fn send(
         &mut self,
         release: &mut Release,
         first: Option<Response<Released>>,
         started_at: Timestamp,
-    ) {
+    ) -> bool {
         if let Some(outcome) = &self.after {
             outcome.ended().await;
         }
         let deadline = started_at.after(self.ttl);
         let first = first.unwrap_or_else(|| self.submit(release, deadline, true));
         let reply = match first.await {
-            Outcome::Done(reply) => Some(reply),
+            Outcome::Done(reply) => Ok(reply),
             failed => Box::pin(self.retry(release, failed, started_at)).await,
         };
         self.set_delayed(false);
-        self.on_reply(release, reply);
+        if let Err(error) = &reply
+            && is_replaced(&self.shared, &self.spec, error).await
+        {
+            self.on_reply(release, Some(Released::Gone));
+            return false;
+        }
+        self.on_reply(release, reply.ok());
         if self.spec.in_flight.is_pending() {
             let reply = self.repeat_for_delayed_acquire(release).await;
             self.on_reply(release, reply);
         }
+        true
     }
 
     /// Applies the first reply. No caller is left to learn of a loss.
@@ -191,7 +199,7 @@ impl BackgroundRelease {
         release: &Release,
         failed: Outcome<Released>,
         started_at: Timestamp,
-    ) -> Option<Released> {
+    ) -> Result<Released> {
         let clock = self.shared.clock;
         let mut deadline = started_at.after(self.ttl);
         let mut failed = Some(std::future::ready(failed).left_future());
@@ -205,9 +213,6 @@ impl BackgroundRelease {
                 Ok(_) | Err(Error::Closed(_)) => break result,
                 Err(error) => error,
             };
-            if is_replaced(&self.shared, &self.spec, error).await {
-                return Some(Released::Gone);
-            }
             if !error.is_retryable() && !has_warned {
                 has_warned = true;
                 log!(
@@ -218,7 +223,7 @@ impl BackgroundRelease {
                     error
                 );
             }
-            if !self.may_outlast_ttl(error) {
+            if !self.may_outlast_ttl(error) || is_replaced(&self.shared, &self.spec, error).await {
                 break result;
             }
             let next_attempt = clock.now().after(Backoff::RETRY.delay(u32::MAX));
@@ -230,7 +235,7 @@ impl BackgroundRelease {
             // The runtime is shutting down, and is about to drop this task.
             std::future::pending::<()>().await;
         }
-        result.ok()
+        result
     }
 
     /// Returns `true` if the hold may exist although its TTL has passed.
