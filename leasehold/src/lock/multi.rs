@@ -45,8 +45,8 @@ use crate::model::{HoldId, Token};
 /// they must also be in the same hash slot. They must share a hash tag on the local store, and if
 /// the client [cannot rule out a proxy](crate::manual::services).
 ///
-/// Otherwise, the `MultiLock` waits for one lock while holding none, then tries the rest, up to
-/// 1,000 at a time. If one is busy, it releases the locks it has acquired and starts over. It therefore cannot
+/// Otherwise, the `MultiLock` waits for one lock while holding none, then tries the rest in
+/// growing batches of up to 1,000. If one is busy, it releases the locks it has acquired and starts over. It therefore cannot
 /// deadlock with callers that list the same locks in another order or acquire them individually.
 ///
 /// # Losing a lock

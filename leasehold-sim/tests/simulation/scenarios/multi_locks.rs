@@ -82,20 +82,20 @@ fn a_waiting_call_holds_no_later_member() {
         let server = Server::start("").await;
         let connect = async || App::connect(Client::builder(), &server.url()).await;
         let (app, other) = (connect().await, connect().await);
-        let members = ["a", "b", "c", "d"].map(|name| app.client.mutex(name).fenced());
+        let members = ["a", "b", "c", "d", "e"].map(|name| app.client.mutex(name).fenced());
         let lock = async |name| other.client.mutex(name).lock().await.unwrap();
-        let (b, c) = (lock("b").await, lock("c").await);
+        let (b, d) = (lock("b").await, lock("d").await);
         let waiting = app
             .host
             .spawn(async move { MultiLock::of(members).lock().await });
         sleep(secs(1)).await;
-        assert!(!server.has_key("a").await && !server.has_key("d").await);
+        assert!(!server.has_key("a").await && !server.has_key("e").await);
         b.release().await.unwrap();
         sleep(millis(1)).await;
-        assert!(server.has_key("a").await && server.has_key("b").await);
-        assert!(!server.has_key("d").await);
-        c.release().await.unwrap();
-        assert_eq!(waiting.await.unwrap().unwrap().holds().len(), 4);
+        assert!(server.has_key("a").await && server.has_key("c").await);
+        assert!(!server.has_key("e").await);
+        d.release().await.unwrap();
+        assert_eq!(waiting.await.unwrap().unwrap().holds().len(), 5);
     });
 }
 
@@ -124,8 +124,8 @@ fn a_busy_member_ends_a_try_although_a_later_store_is_silent() {
         let connect = async |server: Server| App::connect(Client::builder(), &server.url()).await;
         let (near, other, far) = (connect(up).await, connect(up).await, connect(down).await);
         let _busy = other.client.mutex("b").lock().await.unwrap();
-        let [a, b] = ["a", "b"].map(|name| near.client.mutex(name).fenced());
-        let locks = MultiLock::of([a, b, far.client.mutex("z")]);
+        let [a, a2, b] = ["a", "a2", "b"].map(|name| near.client.mutex(name).fenced());
+        let locks = MultiLock::of([a, a2, b, far.client.mutex("z")]);
         let silence = far.impair(Effect::Silence);
         let started = now();
         assert!(locks.try_lock().await.unwrap().is_none());
@@ -148,5 +148,30 @@ fn a_release_that_is_no_longer_polled_keeps_no_member() {
         sleep(secs(4)).await;
         let left: Vec<String> = server.query(&["KEYS", "lock:*"]).await;
         assert_eq!(left.len(), 0);
+    });
+}
+
+#[test]
+fn one_of_two_tries_that_split_their_members_wins() {
+    simulate(async {
+        let servers = [Server::start("").await, Server::start("").await];
+        let mut callers = vec![];
+        for caller in 0..2 {
+            let connect =
+                async |server: Server| App::connect(Client::builder(), &server.url()).await;
+            let apps = [connect(servers[0]).await, connect(servers[1]).await];
+            let own = |index| {
+                apps[caller]
+                    .client
+                    .mutex(&format!("a{caller}{index}"))
+                    .fenced()
+            };
+            let [c, d] = [(0, "c"), (1, "d")].map(|(at, name)| apps[at].client.mutex(name));
+            let locks = MultiLock::of([own(0), own(1), c, d]);
+            // Each is near one server, and so gets the shared member there.
+            callers.push((locks, apps[1 - caller].impair(Effect::Delay(ROUND_TRIP))));
+        }
+        let (one, two) = tokio::join!(callers[0].0.try_lock(), callers[1].0.try_lock());
+        assert!(one.unwrap().is_some() && two.unwrap().is_none());
     });
 }

@@ -105,7 +105,7 @@ pub(super) async fn cycle(worker: &Worker, lock: Lock) {
     let suffixes = match lock {
         Lock::Private => vec![format!(":{}:{}", Host::current(), worker.number)],
         // Two of them share a slot.
-        Lock::Multi => some_of(&[":{a}1", ":{a}2", ":b", ":c", ":d"], 3)
+        Lock::Multi => some_of(&[":{a}1", ":{a}2", ":b", ":c", ":d", ":e", ":f"], 4)
             .into_iter()
             .map(str::to_owned)
             .collect(),

@@ -39,9 +39,14 @@ const HOLD_AND_WAIT: Backoff =
 /// The delay between two rounds, which lets other callers go first.
 const ROUND_BACKOFF: Backoff =
     Backoff::exponential(Duration::from_millis(2), Duration::from_millis(100), 2);
-/// A busy lock wastes the tries of all later locks in its batch. Once a call has met one, its batches
-/// start with one lock, and grow by this factor.
-const BATCH_GROWTH: usize = 4;
+/// A busy lock wastes the tries of all later locks in its batch, which also keep other callers from
+/// those. So batches start with one lock, also after a busy one, and grow by this factor.
+const BATCH_GROWTH: usize = 8;
+/// How often a round that cannot wait tries a lock again that was busy in a batch of several.
+///
+/// Two callers try `c` and `d` at once. One gets `c`, the other gets `d`, and both would fail. The
+/// second releases `d` instead, which may arrive after the first one's next try, but not much later.
+const RETRIES_AFTER_BATCH: u32 = 2;
 
 /// One lock of a MultiLock, or several mutexes that one request can acquire.
 #[derive(Clone)]
@@ -298,8 +303,7 @@ impl MultiAcquisition {
 
     /// Acquires the steps other than `blocked_on`. Returns `None` if all locks are then held.
     async fn acquire_others(&mut self) -> Result<Option<RoundFailure>, AcquireError> {
-        let is_contended = self.failed_rounds > 0;
-        let (mut next, mut size) = (0, if is_contended { 1 } else { MAX_LOCKS });
+        let (mut next, mut size, mut retries) = (0, 1, 0);
         while next < self.steps.len() {
             if next == self.blocked_on {
                 next += 1;
@@ -307,6 +311,9 @@ impl MultiAcquisition {
             }
             let batch = self.batch(next, size);
             let waits = size == 1 && self.may_hold_and_wait(next);
+            if batch.len() > 1 {
+                retries = RETRIES_AFTER_BATCH;
+            }
             (next, size) = (batch.end, (size * BATCH_GROWTH).min(MAX_LOCKS));
             let index = match self.acquire_steps(batch, waits).await? {
                 None => continue,
@@ -314,13 +321,14 @@ impl MultiAcquisition {
                 failure => return Ok(failure),
             };
             self.check_not_held_here(&self.steps[index]).await?;
-            if waits || !self.may_hold_and_wait(index) {
+            let goes_on = self.may_hold_and_wait(index) || (retries > 0 && index > self.blocked_on);
+            if waits || !goes_on {
                 return Ok(Some(RoundFailure::Busy(index)));
             }
             self.release_from(index).await;
-            (next, size) = (index, 1);
+            (next, size, retries) = (index, 1, retries.saturating_sub(1));
         }
-        if is_contended {
+        if self.failed_rounds > 0 {
             self.extend_fixed_leases().await;
         }
         let has_expired = self.holds().any(|held| held.hold().has_ended());
