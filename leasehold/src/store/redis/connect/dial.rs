@@ -64,6 +64,8 @@ struct History {
     dialect: Option<Dialect>,
     /// When the server first rejected this client since it last accepted a login.
     rejected_at: Option<Timestamp>,
+    /// The same, if only rejections of the credentials count.
+    credentials_rejected_at: Option<Timestamp>,
     last_address: Option<LastAddress>,
 }
 
@@ -240,7 +242,8 @@ impl Endpoint {
     /// Records that the server has accepted a login, which ends a rotation.
     fn login_succeeded(&self, used: Option<&Credentials>) {
         self.login.on_accepted(used);
-        self.history.lock().rejected_at = None;
+        let mut history = self.history.lock();
+        (history.rejected_at, history.credentials_rejected_at) = (None, None);
     }
 
     fn on_failure(&self, error: &Error) {
@@ -267,8 +270,10 @@ impl Endpoint {
             }
             self.login.on_rejected(used);
             // A server that has accepted the provider's credentials is probably rotating them.
-            let is_recent = |since| Clock::Boot.now().since(since) < ROTATION_GRACE;
-            if self.login.provider.is_some() && self.rejects_since().is_some_and(is_recent) {
+            let (mut history, now) = (self.history.lock(), Clock::Boot.now());
+            let since = *history.credentials_rejected_at.get_or_insert(now);
+            let is_recent = now.since(since) < ROTATION_GRACE;
+            if self.login.provider.is_some() && history.dialect.is_some() && is_recent {
                 return Error::unavailable(format!("waiting for new credentials: {reason}"));
             }
         }
@@ -418,8 +423,8 @@ mod tests {
         endpoint.login.provider = Some(Provider::new(never_called));
         *endpoint.history.lock() = History {
             dialect: Some(Dialect::Resp3),
-            rejected_at: Some(Clock::Boot.now().before(ROTATION_GRACE)),
-            last_address: None,
+            credentials_rejected_at: Some(Clock::Boot.now().before(ROTATION_GRACE)),
+            ..History::default()
         };
         let wrong_password = || LoginError::Refused(ServerError::new("WRONGPASS no"));
         let reject = || endpoint.login_failed(wrong_password(), None);

@@ -73,7 +73,7 @@ struct ClusterState {
     channels: Mutex<HashMap<String, Option<Arc<Master>>>>,
     /// Notified when the slot map may be out of date.
     stale: Arc<Notify>,
-    /// When the latest finished refresh of the slot map has begun.
+    /// When the latest refresh began whose replies were evidence about the cluster.
     refreshed_at: Mutex<Option<Timestamp>>,
 }
 

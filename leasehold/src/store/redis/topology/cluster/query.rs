@@ -40,13 +40,13 @@ pub(super) struct Replies {
 }
 
 impl Replies {
-    /// Returns `true` if a node has described the `known` cluster, or if a rejection of this client is
-    /// not just that of one server while the others are down.
+    /// Returns `true` if a node has described the `known` cluster, or if all addresses or at least three
+    /// reject this client. Two can be those of one foreign server, as a seed and as an announced node.
     pub(super) fn has_evidence(&self, known: &Slots) -> bool {
         let is_rejection = |error: &&Error| !error.is_retryable();
         let rejections = self.errors.iter().filter(is_rejection).count();
         self.views.iter().any(|view| view.describes(known))
-            || rejections >= self.errors.len().clamp(1, 2)
+            || rejections >= (self.errors.len() + self.views.len()).clamp(1, 3)
     }
 }
 
