@@ -140,7 +140,7 @@ impl BackgroundRelease {
         }
     }
 
-    /// Returns `false` if the store has rejected the release, and so may keep a damaged key.
+    /// Returns `false` if the key is damaged or has another format, and so stays although the hold is lost.
     async fn send(
         &mut self,
         release: &mut Release,
@@ -157,18 +157,19 @@ impl BackgroundRelease {
             failed => Box::pin(self.retry(release, failed, started_at)).await,
         };
         self.set_delayed(false);
-        if let Err(error) = &reply
-            && is_replaced(&self.shared, &self.spec, error).await
-        {
-            self.on_reply(release, Some(Released::Gone));
-            return false;
-        }
-        self.on_reply(release, reply.ok());
+        let is_replaced = match &reply {
+            Ok(_) => false,
+            Err(error) => is_replaced(&self.shared, &self.spec, error).await,
+        };
+        self.on_reply(
+            release,
+            is_replaced.then_some(Released::Gone).or(reply.ok()),
+        );
         if self.spec.in_flight.is_pending() {
             let reply = self.repeat_for_delayed_acquire(release).await;
             self.on_reply(release, reply);
         }
-        true
+        !is_replaced
     }
 
     /// Applies the first reply. No caller is left to learn of a loss.
