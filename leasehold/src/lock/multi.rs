@@ -46,7 +46,7 @@ use crate::model::{HoldId, Token};
 /// the client [cannot rule out a proxy](crate::manual::services).
 ///
 /// Otherwise, the `MultiLock` waits for one lock while holding none, then tries the rest in
-/// growing batches of up to 1,000. If one is busy, it releases the locks it has acquired and starts over. It therefore cannot
+/// growing batches of up to 1,000. If one stays busy, it releases the locks it has acquired and starts over. It therefore cannot
 /// deadlock with callers that list the same locks in another order or acquire them individually.
 ///
 /// # Losing a lock
@@ -155,7 +155,7 @@ impl MultiLock {
     /// Acquires all locks, waiting up to `wait`. Returns `None` if a lock is still busy by then.
     ///
     /// Free locks are acquired however short `wait` is, so the call can take longer than `wait` by
-    /// the time of one attempt, plus up to 250 ms to release the locks that the attempt acquired.
+    /// the time of one attempt, including the release of the locks that the attempt acquired.
     ///
     /// # Errors
     ///

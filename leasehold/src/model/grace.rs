@@ -2,7 +2,9 @@
 //!
 //! *L* is the client's longest lease, and *S* is [`SLACK`]. An *era* is the time in which one server
 //! is the master without losing data. Its *age* counts from when a client first saw it. The
-//! *witnesses* are the listed sentinels, whose configuration epoch is then part of the era.
+//! *witnesses* are the listed sentinels, whose configuration epoch is then part of the era. A witness may
+//! give the master another name, if one of the same epoch shows that both names have one run ID. This
+//! assumes that a name leads to one server throughout an epoch.
 //!
 //! 1. No lease exceeds L.
 //! 2. A client starts an era only after more than half of the witnesses have reported it.

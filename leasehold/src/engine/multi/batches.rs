@@ -2,54 +2,49 @@
 
 use std::sync::Arc;
 
-use futures_util::future::join_all;
+use futures_util::future::{BoxFuture, join_all};
 
 use crate::engine::release::owned_hold::OwnedHold;
+use crate::engine::stall::Patience;
+use crate::engine::stall::call::Preemptible;
 use crate::error::{Error, Result};
 
 /// The most locks in one script, and in one batch of concurrent requests.
 pub(super) const MAX_LOCKS: usize = 1_000;
 
-/// Returns the size of the batch that follows these `results`. After an outage, it has all the rest,
-/// because each further batch would take another call timeout.
-fn next_size(results: &[Result<()>]) -> usize {
-    let mut last_batch = results.iter().rev().take(MAX_LOCKS);
-    if last_batch.any(|result| result.as_ref().is_err_and(Error::is_retryable)) {
-        usize::MAX
-    } else {
-        MAX_LOCKS
-    }
-}
-
-/// Runs `calls`, each for one lock. Returns their results in order.
-pub(super) async fn in_batches(calls: Vec<impl Future<Output = Result<()>>>) -> Vec<Result<()>> {
-    let (mut rest, mut results) = (calls.into_iter(), vec![]);
-    while rest.len() > 0 {
-        let size = next_size(&results);
-        results.extend(join_all(rest.by_ref().take(size)).await);
+/// Runs `calls`, each for one lock, in concurrent batches. Returns their results in order.
+pub(super) async fn in_batches(
+    calls: impl IntoIterator<Item: Future<Output = Result<()>>>,
+) -> Vec<Result<()>> {
+    let mut calls = calls.into_iter().peekable();
+    let (mut results, mut size) = (vec![], MAX_LOCKS);
+    while calls.peek().is_some() {
+        let batch = join_all(calls.by_ref().take(size)).await;
+        // During an outage, each further batch would take another call timeout.
+        if (batch.iter()).any(|result| result.as_ref().is_err_and(Error::is_retryable)) {
+            size = usize::MAX;
+        }
+        results.extend(batch);
     }
     results
 }
 
-/// Releases `holds` in order. If the caller drops this or stops polling it, the rest are released in the
-/// background.
+/// Releases `holds` in order. If the caller drops this or stops polling it, the later batches are
+/// released in the background.
 pub(super) async fn release_all(holds: Vec<OwnedHold>) -> Vec<Result<()>> {
-    let (mut rest, mut results) = (holds.into_iter(), vec![]);
-    loop {
-        let size = next_size(&results);
-        let batch = join_all(rest.by_ref().take(size).map(OwnedHold::release));
-        let Some(next) = rest.as_slice().first() else {
-            results.extend(batch.await);
-            return results;
-        };
-        let (engine, ttl) = (Arc::clone(&next.engine), next.hold().term().ttl());
-        let released = engine.stalls.keep_during(rest, ttl.as_duration(), batch);
-        let Some((kept, released)) = released.await else {
-            let error = "the release was not polled for a TTL, and has continued in the background";
-            results.push(Err(Error::unavailable(error)));
-            return results;
-        };
-        rest = kept;
-        results.extend(released);
-    }
+    let later = holds.iter().skip(MAX_LOCKS);
+    let Some(shortest) = later.min_by_key(|held| held.hold().term().ttl()) else {
+        return release_in_batches(holds).await;
+    };
+    let (engine, ttl) = (Arc::clone(&shortest.engine), shortest.hold().term().ttl());
+    let releases = Preemptible::new(Patience::INITIAL, |caller| async move {
+        let _unreleased = engine.stalls.watch_holds(&caller, ttl.as_duration());
+        release_in_batches(holds).await
+    });
+    let stalled = "the release was not polled for a TTL, and has continued in the background";
+    (releases.await).unwrap_or_else(|| vec![Err(Error::unavailable(stalled))])
+}
+
+fn release_in_batches(holds: Vec<OwnedHold>) -> BoxFuture<'static, Vec<Result<()>>> {
+    Box::pin(in_batches(holds.into_iter().map(OwnedHold::release)))
 }

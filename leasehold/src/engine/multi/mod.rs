@@ -1,9 +1,9 @@
 //! MultiLock: all-or-nothing acquisition of several locks, with deadlock avoidance.
 //!
-//! A round waits for one lock while holding none, and then tries the others concurrently. If one of
-//! them is busy, it releases everything, and the next round waits for that lock. Later rounds also
-//! wait briefly while holding locks, but only locks that come earlier in name order, so no cycle can
-//! form.
+//! A round waits for one lock while holding none, and then tries the others in concurrent batches.
+//! If one of them stays busy, it releases everything, and the next round waits for that lock. Later
+//! rounds also wait briefly while holding locks, but only locks that come earlier in name order, so no
+//! cycle can form.
 
 mod batches;
 mod holds;
