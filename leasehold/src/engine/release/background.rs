@@ -157,14 +157,13 @@ impl BackgroundRelease {
             failed => Box::pin(self.retry(release, failed, started_at)).await,
         };
         self.set_delayed(false);
-        let is_replaced = match &reply {
-            Ok(_) => false,
-            Err(error) => is_replaced(&self.shared, &self.spec, error).await,
+        let (reply, is_replaced) = match reply {
+            Err(error) if is_replaced(&self.shared, &self.spec, &error).await => {
+                (Some(Released::Gone), true)
+            }
+            reply => (reply.ok(), false),
         };
-        self.on_reply(
-            release,
-            is_replaced.then_some(Released::Gone).or(reply.ok()),
-        );
+        self.on_reply(release, reply);
         if self.spec.in_flight.is_pending() {
             let reply = self.repeat_for_delayed_acquire(release).await;
             self.on_reply(release, reply);
