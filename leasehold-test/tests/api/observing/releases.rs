@@ -87,7 +87,7 @@ async fn a_retry_or_a_rollback_that_finds_nothing_is_no_loss() {
         let client = long_timeouts().connect(&proxy.url()).await.unwrap();
         let inject = |name: &str, point, action| {
             let name = name.to_owned();
-            let has_name = Trigger::matching(move |words| words.iter().any(|word| *word == name));
+            let has_name = Trigger::matching(move |words| words.contains(&name));
             proxy.inject(has_name, point, action)
         };
         for way in WAYS {
