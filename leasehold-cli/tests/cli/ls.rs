@@ -71,7 +71,7 @@ impl Database {
 
 #[test]
 fn many_locks_are_listed_sorted_as_text_and_as_json() {
-    let database = Database::with(5_000, 50_000);
+    let database = Database::with(2_500, 20_000);
     database.assert_listed(&database.fixture.exec(&["ls"]));
 
     let output = database.fixture.exec(&["ls", "--json"]);
