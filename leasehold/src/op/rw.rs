@@ -311,8 +311,8 @@ impl Operation for Release {
         let left = state.pttl(lock, now.mono_ms);
         let writing = fields.get(MODE).is_some_and(|mode| mode == WRITING);
         let is_last = fields.len() <= 2;
-        let keeps_ttl =
-            is_reader && (writing || own_lease != UNKNOWN && left - own_lease > TOLERANCE);
+        let keeps_ttl = is_reader
+            && (writing || own_lease != UNKNOWN && left.saturating_sub(own_lease) > TOLERANCE);
         if !is_last && !keeps_ttl {
             leases::record_clients(state, &self.name, 0, now)?;
         }
