@@ -428,7 +428,7 @@ impl MultiGuard {
     ///
     /// Same as [`MutexGuard::extend`](crate::MutexGuard::extend).
     pub async fn extend(&self, lease: Duration) -> Result<()> {
-        self.owned.extend(lease).await
+        shallow(self.owned.extend(lease)).await
     }
 
     /// Returns `true` if the leases of all locks are still valid.
