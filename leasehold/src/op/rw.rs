@@ -245,7 +245,7 @@ impl Release {
             match leases::stored(state, &self.name, (field, count), now) {
                 EXPIRED => expired.push(field.clone()),
                 UNKNOWN | NO_TTL => return Ok(left),
-                lease if left - lease <= TOLERANCE => return Ok(left),
+                lease if left.saturating_sub(lease) <= TOLERANCE => return Ok(left),
                 lease => longest = longest.max(lease),
             }
         }

@@ -94,7 +94,7 @@ pub(super) fn record_clients(
     let mut clients = BTreeSet::new();
     for (field, count) in fields.iter().filter(|(field, _)| *field != MODE) {
         let lease = stored(state, name, (field, count), now);
-        explained |= lease == UNKNOWN || lock_ttl - lease <= 2 * TOLERANCE;
+        explained |= lease == UNKNOWN || lock_ttl.saturating_sub(lease) <= 2 * TOLERANCE;
         clients.extend(foreign_client(field).filter(|_| lease > EXPIRED));
     }
     for client in clients {
