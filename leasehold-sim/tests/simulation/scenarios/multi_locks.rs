@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 use leasehold_sim::sim::time::{now, sleep};
-use leasehold_sim::{Client, Member, MultiLock, Wire};
+use leasehold_sim::{Client, Error, Member, MultiLock, Wire};
 
 use super::support::{App, millis, secs};
 use crate::world::deployment::{Deployment, Topology};
@@ -148,6 +148,27 @@ fn a_release_that_is_no_longer_polled_keeps_no_member() {
         sleep(secs(4)).await;
         let left: Vec<String> = server.query(&["KEYS", "lock:*"]).await;
         assert_eq!(left.len(), 0);
+    });
+}
+
+#[test]
+fn a_release_that_is_no_longer_polled_reports_the_loss_that_it_has_found() {
+    simulate(async {
+        let server = Server::start("").await;
+        let builder = Client::builder().ttl(secs(3)).key_tracking(false);
+        let app = App::connect(builder, &server.url()).await;
+        let guard = app.client.multi_lock(names(1100)).lock().await.unwrap();
+        let _link = app.impair(Effect::Delay(ROUND_TRIP));
+        // The last name is released first.
+        let _: u64 = server.query(&["DEL", "lock:1099"]).await;
+        let mut release = Box::pin(guard.release());
+        while server.has_key("lock:0099").await {
+            assert!((&mut release).now_or_never().is_none());
+            sleep(ROUND_TRIP * 2).await;
+        }
+        sleep(secs(5)).await;
+        let error = release.await.unwrap_err();
+        assert!(matches!(error, Error::Lost(_)), "{error}");
     });
 }
 

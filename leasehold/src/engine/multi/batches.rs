@@ -1,6 +1,6 @@
 //! Bounds the work that a large MultiLock gives a server at once.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use futures_util::future::{BoxFuture, join_all};
 
@@ -32,19 +32,35 @@ pub(super) async fn in_batches(
 /// Releases `holds` in order. If the caller drops this or stops polling it, the later batches are
 /// released in the background.
 pub(super) async fn release_all(holds: Vec<OwnedHold>) -> Vec<Result<()>> {
+    let loss = Arc::new(OnceLock::new());
     let later = holds.iter().skip(MAX_LOCKS);
     let Some(shortest) = later.min_by_key(|held| held.hold().term().ttl()) else {
-        return release_in_batches(holds).await;
+        return release_in_batches(holds, &loss).await;
     };
     let (engine, ttl) = (Arc::clone(&shortest.engine), shortest.hold().term().ttl());
+    let found_loss = Arc::clone(&loss);
     let releases = Preemptible::new(Patience::INITIAL, |caller| async move {
         let _unreleased = engine.stalls.watch_holds(&caller, ttl.as_duration());
-        release_in_batches(holds).await
+        release_in_batches(holds, &found_loss).await
     });
-    let stalled = "the release was not polled for a TTL, and has continued in the background";
-    (releases.await).unwrap_or_else(|| vec![Err(Error::unavailable(stalled))])
+    (releases.await).unwrap_or_else(|| {
+        let stalled = "the release was not polled for a TTL, and has continued in the background";
+        let error = (loss.get().copied()).map_or_else(|| Error::unavailable(stalled), Error::Lost);
+        vec![Err(error)]
+    })
 }
 
-fn release_in_batches(holds: Vec<OwnedHold>) -> BoxFuture<'static, Vec<Result<()>>> {
-    Box::pin(in_batches(holds.into_iter().map(OwnedHold::release)))
+/// Also stores the reason of the first loss in `loss`, because a preemption drops the results.
+fn release_in_batches<'a>(
+    holds: Vec<OwnedHold>,
+    loss: &'a OnceLock<&'static str>,
+) -> BoxFuture<'a, Vec<Result<()>>> {
+    let releases = holds.into_iter().map(move |held| async move {
+        let result = held.release().await;
+        if let Err(Error::Lost(reason)) = &result {
+            let _ = loss.set(*reason);
+        }
+        result
+    });
+    Box::pin(in_batches(releases))
 }
