@@ -99,7 +99,7 @@ pub(super) async fn claim(
                 warn_unless_claimed(&job, next.start()).await;
             }
             Err(format!(
-                "job {name:?} is still running, or its lock was not available in this period"
+                "job {name:?} did not start, because its lock was not available in this period"
             ))
         }
     })
