@@ -153,17 +153,13 @@ impl BackgroundRelease {
         let deadline = started_at.after(self.ttl);
         let first = first.unwrap_or_else(|| self.submit(release, deadline, true));
         let reply = match first.await {
-            Outcome::Done(reply) => Ok(reply),
+            Outcome::Done(reply) => Ok(Some(reply)),
             failed => Box::pin(self.retry(release, failed, started_at)).await,
         };
         self.set_delayed(false);
-        let (reply, is_replaced) = match reply {
-            Err(error) if is_replaced(&self.shared, &self.spec, &error).await => {
-                (Some(Released::Gone), true)
-            }
-            reply => (reply.ok(), false),
-        };
-        self.on_reply(release, reply);
+        let is_replaced = matches!(reply, Ok(None));
+        let reply = reply.map(|reply| reply.unwrap_or(Released::Gone));
+        self.on_reply(release, reply.ok());
         if self.spec.in_flight.is_pending() {
             let reply = self.repeat_for_delayed_acquire(release).await;
             self.on_reply(release, reply);
@@ -193,13 +189,13 @@ impl BackgroundRelease {
         release.submit(&self.shared, &self.spec, options, is_first)
     }
 
-    /// Retries until the store has replied to a release.
+    /// Retries until the store has replied to a release. Returns `None` if the key is replaced.
     async fn retry(
         &self,
         release: &Release,
         failed: Outcome<Released>,
         started_at: Timestamp,
-    ) -> Result<Released> {
+    ) -> Result<Option<Released>> {
         let clock = self.shared.clock;
         let mut deadline = started_at.after(self.ttl);
         let mut failed = Some(std::future::ready(failed).left_future());
@@ -223,7 +219,10 @@ impl BackgroundRelease {
                     error
                 );
             }
-            if !self.may_outlast_ttl(error) || is_replaced(&self.shared, &self.spec, error).await {
+            if is_replaced(&self.shared, &self.spec, error).await {
+                return Ok(None);
+            }
+            if !self.may_outlast_ttl(error) {
                 break result;
             }
             let next_attempt = clock.now().after(Backoff::RETRY.delay(u32::MAX));
@@ -235,7 +234,7 @@ impl BackgroundRelease {
             // The runtime is shutting down, and is about to drop this task.
             std::future::pending::<()>().await;
         }
-        result
+        result.map(Some)
     }
 
     /// Returns `true` if the hold may exist although its TTL has passed.
