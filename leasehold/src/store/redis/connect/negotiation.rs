@@ -181,14 +181,13 @@ impl Negotiation<'_> {
         self.credentials.map_or_else(|| cmd(&["PING"]), auth)
     }
 
-    /// A server that needs no password may still lack `PING`, or deny it.
-    fn lacks_ping(&self, reply: &ServerError) -> bool {
-        self.credentials.is_none() && (reply.code() == "NOPERM" || is_unknown_command(reply))
-    }
-
     fn check_login(&self, refusal: Option<ServerError>) -> Result<(), LoginError> {
+        // A server that needs no password may still lack `PING`, or deny it.
+        let lacks_ping = |reply: &ServerError| {
+            self.credentials.is_none() && (reply.code() == "NOPERM" || is_unknown_command(reply))
+        };
         match refusal {
-            Some(reply) if !self.lacks_ping(&reply) => Err(LoginError::Refused(reply)),
+            Some(reply) if !lacks_ping(&reply) => Err(LoginError::Refused(reply)),
             _ => Ok(()),
         }
     }
