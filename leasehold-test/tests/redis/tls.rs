@@ -58,6 +58,18 @@ fn trusting(authority: &TestCa) -> ClientBuilder {
     Client::builder().ca_certificate(authority.pem.as_str())
 }
 
+/// Replaces the certificate of `server`, and makes its clients reconnect.
+async fn install_certificate(server: &Server, pair: &CertifiedKey) {
+    let files = tempfile::tempdir().unwrap();
+    let (certificate, key) = pair.write(files.path(), "server");
+    let certificate = ["tls-cert-file", certificate.to_str().unwrap()];
+    let key = ["tls-key-file", key.to_str().unwrap()];
+    let set = [["CONFIG", "SET"], certificate, key];
+    server.query::<()>(set.as_flattened()).await;
+    let kill = ["CLIENT", "KILL", "TYPE", "normal"];
+    server.query::<u64>(&kill).await;
+}
+
 /// Asserts that `result` is a non-retryable TLS error, and returns its message.
 fn refused(result: leasehold::Result<Client>) -> String {
     match result {
@@ -208,24 +220,7 @@ async fn an_expired_certificate_fails_calls_immediately_until_it_is_replaced() {
     let tls = Tls::start(&authority.sign(&["127.0.0.1"]), None, &[]).await;
     let client = trusting(&authority).connect(&tls.url("127.0.0.1")).await;
     let mutex = client.unwrap().mutex("m");
-    let files = tempfile::tempdir().unwrap();
-    let install = async |pair: CertifiedKey, name: &str| {
-        let (certificate, key) = pair.write(files.path(), name);
-        let (certificate, key) = (certificate.to_str().unwrap(), key.to_str().unwrap());
-        let both = [
-            "CONFIG",
-            "SET",
-            "tls-cert-file",
-            certificate,
-            "tls-key-file",
-            key,
-        ];
-        tls.server.query::<()>(&both).await;
-    };
-    install(authority.sign_expired(&["127.0.0.1"]), "old").await;
-    tls.server
-        .query::<u64>(&["CLIENT", "KILL", "TYPE", "normal"])
-        .await;
+    install_certificate(&tls.server, &authority.sign_expired(&["127.0.0.1"])).await;
     let begun = Instant::now();
     let error = mutex.lock().await.unwrap_err();
     assert!(
@@ -233,7 +228,7 @@ async fn an_expired_certificate_fails_calls_immediately_until_it_is_replaced() {
         "{error:?}"
     );
     assert!(begun.elapsed() < HANG);
-    install(authority.sign(&["127.0.0.1"]), "new").await;
+    install_certificate(&tls.server, &authority.sign(&["127.0.0.1"])).await;
     eventually("the client connects again", async || {
         mutex.try_lock().await.is_ok_and(|guard| guard.is_some())
     })
@@ -424,6 +419,28 @@ async fn replicas_and_sentinels_work_over_tls() {
     })
     .await;
     guard.release().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_foreign_certificate_is_an_outage_until_the_sentinels_confirm_the_master() {
+    let (authority, files) = (TestCa::new(), tempfile::tempdir().unwrap());
+    let args = authority.server_args(files.path());
+    let args: Vec<_> = args.iter().map(String::as_str).collect();
+    let group = Group::start_with(&args, &[]).await;
+    // With these timeouts, the paused sentinels still count as reachable.
+    let builder = long_timeouts().ca_certificate(authority.pem.as_str());
+    let mutex = builder.connect(&group.url()).await.unwrap().mutex("m");
+    let master = &group.servers[group.master().await];
+
+    group.sentinels.iter().for_each(Server::pause);
+    // Sentinels do not verify host names, so only the client rejects this certificate.
+    install_certificate(master, &authority.sign(&["elsewhere"])).await;
+    let error = mutex.try_lock_for(WAIT).await.unwrap_err();
+    assert!(error.is_retryable(), "{error:?}");
+
+    group.sentinels.iter().for_each(Server::resume);
+    let error = mutex.lock().await.unwrap_err();
+    assert!(matches!(error, Error::Refused(Refusal::Tls(_))), "{error}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
