@@ -52,11 +52,10 @@ struct Cli {
 
 #[derive(Debug, Subcommand)]
 enum What {
-    /// Run renewals, contention, throughput, allocations, permits, values and scaling.
+    /// Run renewals, contention, throughput, allocations, permits and values.
     #[cfg(feature = "rivals")]
     Targets {
-        /// Replace the "Fairness, throughput and scaling" section of this Markdown file with the
-        /// results.
+        /// Replace the "Fairness and throughput" section of this Markdown file with the results.
         #[arg(long)]
         page: Option<PathBuf>,
     },
@@ -94,11 +93,16 @@ enum What {
     Permits,
     /// Measure the round trips of a read-modify-write.
     Values,
-    /// Measure the CPU time for ten times the readers, waiters, members and semaphore ops.
+    /// Measure the CPU time for ten times the holds, waiters, members and size of a reply.
     Scaling {
         /// Measure only the table rows that contain this text, such as "readers, local".
         filter: Option<String>,
+        /// Replace the "Scaling" section of this Markdown file with the results.
+        #[arg(long, conflicts_with = "filter")]
+        page: Option<PathBuf>,
     },
+    /// Measure the cost of a large reply where the client expects a number.
+    Replies,
     /// Renew 100,000 holds for three TTLs.
     Renewals,
     /// Compare `leasehold ls` with `redis-cli --scan`, and `leasehold run` with flock.
@@ -231,7 +235,8 @@ async fn measure(
 ) -> Result<(), BoxError> {
     let (page, section) = match &what {
         #[cfg(feature = "rivals")]
-        What::Targets { page } => (page, "Fairness, throughput and scaling"),
+        What::Targets { page } => (page, "Fairness and throughput"),
+        What::Scaling { page, .. } => (page, "Scaling"),
         #[cfg(feature = "rivals")]
         What::Counts { page, .. } => (page, "Instruction counts"),
         #[cfg(feature = "rivals")]
@@ -283,9 +288,10 @@ async fn run_scenarios(what: &What, run: &Run, report: &mut Report) -> Result<()
         What::Grace { .. } => targets::grace::measure(run, report).await,
         What::Values => targets::values::measure(run, report).await,
         What::Permits => targets::permits::measure(run, report).await,
-        What::Scaling { filter } => {
+        What::Scaling { filter, .. } => {
             targets::scaling::measure(run, report, filter.as_deref().unwrap_or("")).await
         }
+        What::Replies => targets::scaling::replies::measure(run, report).await,
         What::Renewals => targets::renewals::measure(run, report).await,
         What::Command { cli, .. } => targets::command::measure(run, report, cli).await,
         What::All { .. } => {

@@ -19,7 +19,7 @@ use crate::{
     run::{BoxError, Run},
 };
 
-/// Runs every scenario of the library that has a target.
+/// Runs the scenarios for fairness and throughput.
 #[cfg(feature = "rivals")]
 pub(crate) async fn measure(run: &Run, report: &mut Report) -> Result<(), BoxError> {
     valgrind::require()?;
@@ -30,6 +30,5 @@ pub(crate) async fn measure(run: &Run, report: &mut Report) -> Result<(), BoxErr
     throughput::measure(run, report).await?;
     allocations::measure(report).await?;
     permits::measure(run, report).await?;
-    values::measure(run, report).await?;
-    scaling::measure(run, report, "").await
+    values::measure(run, report).await
 }

@@ -1,4 +1,4 @@
-//! A TCP proxy that adds a fixed delay to each round trip.
+//! A TCP proxy that adds a fixed delay to each round trip, or answers one kind of request itself.
 //!
 //! The proxy uses threads because tokio's timers round up to a whole millisecond. It applies the
 //! entire delay to replies and pub/sub messages. To the server, that is indistinguishable from half
@@ -28,9 +28,36 @@ pub(super) struct Proxy {
     stopped: Arc<AtomicBool>,
 }
 
+/// The reply to each request that contains `name`. Nothing else may be in flight at that time.
+#[derive(Clone)]
+pub(super) struct Answer {
+    pub(super) name: String,
+    pub(super) reply: Arc<[u8]>,
+}
+
+impl Answer {
+    fn matches(&self, request: &[u8]) -> bool {
+        let name = self.name.as_bytes();
+        request.windows(name.len()).any(|part| part == name)
+    }
+}
+
 impl Proxy {
     /// Starts a proxy for `server` on a free port of the loopback interface.
     pub(super) fn start(server: &Server, delay: Duration) -> Result<Self, BoxError> {
+        Self::start_with(server, delay, None)
+    }
+
+    /// Starts a proxy without a delay that sends `answer` in place of `server`.
+    pub(super) fn answering(server: &Server, answer: Answer) -> Result<Self, BoxError> {
+        Self::start_with(server, Duration::ZERO, Some(answer))
+    }
+
+    fn start_with(
+        server: &Server,
+        delay: Duration,
+        answer: Option<Answer>,
+    ) -> Result<Self, BoxError> {
         let url = redis::parse_redis_url(server.url()).filter(|url| url.scheme() == "redis");
         let mut url = url.ok_or("this scenario requires a redis:// URL")?;
         let upstream = url.socket_addrs(|| Some(6379))?;
@@ -44,7 +71,7 @@ impl Proxy {
         thread::spawn(move || {
             let clients = listener.incoming().map_while(Result::ok);
             for client in clients.take_while(|_| !stop.load(Ordering::SeqCst)) {
-                if let Err(error) = forward(client, &upstream, delay) {
+                if let Err(error) = forward(client, &upstream, delay, answer.clone()) {
                     eprintln!("the proxy cannot forward a connection: {error}");
                 }
             }
@@ -86,14 +113,21 @@ impl Drop for Proxy {
 
 /// Spawns the threads that forward one connection until either side closes it.
 #[expect(clippy::disallowed_methods, reason = "sleeps on a dedicated thread")]
-fn forward(mut client: TcpStream, upstream: &[SocketAddr], delay: Duration) -> io::Result<()> {
+fn forward(
+    mut client: TcpStream,
+    upstream: &[SocketAddr],
+    delay: Duration,
+    answer: Option<Answer>,
+) -> io::Result<()> {
     let mut server = TcpStream::connect(upstream)?;
     client.set_nodelay(true)?;
     server.set_nodelay(true)?;
     let (mut client_reader, mut server_writer) = (client.try_clone()?, server.try_clone()?);
+    let mut client_writer = client.try_clone()?;
     thread::spawn(move || {
-        read_chunks(&mut client_reader, |chunk| {
-            server_writer.write_all(chunk).is_ok()
+        read_chunks(&mut client_reader, |chunk| match &answer {
+            Some(answer) if answer.matches(chunk) => client_writer.write_all(&answer.reply).is_ok(),
+            _ => server_writer.write_all(chunk).is_ok(),
         });
         let _ = server_writer.shutdown(Shutdown::Both);
     });

@@ -1,6 +1,7 @@
 //! The growth of CPU time when a workload becomes ten times as large.
 
 mod multi_lock;
+pub(crate) mod replies;
 mod workload;
 
 use std::time::Duration;
@@ -100,6 +101,9 @@ pub(crate) async fn measure(run: &Run, report: &mut Report, filter: &str) -> Res
     if cases.iter().any(|case| case.workload == Workload::Members) {
         multi_lock::measure(run, report).await?;
     }
+    if filter.is_empty() {
+        replies::measure(run, report).await?;
+    }
     Ok(())
 }
 
@@ -109,7 +113,7 @@ fn add_table(report: &mut Report, cases: &[Case]) {
          together. In parentheses are the larger size, and its CPU time in ms."
     );
     let columns = ["In-memory store", "Local store", "Redis"];
-    report.table("Scaling", &caption, "Workload", &columns);
+    report.table("CPU time by size", &caption, "Workload", &columns);
     for row in cases.chunk_by(|a, b| a.workload == b.workload) {
         let cells = STORES.map(|(_, store)| {
             let case = row.iter().find(|case| case.store == store);
