@@ -32,12 +32,12 @@ pub(super) async fn in_batches(
 /// Releases `holds` in order. If the caller drops this or stops polling it, the later batches are
 /// released in the background.
 pub(super) async fn release_all(holds: Vec<OwnedHold>) -> Vec<Result<()>> {
-    let loss = Arc::new(OnceLock::new());
     let later = holds.iter().skip(MAX_LOCKS);
     let Some(shortest) = later.min_by_key(|held| held.hold().term().ttl()) else {
-        return release_in_batches(holds, &loss).await;
+        return release_in_batches(holds, &OnceLock::new()).await;
     };
     let (engine, ttl) = (Arc::clone(&shortest.engine), shortest.hold().term().ttl());
+    let loss = Arc::new(OnceLock::new());
     let found_loss = Arc::clone(&loss);
     let releases = Preemptible::new(Patience::INITIAL, |caller| async move {
         let _unreleased = engine.stalls.watch_holds(&caller, ttl.as_duration());
