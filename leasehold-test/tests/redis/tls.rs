@@ -435,11 +435,17 @@ async fn a_foreign_certificate_is_an_outage_until_the_sentinels_confirm_the_mast
     group.sentinels.iter().for_each(Server::pause);
     // Sentinels do not verify host names, so only the client rejects this certificate.
     install_certificate(master, &authority.sign(&["elsewhere"])).await;
-    let error = mutex.try_lock_for(WAIT).await.unwrap_err();
-    assert!(error.is_retryable(), "{error:?}");
+    eventually("the client rejects the certificate", async || {
+        let error = mutex.try_lock_for(WAIT).await.unwrap_err();
+        assert!(error.is_retryable(), "{error:?}");
+        error.to_string().contains("do not confirm the master")
+    })
+    .await;
 
     group.sentinels.iter().for_each(Server::resume);
-    let error = mutex.lock().await.unwrap_err();
+    let error = step("the rejection is final", mutex.lock())
+        .await
+        .unwrap_err();
     assert!(matches!(error, Error::Refused(Refusal::Tls(_))), "{error}");
 }
 
