@@ -121,11 +121,21 @@ fn add_table(report: &mut Report, cases: &[Case]) {
         });
         report.row(&row[0].name, &cells);
     }
+    if cases.iter().any(Case::is_known_limit) {
+        report.note("The fair queue on the local store is a [known limit](#limits).");
+    }
     for case in cases {
         if let Some(error) = &case.error {
             report.note(&format!("The run with {} failed: {error}", case.label));
         }
     }
+}
+
+/// Returns the CPU time of this process in microseconds.
+async fn client_cpu_time() -> f64 {
+    // The process's CPU clock lags for threads that are running, so let the workers park.
+    sleep(Duration::from_millis(5)).await;
+    process::cpu_time()
 }
 
 impl Case {
@@ -179,11 +189,10 @@ impl Case {
             Store::Redis => Client::connect(run.server.url()).await?,
         };
         let total = async || {
-            // The process's CPU clock lags for threads that are running, so let the workers park.
-            sleep(Duration::from_millis(5)).await;
+            let client = client_cpu_time().await;
             match self.store {
-                Store::Redis => Ok(run.server.cpu_time().await? + process::cpu_time()),
-                _ => Ok::<_, BoxError>(process::cpu_time()),
+                Store::Redis => Ok(run.server.cpu_time().await? + client),
+                _ => Ok::<_, BoxError>(client),
             }
         };
         let spawn = |size| {

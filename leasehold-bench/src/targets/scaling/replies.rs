@@ -2,16 +2,15 @@
 
 use leasehold::{Client, Error};
 
-use super::{FACTOR, MAX_RATIO};
+use super::{FACTOR, MAX_RATIO, client_cpu_time};
 use crate::figures::{column, figure, median_cell, spread_cell};
-use crate::process;
 use crate::report::{Report, Target};
 use crate::run::{BoxError, Run};
 use crate::targets::proxy::{Answer, Proxy};
 
 type Encode = fn(u32) -> String;
 
-/// Each reply with its larger size, which is just below the decoder's limit.
+/// Each reply with its larger size, which is at or just below the decoder's limit.
 const REPLIES: [(&str, u32, Encode); 2] = [
     ("String", 60_000_000, |bytes| {
         format!("${bytes}\r\n{}\r\n", "x".repeat(bytes as usize))
@@ -69,12 +68,12 @@ async fn cost(run: &Run, reply: String) -> Result<Cost, BoxError> {
     let client = Client::connect(proxy.url()).await?;
     // This waits for the replies to the client's first requests.
     client.mutex(&run.unique_name()).is_locked().await?;
-    let before = process::cpu_time();
+    let before = client_cpu_time().await;
     let message = match client.mutex(&name).is_locked().await {
         Err(error @ Error::Protocol(_)) => error.to_string(),
         other => return Err(format!("a large reply gave {other:?}").into()),
     };
-    let cpu_ms = (process::cpu_time() - before) / 1e3;
+    let cpu_ms = (client_cpu_time().await - before) / 1e3;
     client.close().await;
     Ok(Cost {
         cpu_ms,
