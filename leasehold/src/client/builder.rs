@@ -233,7 +233,8 @@ impl ClientBuilder {
     /// A slow reply counts for as long as the lease lasts. A lease therefore tolerates a round trip
     /// of up to 45% of its TTL, or 15% with `replicas`. A renewal needs one more round trip if
     /// another lock of its batch is gone, or if the server has flushed its scripts. Keep the round
-    /// trip below a fifth of the TTL for those cases, or a tenth with `replicas`.
+    /// trip below a fifth of the TTL for those cases, or a tenth with `replicas`. With
+    /// [`failover_grace`](Self::failover_grace) and Sentinel, keep it below a sixth.
     ///
     /// The round trip must also stay below twice the response timeout, or the client takes the
     /// connection for dead. The link must transfer one TLS record (16 kB) in that time, which
@@ -450,7 +451,8 @@ impl ClientBuilder {
     /// Sets whether release notifications in a cluster use `SPUBLISH` instead of `PUBLISH`.
     ///
     /// By default the client, like Redisson, uses `SPUBLISH` if the first node that replies
-    /// supports it. This setting has no effect outside a cluster.
+    /// supports it. This setting has no effect outside a cluster. A client with the `redis:` URL of
+    /// a cluster that has one master always uses `PUBLISH`.
     ///
     /// All clients of a lock must use the same mode. Otherwise waiters miss notifications and may
     /// notice a release up to two seconds late. Set the mode explicitly if a Redisson
