@@ -31,7 +31,7 @@ part_oldest() (
     unpack_crates "${scratch:?}"
     cd "$scratch/leasehold" || exit
     # These would raise the versions, but are no part of an application's build.
-    cargo remove --quiet --dev axum rusqlite
+    cargo remove --quiet --dev axum metrics-exporter-prometheus rusqlite
     RUSTC_BOOTSTRAP=1 cargo generate-lockfile -Z direct-minimal-versions
     CARGO_PROFILE_DEV_DEBUG=false cargo test --locked --target-dir "$target" \
         --features calendar,metrics,metrics-0_25,serde --test platform
