@@ -231,10 +231,10 @@ impl ClientBuilder {
     /// # Slow networks
     ///
     /// A slow reply counts for as long as the lease lasts. A lease therefore tolerates a round trip
-    /// of up to 45% of its TTL, or 15% with `replicas`. A renewal needs one more round trip if
+    /// of up to 45% of its TTL, or 15% with `replicas`. With [`failover_grace`](Self::failover_grace)
+    /// and Sentinel, it tolerates at most a sixth. A renewal needs one more round trip if
     /// another lock of its batch is gone, or if the server has flushed its scripts. Keep the round
-    /// trip below a fifth of the TTL for those cases, or a tenth with `replicas`. With
-    /// [`failover_grace`](Self::failover_grace) and Sentinel, keep it below a sixth.
+    /// trip below a fifth of the TTL for those cases, or a tenth with `replicas`.
     ///
     /// The round trip must also stay below twice the response timeout, or the client takes the
     /// connection for dead. The link must transfer one TLS record (16 kB) in that time, which

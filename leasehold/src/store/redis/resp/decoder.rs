@@ -124,7 +124,7 @@ impl Decoder {
     }
 }
 
-/// Converts a frame that has no items. [`Header::parse`] takes every aggregate that has some.
+/// Converts a frame that has no items. [`Header::parse`] handles all non-empty aggregates.
 fn value(frame: Frame) -> io::Result<Value> {
     Ok(match frame {
         Frame::Null | Frame::BulkString(None) | Frame::Array(None) => Value::Nil,
