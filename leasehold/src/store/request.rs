@@ -87,6 +87,9 @@ pub(crate) struct RequestOptions {
     /// The caller awaits the response at once. The write may then wait until its task yields, which
     /// the task that drops a guard may not do for a long time.
     pub(crate) is_awaited: bool,
+    /// The caller may be polled rarely. If it reads a reply only after `deadline`, the commands that
+    /// must follow get as much time as the first one had.
+    pub(crate) may_be_read_late: bool,
     pub(crate) purpose: Purpose,
     /// Once connecting has failed, the request fails instead of waiting for the next attempt.
     pub(crate) fail_fast: bool,
@@ -130,6 +133,7 @@ impl RequestOptions {
             optimistic: false,
             is_hand_off: false,
             is_awaited: false,
+            may_be_read_late: false,
             purpose: Purpose::Call,
             fail_fast: false,
             track: false,

@@ -87,6 +87,7 @@ impl PendingHold {
             Stored::NotAsked => self.stored = Stored::Nothing,
             _ => options.optimistic = false,
         }
+        options.may_be_read_late = true;
         let ttl = self.spec.initial_ttl();
         if self.extra.is_empty() {
             let args = AcquireArgs {

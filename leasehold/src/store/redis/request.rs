@@ -535,7 +535,8 @@ impl Request {
         if let Ok(reply) = &mut reply {
             target.era = reply.trailer.take();
         }
-        match reply {
+        let queued_at = target.queued_at;
+        let step = match reply {
             Ok(reply) if reply.is_merged => self.on_merged_reply(call, target, reply.into_last()),
             Ok(reply) if is_native => self.on_native_reply(call, target, &reply.values),
             Ok(reply) => self.on_script_reply(call, target, reply),
@@ -543,7 +544,14 @@ impl Request {
                 self.topology.mark_stale();
                 Step::Return(Outcome::Unknown(error))
             }
+        };
+        if self.options.may_be_read_late && matches!(step, Step::Send(..) | Step::Verify(..)) {
+            let (now, deadline) = (Clock::Boot.now(), self.options.deadline);
+            if now >= deadline {
+                self.options.deadline = now.after(deadline.since(queued_at));
+            }
         }
+        step
     }
 
     fn on_native_reply(&mut self, call: &mut dyn Call, target: Target, replies: &[Value]) -> Step {
