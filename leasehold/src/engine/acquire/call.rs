@@ -12,8 +12,8 @@ use super::attempt::Grant;
 use super::trace::{AcquireTimer, AcquireTrace};
 use crate::engine::send::budget::Budget;
 use crate::engine::spec::request::{AcquireRequest, WaitLimit};
-use crate::engine::stall::Patience;
 use crate::engine::stall::call::{Caller, Preemptible};
+use crate::engine::stall::{Pace, Patience};
 use crate::engine::state::Engine;
 use crate::error::{Error, Result};
 use crate::model::Timestamp;
@@ -36,7 +36,7 @@ pub(crate) fn acquire<'a>(
         request,
         limit,
         started,
-        patience,
+        pace: Pace::new(engine.shared.clock, patience),
         run: start(
             engine,
             request,
@@ -53,7 +53,7 @@ struct Acquire<'a> {
     request: &'a AcquireRequest,
     limit: WaitLimit,
     started: Timestamp,
-    patience: Patience,
+    pace: Pace,
     run: Run<'a>,
     /// `None` if the client was already closed.
     timer: Option<AcquireTimer<'a>>,
@@ -70,9 +70,10 @@ impl Future for Acquire<'_> {
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<AcquireResult> {
         loop {
-            let result = match &mut self.run {
+            let Self { run, pace, .. } = &mut *self;
+            let result = match run {
                 Run::Direct(run) => Some(ready!(run.poll_unpin(context))),
-                Run::Preemptible(run) => ready!(run.poll_unpin(context)),
+                Run::Preemptible(run) => ready!(pace.on_poll(run.poll_unpin(context))),
             };
             if let Some(result) = result {
                 if let Some(timer) = self.timer.take() {
@@ -80,10 +81,10 @@ impl Future for Acquire<'_> {
                 }
                 return Poll::Ready(result);
             }
-            self.patience.double();
+            self.pace.on_preempted();
             let budget = Budget::new(self.limit, self.started);
             let now = self.engine.shared.clock.now();
-            self.run = start(self.engine, self.request, budget, now, self.patience);
+            self.run = start(self.engine, self.request, budget, now, self.pace.patience);
         }
     }
 }

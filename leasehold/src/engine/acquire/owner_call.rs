@@ -13,6 +13,7 @@
 //! The call keeps the permit throughout, so no further ID can appear.
 //! By design, a forgotten hold and any other held mode, such as a read for a writer, do exclude it.
 
+use std::pin::pin;
 use std::sync::Arc;
 
 use futures_util::future::try_join_all;
@@ -32,8 +33,8 @@ use crate::engine::send::own_releases::OwnReleases;
 use crate::engine::spec::hold::HoldSpec;
 use crate::engine::spec::kind::Kind;
 use crate::engine::spec::request::{AcquireRequest, WaitLimit};
-use crate::engine::stall::Patience;
 use crate::engine::stall::call::Caller;
+use crate::engine::stall::{Pace, Patience};
 use crate::engine::state::Engine;
 use crate::error::{Error, Result};
 use crate::model::grace::Claim;
@@ -146,10 +147,13 @@ impl<'a> OwnerCall<'a> {
     /// Re-enters the owner's hold, or sends an acquire request for the slot's ID. The wait for the
     /// owner's earlier requests can extend the deadline in `options`.
     pub(super) async fn send(&mut self, options: &mut SendOptions) -> Result<Reply> {
-        match self.send_in_order(options).await {
+        let mut pace = Pace::new(self.engine.shared.clock, self.patience);
+        let result = pace.observe(pin!(self.send_in_order(options))).await;
+        match result {
             Ok(reply) => Ok(reply),
             Err(Interrupted::Preempted) => {
-                self.patience.double();
+                pace.on_preempted();
+                self.patience = pace.patience;
                 Ok(Reply::Retry)
             }
             Err(Interrupted::Failed(error)) => Err(error),
@@ -316,9 +320,7 @@ impl<'a> OwnerCall<'a> {
         self.role.join(acquiring, Some(number));
         acquiring.latest = LatestRequest::Sent(number);
         // A sibling that needs the permit should preempt this call first, because that keeps the ID.
-        let mut patience = self.patience;
-        patience.double();
-        acquiring.sender = self.caller.with_patience(patience);
+        acquiring.sender = self.caller.with_patience(self.patience.doubled());
         self.parent = self.parent_in(ids);
         ids.releasing()
     }

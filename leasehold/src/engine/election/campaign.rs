@@ -59,7 +59,6 @@ pub(crate) async fn campaign(
     engine.shared.telemetry.leader_gauge(&request.name);
     let clock = engine.shared.clock;
     let budget = Budget::new(limit, clock.now());
-    let mut patience = Patience::INITIAL;
     loop {
         if limit.may_wait() {
             terms
@@ -74,7 +73,7 @@ pub(crate) async fn campaign(
             WaitLimit::Unbounded { outage } => (outage, true),
             WaitLimit::NoWait { .. } | WaitLimit::Timeout(_) => (engine.shared.call_timeout, false),
         };
-        let elected = Preemptible::new(patience, |caller| {
+        let elected = Preemptible::new(Patience::INITIAL, |caller| {
             let unreturned = engine
                 .stalls
                 .watch_holds(&caller, request.term.ttl().as_duration());
@@ -85,7 +84,7 @@ pub(crate) async fn campaign(
             }
         });
         match elected.await {
-            None => patience.double(),
+            None => {}
             Some(Err(Error::Lost(_))) if may_retry => {}
             Some(result) => return result.map(Some),
         }

@@ -5,6 +5,7 @@
 //! count first. No increment or decrement creates a hold, and the final release deletes it whatever
 //! its count, so a delayed request is harmless.
 
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -17,7 +18,7 @@ use crate::engine::recovery;
 use crate::engine::send::budget::RequestTime;
 use crate::engine::send::dispatch::{self, AcquireArgs};
 use crate::engine::send::replaced::is_replaced;
-use crate::engine::stall::Patience;
+use crate::engine::stall::{Pace, Patience};
 use crate::error::{Error, Result};
 use crate::model::lease::LossReason;
 use crate::model::{LeaseTerm, Timestamp};
@@ -94,6 +95,7 @@ impl ReentrantHold {
         let ttl = term.ttl();
         let options = RequestOptions {
             fail_fast: time.fail_fast,
+            may_be_read_late: true,
             ..spec.options(time.deadline)
         };
         for _ in 0..MAX_CONFLICTS {
@@ -148,15 +150,14 @@ impl ReentrantHold {
     ) -> Result<()> {
         let mut deadline = shared.clock.now().after(timeout);
         let mut retry = Retry::default();
-        let mut patience = Patience::INITIAL;
+        let mut pace = Pace::new(shared.clock, Patience::INITIAL);
         loop {
-            match self
-                .decrement_in_order(shared, deadline, patience, count)
-                .await
-            {
+            let decrement = self.decrement_in_order(shared, deadline, pace.patience, count);
+            let result = pace.observe(pin!(decrement)).await;
+            match result {
                 Ok(()) => return Ok(()),
                 Err(Interrupted::Preempted) => {
-                    patience.double();
+                    pace.on_preempted();
                     deadline = shared.clock.now().after(timeout);
                 }
                 Err(Interrupted::Failed(error)) if error.is_retryable() => {

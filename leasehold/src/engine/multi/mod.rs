@@ -26,7 +26,8 @@ use super::send::budget::{Budget, MIN_ROLLBACK_TIME};
 use super::send::dispatch;
 use super::spec::kind::Kind;
 use super::spec::request::{AcquireRequest, WaitLimit};
-use super::stall::call::{Caller, restartable};
+use super::stall::Patience;
+use super::stall::call::{Caller, Preemptible};
 use super::state::Engine;
 use crate::error::{Error, Result};
 use crate::model::{Backoff, LeaseTerm, Name, Timestamp, Ttl};
@@ -126,11 +127,15 @@ enum RoundFailure {
 /// The holds are in name order.
 pub(crate) async fn acquire(members: Vec<Member>) -> Result<Option<Vec<OwnedHold>>> {
     let mut started = None;
-    restartable(|caller| {
-        let acquisition = MultiAcquisition::new(members.clone(), caller, &mut started);
-        async move { acquire_all(acquisition?).await }
-    })
-    .await
+    loop {
+        let run = Preemptible::new(Patience::INITIAL, |caller| {
+            let acquisition = MultiAcquisition::new(members.clone(), caller, &mut started);
+            async move { acquire_all(acquisition?).await }
+        });
+        if let Some(result) = run.await {
+            return result;
+        }
+    }
 }
 
 async fn acquire_all(mut acquisition: MultiAcquisition) -> Result<Option<Vec<OwnedHold>>> {

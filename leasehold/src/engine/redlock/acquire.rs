@@ -15,7 +15,8 @@ use super::node::Nodes;
 use crate::engine::acquire::mistakes::check_self_deadlock;
 use crate::engine::send::budget::Budget;
 use crate::engine::spec::request::WaitLimit;
-use crate::engine::stall::call::{Caller, restartable};
+use crate::engine::stall::call::{Caller, Preemptible};
+use crate::engine::stall::{Pace, Patience};
 use crate::engine::wait::queue::{QueueKey, Waiter};
 use crate::error::{Error, Result};
 
@@ -28,14 +29,19 @@ pub(crate) async fn acquire(
 ) -> Result<Option<Arc<QuorumHold>>> {
     distinct::check_before_round(nodes).await?;
     let started = nodes.clock.now();
-    let run = restartable(|caller| {
-        let nodes = Arc::clone(nodes);
-        let budget = Budget::new(limit, started);
-        async move { acquire_in_order(&nodes, &caller, node_timeout, budget).await }
-    });
-    let answers = match run.await {
-        Err(Error::NoQuorum(answers)) => answers,
-        result => return result,
+    let mut pace = Pace::new(nodes.clock, Patience::INITIAL);
+    let answers = loop {
+        let run = pin!(Preemptible::new(pace.patience, |caller| {
+            let nodes = Arc::clone(nodes);
+            let budget = Budget::new(limit, started);
+            async move { acquire_in_order(&nodes, &caller, node_timeout, budget).await }
+        }));
+        let result = pace.observe(run).await;
+        match result {
+            None => pace.on_preempted(),
+            Some(Err(Error::NoQuorum(answers))) => break answers,
+            Some(result) => return result,
+        }
     };
     let answers = nodes
         .all

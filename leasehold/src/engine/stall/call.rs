@@ -18,20 +18,6 @@ use super::{Patience, Suspended};
 use crate::model::Timestamp;
 use crate::sync::Mutex;
 
-/// Runs the future from `start`, and another one after each preemption.
-pub(in crate::engine) async fn restartable<T: 'static, F>(mut start: impl FnMut(Caller) -> F) -> T
-where
-    F: Future<Output = T> + Send + 'static,
-{
-    let mut patience = Patience::INITIAL;
-    loop {
-        if let Some(output) = Preemptible::new(patience, &mut start).await {
-            return output;
-        }
-        patience.double();
-    }
-}
-
 /// A future that returns `None` if it was preempted.
 pub(in crate::engine) struct Preemptible<T>(Arc<Mutex<Call<T>>>);
 
@@ -131,19 +117,15 @@ impl Caller {
         self.patience
     }
 
-    /// Returns this caller with at least this `patience`.
     pub(in crate::engine) fn with_patience(&self, patience: Patience) -> Self {
         Self {
             call: Weak::clone(&self.call),
-            patience: self.patience.max(patience),
+            patience,
         }
     }
 
     pub(in crate::engine) fn with_limited_patience(&self) -> Self {
-        Self {
-            call: Weak::clone(&self.call),
-            patience: self.patience.limited(),
-        }
+        self.with_patience(self.patience.limited())
     }
 
     /// Returns this caller in a form that a probe wakes, but never preempts.
@@ -160,6 +142,12 @@ impl Caller {
     pub(in crate::engine) fn overdue_by(&self, now: Timestamp) -> Duration {
         let overdue_by = || self.call.upgrade()?.overdue_by(now);
         overdue_by().unwrap_or_default()
+    }
+
+    /// Returns `true` if another caller is polled more often than this one. That caller has been polled
+    /// again since `time`, or has begun its call then.
+    pub(in crate::engine) fn is_slower(&self, time: Option<Timestamp>, now: Timestamp) -> bool {
+        time >= Some(now.before(self.overdue_by(now)))
     }
 
     /// Probes the caller without preempting it.

@@ -50,10 +50,7 @@ impl StallMonitor {
         caller: &Caller,
         limit: Duration,
     ) -> Arc<UnreturnedHolds> {
-        let caller = caller
-            .with_limited_patience()
-            .with_patience(Patience(limit));
-        let holds = Arc::new(UnreturnedHolds(caller));
+        let holds = Arc::new(UnreturnedHolds(caller.with_patience(Patience(limit))));
         self.watch(&holds);
         holds
     }

@@ -3,6 +3,9 @@
 //! A task reads the value and the lock for the whole group. If the lock is free, the first caller
 //! that sees this makes the one *attempt* to acquire it. Only then do the others depend
 //! on it, so the client [preempts](crate::engine::stall) an attempt that is no longer polled.
+//!
+//! The callers take turns at attempts, so they share one patience. Otherwise each slow caller would
+//! have to be preempted once before any could finish.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -10,6 +13,7 @@ use std::time::Duration;
 
 use tokio::sync::{Notify, watch};
 
+use crate::engine::stall::Patience;
 use crate::engine::stall::call::Caller;
 use crate::engine::stall::monitor::{Contended, StallMonitor};
 use crate::error::Result;
@@ -54,6 +58,10 @@ struct State {
     held_until: Option<Timestamp>,
     /// The caller that is making an attempt.
     attempt: Option<Caller>,
+    /// The longest patience of any caller that has come back after a preemption.
+    patience: Option<Patience>,
+    /// The latest time at which a waiter was polled that has been polled again since.
+    polled_again_since: Option<Timestamp>,
     /// The stall monitor watches this group.
     is_watched: bool,
     /// Earlier readings precede the reply to the last acquire.
@@ -164,6 +172,18 @@ impl Group {
         true
     }
 
+    /// Gives the current attempt and all later ones at least this `patience`.
+    pub(super) fn raise_patience(&self, patience: Patience) {
+        let mut state = self.state.lock();
+        state.patience = state.patience.max(Some(patience));
+    }
+
+    /// Records that a waiter is being polled, and was last known to be at `previous`.
+    pub(super) fn on_poll(&self, previous: Timestamp) {
+        let mut state = self.state.lock();
+        state.polled_again_since = state.polled_again_since.max(Some(previous));
+    }
+
     pub(super) fn end_attempt(&self) {
         let mut state = self.state.lock();
         state.attempt = None;
@@ -172,11 +192,17 @@ impl Group {
 }
 
 impl Contended for Group {
-    fn blockers(&self, _: Timestamp) -> Option<Vec<Caller>> {
+    fn blockers(&self, now: Timestamp) -> Option<Vec<Caller>> {
         let mut state = self.state.lock();
         state.is_watched = state.attempt.is_some();
         let has_others = state.waiters.values().sum::<usize>() > 1;
         let attempt = state.attempt.as_ref()?;
-        Some(Vec::from_iter(has_others.then(|| attempt.clone())))
+        let mut patience = state.patience.unwrap_or(Patience::INITIAL);
+        if attempt.is_slower(state.polled_again_since, now) {
+            patience = patience.limited();
+        }
+        Some(Vec::from_iter(
+            has_others.then(|| attempt.with_patience(patience)),
+        ))
     }
 }

@@ -127,10 +127,8 @@ impl<'a> Caller<'a> {
     /// Returns `None` if the caller must start again with a read of its own.
     async fn wait(&self, call: &mut CallState<'a>) -> Result<Option<Flight>> {
         let shared = &self.engine.shared;
-        let deadline = call
-            .budget
-            .begin_outage(shared.clock.now())
-            .min(shared.call_deadline());
+        let now = shared.clock.now();
+        let deadline = call.budget.begin_outage(now).min(shared.call_deadline());
         // A failover or a restart can bring back an older value or failure.
         if call.reconnects.borrow_and_update().has_changed() {
             call.first = None;
@@ -145,8 +143,13 @@ impl<'a> Caller<'a> {
         .await?
         .stored;
         self.examine(call, &known).await?;
-        let mut waiter =
-            ValueWaiter::join(self.engine, self.tables, &self.request, self.outage, known);
+        let mut waiter = ValueWaiter::join(
+            self.engine,
+            self.tables,
+            &self.request,
+            self.outage,
+            (known, now),
+        );
         let mut free_in = Some(0);
         loop {
             if let Some(number) = free_in

@@ -14,8 +14,8 @@ use crate::engine::acquire::attempt::is_transient;
 use crate::engine::acquire::mistakes::check_self_deadlock;
 use crate::engine::context::shared::Shared;
 use crate::engine::spec::request::{AcquireRequest, WaitLimit};
-use crate::engine::stall::Patience;
 use crate::engine::stall::call::Preemptible;
+use crate::engine::stall::{Pace, Patience};
 use crate::engine::state::Engine;
 use crate::engine::wait::slow_poll::Observation;
 use crate::engine::wait::subscriptions::{Poller, Subscription, TTL_RESOLUTION};
@@ -38,16 +38,18 @@ pub(super) struct ValueWaiter<'a> {
     known: Stored,
     /// The readings up to this number may be older than that.
     joined_after: u64,
-    patience: Patience,
+    /// When the caller has last begun to wait for a reading, or for its own read.
+    polled_at: Timestamp,
 }
 
 impl<'a> ValueWaiter<'a> {
+    /// Joins the group after a read of `known` that has begun at `read_at`.
     pub(super) fn join(
         engine: &'a Arc<Engine>,
         tables: &'a Arc<ValueTables>,
         request: &'a AcquireRequest,
         outage: Duration,
-        known: Stored,
+        (known, read_at): (Stored, Timestamp),
     ) -> Self {
         let (group, mut readings) = tables.waiters.join(&request.name, outage);
         readings.mark_changed();
@@ -61,13 +63,13 @@ impl<'a> ValueWaiter<'a> {
             readings,
             known,
             joined_after,
-            patience: Patience::INITIAL,
+            polled_at: read_at,
         }
     }
 
     /// Acquires the lock, unless it is busy or another waiter has acted on reading `number`.
     pub(super) async fn try_acquire(&mut self, number: u64) -> Result<Option<(ValueHold, Found)>> {
-        let attempt = Preemptible::new(self.patience, |caller| {
+        let attempt = Preemptible::new(Patience::INITIAL, |caller| {
             let (engine, group) = (Arc::clone(self.engine), Arc::clone(&self.group));
             let request = self.request.clone();
             async move {
@@ -77,8 +79,11 @@ impl<'a> ValueWaiter<'a> {
                 attempt(&engine, &request, &group).await
             }
         });
-        attempt.await.unwrap_or_else(|| {
-            self.patience.double();
+        let mut pace = Pace::new(self.engine.shared.clock, Patience::INITIAL);
+        let result = pace.observe(pin!(attempt)).await;
+        result.unwrap_or_else(|| {
+            pace.on_preempted();
+            self.group.raise_patience(pace.patience);
             Ok(None)
         })
     }
@@ -90,6 +95,9 @@ impl<'a> ValueWaiter<'a> {
         let name = &self.request.name;
         let label = self.request.settings.metric_label;
         check_self_deadlock(self.engine, self.request, name);
+        let now = shared.clock.now();
+        self.group
+            .on_poll(std::mem::replace(&mut self.polled_at, now));
         if self.group.claim_task() {
             let subscription = self
                 .engine
@@ -105,11 +113,7 @@ impl<'a> ValueWaiter<'a> {
             .outage
             .min(shared.call_timeout)
             .saturating_add(POLL_OVERDUE);
-        let reading = pin!(
-            shared
-                .clock
-                .timeout_at(shared.clock.now().after(timeout), self.receive())
-        );
+        let reading = pin!(shared.clock.timeout_at(now.after(timeout), self.receive()));
         let reading = shared.telemetry.waiting(name, label, reading).await;
         if let Some(cause) = reading
             .as_ref()

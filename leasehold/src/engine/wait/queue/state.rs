@@ -119,7 +119,7 @@ impl Queue {
         let answered = self.front(lookahead).map(Caller::answered_probe).max();
         let latest_proof = answered.flatten().max(self.newest_call);
         let with_patience = |caller: &Caller| {
-            if latest_proof >= Some(now.before(caller.overdue_by(now))) {
+            if caller.is_slower(latest_proof, now) {
                 caller.with_limited_patience()
             } else {
                 caller.with_endless_patience()
