@@ -17,7 +17,7 @@
 //! - Only the head of a local queue sleeps, since only it receives the notifications.
 //!
 //! A call on which others can depend is [preempted](crate::engine::stall) if it is not polled. It
-//! then starts over in `Ready`, and keeps only its [`Budget`]'s start.
+//! then starts over in `Ready`, and keeps only the starts of its [`Budget`] and of its queue's outage.
 //!
 //! Every call allocates this future, so the phases that an uncontended one skips are boxed.
 
@@ -41,7 +41,7 @@ use crate::engine::stall::call::Caller;
 use crate::engine::stall::monitor::UnreturnedHolds;
 use crate::engine::state::Engine;
 use crate::error::{Error, Result};
-use crate::model::Timestamp;
+use crate::model::{Backoff, Timestamp};
 
 /// Why an acquisition failed.
 pub(crate) enum AcquireError {
@@ -85,8 +85,8 @@ pub(super) struct Acquisition<'a> {
     pub(super) seen: Seen,
     /// `None` until the call has to wait.
     wait: Option<Wait<'a>>,
-    /// How late a failure must be read to count as a stall. It doubles each time, without a limit, so
-    /// that a caller that is always late still learns of an outage.
+    /// How late an expired grant must be read to count as a stall. It doubles each time, without a
+    /// limit, so that a caller that is always too slow for its TTL gets an error.
     pub(super) stall_threshold: Duration,
 }
 
@@ -158,11 +158,15 @@ impl<'a> Acquisition<'a> {
                 Phase::BehindOwnRelease(sent_at) => {
                     match Box::pin(self.await_own_releases(sent_at)).await {
                         Ok(()) => Phase::Ready,
-                        Err(error) => self.on_failure(sent_at, error),
+                        Err(error) => self.on_step_failure(sent_at, error),
                     }
                 }
                 Phase::BackingOff(sleep) => {
+                    let latest_end = self.now().after(Backoff::MAX_RETRY_DELAY);
                     sleep.await;
+                    if self.now().since(latest_end) >= STALL_TIME {
+                        self.budget.mark_stale();
+                    }
                     Phase::Ready
                 }
                 Phase::Ending => match &self.seen {

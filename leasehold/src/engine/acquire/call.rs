@@ -82,7 +82,10 @@ impl Future for Acquire<'_> {
                 return Poll::Ready(result);
             }
             self.pace.on_preempted();
-            let budget = Budget::new(self.limit, self.started);
+            let mut budget = Budget::new(self.limit, self.started);
+            if let Run::Preemptible(run) = &self.run {
+                budget.resume_outage(run.failing_since());
+            }
             let now = self.engine.shared.clock.now();
             self.run = start(self.engine, self.request, budget, now, self.pace.patience);
         }

@@ -150,6 +150,13 @@ impl<'a> Position<'a> {
         }
     }
 
+    /// Records that the store has replied to the request from `sent_at`.
+    pub(super) fn on_reply(&self, sent_at: Timestamp) {
+        if let Some(waiter) = &self.waiter {
+            waiter.on_reply(sent_at);
+        }
+    }
+
     /// Records the busy `reply` to a request from `sent_at`, and returns the end of the holder's lease.
     pub(super) fn on_busy(&mut self, reply: Acquired, sent_at: Timestamp) -> Timestamp {
         if let Some(waiter) = &mut self.waiter {

@@ -34,7 +34,7 @@ impl Acquisition<'_> {
                 return Ok(ControlFlow::Break(grant));
             }
             Ok(Reply::Reentered(hold)) => {
-                self.position.on_idle();
+                self.position.on_reply(now);
                 return Ok(ControlFlow::Break(Grant {
                     hold,
                     extra: vec![],
@@ -46,15 +46,11 @@ impl Acquisition<'_> {
             Ok(Reply::Refused(reply)) => self.on_refusal(reply, now)?,
             Ok(Reply::Retry) => Phase::Ready,
             Ok(Reply::Expired) if self.may_have_stalled(now, options.time.deadline) => {
-                self.on_stall(&lease_expired())
+                self.on_late_grant(now)
             }
-            Ok(Reply::Expired) => self.on_failure(now, lease_expired()),
+            Ok(Reply::Expired) => self.on_failure(now, options.time.deadline, lease_expired()),
             Err(AcquireError::Other(error)) if is_transient(&error) => {
-                if self.now().since(options.time.deadline) >= self.stall_threshold {
-                    self.on_stall(&error)
-                } else {
-                    self.on_failure(now, error)
-                }
+                self.on_failure(now, options.time.deadline, error)
             }
             Err(error) => return Err(error),
         };
@@ -81,8 +77,11 @@ impl Acquisition<'_> {
             //    although the store is replying promptly.
             self.position.waiter = None;
         }
-        if let Some(since) = self.position.failing_since() {
-            self.budget.begin_outage(since);
+        if let Some(waiter) = &self.position.waiter {
+            waiter.share_outage_with(&mut self.budget);
+        }
+        if now.since(self.budget.retries_end(shared)) >= STALL_TIME {
+            self.budget.mark_stale();
         }
         self.may_need_rollback = Some(InFlightGuard::new(&shared.reaper));
         shared.shutdown.check()?;
@@ -148,7 +147,7 @@ impl Acquisition<'_> {
 
     fn on_refusal(&mut self, reply: Acquired, sent_at: Timestamp) -> Result<Phase> {
         let request = self.request;
-        self.position.on_idle();
+        self.position.on_reply(sent_at);
         match reply {
             // The store has removed some of the expired readers, and has not seen a live one.
             Acquired::Busy(Some(Duration::ZERO)) if request.upgrades.is_some() => Ok(Phase::Ready),
@@ -208,12 +207,12 @@ impl Acquisition<'_> {
         is_first || self.now() >= deadline.max(sent_at.after(self.stall_threshold))
     }
 
-    /// Retries after a failure that this call has read late, which is no outage.
-    fn on_stall(&mut self, error: &Error) -> Phase {
+    /// Retries after a grant that has expired because this call has read it late.
+    fn on_late_grant(&mut self, sent_at: Timestamp) -> Phase {
         self.stall_threshold = self.stall_threshold.saturating_mul(2);
-        self.give_up_uncounted_grant(error);
+        self.give_up_uncounted_grant(&lease_expired());
         self.budget.end_outage();
-        self.position.on_idle();
+        self.position.on_reply(sent_at);
         Phase::Ready
     }
 
@@ -229,18 +228,29 @@ impl Acquisition<'_> {
         }
     }
 
-    /// Handles a transient error, and shares an outage with the queued waiters.
-    pub(super) fn on_failure(&mut self, sent_at: Timestamp, error: Error) -> Phase {
+    /// Handles the transient error of a peek or of a wait for this client's releases.
+    pub(super) fn on_step_failure(&mut self, started: Timestamp, error: Error) -> Phase {
+        let time = self.budget.for_request(&self.engine.shared, started);
+        self.on_failure(started, time.deadline, error)
+    }
+
+    /// Handles the transient error of a request that had the time from `sent_at` until `deadline`, and
+    /// shares an outage with the queued waiters.
+    fn on_failure(&mut self, sent_at: Timestamp, deadline: Timestamp, error: Error) -> Phase {
         self.give_up_uncounted_grant(&error);
         if error.grace_remaining().is_some() {
-            self.position.on_idle();
+            self.position.on_reply(sent_at);
         } else if let Some(waiter) = &self.position.waiter {
-            waiter.on_failure(
-                error.clone(),
-                self.budget.failing_since().unwrap_or(sent_at),
-            );
+            waiter.on_failure(error.clone(), sent_at);
         }
-        match self.budget.back_off(&self.engine.shared, sent_at, error) {
+        let shared = &self.engine.shared;
+        let sleep = self.budget.back_off(shared, sent_at, error);
+        // The store may have recovered since. A request from after the limit has ruled that out.
+        if self.now().since(deadline) >= STALL_TIME && sent_at < self.budget.retries_end(shared) {
+            self.budget.mark_stale();
+            return Phase::Ready;
+        }
+        match sleep {
             Ok(sleep) => Phase::BackingOff(sleep),
             Err(error) => self.on_outage(error),
         }

@@ -7,6 +7,7 @@ use futures_util::FutureExt;
 use super::acquisition::{Acquisition, Phase};
 use super::mistakes::check_self_deadlock;
 use crate::engine::spec::request::WaitLimit;
+use crate::engine::wait::queue::OutageCheck;
 use crate::engine::wait::slow_poll::Observation;
 use crate::engine::wait::subscriptions::Wake;
 use crate::error::Error;
@@ -33,11 +34,19 @@ impl Acquisition<'_> {
         match is_admitted {
             Ok(true) => Phase::Ready,
             Ok(false) => self.on_timeout(),
-            // The head has no error to share while it waits for a connection. If connecting has
-            // already failed, `connect_error` returns without waiting.
-            Err(error) => {
-                self.on_outage(shared.connect_error(name).now_or_never().unwrap_or(error))
-            }
+            Err(error) => match waiter.check_outage(shared.clock, &self.budget).await {
+                // The head has no error to share while it waits for a connection. If connecting has
+                // already failed, `connect_error` returns without waiting.
+                OutageCheck::Confirmed => {
+                    self.on_outage(shared.connect_error(name).now_or_never().unwrap_or(error))
+                }
+                OutageCheck::Stale => {
+                    waiter.share_outage_with(&mut self.budget);
+                    self.budget.mark_stale();
+                    Phase::Sending
+                }
+                OutageCheck::Over => Phase::Queued,
+            },
         }
     }
 

@@ -119,7 +119,7 @@ impl Acquisition<'_> {
                 self.on_unknown_holder();
                 Phase::Sleeping(self.position.on_busy(busy, sent_at))
             }
-            Err(error) if is_transient(&error) => self.on_failure(sent_at, error),
+            Err(error) if is_transient(&error) => self.on_step_failure(sent_at, error),
             // The acquire reports a permanent error if that affects it too.
             Ok(None) | Err(_) => Phase::Sending,
         }

@@ -1,6 +1,6 @@
 //! Acquires a RedLock. Of the waiting calls that use the same clients, only the first competes.
 
-use std::pin::pin;
+use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -30,15 +30,20 @@ pub(crate) async fn acquire(
     distinct::check_before_round(nodes).await?;
     let started = nodes.clock.now();
     let mut pace = Pace::new(nodes.clock, Patience::INITIAL);
+    let mut failing_since = None;
     let answers = loop {
-        let run = pin!(Preemptible::new(pace.patience, |caller| {
+        let mut run = Preemptible::new(pace.patience, |caller| {
             let nodes = Arc::clone(nodes);
-            let budget = Budget::new(limit, started);
+            let mut budget = Budget::new(limit, started);
+            budget.resume_outage(failing_since);
             async move { acquire_in_order(&nodes, &caller, node_timeout, budget).await }
-        }));
-        let result = pace.observe(run).await;
+        });
+        let result = pace.observe(Pin::new(&mut run)).await;
         match result {
-            None => pace.on_preempted(),
+            None => {
+                pace.on_preempted();
+                failing_since = run.failing_since();
+            }
             Some(Err(Error::NoQuorum(answers))) => break answers,
             Some(result) => return result,
         }
@@ -92,8 +97,8 @@ async fn acquire_in_order(
             return Ok(None);
         }
     }
-    if let Some(since) = waiter.as_ref().and_then(Waiter::failing_since) {
-        budget.begin_outage(since);
+    if let Some(waiter) = &waiter {
+        waiter.share_outage_with(&mut budget);
     }
     let head = waiter.filter(Waiter::is_head);
     Driver::new(nodes, caller, node_timeout, budget, head, wait)

@@ -199,13 +199,11 @@ impl<'a> Driver<'a> {
                     head.on_busy(sent_at);
                 }
             }
-            Action::ShareOutage(error) => {
-                match (&self.head, error.zip(self.machine.budget().failing_since())) {
-                    (Some(head), Some((error, since))) => head.on_failure(*error, since),
-                    (Some(head), None) => head.on_idle(),
-                    (None, _) => {}
-                }
-            }
+            Action::ShareOutage(error) => match (&self.head, error) {
+                (Some(head), Some(error)) => head.on_failure(*error, nodes.clock.now()),
+                (Some(head), None) => head.on_idle(),
+                (None, _) => {}
+            },
             Action::Accept(voters, token) => {
                 self.check_distinct().await?;
                 match self.accept(&voters, token) {

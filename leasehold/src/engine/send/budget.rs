@@ -6,6 +6,7 @@
 //! - An outage counts from its first request, but not from before the call, until a reply ends it.
 //! - A failover grace is no outage. A call waits for its end as it would for a busy lock.
 //! - Outside an outage, a request gets time for its reply even if the wait is over.
+//! - So does the first request after a stall, before which the outage is *stale*.
 
 use std::time::Duration;
 
@@ -32,6 +33,8 @@ pub(crate) struct Budget {
 struct Outage {
     since: Timestamp,
     retry: Retry,
+    /// The store may have recovered while the call was not polled, and no request has failed since.
+    is_stale: bool,
 }
 
 impl Budget {
@@ -92,6 +95,7 @@ impl Budget {
         self.outage.get_or_insert_with(|| Outage {
             since: since.max(self.started),
             retry: Retry::default(),
+            is_stale: false,
         })
     }
 
@@ -104,6 +108,25 @@ impl Budget {
         since.max(self.started).after(self.limit.outage())
     }
 
+    /// Returns when the call ends if an outage that has begun at `since` continues.
+    pub(crate) fn limit_at(&self, since: Timestamp) -> Timestamp {
+        self.outage_end(since).min(self.wait_end())
+    }
+
+    /// Gives the next request its time, even if the outage has reached its limit.
+    pub(crate) fn mark_stale(&mut self) {
+        if let Some(outage) = &mut self.outage {
+            outage.is_stale = true;
+        }
+    }
+
+    /// Continues the outage, if any, during which the call was preempted.
+    pub(crate) fn resume_outage(&mut self, since: Option<Timestamp>) {
+        if let Some(since) = since {
+            self.outage_from(since).is_stale = true;
+        }
+    }
+
     /// Returns until when the caller wants failed requests to be retried.
     fn retry_end(&self, shared: &Shared) -> Timestamp {
         match self.limit {
@@ -112,23 +135,31 @@ impl Budget {
         }
     }
 
+    /// Returns when the current outage ends the call.
+    pub(crate) fn retries_end(&self, shared: &Shared) -> Timestamp {
+        self.failing_since().map_or(Timestamp::NEVER, |since| {
+            let end = self.retry_end(shared).max(min_retry_end(shared, since));
+            end.min(self.outage_end(since))
+        })
+    }
+
     /// Returns the limits of a request that is sent `now`.
     pub(crate) fn for_request(&self, shared: &Shared, now: Timestamp) -> RequestTime {
-        let minimum = match self.failing_since() {
-            Some(since) => min_retry_end(shared, since),
-            None => now.after(shared.min_request_time),
-        };
         let retry_end = self.retry_end(shared);
-        let outage_end = self.outage_end(self.failing_since().unwrap_or(now));
+        let minimum = now.after(shared.min_request_time);
+        let is_stale = self.outage.as_ref().is_some_and(|outage| outage.is_stale);
+        let end = match self.outage {
+            None => retry_end.max(minimum).min(self.outage_end(now)),
+            Some(_) if is_stale => self.retries_end(shared).max(minimum),
+            Some(_) => self.retries_end(shared),
+        };
         // Time out like any other call, so that the queued waiters learn of an unresponsive store.
-        let deadline = retry_end
-            .max(minimum)
-            .min(outage_end)
-            .min(now.after(shared.call_timeout));
+        let deadline = end.min(now.after(shared.call_timeout));
         RequestTime {
             deadline,
-            // The time beyond the caller's wait is only for a connection attempt and a reply.
-            fail_fast: deadline > retry_end,
+            // The time beyond the caller's wait is only for a connection attempt and a reply. After a
+            // stall, the latest attempt may be as old as the latest request.
+            fail_fast: deadline > retry_end && !is_stale,
         }
     }
 
@@ -156,6 +187,7 @@ impl Budget {
         if error.outcome_is_unknown() {
             end = end.max(min_retry_end(shared, outage.since));
         }
+        outage.is_stale = false;
         outage
             .retry
             .back_off(shared.clock, end.min(outage_end), error)

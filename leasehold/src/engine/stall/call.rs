@@ -19,7 +19,13 @@ use crate::model::Timestamp;
 use crate::sync::Mutex;
 
 /// A future that returns `None` if it was preempted.
-pub(in crate::engine) struct Preemptible<T>(Arc<Mutex<Call<T>>>);
+pub(in crate::engine) struct Preemptible<T>(Arc<SharedCall<T>>);
+
+struct SharedCall<T> {
+    call: Mutex<Call<T>>,
+    /// The future sets this while it is dropped, and thus while `call` is locked.
+    failing_since: Mutex<Option<Timestamp>>,
+}
 
 struct Call<T> {
     future: Option<BoxFuture<'static, T>>,
@@ -33,14 +39,22 @@ impl<T: 'static> Preemptible<T> {
     where
         F: Future<Output = T> + Send + 'static,
     {
-        Self(Arc::new_cyclic(|call: &Weak<Mutex<Call<T>>>| {
+        Self(Arc::new_cyclic(|call: &Weak<SharedCall<T>>| {
             let call = Weak::clone(call);
-            Mutex::new(Call {
-                future: Some(Box::pin(start(Caller { call, patience }))),
-                suspended: None,
-                answered_probe: None,
-            })
+            SharedCall {
+                call: Mutex::new(Call {
+                    future: Some(Box::pin(start(Caller { call, patience }))),
+                    suspended: None,
+                    answered_probe: None,
+                }),
+                failing_since: Mutex::default(),
+            }
         }))
+    }
+
+    /// Returns the start of the outage in which the call was preempted, if there was one.
+    pub(in crate::engine) fn failing_since(&self) -> Option<Timestamp> {
+        *self.0.failing_since.lock()
     }
 }
 
@@ -48,7 +62,7 @@ impl<T> Future for Preemptible<T> {
     type Output = Option<T>;
 
     fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<T>> {
-        let call = &mut *self.0.lock();
+        let call = &mut *self.0.call.lock();
         let Some(future) = &mut call.future else {
             return Poll::Ready(None);
         };
@@ -67,7 +81,7 @@ impl<T> Future for Preemptible<T> {
 impl<T> Drop for Preemptible<T> {
     fn drop(&mut self) {
         // A probe may share the call at this moment, and the rollback must not wait for it.
-        self.0.lock().future = None;
+        self.0.call.lock().future = None;
     }
 }
 
@@ -76,24 +90,29 @@ trait AnyCall: Send + Sync {
     fn overdue_by(&self, now: Timestamp) -> Option<Duration>;
     fn answered_probe(&self) -> Option<Timestamp>;
     fn probe(&self, patience: Patience, now: Timestamp);
+    fn keep_outage(&self, since: Option<Timestamp>);
 }
 
-impl<T> AnyCall for Mutex<Call<T>> {
+impl<T> AnyCall for SharedCall<T> {
     fn overdue_by(&self, now: Timestamp) -> Option<Duration> {
-        Some(self.try_lock()?.suspended.as_ref()?.overdue_by(now))
+        Some(self.call.try_lock()?.suspended.as_ref()?.overdue_by(now))
     }
 
     fn answered_probe(&self) -> Option<Timestamp> {
-        self.try_lock()?.answered_probe
+        self.call.try_lock()?.answered_probe
     }
 
     fn probe(&self, patience: Patience, now: Timestamp) {
-        if let Some(mut call) = self.try_lock()
+        if let Some(mut call) = self.call.try_lock()
             && let Some(suspended) = &mut call.suspended
             && suspended.probe(patience, now)
         {
             call.future = None;
         }
+    }
+
+    fn keep_outage(&self, since: Option<Timestamp>) {
+        *self.failing_since.lock() = since;
     }
 }
 
@@ -108,7 +127,7 @@ impl Caller {
     /// Returns the caller of a call that cannot be preempted.
     pub(in crate::engine) fn none() -> Self {
         Self {
-            call: Weak::<Mutex<Call<()>>>::new(),
+            call: Weak::<SharedCall<()>>::new(),
             patience: Patience::INITIAL,
         }
     }
@@ -148,6 +167,13 @@ impl Caller {
     /// again since `time`, or has begun its call then.
     pub(in crate::engine) fn is_slower(&self, time: Option<Timestamp>, now: Timestamp) -> bool {
         time >= Some(now.before(self.overdue_by(now)))
+    }
+
+    /// Records the outage of the queue that the call is leaving, in case it has been preempted.
+    pub(in crate::engine) fn keep_outage(&self, since: Option<Timestamp>) {
+        if let Some(call) = self.call.upgrade() {
+            call.keep_outage(since);
+        }
     }
 
     /// Probes the caller without preempting it.

@@ -9,6 +9,7 @@
 //! Most callers are alone, and their first request is granted. They only leave their key in the
 //! table. The queue is created when a second caller arrives, or when the first one has to wait.
 
+mod outage;
 mod state;
 mod waiter;
 
@@ -19,7 +20,7 @@ use std::sync::{Arc, OnceLock};
 
 use self::state::{HeadRequest, Queue, Ticket, Watch};
 use self::waiter::Role;
-pub(crate) use self::waiter::Waiter;
+pub(crate) use self::waiter::{OutageCheck, Waiter};
 use crate::engine::spec::kind::Kind;
 use crate::engine::spec::request::AcquireRequest;
 use crate::engine::stall::STALL_TIME;
@@ -127,8 +128,8 @@ impl WaitQueues {
         waiter.role = Role::Admitted;
         queue.senders.insert(waiter.queue.ticket, caller.clone());
         // This waiter's time may be up before the monitor's first probe.
-        if let (None, HeadRequest::Pending { since }) = (&queue.watch, &queue.head_request)
-            && now.since(*since) >= STALL_TIME
+        if queue.watch.is_none()
+            && (queue.head_request.since()).is_some_and(|since| now.since(since) >= STALL_TIME)
             && let Some(head) = queue.head_caller()
         {
             head.wake(now);

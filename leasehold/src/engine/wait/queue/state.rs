@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use tokio::sync::Notify;
 
+use super::outage::Outage;
 use crate::engine::stall::STALL_TIME;
 use crate::engine::stall::call::Caller;
 use crate::engine::stall::monitor::Contended;
@@ -44,6 +45,8 @@ pub(super) struct Queue {
     /// The waiters that may not send.
     pub(super) queued: BTreeMap<Ticket, Queued>,
     pub(super) head_request: HeadRequest,
+    /// When a head has last been found to be stalled.
+    stalled_at: Option<Timestamp>,
     /// When the latest request was sent that found the lock busy, or acquired it exclusively.
     pub(super) seen_busy_at: Option<Timestamp>,
     /// A request found the semaphore exhausted, and the head has not been granted permits since.
@@ -63,6 +66,15 @@ pub(super) struct Watch {
     probed: Option<(Option<Ticket>, Timestamp)>,
     /// How many queued waiters that probe has included. It is 0 unless a waiter has ignored one.
     lookahead: usize,
+    /// When the monitor must visit the queue again. `None` if that is as soon as it can.
+    due: Option<Timestamp>,
+}
+
+impl Watch {
+    /// Returns `true` if the monitor has not run, as while the runtime or the process is blocked.
+    fn is_overdue(&self, now: Timestamp) -> bool {
+        self.due.is_some_and(|due| now.since(due) >= STALL_TIME)
+    }
 }
 
 /// What one head passes on to the next.
@@ -74,17 +86,25 @@ pub(super) struct HeadState {
 }
 
 /// The state of the head's latest request, from which the other waiters infer the store's health.
-#[derive(Debug, Default)]
+#[derive(Default)]
 pub(super) enum HeadRequest {
     #[default]
     Idle,
     Pending {
         since: Timestamp,
     },
-    Failing {
-        since: Timestamp,
-        error: Error,
-    },
+    Failing(Box<Outage>),
+}
+
+impl HeadRequest {
+    /// Returns since when the queue has been waiting for a reply.
+    pub(super) fn since(&self) -> Option<Timestamp> {
+        match self {
+            Self::Idle => None,
+            Self::Pending { since } => Some(*since),
+            Self::Failing(outage) => Some(outage.since),
+        }
+    }
 }
 
 impl Queue {
@@ -135,10 +155,28 @@ impl Queue {
         ticket
     }
 
-    pub(super) fn failing_since(&self) -> Option<Timestamp> {
-        match self.head_request {
-            HeadRequest::Failing { since, .. } => Some(since),
+    pub(super) fn outage(&mut self) -> Option<&mut Outage> {
+        match &mut self.head_request {
+            HeadRequest::Failing(outage) => Some(outage),
             HeadRequest::Idle | HeadRequest::Pending { .. } => None,
+        }
+    }
+
+    pub(super) fn failing_since(&mut self) -> Option<Timestamp> {
+        Some(self.outage()?.since)
+    }
+
+    /// Returns when the head has last stalled, or may have.
+    pub(super) fn last_stall(&self, now: Timestamp) -> Option<Timestamp> {
+        // The latest probe may be too recent to tell, so an answer to the previous one counts too.
+        let is_polled = self.head_caller().is_none_or(|head| {
+            head.overdue_by(now).is_zero()
+                || head.answered_probe() >= Some(now.before(MAX_REPLY_AGE))
+        });
+        if is_polled && !self.watch.as_ref().is_some_and(|it| it.is_overdue(now)) {
+            self.stalled_at
+        } else {
+            Some(now)
         }
     }
 
@@ -147,7 +185,7 @@ impl Queue {
         // A head that is not polled may have its reply.
         let is_polled = || (self.head_caller()).is_none_or(|head| head.overdue_by(now).is_zero());
         match &self.head_request {
-            HeadRequest::Failing { error, .. } => Some(error.clone()),
+            HeadRequest::Failing(outage) => Some(outage.error.clone()),
             HeadRequest::Pending { since } if now.since(*since) >= MAX_REPLY_AGE && is_polled() => {
                 Some(Error::Timeout(now.since(*since)))
             }
@@ -193,12 +231,14 @@ impl Contended for Mutex<Queue> {
         let has_recent_call =
             (queue.newest_call).is_some_and(|at| now.since(at) < IDLE_PROBE_INTERVAL);
         let is_needed = queue.has_dependent_waiter() || has_recent_call;
+        queue.stalled_at = queue.last_stall(now);
         let mut watch = queue.watch.take().filter(|_| is_needed)?;
+        watch.due = Some(now.after(STALL_TIME));
         let is_late = |caller: &&Caller| caller.overdue_by(now) >= STALL_TIME;
         let late = queue.front(watch.lookahead).filter(is_late).count();
         watch.lookahead = late * PROBES_PER_LATE_WAITER;
         let is_known_to_wait = late == 0
-            && !matches!(queue.head_request, HeadRequest::Pending { .. })
+            && matches!(queue.head_request, HeadRequest::Idle)
             && (watch.probed).is_some_and(|(head, at)| {
                 head == queue.head && now.since(at) < IDLE_PROBE_INTERVAL
             });

@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use tokio::sync::Notify;
 
-use super::state::{HeadRequest, HeadState, Queued, Ticket};
+use super::outage::{Outage, Verdict};
+use super::state::{HeadRequest, HeadState, Queue, Queued, Ticket};
 use super::{Membership, QueueKey};
 use crate::engine::send::budget::Budget;
 use crate::engine::wait::subscriptions::Subscription;
@@ -28,6 +29,28 @@ pub(super) enum Role {
     /// Sends requests beside the head, until one finds the semaphore exhausted.
     Admitted,
     Queued(Arc<Notify>),
+}
+
+/// Whether a waiter may rely on the error with which [`Waiter::admitted`] has failed.
+pub(crate) enum OutageCheck {
+    Confirmed,
+    /// The waiter has been admitted, and must find out with one request.
+    Stale,
+    /// The store has replied since.
+    Over,
+}
+
+impl Role {
+    /// Takes the role that `queue` has given to the queued waiter `ticket`. Returns `false` if it is
+    /// still queued.
+    fn update(&mut self, queue: &mut Queue, ticket: Ticket) -> bool {
+        if queue.head == Some(ticket) {
+            *self = Self::Head(std::mem::take(&mut queue.head_state));
+        } else if !queue.queued.contains_key(&ticket) {
+            *self = Self::Admitted;
+        }
+        !matches!(self, Self::Queued(_))
+    }
 }
 
 impl Waiter<'_> {
@@ -82,31 +105,56 @@ impl Waiter<'_> {
     pub(crate) async fn admitted(&mut self, clock: Clock, budget: &Budget) -> Result<bool> {
         let deadline = budget.wait_end();
         while let Role::Queued(signal) = &self.role {
-            let wake_at = {
+            let signal = Arc::clone(signal);
+            let limit = {
                 let now = clock.now();
                 let mut queue = self.queue.lock();
-                if now >= deadline {
+                let limit =
+                    (queue.failing_since()).map_or(deadline, |since| budget.limit_at(since));
+                if now >= limit {
                     return queue.store_error(now).map_or(Ok(false), Err);
-                } else if queue.head == Some(self.queue.ticket) {
-                    self.role = Role::Head(std::mem::take(&mut queue.head_state));
-                    break;
-                } else if !queue.queued.contains_key(&self.queue.ticket) {
-                    self.role = Role::Admitted;
+                } else if self.role.update(&mut queue, self.queue.ticket) {
                     break;
                 }
-                let outage_end = queue
-                    .failing_since()
-                    .map_or(Timestamp::NEVER, |since| budget.outage_end(since));
-                if let Some(error) = queue.store_error(now)
-                    && now >= outage_end
-                {
-                    return Err(error);
-                }
-                outage_end.min(deadline)
+                limit
             };
-            clock.timeout_at(wake_at, signal.notified()).await;
+            clock.timeout_at(limit, signal.notified()).await;
         }
         Ok(true)
+    }
+
+    /// Finds out whether the [outage](super::outage) for which [`Self::admitted`] has failed is stale.
+    pub(crate) async fn check_outage(&mut self, clock: Clock, budget: &Budget) -> OutageCheck {
+        loop {
+            let (mut failed, until) = {
+                let now = clock.now();
+                let mut queue = self.queue.lock();
+                let stalled_at = queue.last_stall(now);
+                let Some(outage) = queue.outage() else {
+                    return match queue.store_error(now) {
+                        Some(_) if now >= budget.wait_end() => OutageCheck::Confirmed,
+                        _ => OutageCheck::Over,
+                    };
+                };
+                let limit = budget.limit_at(outage.since);
+                if now < limit {
+                    // This is a later outage.
+                    return OutageCheck::Over;
+                }
+                match outage.judge(limit, stalled_at, now) {
+                    Verdict::Fail => return OutageCheck::Confirmed,
+                    Verdict::Await(failed, until) => (failed, until),
+                    Verdict::Recheck => {
+                        if let Some(queued) = queue.queued.remove_entry(&self.queue.ticket) {
+                            queue.admit(queued);
+                        }
+                        self.role.update(&mut queue, self.queue.ticket);
+                        return OutageCheck::Stale;
+                    }
+                }
+            };
+            clock.timeout_at(until, failed.changed()).await;
+        }
     }
 
     /// Returns `true` if a request that this queue sent at or after `time` saw the lock held.
@@ -158,6 +206,21 @@ impl Waiter<'_> {
         self.queue.lock_if_used()?.failing_since()
     }
 
+    /// Gives `budget` the queue's outage. An earlier one ends if the queue has had a reply since.
+    pub(crate) fn share_outage_with(&self, budget: &mut Budget) {
+        let Some(mut queue) = self.queue.lock_if_used() else {
+            return;
+        };
+        let failing_since = queue.failing_since();
+        let replied_at = (queue.seen_busy_at).min(failing_since.or(Some(Timestamp::NEVER)));
+        if budget.failing_since() < replied_at {
+            budget.end_outage();
+        }
+        if let Some(since) = failing_since {
+            budget.begin_outage(since);
+        }
+    }
+
     /// Records that a request is about to be sent. Its reply supersedes earlier notifications.
     pub(crate) fn on_request(&mut self, now: Timestamp) {
         let Some(state) = self.head_state() else {
@@ -168,10 +231,11 @@ impl Waiter<'_> {
             subscription.mark_seen();
         }
         // A retry does not end an outage. Only a reply does.
-        if let Some(mut queue) = self.queue.lock_if_used()
-            && queue.failing_since().is_none()
-        {
-            queue.head_request = HeadRequest::Pending { since: now };
+        if let Some(mut queue) = self.queue.lock_if_used() {
+            match queue.outage() {
+                Some(outage) => outage.on_request(now),
+                None => queue.head_request = HeadRequest::Pending { since: now },
+            }
         }
     }
 
@@ -179,6 +243,15 @@ impl Waiter<'_> {
     pub(crate) fn on_idle(&self) {
         if self.is_head() {
             self.queue.lock().set_head_request(HeadRequest::Idle);
+        }
+    }
+
+    /// Records that the store has replied to the request from `sent_at`.
+    pub(crate) fn on_reply(&self, sent_at: Timestamp) {
+        let mut queue = self.queue.lock();
+        // The head sends nothing while it reads a reply, but another waiter's reply may be old.
+        if self.is_head() || queue.outage().is_some_and(|it| it.failed_at < sent_at) {
+            queue.set_head_request(HeadRequest::Idle);
         }
     }
 
@@ -190,10 +263,14 @@ impl Waiter<'_> {
         }
     }
 
-    pub(crate) fn on_failure(&self, error: Error, since: Timestamp) {
-        if self.is_head() {
-            let failing = HeadRequest::Failing { since, error };
-            self.queue.lock().set_head_request(failing);
+    /// Records that the request from `sent_at` has failed. Only the head can begin an outage.
+    pub(crate) fn on_failure(&self, error: Error, sent_at: Timestamp) {
+        let mut queue = self.queue.lock();
+        if let Some(outage) = queue.outage() {
+            outage.on_failure(error, sent_at);
+        } else if self.is_head() {
+            let outage = Outage::new(error, sent_at);
+            queue.set_head_request(HeadRequest::Failing(Box::new(outage)));
         }
     }
 
@@ -214,7 +291,7 @@ impl Waiter<'_> {
         if self.queue.leave_if_unused() {
             return;
         }
-        self.on_idle();
+        self.on_reply(sent_at);
         let mut queue = self.queue.lock();
         if self.queue.key.kind.is_exclusive() {
             queue.seen_busy_at = queue.seen_busy_at.max(Some(sent_at));
@@ -243,8 +320,12 @@ impl Drop for Waiter<'_> {
             return;
         }
         let mut queue = self.queue.lock();
-        queue.queued.remove(&self.queue.ticket);
-        queue.senders.remove(&self.queue.ticket);
+        let queued = queue.queued.remove(&self.queue.ticket);
+        let sender = queue.senders.remove(&self.queue.ticket);
+        if let Some(caller) = sender.or_else(|| Some(queued?.caller)) {
+            // The queue may no longer exist when a preempted call starts over.
+            caller.keep_outage(queue.failing_since());
+        }
         if let Role::Head(state) = &mut self.role {
             std::mem::swap(&mut queue.head_state, state);
         }

@@ -1,0 +1,74 @@
+//! The outage that the waiters of one queue share.
+//!
+//! The head's first failed request begins it, and only a reply ends it. A queued waiter fails with
+//! the head's error once the outage has reached its own limit.
+//!
+//! That error is *stale* if the head has stalled since it sent the request, because the store may have
+//! recovered unnoticed. One waiter then *rechecks*: it sends a request beside the head, and the others
+//! wait for the result.
+
+use tokio::sync::watch;
+
+use crate::engine::spec::request::MIN_REQUEST_TIME;
+use crate::error::Error;
+use crate::model::Timestamp;
+
+pub(super) struct Outage {
+    /// When its first request was sent.
+    pub(super) since: Timestamp,
+    pub(super) error: Error,
+    /// When the latest request was sent that has failed.
+    pub(super) failed_at: Timestamp,
+    /// When the latest request was sent that may show a recovery.
+    retried_at: Timestamp,
+    /// Notified after each failure, and closed when the outage ends.
+    failed: watch::Sender<()>,
+}
+
+/// What a waiter does when the outage has reached its limit.
+pub(super) enum Verdict {
+    Fail,
+    Recheck,
+    /// Another call's request is pending. That call may stall too, so it has only until this time.
+    Await(watch::Receiver<()>, Timestamp),
+}
+
+impl Outage {
+    pub(super) fn new(error: Error, sent_at: Timestamp) -> Self {
+        Self {
+            since: sent_at,
+            error,
+            failed_at: sent_at,
+            retried_at: sent_at,
+            failed: watch::Sender::new(()),
+        }
+    }
+
+    pub(super) fn on_request(&mut self, now: Timestamp) {
+        self.retried_at = now;
+    }
+
+    pub(super) fn on_failure(&mut self, error: Error, sent_at: Timestamp) {
+        self.error = error;
+        self.failed_at = self.failed_at.max(sent_at);
+        self.failed.send_replace(());
+    }
+
+    /// Decides for a waiter whose `limit` has passed. The head has last stalled at `stalled_at`.
+    pub(super) fn judge(
+        &mut self,
+        limit: Timestamp,
+        stalled_at: Option<Timestamp>,
+        now: Timestamp,
+    ) -> Verdict {
+        if self.failed_at >= limit || stalled_at < Some(self.failed_at) {
+            return Verdict::Fail;
+        }
+        let reply_due = self.retried_at.after(MIN_REQUEST_TIME);
+        if self.retried_at > self.failed_at && now < reply_due {
+            return Verdict::Await(self.failed.subscribe(), reply_due);
+        }
+        self.on_request(now);
+        Verdict::Recheck
+    }
+}
