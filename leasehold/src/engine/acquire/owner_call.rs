@@ -80,9 +80,7 @@ impl<'a> OwnerCall<'a> {
         let mut ids = slot.ids.lock();
         ids.calls += 1;
         let has_sibling = ids.calls > 1;
-        if has_sibling && !std::mem::replace(&mut ids.is_watched, true) {
-            engine.stalls.watch(&slot);
-        }
+        slot.watch(&mut ids, &engine.stalls);
         drop(ids);
         Self {
             engine,
@@ -321,6 +319,7 @@ impl<'a> OwnerCall<'a> {
         acquiring.latest = LatestRequest::Sent(number);
         // A sibling that needs the permit should preempt this call first, because that keeps the ID.
         acquiring.sender = self.caller.with_patience(self.patience.doubled());
+        self.slot.watch(ids, &self.engine.stalls);
         self.parent = self.parent_in(ids);
         ids.releasing()
     }

@@ -34,7 +34,7 @@ use crate::engine::send::dispatch;
 use crate::engine::spec::hold::HoldSpec;
 use crate::engine::spec::kind::Kind;
 use crate::engine::stall::call::Caller;
-use crate::engine::stall::monitor::Contended;
+use crate::engine::stall::monitor::{Contended, StallMonitor, Visit};
 use crate::error::Result;
 use crate::model::{HoldId, Name, Owner, Timestamp};
 use crate::op::reply::Acquired;
@@ -86,20 +86,27 @@ impl OwnerSlot {
     pub(in crate::engine) fn owner(&self) -> &Owner {
         &self.key.0
     }
+
+    /// Makes the monitor watch this slot, whose `ids` are locked, if a call depends on a sender.
+    pub(in crate::engine) fn watch(self: &Arc<Self>, ids: &mut Ids, stalls: &StallMonitor) {
+        if !ids.is_watched && ids.blockers().next().is_some() {
+            ids.is_watched = true;
+            stalls.watch(self);
+        }
+    }
 }
 
 /// A reply that its sender leaves unread may be a grant, which nobody announces to the other calls.
 impl Contended for OwnerSlot {
-    fn blockers(&self, _: Timestamp) -> Option<Vec<Caller>> {
+    fn visit(&self, _: Timestamp) -> Visit {
         let mut ids = self.ids.lock();
-        ids.is_watched = ids.calls > 1;
-        let senders = ids.states.iter().filter_map(|state| match state {
-            State::Acquiring(it) if matches!(it.latest, LatestRequest::Sent(_)) => {
-                Some(it.sender.clone())
-            }
-            State::Acquiring(_) | State::Held(_) | State::Releasing(_) => None,
-        });
-        ids.is_watched.then(|| senders.collect())
+        let blockers = Vec::from_iter(ids.blockers().cloned());
+        ids.is_watched = !blockers.is_empty();
+        if ids.is_watched {
+            Visit::Probe(blockers)
+        } else {
+            Visit::End
+        }
     }
 }
 
@@ -121,7 +128,7 @@ pub(in crate::engine) struct Ids {
     /// The calls that have neither returned nor been canceled.
     pub(in crate::engine) calls: usize,
     /// The stall monitor watches this slot.
-    pub(in crate::engine) is_watched: bool,
+    is_watched: bool,
     pub(in crate::engine) last_request: RequestNumber,
 }
 
@@ -225,6 +232,16 @@ impl State {
 }
 
 impl Ids {
+    /// Returns the callers that have a request without a reply, if the owner has another call.
+    fn blockers(&self) -> impl Iterator<Item = &Caller> {
+        self.states.iter().filter_map(|state| match state {
+            State::Acquiring(it) if matches!(it.latest, LatestRequest::Sent(_)) => {
+                (self.calls > 1).then_some(&it.sender)
+            }
+            State::Acquiring(_) | State::Held(_) | State::Releasing(_) => None,
+        })
+    }
+
     fn current(&mut self, mode: Kind) -> Option<&mut State> {
         self.states.iter_mut().find(|state| state.is_current(mode))
     }

@@ -1,5 +1,6 @@
 //! Probes the callers that keep others waiting, so that no waiter needs a timer for that.
 
+use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -14,12 +15,21 @@ use crate::sync::Mutex;
 
 /// Something in which one caller can keep others waiting.
 pub(in crate::engine) trait Contended: Send + Sync {
-    /// Returns the callers to probe now, or `None` to end the watch.
-    fn blockers(&self, now: Timestamp) -> Option<Vec<Caller>>;
+    fn visit(&self, now: Timestamp) -> Visit;
+}
+
+/// What the monitor must do for something that it watches.
+pub(in crate::engine) enum Visit {
+    /// Probes these callers, and returns after [`STALL_TIME`].
+    Probe(Vec<Caller>),
+    /// Returns at this time.
+    Rest(Timestamp),
+    End,
 }
 
 #[derive(Default)]
 pub(crate) struct StallMonitor {
+    /// What the next round visits.
     watched: Mutex<Vec<Weak<dyn Contended>>>,
     added: Notify,
 }
@@ -28,8 +38,8 @@ pub(crate) struct StallMonitor {
 pub(in crate::engine) struct UnreturnedHolds(Caller);
 
 impl Contended for UnreturnedHolds {
-    fn blockers(&self, _: Timestamp) -> Option<Vec<Caller>> {
-        Some(vec![self.0.clone()])
+    fn visit(&self, _: Timestamp) -> Visit {
+        Visit::Probe(vec![self.0.clone()])
     }
 }
 
@@ -81,22 +91,38 @@ impl StallMonitor {
         Some((keeper.await?, output))
     }
 
+    /// Runs rounds of visits, which are at least [`STALL_TIME`] apart.
     pub(in crate::engine) async fn run(&self, clock: Clock) -> Infallible {
+        let mut resting = BTreeMap::<Timestamp, Vec<_>>::new();
         loop {
-            while self.watched.lock().is_empty() {
-                self.added.notified().await;
-            }
+            let first_due = resting.keys().next().copied();
+            let rest_end = first_due.map_or(Timestamp::NEVER, |due| due.before(STALL_TIME));
+            clock.timeout_at(rest_end, self.until_watching()).await;
             clock.sleep(STALL_TIME).await;
+            let now = clock.now();
             let mut watched = std::mem::take(&mut *self.watched.lock());
+            while let Some(first) = resting.first_entry().filter(|first| *first.key() <= now) {
+                watched.extend(first.remove());
+            }
             watched.retain(|contended| {
                 let now = clock.now();
-                let blockers = contended.upgrade().and_then(|it| it.blockers(now));
-                for caller in blockers.iter().flatten() {
-                    caller.probe(now);
+                match contended.upgrade().map_or(Visit::End, |it| it.visit(now)) {
+                    Visit::Probe(callers) => {
+                        callers.iter().for_each(|caller| caller.probe(now));
+                        return true;
+                    }
+                    Visit::Rest(due) => resting.entry(due).or_default().push(contended.clone()),
+                    Visit::End => {}
                 }
-                blockers.is_some()
+                false
             });
             self.watched.lock().append(&mut watched);
+        }
+    }
+
+    async fn until_watching(&self) {
+        while self.watched.lock().is_empty() {
+            self.added.notified().await;
         }
     }
 }

@@ -15,7 +15,7 @@ use tokio::sync::{Notify, watch};
 
 use crate::engine::stall::Patience;
 use crate::engine::stall::call::Caller;
-use crate::engine::stall::monitor::{Contended, StallMonitor};
+use crate::engine::stall::monitor::{Contended, StallMonitor, Visit};
 use crate::error::Result;
 use crate::model::{Name, Timestamp};
 use crate::op::value::Current;
@@ -192,16 +192,18 @@ impl Group {
 }
 
 impl Contended for Group {
-    fn blockers(&self, now: Timestamp) -> Option<Vec<Caller>> {
+    fn visit(&self, now: Timestamp) -> Visit {
         let mut state = self.state.lock();
         state.is_watched = state.attempt.is_some();
         let has_others = state.waiters.values().sum::<usize>() > 1;
-        let attempt = state.attempt.as_ref()?;
+        let Some(attempt) = &state.attempt else {
+            return Visit::End;
+        };
         let mut patience = state.patience.unwrap_or(Patience::INITIAL);
         if attempt.is_slower(state.polled_again_since, now) {
             patience = patience.limited();
         }
-        Some(Vec::from_iter(
+        Visit::Probe(Vec::from_iter(
             has_others.then(|| attempt.with_patience(patience)),
         ))
     }

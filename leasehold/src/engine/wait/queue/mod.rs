@@ -12,13 +12,14 @@
 mod outage;
 mod state;
 mod waiter;
+mod watch;
 
 use std::collections::{HashMap, hash_map};
 use std::hash::{Hash, Hasher};
 use std::num::NonZeroU64;
 use std::sync::{Arc, OnceLock};
 
-use self::state::{HeadRequest, Queue, Ticket, Watch};
+use self::state::{HeadRequest, Queue, Ticket};
 use self::waiter::Role;
 pub(crate) use self::waiter::{OutageCheck, Waiter};
 use crate::engine::spec::kind::Kind;
@@ -167,12 +168,11 @@ impl Membership<'_> {
         (self.queue.get_or_init(|| shared().unwrap_or_else(private))).lock()
     }
 
-    /// Starts the monitor's watch of the locked `queue` if that needs one.
+    /// Makes the monitor visit the locked `queue` soon, if a change has made that necessary.
     fn watch(&self, queue: &mut Queue) {
-        if let (None, Some(table), Some(shared)) = (&queue.watch, self.table, self.queue.get())
-            && queue.has_dependent_waiter()
+        if let (Some(table), Some(shared)) = (self.table, self.queue.get())
+            && queue.request_visit()
         {
-            queue.watch = Some(Watch::default());
             table.stalls.watch(shared);
         }
     }

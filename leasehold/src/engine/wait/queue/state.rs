@@ -7,21 +7,15 @@ use std::time::Duration;
 use tokio::sync::Notify;
 
 use super::outage::Outage;
-use crate::engine::stall::STALL_TIME;
+use super::watch::Watch;
 use crate::engine::stall::call::Caller;
-use crate::engine::stall::monitor::Contended;
 use crate::engine::wait::subscriptions::Subscription;
 use crate::error::Error;
 use crate::model::Timestamp;
 use crate::sync::Mutex;
 
 /// After this long without a reply, a waiter that times out reports an error instead of "busy".
-const MAX_REPLY_AGE: Duration = Duration::from_millis(250);
-/// How often the monitor probes a head that is waiting for a release.
-const IDLE_PROBE_INTERVAL: Duration = Duration::from_secs(1);
-/// How many queued waiters it also probes for each that has ignored a probe. A run of stalled waiters
-/// then takes a time that is logarithmic in its length.
-const PROBES_PER_LATE_WAITER: usize = 4;
+pub(super) const MAX_REPLY_AGE: Duration = Duration::from_millis(250);
 
 /// A waiter's position in its queue. A call that starts over after a preemption keeps its position.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -46,7 +40,7 @@ pub(super) struct Queue {
     pub(super) queued: BTreeMap<Ticket, Queued>,
     pub(super) head_request: HeadRequest,
     /// When a head has last been found to be stalled.
-    stalled_at: Option<Timestamp>,
+    pub(super) stalled_at: Option<Timestamp>,
     /// When the latest request was sent that found the lock busy, or acquired it exclusively.
     pub(super) seen_busy_at: Option<Timestamp>,
     /// A request found the semaphore exhausted, and the head has not been granted permits since.
@@ -58,23 +52,6 @@ pub(super) struct Queue {
 pub(super) struct Queued {
     pub(super) signal: Arc<Notify>,
     pub(super) caller: Caller,
-}
-
-#[derive(Default)]
-pub(super) struct Watch {
-    /// The head at the last probe, and the time of that probe.
-    probed: Option<(Option<Ticket>, Timestamp)>,
-    /// How many queued waiters that probe has included. It is 0 unless a waiter has ignored one.
-    lookahead: usize,
-    /// When the monitor must visit the queue again. `None` if that is as soon as it can.
-    due: Option<Timestamp>,
-}
-
-impl Watch {
-    /// Returns `true` if the monitor has not run, as while the runtime or the process is blocked.
-    fn is_overdue(&self, now: Timestamp) -> bool {
-        self.due.is_some_and(|due| now.since(due) >= STALL_TIME)
-    }
 }
 
 /// What one head passes on to the next.
@@ -122,32 +99,6 @@ impl Queue {
         self.senders.get(&self.head?)
     }
 
-    /// Returns `true` if a sender that is not polled could keep another waiter from a free lock.
-    pub(super) fn has_dependent_waiter(&self) -> bool {
-        !self.queued.is_empty() || (self.is_exhausted && self.senders.len() > 1)
-    }
-
-    /// Returns the senders, and the first `lookahead` queued waiters.
-    fn front(&self, lookahead: usize) -> impl Iterator<Item = &Caller> {
-        let queued = self.queued.values().take(lookahead);
-        (self.senders.values()).chain(queued.map(|queued| &queued.caller))
-    }
-
-    /// Returns the callers to probe. A probe preempts one only if another has proved to be polled more
-    /// often: it has answered a later probe, or has begun its call since.
-    fn callers_to_probe(&self, lookahead: usize, now: Timestamp) -> Vec<Caller> {
-        let answered = self.front(lookahead).map(Caller::answered_probe).max();
-        let latest_proof = answered.flatten().max(self.newest_call);
-        let with_patience = |caller: &Caller| {
-            if caller.is_slower(latest_proof, now) {
-                caller.with_limited_patience()
-            } else {
-                caller.with_endless_patience()
-            }
-        };
-        self.front(lookahead).map(with_patience).collect()
-    }
-
     /// Makes a waiter that has been taken from `queued` a sender.
     pub(super) fn admit(&mut self, (ticket, queued): (Ticket, Queued)) -> Ticket {
         self.senders.insert(ticket, queued.caller);
@@ -164,20 +115,6 @@ impl Queue {
 
     pub(super) fn failing_since(&mut self) -> Option<Timestamp> {
         Some(self.outage()?.since)
-    }
-
-    /// Returns when the head has last stalled, or may have.
-    pub(super) fn last_stall(&self, now: Timestamp) -> Option<Timestamp> {
-        // The latest probe may be too recent to tell, so an answer to the previous one counts too.
-        let is_polled = self.head_caller().is_none_or(|head| {
-            head.overdue_by(now).is_zero()
-                || head.answered_probe() >= Some(now.before(MAX_REPLY_AGE))
-        });
-        if is_polled && !self.watch.as_ref().is_some_and(|it| it.is_overdue(now)) {
-            self.stalled_at
-        } else {
-            Some(now)
-        }
     }
 
     /// Returns the error that keeps a waiter from concluding that the lock is busy, if any.
@@ -213,7 +150,7 @@ impl Queue {
         if was_canceled {
             self.head_request = HeadRequest::Idle;
         }
-        let has_stalled = self.watch.as_ref().is_some_and(|watch| watch.lookahead > 0);
+        let has_stalled = self.watch.as_ref().is_some_and(Watch::has_found_stall);
         self.head_was_newest = was_canceled && !has_stalled && !self.head_was_newest;
         let next = if self.head_was_newest {
             self.queued.pop_last()
@@ -221,33 +158,5 @@ impl Queue {
             self.queued.pop_first()
         };
         self.head = next.map(|next| self.admit(next));
-    }
-}
-
-impl Contended for Mutex<Queue> {
-    fn blockers(&self, now: Timestamp) -> Option<Vec<Caller>> {
-        let mut queue = self.lock();
-        // A series of calls with short timeouts may have none in the queue at this moment.
-        let has_recent_call =
-            (queue.newest_call).is_some_and(|at| now.since(at) < IDLE_PROBE_INTERVAL);
-        let is_needed = queue.has_dependent_waiter() || has_recent_call;
-        queue.stalled_at = queue.last_stall(now);
-        let mut watch = queue.watch.take().filter(|_| is_needed)?;
-        watch.due = Some(now.after(STALL_TIME));
-        let is_late = |caller: &&Caller| caller.overdue_by(now) >= STALL_TIME;
-        let late = queue.front(watch.lookahead).filter(is_late).count();
-        watch.lookahead = late * PROBES_PER_LATE_WAITER;
-        let is_known_to_wait = late == 0
-            && matches!(queue.head_request, HeadRequest::Idle)
-            && (watch.probed).is_some_and(|(head, at)| {
-                head == queue.head && now.since(at) < IDLE_PROBE_INTERVAL
-            });
-        let mut blockers = vec![];
-        if !is_known_to_wait {
-            watch.probed = Some((queue.head, now));
-            blockers = queue.callers_to_probe(watch.lookahead, now);
-        }
-        queue.watch = Some(watch);
-        Some(blockers)
     }
 }

@@ -236,6 +236,8 @@ impl Waiter<'_> {
                 Some(outage) => outage.on_request(now),
                 None => queue.head_request = HeadRequest::Pending { since: now },
             }
+            queue.postpone_probe(now);
+            self.queue.watch(&mut queue);
         }
     }
 
@@ -331,6 +333,7 @@ impl Drop for Waiter<'_> {
         }
         if queue.head == Some(self.queue.ticket) {
             queue.promote_next();
+            self.queue.watch(&mut queue);
         }
     }
 }
