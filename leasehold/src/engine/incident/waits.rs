@@ -10,6 +10,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use tokio::sync::Notify;
 
@@ -76,6 +77,15 @@ pub(in crate::engine) struct Wait<'a> {
     /// A long wait is normal for this call.
     is_standby: bool,
     has_succeeded: bool,
+}
+
+/// A call that consists of several waits.
+pub(in crate::engine) struct MeasuredWait(Arc<Waits>, (MetricLabel, Key));
+
+impl Drop for MeasuredWait {
+    fn drop(&mut self) {
+        self.0.state.lock().by_label.remove(&self.1);
+    }
 }
 
 impl State {
@@ -178,6 +188,19 @@ impl Waits {
             is_standby,
             has_succeeded: false,
         }
+    }
+
+    /// Shows a call with `label` in the gauge of the longest wait, whichever lock it waits for, if any.
+    pub(in crate::engine) fn measure(
+        self: &Arc<Self>,
+        label: MetricLabel,
+        waited: Duration,
+    ) -> MeasuredWait {
+        let state = &mut *self.state.lock();
+        let started = self.shared.clock.now().before(waited);
+        let key = (label, (started, state.next_number()));
+        state.by_label.extend(HAS_METRICS.then_some(key));
+        MeasuredWait(Arc::clone(self), key)
     }
 
     /// Records that a call has got the locks of `request`, and ends its `wait` if it had to wait.

@@ -243,8 +243,14 @@ impl MultiAcquisition {
     /// Runs rounds until all locks are held. When the caller's time is up, returns `false` if the
     /// last round found a lock busy, and otherwise that round's error.
     async fn run(&mut self) -> Result<bool, AcquireError> {
+        let mut _wait = None;
         loop {
             let first = &self.steps[self.blocked_on];
+            if self.failed_rounds > 0 {
+                let waited = self.clock.now().since(self.budget.started);
+                let label = first.request.settings.metric_label;
+                _wait = Some(first.engine.waits.measure(label, waited));
+            }
             let limit = match first.limit {
                 WaitLimit::Timeout(wait) => self.wait_limit(wait),
                 limit => limit,
