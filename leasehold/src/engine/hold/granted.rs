@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use tokio::sync::Notify;
 
+use super::quorum_loss::{QuorumLoss, report_loss};
 use crate::engine::context::shared::Shared;
 use crate::engine::context::stop::Stop;
 use crate::engine::spec::hold::HoldSpec;
@@ -57,6 +58,8 @@ struct State {
     stop: Option<Stop>,
     /// That work has reported that it is unfinished.
     is_interrupted: bool,
+    /// Exists once a RedLock's guard relies on the hold.
+    quorum: Option<Arc<QuorumLoss>>,
 }
 
 /// A state of a hold that a caller can wait for.
@@ -102,6 +105,7 @@ impl Hold {
             max_ttl: spec.term.ttl(),
             stop: None,
             is_interrupted: false,
+            quorum: None,
         });
         Arc::new(Self {
             spec,
@@ -134,6 +138,23 @@ impl Hold {
         self.state.lock().is_interrupted
     }
 
+    /// Makes the loss of this vote count toward that of its RedLock, even if it is lost already.
+    pub(in crate::engine) fn link(&self, quorum: &Arc<QuorumLoss>) {
+        let has_ended = {
+            let mut state = self.state.lock();
+            state.quorum = Some(Arc::clone(quorum));
+            !state.counted
+        };
+        if let Some(reason) = self.loss().filter(|_| has_ended) {
+            report_loss(&self.telemetry, &self.spec, Some(quorum), reason);
+        }
+    }
+
+    pub(in crate::engine) fn quorum(&self) -> Option<Arc<QuorumLoss>> {
+        let is_vote = self.spec.settings.is_vote;
+        is_vote.then(|| self.state.lock().quorum.clone())?
+    }
+
     /// Runs `change` at the current time, and reports the end of the hold if that is new.
     fn update<T>(&self, change: impl FnOnce(&mut State, Timestamp) -> T) -> T {
         let now = self.clock.now();
@@ -144,12 +165,13 @@ impl Hold {
         };
         let was_counted = std::mem::take(&mut state.counted);
         let was_notified = std::mem::replace(&mut state.end_notified, true);
+        let quorum = state.quorum.clone();
         // Unlock first, so that a slow tracing subscriber cannot stall a renewal.
         drop(state);
         if was_counted {
             self.report_end();
             if let End::Lost(reason) = end {
-                self.telemetry.lost(self.name(), self.id(), reason);
+                report_loss(&self.telemetry, &self.spec, quorum.as_deref(), reason);
             }
         }
         if !was_notified {

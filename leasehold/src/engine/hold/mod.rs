@@ -7,6 +7,7 @@ pub(super) mod holder_records;
 pub(super) mod lease_set;
 mod new_holds;
 pub(super) mod pending;
+pub(super) mod quorum_loss;
 pub(super) mod reentrancy;
 mod schedule;
 pub(super) mod scope;

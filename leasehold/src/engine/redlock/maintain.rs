@@ -16,9 +16,11 @@ use super::node::{Node, Nodes};
 use super::vote::{PendingVote, RoundSlot, Vote};
 use crate::engine::hold::Until;
 use crate::engine::hold::lease_set::LeaseSet;
+use crate::engine::hold::quorum_loss::QuorumLoss;
 use crate::engine::release::owned_hold::OwnedHold;
 use crate::engine::wait::quorum_lock::QuorumRelease;
 use crate::error::Answer;
+use crate::model::lease::LossReason;
 use crate::model::{Backoff, LeaseTerm, Timestamp, Token};
 use crate::sync::{Mutex, Runtime};
 
@@ -62,6 +64,7 @@ impl QuorumMember {
 pub(crate) struct QuorumHold {
     pub(super) nodes: Arc<Nodes>,
     leases: Arc<LeaseSet>,
+    loss: Arc<QuorumLoss>,
     token: Option<Token>,
     acquired_at: Timestamp,
     /// One member per node, or none once the lock has ended.
@@ -94,8 +97,11 @@ impl QuorumHold {
                 QuorumMember::Missing | QuorumMember::Quarantined(..) => {}
             }
         }
+        let loss = QuorumLoss::new(nodes.quorum(), counted.len());
+        counted.iter().for_each(|hold| hold.link(&loss));
         let lock = Arc::new(Self {
             nodes: Arc::clone(nodes),
+            loss,
             leases: LeaseSet::new(nodes.quorum(), counted),
             token,
             acquired_at: now,
@@ -136,22 +142,37 @@ impl QuorumHold {
             return vec![];
         }
         let _ = self.ended.set(());
+        // This reports an expiry that nothing has noticed yet, before the quarantined holds count.
+        self.leases.loss();
         let release = QuorumRelease::begin(&self.nodes.lock, self.nodes.quorum(), self.acquired_at);
         for held in members.iter().filter_map(QuorumMember::held) {
             let _ = held.hold().quorum_release.set(Arc::clone(&release));
         }
         let holds = members.into_iter().filter_map(|member| match member {
-            QuorumMember::Quarantined(held, _) | QuorumMember::Counted(held) => Some(held),
+            QuorumMember::Quarantined(held, _) => {
+                // A release that finds this hold shows that no rival has had this server's vote.
+                self.link(&held);
+                Some(held)
+            }
+            QuorumMember::Counted(held) => Some(held),
             QuorumMember::Missing | QuorumMember::Pending(..) => None,
         });
         holds.collect()
     }
 
+    fn link(&self, held: &OwnedHold) {
+        self.loss.add();
+        held.hold().link(&self.loss);
+    }
+
     /// Counts a hold toward the quorum, or releases it if the quorum is already lost.
     fn count(&self, held: OwnedHold) -> QuorumMember {
+        // In the other order, a loss in between could be reported although the set is still valid.
+        self.link(&held);
         if self.leases.add(held.hold()) {
             QuorumMember::Counted(held)
         } else {
+            held.hold().mark_lost(LossReason::NoMajority);
             QuorumMember::Missing
         }
     }

@@ -91,9 +91,10 @@ impl Node {
     pub(crate) fn new(
         index: usize,
         engine: &Arc<Engine>,
-        request: AcquireRequest,
+        mut request: AcquireRequest,
         max_ttl: Duration,
     ) -> Arc<Self> {
+        request.settings.is_vote = true;
         Arc::new(Self {
             index,
             engine: Arc::clone(engine),

@@ -5,6 +5,7 @@
 //! 3. [`Release::on_reply`] completes the hand-off, and decides whether the hold was lost.
 //! 4. [`Release::finish`] reports the outcome, and removes what else the hold has.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use tracing::Span;
@@ -12,6 +13,7 @@ use tracing::Span;
 use super::hand_off::HandOff;
 use crate::engine::context::shared::Shared;
 use crate::engine::hold::Hold;
+use crate::engine::hold::quorum_loss::{QuorumLoss, report_loss};
 use crate::engine::hold::slot::Releasing;
 use crate::engine::send::{custody, dispatch};
 use crate::engine::spec::hold::HoldSpec;
@@ -37,6 +39,7 @@ pub(in crate::engine) struct Release {
     by: ReleasedBy,
     target: Target,
     hand_off: Option<HandOff>,
+    quorum: Option<Arc<QuorumLoss>>,
     /// An earlier request may have freed the hold while its lease was valid.
     may_have_freed: AtomicBool,
     outcome: ReleaseOutcome,
@@ -66,6 +69,7 @@ impl Release {
         }
         Ok(Self {
             hand_off: HandOff::begin(engine, hold, now),
+            quorum: hold.quorum(),
             may_have_freed: hold.release_has_begun.swap(true, Ordering::Relaxed).into(),
             ..Self::new(
                 &engine.shared,
@@ -100,6 +104,7 @@ impl Release {
             by,
             target,
             hand_off: None,
+            quorum: None,
             may_have_freed: AtomicBool::new(false),
             outcome: ReleaseOutcome::Unconfirmed,
         }
@@ -180,11 +185,14 @@ impl Release {
             return Ok(());
         }
         self.outcome = ReleaseOutcome::Lost;
-        let reason = LossReason::NotInStore;
+        let reason = match self.quorum {
+            Some(_) => LossReason::NoMajority,
+            None => LossReason::NotInStore,
+        };
         // A guard is dropped, an outage delays its release, and the key expires. The lease has then
         // lasted for all of the work, and no caller gets an error.
         if self.by == ReleasedBy::Caller || self.lease_end(shared.clock.now()).is_some() {
-            shared.telemetry.lost(&spec.name, &spec.id, reason);
+            report_loss(&shared.telemetry, spec, self.quorum.as_deref(), reason);
         }
         Err(reason)
     }

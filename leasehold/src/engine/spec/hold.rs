@@ -25,6 +25,8 @@ pub(crate) struct HoldSettings {
     pub(crate) is_scratch: bool,
     /// The lock belongs to an election or a job, for which long waits and holds are normal.
     pub(crate) is_long_lived: bool,
+    /// The hold is one server's part of a RedLock, which outlasts the loss of a minority.
+    pub(crate) is_vote: bool,
     pub(crate) metric_label: MetricLabel,
 }
 
