@@ -1,5 +1,6 @@
 //! Scripted simulations, each for one behavior.
 
+mod calls;
 mod client_record;
 mod dead_connections;
 mod denied_wait;
@@ -17,6 +18,7 @@ mod replicas;
 mod semaphores;
 mod silent_release;
 mod single_flight;
+mod slow_callers;
 mod slow_links;
 mod stalled_callers;
 mod support;

@@ -1,145 +1,18 @@
 //! Calls whose futures are kept, but no longer polled.
 
-use std::any::Any;
 use std::future::poll_fn;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
-use std::task::Poll;
 use std::time::Duration;
 
 use futures_util::FutureExt;
-use futures_util::future::{BoxFuture, join_all, try_join_all};
+use futures_util::future::{join_all, try_join_all};
 use leasehold_sim::sim::time::{now, sleep, timeout};
-use leasehold_sim::{Client, Error, MultiLock, RedLock, Wire};
 
-use super::support::{App, millis, secs};
+use super::calls::{Call, Kind, Process, ROUND_TRIP, TTL, poll_once};
+use super::support::{millis, secs};
 use crate::world::link::Effect;
 use crate::world::runner::simulate;
-use crate::world::server::{DURABLE, Server};
-use crate::world::wire::Impairment;
-
-const TTL: Duration = secs(30);
-const ROUND_TRIP: Duration = millis(10);
-
-/// Releases the lock when it is dropped.
-type Guard = Box<dyn Any + Send>;
-type Call = BoxFuture<'static, Result<Option<Guard>, Error>>;
-
-/// The kinds of call that share a local queue.
-#[derive(Clone, Copy, Debug)]
-enum Kind {
-    Mutex,
-    Plain,
-    Reentrant,
-    Write,
-    PreferredWrite,
-    Permit,
-    Multi,
-    Candidate,
-    RedLock,
-    FencedRedLock,
-}
-
-impl Kind {
-    const ALL: [Self; 10] = [
-        Self::Mutex,
-        Self::Plain,
-        Self::Reentrant,
-        Self::Write,
-        Self::PreferredWrite,
-        Self::Permit,
-        Self::Multi,
-        Self::Candidate,
-        Self::RedLock,
-        Self::FencedRedLock,
-    ];
-}
-
-/// One client of each server.
-struct Process {
-    servers: Vec<Server>,
-    apps: Vec<App>,
-    _links: Vec<Impairment>,
-}
-
-impl Process {
-    /// Connects two processes to the same three servers.
-    async fn pair() -> (Self, Self) {
-        let servers = join_all((0..3).map(|_| Server::start(DURABLE))).await;
-        // A new server's votes count only after the longest lease.
-        sleep(TTL * 3).await;
-        (Self::connect(&servers).await, Self::connect(&servers).await)
-    }
-
-    async fn connect(servers: &[Server]) -> Self {
-        let mut apps = vec![];
-        for server in servers {
-            apps.push(App::connect(Client::builder(), &server.url()).await);
-        }
-        // The servers then issue different tokens, so a fenced RedLock needs a second round trip.
-        let delay =
-            |(app, extra): (&App, u64)| app.impair(Effect::Delay(ROUND_TRIP + millis(extra)));
-        let _links = apps.iter().zip(0..).map(delay).collect();
-        Self {
-            servers: servers.to_vec(),
-            apps,
-            _links,
-        }
-    }
-
-    fn client(&self) -> &Client {
-        &self.apps[0].client
-    }
-
-    fn call(&self, kind: Kind, name: &str, wait: Duration) -> Call {
-        macro_rules! call {
-            ($lock:expr, $method:ident $(, $argument:expr)?) => {{
-                let lock = $lock;
-                Box::pin(async move {
-                    let guard = lock.$method($($argument,)? wait).await?;
-                    Ok(guard.map(|guard| Box::new(guard) as Guard))
-                })
-            }};
-        }
-        let client = self.client();
-        let red_lock = || RedLock::new(self.apps.iter().map(|app| &app.client), name);
-        match kind {
-            Kind::Mutex => call!(client.mutex(name), try_lock_for),
-            Kind::Plain => call!(client.mutex(name).wire(Wire::Plain), try_lock_for),
-            Kind::Reentrant => call!(client.mutex(name).owner(&client.owner()), try_lock_for),
-            Kind::Write => call!(client.rw_lock(name), try_write_for),
-            Kind::PreferredWrite => call!(client.rw_lock(name).prefer_writers(), try_write_for),
-            Kind::Permit => call!(client.permit_semaphore(name).size(1), try_acquire_for),
-            Kind::Multi => {
-                // Fenced locks need a request each.
-                let members = [name.to_owned(), format!("{name}:2")];
-                let members = members.map(|name| client.mutex(&name).fenced());
-                call!(MultiLock::of(members), try_lock_for)
-            }
-            Kind::Candidate => call!(client.election(name), try_campaign_for, "me"),
-            Kind::RedLock => call!(red_lock(), try_lock_for),
-            Kind::FencedRedLock => call!(red_lock().fenced(), try_lock_for),
-        }
-    }
-
-    /// Acquires the lock, and fails if that takes longer than `limit`.
-    async fn acquire(&self, kind: Kind, name: &str, limit: Duration) -> Guard {
-        let guard = self.call(kind, name, limit).await.unwrap();
-        guard.unwrap_or_else(|| panic!("{name} is still busy after {limit:?}"))
-    }
-
-    /// Starts a call that waits for an hour, and stops polling it after `time`.
-    async fn stall(&self, kind: Kind, name: &str, time: Duration) -> Call {
-        let mut call = self.call(kind, name, secs(3600));
-        assert!(timeout(time, &mut call).await.is_none(), "{name}");
-        call
-    }
-}
-
-async fn poll_once(call: &mut (impl Future + Unpin)) {
-    let is_pending = poll_fn(|context| Poll::Ready(call.poll_unpin(context).is_pending()));
-    assert!(is_pending.await);
-}
 
 /// Checks that each call gets the lock once it is polled again.
 async fn resume(calls: Vec<Call>) {
@@ -374,73 +247,6 @@ fn live_waiters_keep_their_order_and_a_resumed_one_keeps_its_position() {
         drop(held);
         let served_at = try_join_all(calls).await.unwrap();
         assert!(served_at.is_sorted_by(|a, b| a < b), "{served_at:?}");
-    });
-}
-
-#[test]
-fn a_caller_that_is_only_slow_gets_a_contended_lock() {
-    simulate(async {
-        let (process, _) = Process::pair().await;
-        let mutex = process.client().mutex("x");
-        let _rival = process.apps[0].host.spawn(async move {
-            loop {
-                let _guard = mutex.lock().await.unwrap();
-                sleep(millis(20)).await;
-            }
-        });
-        let mut slow = process.call(Kind::Mutex, "x", secs(60));
-        let result = loop {
-            sleep(secs(1)).await;
-            if let Some(result) = (&mut slow).now_or_never() {
-                break result;
-            }
-        };
-        assert!(result.unwrap().is_some());
-    });
-}
-
-/// Polls `call` once after `offset`, and then once per `gap`. Returns whether it has got the lock.
-async fn poll_slowly(mut call: Call, offset: Duration, gap: Duration) -> bool {
-    sleep(offset).await;
-    loop {
-        match (&mut call).now_or_never() {
-            Some(result) => return result.unwrap().is_some(),
-            None => sleep(gap).await,
-        }
-    }
-}
-
-#[test]
-fn equally_slow_callers_do_not_keep_preempting_each_other() {
-    simulate(async {
-        let (process, _) = Process::pair().await;
-        let gap = secs(6);
-        let pairs = Kind::ALL.into_iter().flat_map(|kind| {
-            let process = &process;
-            [Duration::ZERO, gap / 2].map(|offset| async move {
-                let name = &format!("{kind:?}:{offset:?}");
-                drop(process.acquire(kind, name, secs(1)).await);
-                sleep(secs(1)).await;
-                let slow = |offset| poll_slowly(process.call(kind, name, secs(3600)), offset, gap);
-                let both = timeout(gap * 10, join_all([slow(Duration::ZERO), slow(offset)]));
-                assert_eq!(both.await, Some(vec![true; 2]), "{name}");
-            })
-        });
-        join_all(pairs).await;
-    });
-}
-
-#[test]
-fn a_slow_caller_takes_over_from_one_that_has_stalled() {
-    simulate(async {
-        let (process, other) = Process::pair().await;
-        for gap in [millis(250), secs(6)] {
-            let held = other.acquire(Kind::Mutex, "x", secs(1)).await;
-            let _stalled = process.stall(Kind::Mutex, "x", secs(1)).await;
-            drop(held);
-            let slow = poll_slowly(process.call(Kind::Mutex, "x", secs(3600)), secs(1), gap);
-            assert_eq!(timeout(secs(2) + gap * 5, slow).await, Some(true));
-        }
     });
 }
 
