@@ -52,6 +52,13 @@ impl Kind {
     ];
 }
 
+/// What ends a call that gets no lock.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Limit {
+    Wait(Duration),
+    Outage(Duration),
+}
+
 /// One client of each server.
 pub(super) struct Process {
     pub(super) servers: Vec<Server>,
@@ -89,11 +96,21 @@ impl Process {
     }
 
     pub(super) fn call(&self, kind: Kind, name: &str, wait: Duration) -> Call {
+        self.call_with(kind, name, Limit::Wait(wait))
+    }
+
+    pub(super) fn call_with(&self, kind: Kind, name: &str, limit: Limit) -> Call {
         macro_rules! call {
-            ($lock:expr, $method:ident $(, $argument:expr)?) => {{
+            ($lock:expr) => {
+                call!($lock, lock, try_lock_for)
+            };
+            ($lock:expr, $wait:ident, $try_for:ident $(, $argument:expr)?) => {{
                 let lock = $lock;
                 Box::pin(async move {
-                    let guard = lock.$method($($argument,)? wait).await?;
+                    let guard = match limit {
+                        Limit::Wait(wait) => lock.$try_for($($argument,)? wait).await?,
+                        Limit::Outage(time) => Some(lock.outage(time).$wait($($argument)?).await?),
+                    };
                     Ok(guard.map(|guard| Box::new(guard) as Guard))
                 })
             }};
@@ -101,21 +118,26 @@ impl Process {
         let client = self.client();
         let red_lock = || RedLock::new(self.apps.iter().map(|app| &app.client), name);
         match kind {
-            Kind::Mutex => call!(client.mutex(name), try_lock_for),
-            Kind::Plain => call!(client.mutex(name).wire(Wire::Plain), try_lock_for),
-            Kind::Reentrant => call!(client.mutex(name).owner(&client.owner()), try_lock_for),
-            Kind::Write => call!(client.rw_lock(name), try_write_for),
-            Kind::PreferredWrite => call!(client.rw_lock(name).prefer_writers(), try_write_for),
-            Kind::Permit => call!(client.permit_semaphore(name).size(1), try_acquire_for),
+            Kind::Mutex => call!(client.mutex(name)),
+            Kind::Plain => call!(client.mutex(name).wire(Wire::Plain)),
+            Kind::Reentrant => call!(client.mutex(name).owner(&client.owner())),
+            Kind::Write => call!(client.rw_lock(name), write, try_write_for),
+            Kind::PreferredWrite => {
+                call!(client.rw_lock(name).prefer_writers(), write, try_write_for)
+            }
+            Kind::Permit => {
+                let semaphore = client.permit_semaphore(name).size(1);
+                call!(semaphore, acquire, try_acquire_for)
+            }
             Kind::Multi => {
                 // Fenced locks need a request each.
                 let members = [name.to_owned(), format!("{name}:2")];
                 let members = members.map(|name| client.mutex(&name).fenced());
-                call!(MultiLock::of(members), try_lock_for)
+                call!(MultiLock::of(members))
             }
-            Kind::Candidate => call!(client.election(name), try_campaign_for, "me"),
-            Kind::RedLock => call!(red_lock(), try_lock_for),
-            Kind::FencedRedLock => call!(red_lock().fenced(), try_lock_for),
+            Kind::Candidate => call!(client.election(name), campaign, try_campaign_for, "me"),
+            Kind::RedLock => call!(red_lock()),
+            Kind::FencedRedLock => call!(red_lock().fenced()),
         }
     }
 
@@ -136,4 +158,19 @@ impl Process {
 pub(super) async fn poll_once(call: &mut (impl Future + Unpin)) {
     let is_pending = poll_fn(|context| Poll::Ready(call.poll_unpin(context).is_pending()));
     assert!(is_pending.await);
+}
+
+/// Polls `call` once after `offset`, and then once per `gap`.
+pub(super) async fn poll_slowly<F: Future + Unpin>(
+    mut call: F,
+    offset: Duration,
+    gap: Duration,
+) -> F::Output {
+    sleep(offset).await;
+    loop {
+        match (&mut call).now_or_never() {
+            Some(result) => return result,
+            None => sleep(gap).await,
+        }
+    }
 }

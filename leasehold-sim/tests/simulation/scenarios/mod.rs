@@ -11,6 +11,7 @@ mod master;
 mod memory;
 mod multi_locks;
 mod one_connection;
+mod outages;
 mod overload;
 mod owners;
 mod red_lock;

@@ -309,7 +309,7 @@ fn a_sibling_that_stalls_again_and_again_delays_a_call_for_a_bounded_time() {
         let mut stalling = pin!(mutex.lock());
         for _ in 0..12 {
             assert!(stalling.as_mut().now_or_never().is_none());
-            let result = timeout(secs(7), mutex.try_lock()).await;
+            let result = timeout(secs(21), mutex.try_lock()).await;
             assert!(matches!(result, Some(Ok(Some(_)))), "{result:?}");
         }
         drop(stalling.await.unwrap());

@@ -5,7 +5,7 @@ use std::future::pending;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use leasehold::{Client, Memory, RedLock};
+use leasehold::{Client, Memory, MultiLock, RedLock};
 use leasehold_test::{isolated_async, spawn};
 use tokio::time::{sleep, timeout};
 
@@ -420,6 +420,25 @@ async fn a_multi_lock_does_not_blame_a_member_that_was_only_briefly_busy() {
             Vec::from_iter(capture.traces.values("long_wait", "lock")),
             ["a"]
         );
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_wait_of_a_multi_lock_continues_from_one_member_to_the_next() {
+    isolated_async(async {
+        let (capture, holder, client) = setup().await;
+        // Each of the two members needs a request of its own, and one of them is always held.
+        let names = ["a", "b"];
+        let multi = MultiLock::of(names.map(|name| client.mutex(name).fenced()));
+        let mut held = holder.mutex("a").lock().await.unwrap();
+        let _waiter = spawn(async move { multi.lock().await.map(drop) });
+        for turn in 1..=6 {
+            sleep(SECOND * 20).await;
+            assert_gauge(&capture, LONGEST_WAIT, &[], f64::from(turn) * 20.0);
+            let next = holder.mutex(names[usize::from(turn % 2 == 1)]);
+            drop(std::mem::replace(&mut held, next.lock().await.unwrap()));
+        }
     })
     .await;
 }

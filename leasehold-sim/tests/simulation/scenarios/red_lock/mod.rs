@@ -1,6 +1,7 @@
 //! Acquires of a RedLock whose servers fail, are slow or disagree.
 
 mod fencing;
+mod losses;
 mod missing_keys;
 mod own_release;
 mod progress;

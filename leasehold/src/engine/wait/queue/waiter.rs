@@ -9,6 +9,7 @@ use super::outage::{Outage, Verdict};
 use super::state::{HeadRequest, HeadState, Queue, Queued, Ticket};
 use super::{Membership, QueueKey};
 use crate::engine::send::budget::Budget;
+use crate::engine::stall::STALL_TIME;
 use crate::engine::wait::subscriptions::Subscription;
 use crate::error::{Error, Result};
 use crate::model::Timestamp;
@@ -153,7 +154,16 @@ impl Waiter<'_> {
                     }
                 }
             };
-            clock.timeout_at(until, failed.changed()).await;
+            let overdue = async {
+                clock.sleep_until(until).await;
+                // That call's timer has fired together with this one, however late both are.
+                clock.sleep(STALL_TIME).await;
+            };
+            tokio::select! {
+                biased;
+                _ = failed.changed() => {}
+                () = overdue => {}
+            }
         }
     }
 
