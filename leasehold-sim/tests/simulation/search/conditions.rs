@@ -153,7 +153,12 @@ impl Conditions {
                     || !self.is_usable(plan)
                     || request > lead.min(MAX_FAIR_ROUND_TRIP).min(plan.ttl / 2)
             }
-            AnomalyKind::Blocked => is_disrupted || self.is_slow(),
+            AnomalyKind::Blocked | AnomalyKind::Starved => is_disrupted || self.is_slow(),
+            // The key can still be removed, or expire, before the release arrives.
+            AnomalyKind::FalseLoss => {
+                let may_delay = self.others.iter().any(|fault| *fault != Fault::Deletion);
+                anomaly.since < anomaly.at && (self.may_lose_keys || may_delay || self.is_slow())
+            }
             AnomalyKind::KeptDead => self.has_any(&[Fault::Block, Fault::Pause]),
             AnomalyKind::Unbounded => false,
         }

@@ -3,18 +3,19 @@
 use std::convert::Infallible;
 use std::time::Duration;
 
+use leasehold_sim::sim::Host;
 use leasehold_sim::sim::time::{now, sleep, timeout};
 use leasehold_sim::{Client, Result, RunOutcome};
 use leasehold_test::history::EventKind;
 
 use super::draw::any_scale;
-use super::journal::{AnomalyKind, Call, report};
+use super::journal::{self, AnomalyKind, Call, report};
 use super::locks::{self, Method, PERMITS, watch_lease};
-use super::owners;
 use super::plan::{Lock, Work};
 use super::progress::MAX_TAKEOVERS;
-use super::stalls::{self, Caller, SAMPLE_INTERVAL};
+use super::stalls::{self, Caller, SAMPLE_INTERVAL, Stall};
 use super::worker::{Worker, attempt_for};
+use super::{owners, slow_callers};
 
 const SEMAPHORE_SIZE: u32 = 3;
 /// More than a run counts down.
@@ -28,6 +29,7 @@ pub(super) fn name(work: Work) -> String {
         Work::Conversions => locks::name(Lock::ReadWrite),
         Work::Job | Work::Queries => format!("lock:{work:?}"),
         Work::Semaphore | Work::Latch | Work::Counter => format!("count:{work:?}"),
+        Work::SlowCaller => slow_callers::PREFIX.to_owned(),
         Work::SharedOwner | Work::Upgrades => owners::PREFIX.to_owned(),
     }
 }
@@ -125,11 +127,26 @@ async fn watch_permits(worker: &Worker, call: &Call) -> Infallible {
         let servers = worker.shared.deployment.servers();
         if !servers.into_iter().any(has_permits) {
             since = now();
-        } else if now() > since + MAX_TAKEOVERS + SAMPLE_INTERVAL {
+        } else if now() > since + MAX_TAKEOVERS + SAMPLE_INTERVAL + earned_waits(call, since) {
             call.report(AnomalyKind::Blocked, "does not take a permit");
             since = now();
         }
     }
+}
+
+/// Returns how long `call` may have had to wait for the slow callers of its host, from `since` on.
+fn earned_waits(call: &Call, since: Duration) -> Duration {
+    let is_ahead = |stall: &&Stall| {
+        stall.host == Host::current() && stall.lock == call.locks[0] && since < stall.end
+    };
+    journal::read(|journal| {
+        journal
+            .stalls
+            .iter()
+            .filter(is_ahead)
+            .map(Stall::earned_wait)
+            .sum()
+    })
 }
 
 pub(super) async fn count_down(worker: &Worker) {

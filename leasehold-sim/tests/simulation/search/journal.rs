@@ -2,6 +2,7 @@
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 use std::time::Duration;
 
 use leasehold_sim::sim::Host;
@@ -9,6 +10,8 @@ use leasehold_sim::sim::time::now;
 use leasehold_test::history::event::nanos;
 use leasehold_test::history::{Event, EventKind, KILLED};
 
+use super::limits::Wait;
+use super::losses::Kept;
 use super::stalls::{Role, Sighting, Stall};
 use crate::world::link::Effect;
 use crate::world::marker::Era;
@@ -34,6 +37,10 @@ pub(super) struct Journal {
     pub(super) sightings: Vec<Sighting>,
     /// The roles of the calls on a read-write lock.
     pub(super) roles: BTreeMap<u64, Role>,
+    /// The times in which the store has accepted no write of any client.
+    pub(super) blackouts: Vec<Range<Duration>>,
+    pub(super) waits: Vec<Wait>,
+    pub(super) kept: Vec<Kept>,
     calls: u64,
 }
 
@@ -127,6 +134,10 @@ pub(super) enum AnomalyKind {
     Overtaken(Duration),
     /// A call has kept waiting for a semaphore that had permits.
     Blocked,
+    /// A slow caller has not got a mutex for which only its own client contends.
+    Starved,
+    /// The library has reported the loss of a hold that was valid and stored when its release began.
+    FalseLoss,
     /// A client keeps a connection that has stopped replying.
     KeptDead,
     /// A client has closed a command connection. `had_spare` if it had a second one.

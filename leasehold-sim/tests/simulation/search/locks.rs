@@ -8,12 +8,13 @@ use leasehold_sim::guard::{Guard, Side};
 use leasehold_sim::sim::Host;
 use leasehold_sim::sim::time::{now, sleep, timeout};
 use leasehold_sim::testing::deadline;
-use leasehold_sim::{Error, Lease, LeaseState, Loss, RedLock, Result};
+use leasehold_sim::{Error, HoldId, Lease, LeaseState, Loss, RedLock, Result};
 use leasehold_test::history::EventKind;
 use leasehold_test::history::event::{ANY, nanos};
 
 use super::draw::{any_scale, one_in, some_of};
 use super::journal::{AnomalyKind, Call, report};
+use super::losses;
 use super::plan::{Lock, Plan, Rhythm};
 use super::stalls::{Caller, Role};
 use super::worker::Worker;
@@ -43,6 +44,8 @@ impl Method {
 /// A guard of any kind.
 pub(super) struct Held {
     lease: Lease,
+    /// The hold IDs at the time of the grant, if the guard reveals them.
+    ids: Vec<HoldId>,
     max_holders: u64,
     /// The lease is not renewed.
     is_fixed: bool,
@@ -53,6 +56,7 @@ pub(super) struct Held {
 impl Held {
     fn exclusive(lease: Lease, release: impl Future<Output = Result<()>> + Send + 'static) -> Self {
         Self {
+            ids: Vec::from_iter(lease.hold_id().cloned()),
             lease,
             max_holders: 1,
             is_fixed: false,
@@ -189,7 +193,10 @@ async fn acquire_any(caller: &Caller<'_>, lock: Lock) -> Result<Option<Held>> {
                 .longest_lease(worker.plan().longest_ttl())
                 .wire(wire);
             let guard = acquire!(caller, if is_fenced { lock.fenced() } else { lock });
-            Held::exclusive(guard.lease(), guard.release())
+            Held {
+                ids: guard.hold_ids(),
+                ..Held::exclusive(guard.lease(), guard.release())
+            }
         }
     };
     Ok(Some(held))
@@ -339,6 +346,7 @@ async fn increment_value(caller: &Caller<'_>) -> Result<Option<Held>> {
 pub(super) async fn hold(worker: &Worker, lock: Lock, call: &Call, held: Held) {
     let Held {
         lease,
+        ids,
         max_holders,
         is_fixed,
         release,
@@ -387,6 +395,9 @@ pub(super) async fn hold(worker: &Worker, lock: Lock, call: &Call, held: Held) {
     call.record(&EventKind::Releasing {
         until: nanos(deadline(&lease)),
     });
+    if lease.loss().is_none() {
+        losses::record_if_stored(worker, lock, call, ids);
+    }
     if lease.loss().is_some() && (is_fixed || lock == Lock::Multi) {
         // Waiters must not depend on the holder of a lost lock dropping its guard.
         std::mem::forget(release);

@@ -9,7 +9,9 @@ mod environment;
 mod grace;
 mod grace_plan;
 mod journal;
+mod limits;
 mod locks;
+mod losses;
 mod monitor;
 mod nemesis;
 mod oracles;
@@ -17,6 +19,8 @@ mod owners;
 mod plan;
 mod progress;
 mod run;
+mod slow_callers;
+mod slow_plan;
 mod stalls;
 mod upgrades;
 mod worker;
@@ -51,6 +55,14 @@ fn no_owner_finds_its_own_lock_busy() {
     let simulation = Simulation::new(|seed| run::run(Plan::with_shared_owners(seed)));
     run_seeds(&simulation, DEFAULT_SEEDS / 2, 1, |seed| {
         format!("{:?}", Plan::topology_with_owners(seed))
+    });
+}
+
+#[test]
+fn no_slow_caller_starves_or_outlasts_an_outage() {
+    let simulation = Simulation::new(|seed| run::run(slow_plan::new(seed)));
+    run_seeds(&simulation, DEFAULT_SEEDS / 2, 2, |seed| {
+        format!("{:?}", Plan::topology(seed))
     });
 }
 

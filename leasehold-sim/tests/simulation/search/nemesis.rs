@@ -8,7 +8,8 @@ use leasehold_sim::sim::Host;
 use leasehold_sim::sim::time::{now, sleep, timeout};
 
 use super::draw::{any_scale, one_in, one_of, some_of, up_to};
-use super::journal::{ActiveFault, Fault, record_deletion};
+use super::journal::{self, ActiveFault, Fault, record_deletion};
+use super::limits::OUTAGE_LIMIT;
 use super::plan::{ClientFault, Lock, Plan, Rhythm, ServerFault};
 use super::worker::{Shared, next_round};
 use super::{counts, crowd, grace, locks};
@@ -20,6 +21,7 @@ use crate::world::trap::{Point, Trap};
 use crate::world::{ConnectionInfo, wire};
 
 const MAX_REFUSAL: Duration = Duration::from_millis(400);
+const MAX_BLACKOUT: Duration = OUTAGE_LIMIT.saturating_mul(3);
 
 /// Returns once the last fault has ended.
 pub(super) async fn run(shared: &Shared) {
@@ -144,6 +146,7 @@ async fn disturb_client(shared: &Shared, fault: ClientFault, length: Duration) {
             let _fault = (begin(Fault::Pause), host.pause());
             sleep(length).await;
         }
+        ClientFault::Stutter => stutter(plan, &hosts, length).await,
         ClientFault::Kill => {
             let _fault = begin(Fault::Kill);
             wire::kill(host);
@@ -152,6 +155,18 @@ async fn disturb_client(shared: &Shared, fault: ClientFault, length: Duration) {
                 .hosts
                 .send_modify(|hosts| hosts[position] = Host::start());
         }
+    }
+}
+
+/// Continues after `length` for as long as an outage that has begun by then can last.
+async fn stutter(plan: &Plan, hosts: &[Host], length: Duration) {
+    let _fault = ActiveFault::begin(Fault::Block, None);
+    let end = now() + length + MAX_BLACKOUT;
+    while now() < end {
+        let blocks = Vec::from_iter(hosts.iter().map(|host| host.block()));
+        sleep(plan.stutter).await;
+        drop(blocks);
+        sleep(Duration::from_millis(1)).await;
     }
 }
 
@@ -232,9 +247,12 @@ async fn disturb_servers(shared: &Shared, fault: ServerFault, length: Duration) 
         ServerFault::FlushScripts => return master.query(&["SCRIPT", "FLUSH"]).await,
         ServerFault::FlushAll => return master.query(&["FLUSHALL"]).await,
         ServerFault::DeleteKeys => return delete_keys(plan, master).await,
-        ServerFault::RefuseWrites => return refuse_writes(master).await,
+        ServerFault::RefuseWrites => {
+            return refuse_writes(&[master], any_scale(MAX_REFUSAL, 4)).await;
+        }
         ServerFault::Pause => return pause(shared, master, replica, length).await,
         ServerFault::CutOffMaster => cut_off_master(shared, master, replica.unwrap(), length).await,
+        ServerFault::Blackout => black_out(shared).await,
         ServerFault::Restart => restart(shared, master, length).await,
         ServerFault::Failover => {
             // The replica misses the master's last writes.
@@ -305,14 +323,39 @@ async fn cut_off_master(shared: &Shared, master: Server, replica: Server, length
     sleep(length + shared.plan.grace() * fastrand::u32(..2)).await;
 }
 
-async fn refuse_writes(master: Server) {
+async fn refuse_writes(servers: &[Server], length: Duration) {
     let require = async |replicas| {
-        let command = ["CONFIG", "SET", "min-replicas-to-write", replicas];
-        master.query::<()>(&command).await;
+        for server in servers {
+            server.set_config("min-replicas-to-write", replicas).await;
+        }
     };
     require("9").await;
-    sleep(any_scale(MAX_REFUSAL, 4)).await;
+    sleep(length).await;
     require("0").await;
+}
+
+/// Makes all servers refuse writes, drop all packets of clients, or refuse connections.
+async fn black_out(shared: &Shared) {
+    let (plan, servers) = (&shared.plan, shared.deployment.servers());
+    let (start, length) = (now(), MAX_BLACKOUT - up_to(OUTAGE_LIMIT));
+    match fastrand::u8(..3) {
+        0 => refuse_writes(&servers, length).await,
+        1 if plan.is_durable => {
+            servers.iter().for_each(|server| server.kill());
+            sleep(length).await;
+            servers.iter().for_each(|server| server.launch(&[]));
+        }
+        _ => {
+            let silence = |host: &Host| wire::impair(Scope::Host(*host), Effect::Silence);
+            let _links = Vec::from_iter(shared.hosts.borrow().iter().map(silence));
+            sleep(length).await;
+        }
+    }
+    journal::write(|journal| journal.blackouts.push(start..start + length));
+    if plan.topology == Topology::RedLock {
+        // A server that has restarted does not count toward the quorum until then.
+        sleep(plan.longest_ttl()).await;
+    }
 }
 
 /// Makes `host` dial its master's address again, while its main connection stays open.
@@ -387,7 +430,7 @@ fn consequence(plan: &Plan, fault: ServerFault) -> Fault {
         (ServerFault::FlushScripts, _) => Fault::FlushScripts,
         (ServerFault::FlushAll, _) => Fault::Flush,
         (ServerFault::Migration, _) => Fault::Migration,
-        (ServerFault::RefuseWrites, _) => Fault::Outage,
+        (ServerFault::RefuseWrites | ServerFault::Blackout, _) => Fault::Outage,
         (ServerFault::Restart, _) if plan.is_durable => Fault::Outage,
         (ServerFault::Pause, Topology::RedLock) | (ServerFault::LastingOutage, _) => {
             Fault::Minority

@@ -12,7 +12,7 @@ use super::journal::{Anomaly, AnomalyKind, Fault, Injected, Journal};
 use super::plan::{Lock, Plan};
 use super::progress::{MAX_TAKEOVERS, Progress};
 use super::stalls::WAITER_TTL;
-use super::{grace, locks};
+use super::{grace, limits, locks, losses};
 
 /// Of two calls that start within this time, either may reach the server first.
 const CONCURRENT: Duration = Duration::from_millis(20);
@@ -33,6 +33,7 @@ pub(super) struct Oracles<'a> {
 impl Oracles<'_> {
     pub(super) fn violations(&self) -> Vec<String> {
         let mut violations = grace::repeated_eras(&self.journal);
+        violations.extend(limits::overdue_calls(self.plan, &self.journal));
         let mut check = |name: &str, checker: Checker, history: &History| {
             violations.extend(
                 checker(history)
@@ -79,6 +80,7 @@ impl Oracles<'_> {
             .anomalies
             .iter()
             .chain(&self.overtaken_waiters())
+            .chain(&losses::false_losses(&self.journal))
         {
             let Anomaly {
                 kind,

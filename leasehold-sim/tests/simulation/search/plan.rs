@@ -54,6 +54,8 @@ pub(super) struct Plan {
     pub(super) client_faults: Vec<ClientFault>,
     /// A fault of a client lasts until the end, so that no other one can excuse its effects.
     pub(super) is_sustained: bool,
+    /// The setting of [`ClientFault::Stutter`].
+    pub(super) stutter: Duration,
     pub(super) server_faults: Vec<ServerFault>,
 }
 
@@ -86,6 +88,8 @@ pub(super) enum Work {
     Upgrades,
     /// Downgrades, reads and re-entries of a writer that has held its lock for a while.
     Conversions,
+    /// A call that is polled at a fixed pace, beside rivals in its own client.
+    SlowCaller,
     Job,
     Semaphore,
     Latch,
@@ -124,6 +128,8 @@ pub(super) enum ClientFault {
     Block,
     Pause,
     Kill,
+    /// The runtime of each host is blocked again and again, and runs only briefly in between.
+    Stutter,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -144,6 +150,8 @@ pub(crate) enum ServerFault {
     CutOffMaster,
     /// A minority of a RedLock's servers fails for so long that the checkers expect progress.
     LastingOutage,
+    /// No server accepts a write of any client, for longer than the outage limit.
+    Blackout,
 }
 
 const TOPOLOGIES: [Topology; 6] = [
@@ -155,7 +163,7 @@ const TOPOLOGIES: [Topology; 6] = [
     Topology::Cluster,
 ];
 
-const WORK: [Work; 14] = [
+pub(super) const WORK: [Work; 14] = [
     Work::Lock(Lock::Mutex),
     Work::Lock(Lock::Private),
     Work::Lock(Lock::Reentrant),
@@ -448,6 +456,7 @@ impl Plan {
             has_long_names: false,
             client_faults: some_of(&CLIENT_FAULTS, one_of(&[0, 1, 1, 1, 1, 2, 3, 11])),
             is_sustained: false,
+            stutter: Duration::ZERO,
             server_faults: some_of(&server_faults(topology), one_of(&[0, 0, 1, 1, 6])),
         }
     }

@@ -15,7 +15,7 @@ use super::plan::Lock;
 use super::stalls::{Obstacle, Role, SAMPLE_INTERVAL, Sighting, Stall};
 
 /// How long a client may take to preempt one stalled call.
-const TAKEOVER: Duration = Duration::from_millis(1200);
+pub(super) const TAKEOVER: Duration = Duration::from_millis(1200);
 /// How long a lock may be free while a call waits behind up to ten stalled ones.
 pub(super) const MAX_TAKEOVERS: Duration = Duration::from_secs(5);
 
@@ -26,6 +26,8 @@ struct Group {
     role: Role,
     /// The slack for the stalled calls that shared the local queue during each wait.
     takeovers: Duration,
+    /// The further time that those calls had earned by being slow before.
+    earned: Duration,
 }
 
 pub(super) struct Progress<'a> {
@@ -61,7 +63,7 @@ impl Progress<'_> {
         stall.lock == self.lock || (self.is(Lock::Multi) && stall.lock.starts_with(self.lock))
     }
 
-    fn stalls(&self) -> impl Iterator<Item = &Stall> {
+    fn stalls(&self) -> impl Iterator<Item = &Stall> + Clone {
         let stalls = self.journal.stalls.iter();
         stalls.filter(|stall| self.concerns(stall))
     }
@@ -93,7 +95,8 @@ impl Progress<'_> {
                 let group = Group {
                     host: event.by.clone(),
                     role,
-                    takeovers: MAX_TAKEOVERS.min(ahead.map(|_| TAKEOVER).sum()),
+                    takeovers: MAX_TAKEOVERS.min(ahead.clone().map(|_| TAKEOVER).sum()),
+                    earned: ahead.map(Stall::earned_wait).sum(),
                 };
                 groups.entry(group).or_default().insert(event.op);
             }
@@ -110,7 +113,7 @@ impl Progress<'_> {
         for event in &mut events {
             if let EventKind::Run { slack, .. } = &mut event.what {
                 let limit = nanos(MAX_TAKEOVERS).max(*slack);
-                *slack = (*slack + nanos(group.takeovers)).min(limit);
+                *slack = (*slack + nanos(group.takeovers)).min(limit) + nanos(group.earned);
             }
         }
         events

@@ -16,7 +16,9 @@ use super::journal::{self, AnomalyKind, Call};
 use super::oracles::Oracles;
 use super::plan::{Lock, Plan, Rhythm, ServerFault, Work};
 use super::worker::{Shared, Worker};
-use super::{conversions, counts, crowd, grace, locks, monitor, nemesis, owners, upgrades};
+use super::{
+    conversions, counts, crowd, grace, locks, monitor, nemesis, owners, slow_callers, upgrades,
+};
 use crate::world::deployment::{Deployment, Topology};
 use crate::world::runner::fail;
 use crate::world::server::DURABLE;
@@ -195,6 +197,7 @@ async fn repeat(worker: Worker, work: Work) {
             }
             Work::Upgrades => upgrades::cycle(&worker, &worker.client().owner()).await,
             Work::Conversions => conversions::cycle(&worker).await,
+            Work::SlowCaller => slow_callers::cycle(&worker).await,
             Work::Job => counts::run_job(&worker).await,
             Work::Semaphore => counts::use_semaphore(&worker).await,
             Work::Latch => counts::count_down(&worker).await,

@@ -16,7 +16,8 @@ use leasehold_test::history::EventKind;
 use redis::FromRedisValue;
 
 use super::draw::{any_scale, one_in, one_of};
-use super::journal::{self, Call};
+use super::journal::{self, Call, Fault};
+use super::limits::ActiveWait;
 use super::locks::Method;
 use super::plan::Lock;
 use super::worker::Worker;
@@ -33,7 +34,8 @@ const MAX_INTENT: Duration = Duration::from_secs(10);
 const PROBE_TIME: Duration = Duration::from_millis(300);
 /// Longer than every TTL and the outage timeout.
 const MAX_STALL: Duration = Duration::from_secs(64);
-/// The patience of a call stays below a second with this many preemptions.
+/// The longest time for which others wait for a caller that has come back after a preemption.
+const MAX_PATIENCE: Duration = Duration::from_secs(10);
 const MAX_STALLS_PER_CALL: u32 = 3;
 /// A grant belongs to one of the calls that stall within this time of its first sighting.
 const SIMULTANEOUS: Duration = Duration::from_millis(10);
@@ -57,6 +59,16 @@ pub(super) struct Stall {
     pub(super) may_wait: bool,
     pub(super) start: Duration,
     pub(super) end: Duration,
+    /// The longest time for which the call may have gone without a poll before.
+    earlier_gap: Duration,
+}
+
+impl Stall {
+    /// Returns how long the other waiters of its client may have to wait because the caller was slow before.
+    pub(super) fn earned_wait(&self) -> Duration {
+        let patience = self.earlier_gap.saturating_mul(2).min(MAX_PATIENCE);
+        patience.min(self.end - self.start)
+    }
 }
 
 /// Something in the store that can keep a waiter from its lock.
@@ -132,6 +144,7 @@ impl<'a> Caller<'a> {
 
     /// Awaits one call of the library, and stalls after random numbers of polls.
     pub(super) async fn poll<T>(&self, future: impl Future<Output = T>) -> T {
+        let _wait = ActiveWait::begin(self.call, self.method, Duration::ZERO);
         let mut future = pin!(future);
         for _ in 0..self.stalls {
             let mut polls = one_of(&[1, 1, 2, 2, 3, 3, 4, 5, 6, 8, 12]);
@@ -252,6 +265,7 @@ impl ActiveStall {
             },
             start,
             end: Duration::MAX,
+            earlier_gap: longest_gap(call),
         };
         note!("{} {} [{}] stalls", stall.host, stall.lock, stall.op);
         journal::write(|journal| {
@@ -286,6 +300,22 @@ impl Drop for ActiveStall {
     }
 }
 
+/// Returns the longest time for which `call` may not have been polled so far.
+fn longest_gap(call: &Call) -> Duration {
+    journal::read(|journal| {
+        // A call that such a fault has delayed may have been idle since its start.
+        let was_delayed = journal.faults.iter().any(|injected| {
+            matches!(injected.fault, Fault::Block | Fault::Pause)
+                && injected.host.is_none_or(|host| host == Host::current())
+                && (injected.host.is_none() || injected.end >= call.started)
+        });
+        let stalls = journal.stalls.iter().filter(|stall| stall.op == call.op);
+        let gaps = stalls.map(|stall| stall.end - stall.start);
+        let idle = was_delayed.then(|| now() - call.started);
+        gaps.chain(idle).max().unwrap_or_default()
+    })
+}
+
 /// Returns `true` if `grant` was sighted by a stall that began well before `start`, and still lasts.
 fn belongs_to_earlier_stall(grant: &Entry, start: Duration) -> bool {
     journal::read(|journal| {
@@ -318,7 +348,7 @@ fn entries(server: Server, command: &[&str]) -> Vec<Entry> {
     ids.into_iter().map(entry).collect()
 }
 
-fn holders(lock: Lock, server: Server, name: &str) -> Vec<Entry> {
+pub(super) fn holders(lock: Lock, server: Server, name: &str) -> Vec<Entry> {
     let mut holders = if lock == Lock::Permits {
         // An expired permit stays in the set until the next acquire.
         let (key, time) = (format!("{{{name}}}:timeout"), START + now());

@@ -4,9 +4,11 @@
 //! `TIMELINE=bytes` adds what they send.
 
 use std::cell::RefCell;
+use std::collections::BTreeMap;
 use std::fmt::{self, Write};
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::LazyLock;
+use std::time::Duration;
 
 use leasehold_sim::sim::Host;
 use leasehold_sim::sim::socket::ConnectionId;
@@ -32,7 +34,8 @@ static LEVEL: LazyLock<String> = LazyLock::new(|| {
 
 thread_local! {
     static DIGEST: RefCell<DefaultHasher> = RefCell::default();
- static WARNINGS: RefCell<Vec<String>> = RefCell::default();
+    static WARNINGS: RefCell<Vec<String>> = RefCell::default();
+    static LOSSES: RefCell<BTreeMap<String, Duration>> = RefCell::default();
 }
 
 pub(crate) fn is_enabled() -> bool {
@@ -91,6 +94,11 @@ pub(crate) fn count_warnings(text: &str) -> usize {
     WARNINGS.with_borrow(|warnings| warnings.iter().filter(|line| line.contains(text)).count())
 }
 
+/// Returns when each `lost` event was emitted, by its hold ID.
+pub(crate) fn reported_losses() -> BTreeMap<String, Duration> {
+    LOSSES.with_borrow(Clone::clone)
+}
+
 /// Adds the library's log to the timeline.
 pub(super) struct LibraryLog;
 
@@ -106,6 +114,11 @@ impl Subscriber for LibraryLog {
             write!(fields, " {field}={value:?}").unwrap();
         });
         note!("{} {}{fields}", Host::current(), event.metadata().level());
+        if fields.contains(r#" event="lost""#) {
+            let (_, rest) = fields.split_once(r#" hold=""#).unwrap();
+            let (hold, _) = rest.split_once('"').unwrap();
+            LOSSES.with_borrow_mut(|losses| losses.insert(hold.to_owned(), peek()));
+        }
         if *event.metadata().level() == Level::WARN {
             WARNINGS.with_borrow_mut(|warnings| warnings.push(fields));
         }
