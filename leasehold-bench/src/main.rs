@@ -8,6 +8,7 @@ mod cores;
 mod counts;
 mod figures;
 mod hand_over;
+mod idle;
 #[cfg(feature = "masters")]
 mod majority;
 #[cfg(feature = "masters")]
@@ -114,7 +115,7 @@ enum What {
         #[arg(long, default_value = "target/dist/leasehold")]
         cli: PathBuf,
     },
-    /// Run waiters, stores, hand-over, queue and readers.
+    /// Run waiters, stores, hand-over, queue, readers and idle.
     All {
         /// Replace the "Single server" section of this Markdown file with the results.
         #[arg(long)]
@@ -148,6 +149,8 @@ enum What {
     },
     /// Measure the cost of 10,000 tasks waiting for one lock.
     Waiters,
+    /// Measure the CPU time of tasks that wait for 1,000 locks.
+    Idle,
     /// Measure uncontended locks on each store, with one task and with 256.
     Stores,
     /// Measure lock hand-off latency between two processes.
@@ -301,7 +304,8 @@ async fn run_scenarios(what: &What, run: &Run, report: &mut Report) -> Result<()
             stores::measure(run, report).await?;
             hand_over::measure(run, report).await?;
             queue::measure(run, report).await?;
-            readers::measure(run, report).await
+            readers::measure(run, report).await?;
+            idle::measure(run, report).await
         }
         #[cfg(feature = "rivals")]
         What::Contended { drivers } => {
@@ -310,6 +314,7 @@ async fn run_scenarios(what: &What, run: &Run, report: &mut Report) -> Result<()
             beside::measure_targets(run, report, drivers).await
         }
         What::Waiters => waiters::measure(run, report).await,
+        What::Idle => idle::measure(run, report).await,
         What::Stores => stores::measure(run, report).await,
         What::HandOver => hand_over::measure(run, report).await,
         What::Queue => queue::measure(run, report).await,
