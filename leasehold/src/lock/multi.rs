@@ -138,6 +138,9 @@ impl MultiLock {
 
     /// Tries to acquire all locks without waiting. Returns `None` if any of them is busy.
     ///
+    /// The members are tried concurrently, so a call that fails can briefly hold any of the free ones,
+    /// including those after the busy one in name order. Other callers may then find those busy.
+    ///
     /// Always match on the `Option`: `let Some(guard) = lock.try_lock().await? else {..};`.
     ///
     /// # Errors
