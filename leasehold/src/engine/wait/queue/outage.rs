@@ -29,7 +29,7 @@ pub(super) struct Outage {
 pub(super) enum Verdict {
     Fail,
     Recheck,
-    /// Another call's request is pending. That call may stall too, so it has only until this time.
+    /// Another call's request from this time is pending.
     Await(watch::Receiver<()>, Timestamp),
 }
 
@@ -54,19 +54,20 @@ impl Outage {
         self.failed.send_replace(());
     }
 
-    /// Decides for a waiter whose `limit` has passed. The head has last stalled at `stalled_at`.
+    /// Decides for a waiter whose limit has passed. The head has last stalled at `stalled_at`, but a
+    /// request that was sent at or after `fresh_from` is recent enough in any case.
     pub(super) fn judge(
         &mut self,
-        limit: Timestamp,
+        fresh_from: Timestamp,
         stalled_at: Option<Timestamp>,
         now: Timestamp,
     ) -> Verdict {
-        if self.failed_at >= limit || stalled_at < Some(self.failed_at) {
+        if self.failed_at >= fresh_from || stalled_at < Some(self.failed_at) {
             return Verdict::Fail;
         }
-        let reply_due = self.retried_at.after(MIN_REQUEST_TIME);
-        if self.retried_at > self.failed_at && now < reply_due {
-            return Verdict::Await(self.failed.subscribe(), reply_due);
+        // The other call may stall too, so it has only a limited time.
+        if self.retried_at > self.failed_at && now.since(self.retried_at) < MIN_REQUEST_TIME {
+            return Verdict::Await(self.failed.subscribe(), self.retried_at);
         }
         self.on_request(now);
         Verdict::Recheck

@@ -9,6 +9,7 @@ use super::outage::{Outage, Verdict};
 use super::state::{HeadRequest, HeadState, Queue, Queued, Ticket};
 use super::{Membership, QueueKey};
 use crate::engine::send::budget::Budget;
+use crate::engine::spec::request::MIN_REQUEST_TIME;
 use crate::engine::stall::STALL_TIME;
 use crate::engine::wait::subscriptions::Subscription;
 use crate::error::{Error, Result};
@@ -126,8 +127,9 @@ impl Waiter<'_> {
 
     /// Finds out whether the [outage](super::outage) for which [`Self::admitted`] has failed is stale.
     pub(crate) async fn check_outage(&mut self, clock: Clock, budget: &Budget) -> OutageCheck {
+        let mut fresh_from = Timestamp::NEVER;
         loop {
-            let (mut failed, until) = {
+            let (mut failed, sent_at) = {
                 let now = clock.now();
                 let mut queue = self.queue.lock();
                 let stalled_at = queue.last_stall(now);
@@ -142,9 +144,9 @@ impl Waiter<'_> {
                     // This is a later outage.
                     return OutageCheck::Over;
                 }
-                match outage.judge(limit, stalled_at, now) {
+                match outage.judge(fresh_from.min(limit), stalled_at, now) {
                     Verdict::Fail => return OutageCheck::Confirmed,
-                    Verdict::Await(failed, until) => (failed, until),
+                    Verdict::Await(failed, sent_at) => (failed, sent_at),
                     Verdict::Recheck => {
                         if let Some(queued) = queue.queued.remove_entry(&self.queue.ticket) {
                             queue.admit(queued);
@@ -154,8 +156,9 @@ impl Waiter<'_> {
                     }
                 }
             };
+            fresh_from = sent_at;
             let overdue = async {
-                clock.sleep_until(until).await;
+                clock.sleep_until(sent_at.after(MIN_REQUEST_TIME)).await;
                 // That call's timer has fired together with this one, however late both are.
                 clock.sleep(STALL_TIME).await;
             };
