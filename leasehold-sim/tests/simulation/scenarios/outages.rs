@@ -89,7 +89,8 @@ async fn with_gaps<T>(
 #[test]
 fn waiters_on_a_runtime_that_is_often_blocked_fail_by_their_limit() {
     simulate(async {
-        let gap = millis(400);
+        // The limit then falls into the middle of a block.
+        let gap = millis(420);
         for fault in Fault::ALL {
             let process = fault.start().await;
             for kind in Kind::ALL {
@@ -99,7 +100,7 @@ fn waiters_on_a_runtime_that_is_often_blocked_fail_by_their_limit() {
                     let time = with_gaps(gap, || process.apps[0].host.block(), failures).await;
                     let bound = match kind {
                         // Each of its waiters has a round of its own, which takes several polls.
-                        Kind::RedLock | Kind::FencedRedLock => OUTAGE * 2,
+                        Kind::RedLock | Kind::FencedRedLock => OUTAGE * 2 + gap,
                         _ => OUTAGE + MIN_REQUEST_TIME + gap * 2,
                     };
                     assert!(time < bound, "{fault:?}, {kind:?}, {limit:?}: {time:?}");
@@ -112,19 +113,22 @@ fn waiters_on_a_runtime_that_is_often_blocked_fail_by_their_limit() {
 #[test]
 fn thousands_of_waiters_fail_together() {
     simulate(async {
-        for fault in Fault::ALL {
+        let costs = [50, 400].map(Duration::from_micros);
+        let cases = Fault::ALL.map(|fault| costs.map(|cost| (fault, cost)));
+        for (fault, cost) in cases.concat() {
             let process = fault.start().await;
             let calls = (0..3000).map(|_| {
                 let mut call = process.call_with(Kind::Mutex, "x", Limit::Outage(OUTAGE));
                 // Each poll takes time, so most replies and timers are read late.
                 let costly = poll_fn(move |context| {
-                    advance_to(now() + Duration::from_micros(100));
+                    advance_to(now() + cost);
                     call.poll_unpin(context)
                 });
                 costly.boxed()
             });
             let time = time_to_fail(&process, calls.collect(), OUTAGE).await;
-            assert!(time < OUTAGE + MIN_REQUEST_TIME * 3, "{fault:?}: {time:?}");
+            let bound = OUTAGE + MIN_REQUEST_TIME + cost * 3000 * 3;
+            assert!(time < bound, "{fault:?}, {cost:?}: {time:?}");
         }
     });
 }

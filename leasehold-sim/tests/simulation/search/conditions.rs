@@ -153,7 +153,9 @@ impl Conditions {
                     || !self.is_usable(plan)
                     || request > lead.min(MAX_FAIR_ROUND_TRIP).min(plan.ttl / 2)
             }
-            AnomalyKind::Blocked | AnomalyKind::Starved => is_disrupted || self.is_slow(),
+            AnomalyKind::Blocked => is_disrupted || self.is_slow(),
+            // Each missing script costs a poll, so the grant can expire before it is read.
+            AnomalyKind::Starved => is_disrupted || self.is_slow() || self.flushes_scripts,
             // The key can still be removed, or expire, before the release arrives.
             AnomalyKind::FalseLoss => {
                 let may_delay = self.others.iter().any(|fault| *fault != Fault::Deletion);

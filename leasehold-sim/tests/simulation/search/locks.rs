@@ -1,5 +1,6 @@
 //! The work on every kind of lock that has a lease: acquire it, hold it, and release it.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::FutureExt;
@@ -44,8 +45,8 @@ impl Method {
 /// A guard of any kind.
 pub(super) struct Held {
     lease: Lease,
-    /// The hold IDs at the time of the grant, if the guard reveals them.
-    ids: Vec<HoldId>,
+    /// Returns the current hold IDs, if the guard reveals them.
+    ids: Box<dyn Fn() -> Vec<HoldId> + Send + Sync>,
     max_holders: u64,
     /// The lease is not renewed.
     is_fixed: bool,
@@ -55,8 +56,9 @@ pub(super) struct Held {
 
 impl Held {
     fn exclusive(lease: Lease, release: impl Future<Output = Result<()>> + Send + 'static) -> Self {
+        let ids = Vec::from_iter(lease.hold_id().cloned());
         Self {
-            ids: Vec::from_iter(lease.hold_id().cloned()),
+            ids: Box::new(move || ids.clone()),
             lease,
             max_holders: 1,
             is_fixed: false,
@@ -193,9 +195,12 @@ async fn acquire_any(caller: &Caller<'_>, lock: Lock) -> Result<Option<Held>> {
                 .longest_lease(worker.plan().longest_ttl())
                 .wire(wire);
             let guard = acquire!(caller, if is_fenced { lock.fenced() } else { lock });
+            let (lease, guard) = (guard.lease(), Arc::new(guard));
+            let weak = Arc::downgrade(&guard);
+            let release = async { Arc::into_inner(guard).unwrap().release().await };
             Held {
-                ids: guard.hold_ids(),
-                ..Held::exclusive(guard.lease(), guard.release())
+                ids: Box::new(move || weak.upgrade().unwrap().hold_ids()),
+                ..Held::exclusive(lease, release)
             }
         }
     };
@@ -357,6 +362,7 @@ pub(super) async fn hold(worker: &Worker, lock: Lock, call: &Call, held: Held) {
         until: nanos(deadline(&lease)),
         max_holders,
     });
+    let first_ids = ids();
     // Reentrant locks and upgrades make further calls after their grant.
     let is_new = !matches!(lock, Lock::Reentrant | Lock::ReadWrite);
     assert!(
@@ -396,7 +402,7 @@ pub(super) async fn hold(worker: &Worker, lock: Lock, call: &Call, held: Held) {
         until: nanos(deadline(&lease)),
     });
     if lease.loss().is_none() {
-        losses::record_if_stored(worker, lock, call, ids);
+        losses::record_if_stored(worker, lock, call, first_ids.into_iter().chain(ids()));
     }
     if lease.loss().is_some() && (is_fixed || lock == Lock::Multi) {
         // Waiters must not depend on the holder of a lost lock dropping its guard.

@@ -1,5 +1,6 @@
 //! Checks that the library reports no loss of a lock that has lasted until its release.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use leasehold_sim::HoldId;
@@ -23,7 +24,13 @@ pub(super) struct Kept {
 }
 
 /// Records a valid lock that is about to be released, if a server or the majority of a RedLock has it.
-pub(super) fn record_if_stored(worker: &Worker, lock: Lock, call: &Call, ids: Vec<HoldId>) {
+pub(super) fn record_if_stored(
+    worker: &Worker,
+    lock: Lock,
+    call: &Call,
+    ids: impl Iterator<Item = HoldId>,
+) {
+    let ids = BTreeSet::from_iter(ids);
     let is_own = |stored: &[u8]| {
         let stored = stored.strip_suffix(b":write").unwrap_or(stored);
         ids.iter().any(|id| id.as_str().as_bytes() == stored)

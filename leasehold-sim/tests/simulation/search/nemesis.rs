@@ -160,7 +160,8 @@ async fn disturb_client(shared: &Shared, fault: ClientFault, length: Duration) {
 
 /// Continues after `length` for as long as an outage that has begun by then can last.
 async fn stutter(plan: &Plan, hosts: &[Host], length: Duration) {
-    let _fault = ActiveFault::begin(Fault::Block, None);
+    let begin = |host: &Host| ActiveFault::begin(Fault::Block, Some(*host));
+    let _faults = Vec::from_iter(hosts.iter().map(begin));
     let end = now() + length + MAX_BLACKOUT;
     while now() < end {
         let blocks = Vec::from_iter(hosts.iter().map(|host| host.block()));

@@ -19,7 +19,7 @@ use super::draw::{any_scale, one_in, one_of};
 use super::journal::{self, Call, Fault};
 use super::limits::ActiveWait;
 use super::locks::Method;
-use super::plan::Lock;
+use super::plan::{Lock, Plan};
 use super::worker::Worker;
 use crate::world::server::Server;
 use crate::world::timeline::note;
@@ -265,7 +265,7 @@ impl ActiveStall {
             },
             start,
             end: Duration::MAX,
-            earlier_gap: longest_gap(call),
+            earlier_gap: longest_gap(call, caller.worker.plan()),
         };
         note!("{} {} [{}] stalls", stall.host, stall.lock, stall.op);
         journal::write(|journal| {
@@ -301,13 +301,13 @@ impl Drop for ActiveStall {
 }
 
 /// Returns the longest time for which `call` may not have been polled so far.
-fn longest_gap(call: &Call) -> Duration {
+fn longest_gap(call: &Call, plan: &Plan) -> Duration {
     journal::read(|journal| {
         // A call that such a fault has delayed may have been idle since its start.
         let was_delayed = journal.faults.iter().any(|injected| {
             matches!(injected.fault, Fault::Block | Fault::Pause)
-                && injected.host.is_none_or(|host| host == Host::current())
-                && (injected.host.is_none() || injected.end >= call.started)
+                && injected.host == Some(Host::current())
+                && (injected.end >= call.started || !plan.stutter.is_zero())
         });
         let stalls = journal.stalls.iter().filter(|stall| stall.op == call.op);
         let gaps = stalls.map(|stall| stall.end - stall.start);
