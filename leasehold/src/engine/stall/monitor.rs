@@ -99,16 +99,17 @@ impl StallMonitor {
             let rest_end = first_due.map_or(Timestamp::NEVER, |due| due.before(STALL_TIME));
             clock.timeout_at(rest_end, self.until_watching()).await;
             clock.sleep(STALL_TIME).await;
-            let now = clock.now();
+            let mut now = clock.now();
             let mut watched = std::mem::take(&mut *self.watched.lock());
             while let Some(first) = resting.first_entry().filter(|first| *first.key() <= now) {
                 watched.extend(first.remove());
             }
             watched.retain(|contended| {
-                let now = clock.now();
                 match contended.upgrade().map_or(Visit::End, |it| it.visit(now)) {
                     Visit::Probe(callers) => {
                         callers.iter().for_each(|caller| caller.probe(now));
+                        // A preemption takes time, which must not count against the next caller.
+                        now = clock.now();
                         return true;
                     }
                     Visit::Rest(due) => resting.entry(due).or_default().push(contended.clone()),

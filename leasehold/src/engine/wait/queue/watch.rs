@@ -120,7 +120,9 @@ impl Contended for Mutex<Queue> {
         if queue.watch.as_ref().is_none_or(|it| it.due > Some(now)) {
             return Visit::End;
         }
-        queue.stalled_at = queue.last_stall(now);
+        if queue.head_request.since().is_some() {
+            queue.stalled_at = queue.last_stall(now);
+        }
         // A series of calls with short timeouts may have none in the queue at this moment.
         let has_recent_call =
             (queue.newest_call).is_some_and(|at| now.since(at) < IDLE_PROBE_INTERVAL);
