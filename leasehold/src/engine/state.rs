@@ -29,7 +29,7 @@ use crate::model::{ClientId, HoldId, LockKind, Name, Owner, Ttl, Wire};
 use crate::op::Operation;
 use crate::store::recovery::{RecoveryDir, RecoveryFile};
 use crate::store::url::StoreUrl;
-use crate::store::{Clock, Purpose, SharedClientInfo, Store};
+use crate::store::{Purpose, SharedClientInfo, Store};
 use crate::telemetry::{HAS_METRICS, MetricLabel};
 
 /// How long a detached request is retried. Stores keep its idempotency key for twice as long.
@@ -123,12 +123,11 @@ impl Engine {
             drop(detector);
         });
         let heartbeats = Heartbeats::new(&shared, &subscriptions);
-        let stalls = Arc::<StallMonitor>::default();
+        let stalls = Arc::new(StallMonitor::new(shared.clock));
         let serve = serve_waiters(
             Arc::clone(&heartbeats),
             Arc::clone(&stalls),
             Arc::clone(&waits),
-            shared.clock,
         );
         shared.reaper.spawn(serve);
         Arc::new(Self {
@@ -322,16 +321,11 @@ impl Engine {
 }
 
 /// Does what waiters cannot do for themselves while they are not polled, until the client is closed.
-async fn serve_waiters(
-    heartbeats: Arc<Heartbeats>,
-    stalls: Arc<StallMonitor>,
-    waits: Arc<Waits>,
-    clock: Clock,
-) {
+async fn serve_waiters(heartbeats: Arc<Heartbeats>, stalls: Arc<StallMonitor>, waits: Arc<Waits>) {
     tokio::select! {
         biased;
         () = heartbeats.run() => {}
-        never = stalls.run(clock) => match never {},
+        never = stalls.run() => match never {},
         never = waits.run() => match never {},
     }
 }

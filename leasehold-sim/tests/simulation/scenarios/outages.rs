@@ -10,7 +10,8 @@ use leasehold_sim::sim::time::{advance_to, now, sleep, timeout};
 use tokio::task::JoinHandle;
 
 use super::calls::{Call, Kind, Limit, Process, ROUND_TRIP, poll_once, poll_slowly};
-use super::support::{millis, secs};
+use super::support::{App, millis, secs};
+use crate::world::link::Effect;
 use crate::world::runner::simulate;
 use crate::world::server::Server;
 
@@ -36,16 +37,18 @@ impl Fault {
             match self {
                 Self::Killed => server.kill(),
                 Self::Stopped => server.set_paused(true),
-                Self::Refusing => refuse_writes(*server, true).await,
+                Self::Refusing => refuse_writes(&[*server], true).await,
             }
         }
         process
     }
 }
 
-async fn refuse_writes(server: Server, refuses: bool) {
+async fn refuse_writes(servers: &[Server], refuses: bool) {
     let replicas = if refuses { "1" } else { "0" };
-    server.set_config("min-replicas-to-write", replicas).await;
+    for server in servers {
+        server.set_config("min-replicas-to-write", replicas).await;
+    }
 }
 
 /// Runs `call` in a task of `process`. Returns when it has failed with a transient error.
@@ -206,9 +209,7 @@ async fn patient_head(process: &Process, kind: Kind, name: &str) -> Call {
     let mut head = process.stall(kind, name, ROUND_TRIP / 2).await;
     drop(process.acquire(kind, name, secs(1)).await);
     sleep(secs(5)).await;
-    for server in &process.servers {
-        refuse_writes(*server, true).await;
-    }
+    refuse_writes(&process.servers, true).await;
     assert!(timeout(millis(500), &mut head).await.is_none());
     head
 }
@@ -229,9 +230,7 @@ fn waiters_get_the_lock_if_the_store_recovers_while_their_head_is_not_polled() {
                 });
                 let waiters = Vec::from_iter(waiters);
                 sleep(secs(1)).await;
-                for server in &process.servers {
-                    refuse_writes(*server, false).await;
-                }
+                refuse_writes(&process.servers, false).await;
                 let results = try_join_all(waiters).await.unwrap();
                 // A timed wait can find the lock held by the waiter that has gone first.
                 let is_right = |result: &Result<_, _>| match limit {
@@ -259,9 +258,7 @@ fn one_request_confirms_an_outage_to_all_waiters_behind_a_head_that_is_not_polle
             assert!(time < secs(2) + ROUND_TRIP * 3, "{name}: {time:?}");
             let refusals = server.info("errorstats", "errorstat_NOREPLICAS").await;
             assert_eq!(refusals, "count=1", "{name}");
-            for server in &process.servers {
-                refuse_writes(*server, false).await;
-            }
+            refuse_writes(&process.servers, false).await;
         }
     });
 }
@@ -272,20 +269,25 @@ fn a_call_gets_the_lock_if_the_store_recovers_while_its_process_is_paused() {
         let (process, _) = Process::pair().await;
         let (server, host) = (process.servers[0], process.apps[0].host);
         // Some of these pauses end just before or after the limit.
-        for end in (3900..4200).step_by(20).chain([60_000]).map(millis) {
-            refuse_writes(server, true).await;
+        let ends = (3900..4200).step_by(20).chain([60_000]).map(millis);
+        // The first pause begins before the client has probed any caller.
+        for (start, end) in ends.flat_map(|end| [(millis(20), end), (secs(1), end)]) {
+            refuse_writes(&[server], true).await;
             let calls = (0..3).map(|_| {
                 let call = process.call_with(Kind::Mutex, "x", Limit::Outage(OUTAGE));
                 host.spawn(call.map(|result| result.map(drop)))
             });
             let calls = Vec::from_iter(calls);
-            sleep(secs(1)).await;
+            sleep(start).await;
             let pause = host.pause();
-            refuse_writes(server, false).await;
-            sleep(end - secs(1)).await;
+            refuse_writes(&[server], false).await;
+            sleep(end - start).await;
             drop(pause);
             let results = try_join_all(calls).await.unwrap();
-            assert!(results.iter().all(Result::is_ok), "{end:?}: {results:?}");
+            assert!(
+                results.iter().all(Result::is_ok),
+                "{start:?} to {end:?}: {results:?}"
+            );
         }
     });
 }
@@ -297,17 +299,54 @@ fn an_outage_that_a_preempted_call_has_seen_does_not_count_toward_a_later_one() 
         let server = process.servers[0];
         let _held = other.acquire(Kind::Mutex, "x", secs(1)).await;
         let call = || process.call_with(Kind::Mutex, "x", Limit::Outage(OUTAGE));
-        refuse_writes(server, true).await;
+        refuse_writes(&[server], true).await;
         let mut away = call();
         assert!(timeout(secs(1), &mut away).await.is_none());
         leasehold_sim::testing::set_slow_poll(process.client(), true);
         let mut live = call();
         assert!(timeout(secs(1), &mut live).await.is_none());
-        refuse_writes(server, false).await;
+        refuse_writes(&[server], false).await;
         assert!(timeout(secs(60), &mut live).await.is_none());
         poll_once(&mut away).await;
         drop(live);
-        refuse_writes(server, true).await;
+        refuse_writes(&[server], true).await;
         assert!(timeout(OUTAGE - secs(1), &mut away).await.is_none());
+    });
+}
+
+#[test]
+fn a_call_that_is_preempted_twice_keeps_its_outage() {
+    simulate(async {
+        let process = Fault::Refusing.start().await;
+        let mut slow = process.call_with(Kind::Mutex, "x", Limit::Outage(DEFAULT_OUTAGE));
+        // Each rival outlasts the patience that the call has earned, and leaves an empty queue.
+        for wait in [secs(2), secs(12)] {
+            assert!(timeout(secs(1), &mut slow).await.is_none());
+            assert!(process.call(Kind::Mutex, "x", wait).await.is_err());
+        }
+        let result = timeout(DEFAULT_OUTAGE - secs(15), slow).await;
+        assert!(matches!(result, Some(Err(_))));
+    });
+}
+
+#[test]
+fn a_call_that_was_preempted_in_an_outage_has_time_for_a_request_after_its_wait() {
+    simulate(async {
+        let (process, _) = Process::pair().await;
+        let slow_down = |app: &App| app.impair(Effect::Delay(millis(200)));
+        for kind in Kind::ALL {
+            let name = &format!("{kind:?}");
+            drop(process.acquire(kind, name, secs(1)).await);
+            sleep(secs(1)).await;
+            refuse_writes(&process.servers, true).await;
+            let mut away = process.call(kind, name, secs(2));
+            assert!(timeout(secs(1), &mut away).await.is_none());
+            assert!(process.call(kind, name, secs(2)).await.is_err());
+            refuse_writes(&process.servers, false).await;
+            sleep(secs(5)).await;
+            let _links = Vec::from_iter(process.apps.iter().map(slow_down));
+            let result = away.await.map(|guard| guard.is_some());
+            assert!(matches!(result, Ok(true)), "{name}: {result:?}");
+        }
     });
 }

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 use futures_util::future::join_all;
-use leasehold_sim::Client;
 use leasehold_sim::sim::time::{now, sleep, timeout};
+use leasehold_sim::{Client, RedLock};
 use tokio::task::JoinSet;
 
 use super::calls::{Call, Kind, Limit, Process, ROUND_TRIP, TTL, poll_once, poll_slowly};
@@ -77,6 +77,24 @@ fn a_slow_caller_outlasts_the_further_commands_of_its_request() {
         let slow = poll_slowly(Box::pin(mutex.try_lock()), Duration::ZERO, secs(6));
         let guard = timeout(secs(25), slow).await.unwrap().unwrap();
         assert!(guard.unwrap().is_held());
+    });
+}
+
+#[test]
+fn a_caller_that_is_too_slow_for_its_ttl_gets_an_error() {
+    simulate(async {
+        let (process, _) = Process::pair().await;
+        let (ttl, gap) = (secs(1), secs(2));
+        let mutex = process.client().mutex("x").ttl(ttl);
+        let red_lock = RedLock::new(process.apps.iter().map(|app| &app.client), "y").ttl(ttl);
+        let calls = [
+            mutex.try_lock().map(Result::err).boxed(),
+            red_lock.try_lock().map(Result::err).boxed(),
+        ];
+        for call in calls {
+            let error = timeout(gap * 12, poll_slowly(call, Duration::ZERO, gap)).await;
+            assert!(error.unwrap().unwrap().is_retryable());
+        }
     });
 }
 

@@ -156,10 +156,9 @@ impl Conditions {
             AnomalyKind::Blocked => is_disrupted || self.is_slow(),
             // Each missing script costs a poll, so the grant can expire before it is read.
             AnomalyKind::Starved => is_disrupted || self.is_slow() || self.flushes_scripts,
-            // The key can still be removed, or expire, before the release arrives.
-            AnomalyKind::FalseLoss => {
-                let may_delay = self.others.iter().any(|fault| *fault != Fault::Deletion);
-                anomaly.since < anomaly.at && (self.may_lose_keys || may_delay || self.is_slow())
+            // The key can still be removed before the release arrives, or expire if that is delayed.
+            AnomalyKind::FalseLoss { is_lease_over } => {
+                anomaly.since < anomaly.at && (self.may_lose_keys || is_lease_over)
             }
             AnomalyKind::KeptDead => self.has_any(&[Fault::Block, Fault::Pause]),
             AnomalyKind::Unbounded => false,

@@ -137,7 +137,7 @@ pub(super) enum AnomalyKind {
     /// A slow caller has not got a mutex for which only its own client contends.
     Starved,
     /// The library has reported the loss of a hold that was valid and stored when its release began.
-    FalseLoss,
+    FalseLoss { is_lease_over: bool },
     /// A client keeps a connection that has stopped replying.
     KeptDead,
     /// A client has closed a command connection. `had_spare` if it had a second one.

@@ -402,7 +402,8 @@ pub(super) async fn hold(worker: &Worker, lock: Lock, call: &Call, held: Held) {
         until: nanos(deadline(&lease)),
     });
     if lease.loss().is_none() {
-        losses::record_if_stored(worker, lock, call, first_ids.into_iter().chain(ids()));
+        let ids = first_ids.into_iter().chain(ids());
+        losses::record_if_stored(worker, lock, call, deadline(&lease), ids);
     }
     if lease.loss().is_some() && (is_fixed || lock == Lock::Multi) {
         // Waiters must not depend on the holder of a lost lock dropping its guard.

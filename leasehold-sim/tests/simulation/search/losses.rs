@@ -21,6 +21,7 @@ pub(super) struct Kept {
     id: HoldId,
     host: Host,
     released_at: Duration,
+    valid_until: Duration,
 }
 
 /// Records a valid lock that is about to be released, if a server or the majority of a RedLock has it.
@@ -28,6 +29,7 @@ pub(super) fn record_if_stored(
     worker: &Worker,
     lock: Lock,
     call: &Call,
+    valid_until: Duration,
     ids: impl Iterator<Item = HoldId>,
 ) {
     let ids = BTreeSet::from_iter(ids);
@@ -57,6 +59,7 @@ pub(super) fn record_if_stored(
         id,
         host,
         released_at,
+        valid_until,
     });
     journal::write(|journal| journal.kept.extend(kept));
 }
@@ -67,7 +70,9 @@ pub(super) fn false_losses(journal: &Journal) -> Vec<Anomaly> {
     let false_loss = |kept: &Kept| {
         let at = *reported.get(kept.id.as_str())?;
         Some(Anomaly {
-            kind: AnomalyKind::FalseLoss,
+            kind: AnomalyKind::FalseLoss {
+                is_lease_over: at >= kept.valid_until,
+            },
             host: kept.host,
             since: kept.released_at,
             at,

@@ -66,8 +66,11 @@ pub(super) struct Stall {
 impl Stall {
     /// Returns how long the other waiters of its client may have to wait because the caller was slow before.
     pub(super) fn earned_wait(&self) -> Duration {
-        let patience = self.earlier_gap.saturating_mul(2).min(MAX_PATIENCE);
-        patience.min(self.end - self.start)
+        self.patience().min(self.end - self.start)
+    }
+
+    fn patience(&self) -> Duration {
+        self.earlier_gap.saturating_mul(2).min(MAX_PATIENCE)
     }
 }
 
@@ -217,7 +220,10 @@ impl<'a> Caller<'a> {
             }
         }
         grants.retain(|grant| !belongs_to_earlier_stall(grant, start));
-        let grants_end = start + self.worker.plan().longest_ttl() + PROBE_TIME;
+        // Other unread grants expire, but a RedLock renews the votes that it has read.
+        let earned = || journal::read(|journal| journal.stalls[stall.0].patience());
+        let patience = (lock == Lock::Quorum).then(earned).unwrap_or_default();
+        let grants_end = start + self.worker.plan().longest_ttl().max(patience) + PROBE_TIME;
         let mut turn = None;
         while !(grants.is_empty() && places.is_empty() && intents.is_empty()) {
             for grant in &grants {

@@ -5,7 +5,8 @@
 //! | `Ready` | `Queued`, `Sleeping`, `Yielding` or `Sending` |
 //! | `Yielding` | `Sending` if the lock looks free, or else as `Sending` is |
 //! | `Sending` | A guard, a permanent error, `Sleeping`, `BehindOwnRelease`, `BackingOff` or `Ready` |
-//! | `Queued`, `Sleeping`, `BehindOwnRelease`, `BackingOff` | `Ready` |
+//! | `Queued` | `Ready`, or `Sending` for a sibling or to recheck a stale outage |
+//! | `Sleeping`, `BehindOwnRelease`, `BackingOff` | `Ready` |
 //! | Any that would wait, once the [`Budget`] is spent | `Ending` |
 //! | `Ending` | `None`, an error, or `Sending` for a last request |
 //!
@@ -41,7 +42,7 @@ use crate::engine::stall::call::Caller;
 use crate::engine::stall::monitor::UnreturnedHolds;
 use crate::engine::state::Engine;
 use crate::error::{Error, Result};
-use crate::model::{Backoff, Timestamp};
+use crate::model::Timestamp;
 
 /// Why an acquisition failed.
 pub(crate) enum AcquireError {
@@ -162,11 +163,7 @@ impl<'a> Acquisition<'a> {
                     }
                 }
                 Phase::BackingOff(sleep) => {
-                    let latest_end = self.now().after(Backoff::MAX_RETRY_DELAY);
                     sleep.await;
-                    if self.now().since(latest_end) >= STALL_TIME {
-                        self.budget.mark_stale();
-                    }
                     Phase::Ready
                 }
                 Phase::Ending => match &self.seen {

@@ -12,8 +12,7 @@ use super::attempt::Grant;
 use super::trace::{AcquireTimer, AcquireTrace};
 use crate::engine::send::budget::Budget;
 use crate::engine::spec::request::{AcquireRequest, WaitLimit};
-use crate::engine::stall::call::{Caller, Preemptible};
-use crate::engine::stall::{Pace, Patience};
+use crate::engine::stall::call::{Caller, Restart, Restartable};
 use crate::engine::state::Engine;
 use crate::error::{Error, Result};
 use crate::model::Timestamp;
@@ -28,22 +27,26 @@ pub(crate) fn acquire<'a>(
     limit: WaitLimit,
 ) -> impl Future<Output = AcquireResult> + Send {
     let started = engine.shared.clock.now();
-    let patience = Patience::INITIAL;
     let is_open = engine.shared.shutdown.check().is_ok();
+    let timer = is_open.then(|| AcquireTimer::start(&engine.shared, request, started));
+    let has_dependents = request.owner.is_some()
+        || request.kind.takes_unleased_permits()
+        || (limit.may_wait() && request.kind.queues_locally());
+    let run = if has_dependents {
+        Run::Preemptible(Restartable::new(engine.shared.clock))
+    } else {
+        Run::Direct(Box::pin(async move {
+            let budget = Budget::new(limit, started);
+            report(engine, request, &Caller::none(), budget, started).await
+        }))
+    };
     Acquire {
-        timer: is_open.then(|| AcquireTimer::start(&engine.shared, request, started)),
         engine,
         request,
         limit,
         started,
-        pace: Pace::new(engine.shared.clock, patience),
-        run: start(
-            engine,
-            request,
-            Budget::new(limit, started),
-            started,
-            patience,
-        ),
+        run,
+        timer,
     }
 }
 
@@ -53,14 +56,13 @@ struct Acquire<'a> {
     request: &'a AcquireRequest,
     limit: WaitLimit,
     started: Timestamp,
-    pace: Pace,
     run: Run<'a>,
     /// `None` if the client was already closed.
     timer: Option<AcquireTimer<'a>>,
 }
 
 enum Run<'a> {
-    Preemptible(Preemptible<AcquireResult>),
+    Preemptible(Restartable<AcquireResult>),
     /// No other call can depend on this one.
     Direct(BoxFuture<'a, AcquireResult>),
 }
@@ -68,49 +70,25 @@ enum Run<'a> {
 impl Future for Acquire<'_> {
     type Output = AcquireResult;
 
-    fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<AcquireResult> {
-        loop {
-            let Self { run, pace, .. } = &mut *self;
-            let result = match run {
-                Run::Direct(run) => Some(ready!(run.poll_unpin(context))),
-                Run::Preemptible(run) => ready!(pace.on_poll(run.poll_unpin(context))),
-            };
-            if let Some(result) = result {
-                if let Some(timer) = self.timer.take() {
-                    timer.finish(&result);
-                }
-                return Poll::Ready(result);
+    fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<AcquireResult> {
+        let this = self.get_mut();
+        let start = |caller, restart: Option<Restart>| {
+            let (engine, request) = (Arc::clone(this.engine), this.request.clone());
+            let (mut budget, mut now) = (Budget::new(this.limit, this.started), this.started);
+            if let Some(restart) = restart {
+                budget.resume_outage(restart.failing_since);
+                now = engine.shared.clock.now();
             }
-            self.pace.on_preempted();
-            let mut budget = Budget::new(self.limit, self.started);
-            if let Run::Preemptible(run) = &self.run {
-                budget.resume_outage(run.failing_since());
-            }
-            let now = self.engine.shared.clock.now();
-            self.run = start(self.engine, self.request, budget, now, self.pace.patience);
+            async move { report(&engine, &request, &caller, budget, now).await }
+        };
+        let result = ready!(match &mut this.run {
+            Run::Direct(run) => run.poll_unpin(context),
+            Run::Preemptible(run) => run.poll(context, start),
+        });
+        if let Some(timer) = this.timer.take() {
+            timer.finish(&result);
         }
-    }
-}
-
-fn start<'a>(
-    engine: &'a Arc<Engine>,
-    request: &'a AcquireRequest,
-    budget: Budget,
-    now: Timestamp,
-    patience: Patience,
-) -> Run<'a> {
-    let has_dependents = request.owner.is_some()
-        || request.kind.takes_unleased_permits()
-        || (budget.limit.may_wait() && request.kind.queues_locally());
-    if has_dependents {
-        let (engine, request) = (Arc::clone(engine), request.clone());
-        Run::Preemptible(Preemptible::new(patience, |caller| async move {
-            report(&engine, &request, &caller, budget, now).await
-        }))
-    } else {
-        Run::Direct(Box::pin(async move {
-            report(engine, request, &Caller::none(), budget, now).await
-        }))
+        Poll::Ready(result)
     }
 }
 

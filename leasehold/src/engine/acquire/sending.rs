@@ -12,6 +12,7 @@ use super::sender::Sender;
 use crate::engine::context::reaper::InFlightGuard;
 use crate::engine::send::own_releases::OwnReleases;
 use crate::engine::stall::STALL_TIME;
+use crate::engine::wait::queue::Waiter;
 use crate::error::{Error, Result};
 use crate::model::Timestamp;
 use crate::model::grace::Claim;
@@ -79,9 +80,6 @@ impl Acquisition<'_> {
         }
         if let Some(waiter) = &self.position.waiter {
             waiter.share_outage_with(&mut self.budget);
-        }
-        if now.since(self.budget.retries_end(shared)) >= STALL_TIME {
-            self.budget.mark_stale();
         }
         self.may_need_rollback = Some(InFlightGuard::new(&shared.reaper));
         shared.shutdown.check()?;
@@ -228,6 +226,14 @@ impl Acquisition<'_> {
         }
     }
 
+    /// Returns `true` if a stall has kept this call from its request until after the `deadline`.
+    fn is_read_late(&self, sent_at: Timestamp, deadline: Timestamp) -> bool {
+        let now = self.now();
+        let has_stalled = |waiter: &Waiter<'_>| waiter.last_stall(now) > Some(sent_at);
+        now.since(deadline) >= STALL_TIME
+            || (now >= deadline && self.position.waiter.as_ref().is_some_and(has_stalled))
+    }
+
     /// Handles the transient error of a peek or of a wait for this client's releases.
     pub(super) fn on_step_failure(&mut self, started: Timestamp, error: Error) -> Phase {
         let time = self.budget.for_request(&self.engine.shared, started);
@@ -245,8 +251,9 @@ impl Acquisition<'_> {
         }
         let shared = &self.engine.shared;
         let sleep = self.budget.back_off(shared, sent_at, error);
-        // The store may have recovered since. A request from after the limit has ruled that out.
-        if self.now().since(deadline) >= STALL_TIME && sent_at < self.budget.retries_end(shared) {
+        // The store may have recovered while the failure was unread, so retry at once. But if this
+        // request was sent after the limit, the outage has already lasted for too long.
+        if self.is_read_late(sent_at, deadline) && sent_at < self.budget.give_up_at(shared) {
             self.budget.mark_stale();
             return Phase::Ready;
         }

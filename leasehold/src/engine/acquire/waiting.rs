@@ -34,7 +34,7 @@ impl Acquisition<'_> {
         match is_admitted {
             Ok(true) => Phase::Ready,
             Ok(false) => self.on_timeout(),
-            Err(error) => match waiter.check_outage(shared.clock, &self.budget).await {
+            Err(error) => match waiter.check_outage(shared, &self.budget).await {
                 // The head has no error to share while it waits for a connection. If connecting has
                 // already failed, `connect_error` returns without waiting.
                 OutageCheck::Confirmed => {

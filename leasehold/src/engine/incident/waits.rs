@@ -190,7 +190,8 @@ impl Waits {
         }
     }
 
-    /// Shows a call with `label` in the gauge of the longest wait, whichever lock it waits for, if any.
+    /// Counts a call that has `waited` so far toward the gauge of the longest wait, until the result is
+    /// dropped. The call causes no warning, because its single waits do that.
     pub(in crate::engine) fn measure(
         self: &Arc<Self>,
         label: MetricLabel,

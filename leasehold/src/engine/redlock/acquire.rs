@@ -1,6 +1,7 @@
 //! Acquires a RedLock. Of the waiting calls that use the same clients, only the first competes.
 
-use std::pin::{Pin, pin};
+use std::future::poll_fn;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -15,8 +16,7 @@ use super::node::Nodes;
 use crate::engine::acquire::mistakes::check_self_deadlock;
 use crate::engine::send::budget::Budget;
 use crate::engine::spec::request::WaitLimit;
-use crate::engine::stall::call::{Caller, Preemptible};
-use crate::engine::stall::{Pace, Patience};
+use crate::engine::stall::call::{Caller, Restart, Restartable};
 use crate::engine::wait::queue::{QueueKey, Waiter};
 use crate::error::{Error, Result};
 
@@ -29,24 +29,16 @@ pub(crate) async fn acquire(
 ) -> Result<Option<Arc<QuorumHold>>> {
     distinct::check_before_round(nodes).await?;
     let started = nodes.clock.now();
-    let mut pace = Pace::new(nodes.clock, Patience::INITIAL);
-    let mut failing_since = None;
-    let answers = loop {
-        let mut run = Preemptible::new(pace.patience, |caller| {
-            let nodes = Arc::clone(nodes);
-            let mut budget = Budget::new(limit, started);
-            budget.resume_outage(failing_since);
-            async move { acquire_in_order(&nodes, &caller, node_timeout, budget).await }
-        });
-        let result = pace.observe(Pin::new(&mut run)).await;
-        match result {
-            None => {
-                pace.on_preempted();
-                failing_since = run.failing_since();
-            }
-            Some(Err(Error::NoQuorum(answers))) => break answers,
-            Some(result) => return result,
-        }
+    let start = |caller, restart: Option<Restart>| {
+        let nodes = Arc::clone(nodes);
+        let mut budget = Budget::new(limit, started);
+        budget.resume_outage(restart.and_then(|restart| restart.failing_since));
+        async move { acquire_in_order(&nodes, &caller, node_timeout, budget).await }
+    };
+    let mut run = Restartable::new(nodes.clock);
+    let answers = match poll_fn(|context| run.poll(context, start)).await {
+        Err(Error::NoQuorum(answers)) => answers,
+        result => return result,
     };
     let answers = nodes
         .all

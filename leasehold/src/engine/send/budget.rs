@@ -6,7 +6,8 @@
 //! - An outage counts from its first request, but not from before the call, until a reply ends it.
 //! - A failover grace is no outage. A call waits for its end as it would for a busy lock.
 //! - Outside an outage, a request gets time for its reply even if the wait is over.
-//! - So does the first request after a stall, before which the outage is *stale*.
+//! - An outage is *stale* if the caller has stalled since its latest failure. The next request then gets
+//!   that time too, because the store may have recovered.
 
 use std::time::Duration;
 
@@ -15,8 +16,9 @@ use futures_util::future::BoxFuture;
 use crate::engine::context::retry::Retry;
 use crate::engine::context::shared::Shared;
 use crate::engine::spec::request::{MIN_REQUEST_TIME, WaitLimit};
+use crate::engine::stall::STALL_TIME;
 use crate::error::{Error, Result};
-use crate::model::Timestamp;
+use crate::model::{Backoff, Timestamp};
 
 /// How long a call whose wait is over still waits for the store to undo its requests.
 pub(crate) const MIN_ROLLBACK_TIME: Duration = Duration::from_millis(250);
@@ -33,8 +35,8 @@ pub(crate) struct Budget {
 struct Outage {
     since: Timestamp,
     retry: Retry,
-    /// The store may have recovered while the call was not polled, and no request has failed since.
-    is_stale: bool,
+    /// A caller that is polled has retried by this time.
+    stale_at: Timestamp,
 }
 
 impl Budget {
@@ -95,7 +97,7 @@ impl Budget {
         self.outage.get_or_insert_with(|| Outage {
             since: since.max(self.started),
             retry: Retry::default(),
-            is_stale: false,
+            stale_at: Timestamp::NEVER,
         })
     }
 
@@ -108,7 +110,7 @@ impl Budget {
         since.max(self.started).after(self.limit.outage())
     }
 
-    /// Returns when the call ends if an outage that has begun at `since` continues.
+    /// Returns when a queued call stops waiting if an outage that has begun at `since` continues.
     pub(crate) fn limit_at(&self, since: Timestamp) -> Timestamp {
         self.outage_end(since).min(self.wait_end())
     }
@@ -116,14 +118,19 @@ impl Budget {
     /// Gives the next request its time, even if the outage has reached its limit.
     pub(crate) fn mark_stale(&mut self) {
         if let Some(outage) = &mut self.outage {
-            outage.is_stale = true;
+            outage.stale_at = outage.since;
         }
+    }
+
+    pub(crate) fn is_stale(&self, now: Timestamp) -> bool {
+        self.outage.as_ref().is_some_and(|it| it.stale_at <= now)
     }
 
     /// Continues the outage, if any, during which the call was preempted.
     pub(crate) fn resume_outage(&mut self, since: Option<Timestamp>) {
         if let Some(since) = since {
-            self.outage_from(since).is_stale = true;
+            self.begin_outage(since);
+            self.mark_stale();
         }
     }
 
@@ -135,8 +142,8 @@ impl Budget {
         }
     }
 
-    /// Returns when the current outage ends the call.
-    pub(crate) fn retries_end(&self, shared: &Shared) -> Timestamp {
+    /// Returns the time after which the call retries no request that has failed in the current outage.
+    pub(crate) fn give_up_at(&self, shared: &Shared) -> Timestamp {
         self.failing_since().map_or(Timestamp::NEVER, |since| {
             let end = self.retry_end(shared).max(min_retry_end(shared, since));
             end.min(self.outage_end(since))
@@ -147,11 +154,11 @@ impl Budget {
     pub(crate) fn for_request(&self, shared: &Shared, now: Timestamp) -> RequestTime {
         let retry_end = self.retry_end(shared);
         let minimum = now.after(shared.min_request_time);
-        let is_stale = self.outage.as_ref().is_some_and(|outage| outage.is_stale);
+        let is_stale = self.is_stale(now) || now.since(self.give_up_at(shared)) >= STALL_TIME;
         let end = match self.outage {
             None => retry_end.max(minimum).min(self.outage_end(now)),
-            Some(_) if is_stale => self.retries_end(shared).max(minimum),
-            Some(_) => self.retries_end(shared),
+            Some(_) if is_stale => self.give_up_at(shared).max(minimum),
+            Some(_) => self.give_up_at(shared),
         };
         // Time out like any other call, so that the queued waiters learn of an unresponsive store.
         let deadline = end.min(now.after(shared.call_timeout));
@@ -187,7 +194,7 @@ impl Budget {
         if error.outcome_is_unknown() {
             end = end.max(min_retry_end(shared, outage.since));
         }
-        outage.is_stale = false;
+        outage.stale_at = (shared.clock.now()).after(Backoff::MAX_RETRY_DELAY + STALL_TIME);
         outage
             .retry
             .back_off(shared.clock, end.min(outage_end), error)

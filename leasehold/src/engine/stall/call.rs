@@ -9,14 +9,58 @@
 
 use std::pin::Pin;
 use std::sync::{Arc, Weak};
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
+use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 
-use super::{Patience, Suspended};
+use super::{Pace, Patience, Suspended};
 use crate::model::Timestamp;
+use crate::store::Clock;
 use crate::sync::Mutex;
+
+/// A call that starts over after each preemption, with the patience that its caller has earned.
+pub(in crate::engine) struct Restartable<T> {
+    pace: Pace,
+    run: Option<Preemptible<T>>,
+}
+
+/// What a call remembers when it starts over.
+#[derive(Clone, Copy)]
+pub(in crate::engine) struct Restart {
+    /// The start of the outage in which it was preempted.
+    pub(in crate::engine) failing_since: Option<Timestamp>,
+}
+
+impl<T: 'static> Restartable<T> {
+    pub(in crate::engine) fn new(clock: Clock) -> Self {
+        Self {
+            pace: Pace::new(clock, Patience::INITIAL),
+            run: None,
+        }
+    }
+
+    /// Polls the future from `start`, which it calls at the first poll and after each preemption.
+    pub(in crate::engine) fn poll<F: Future<Output = T> + Send + 'static>(
+        &mut self,
+        context: &mut Context<'_>,
+        start: impl Fn(Caller, Option<Restart>) -> F,
+    ) -> Poll<T> {
+        let first = || Preemptible::new(Patience::INITIAL, |caller| start(caller, None));
+        let run = self.run.get_or_insert_with(first);
+        loop {
+            if let Some(output) = ready!(self.pace.on_poll(run.poll_unpin(context))) {
+                return Poll::Ready(output);
+            }
+            self.pace.on_preempted();
+            let failing_since = *run.0.failing_since.lock();
+            let restart = Some(Restart { failing_since });
+            *run = Preemptible::new(self.pace.patience, |caller| start(caller, restart));
+            *run.0.failing_since.lock() = failing_since;
+        }
+    }
+}
 
 /// A future that returns `None` if it was preempted.
 pub(in crate::engine) struct Preemptible<T>(Arc<SharedCall<T>>);
@@ -50,11 +94,6 @@ impl<T: 'static> Preemptible<T> {
                 failing_since: Mutex::default(),
             }
         }))
-    }
-
-    /// Returns the start of the outage in which the call was preempted, if there was one.
-    pub(in crate::engine) fn failing_since(&self) -> Option<Timestamp> {
-        *self.0.failing_since.lock()
     }
 }
 
@@ -90,7 +129,7 @@ trait AnyCall: Send + Sync {
     fn overdue_by(&self, now: Timestamp) -> Option<Duration>;
     fn answered_probe(&self) -> Option<Timestamp>;
     fn probe(&self, patience: Patience, now: Timestamp);
-    fn keep_outage(&self, since: Option<Timestamp>);
+    fn failing_since(&self) -> &Mutex<Option<Timestamp>>;
 }
 
 impl<T> AnyCall for SharedCall<T> {
@@ -111,8 +150,8 @@ impl<T> AnyCall for SharedCall<T> {
         }
     }
 
-    fn keep_outage(&self, since: Option<Timestamp>) {
-        *self.failing_since.lock() = since;
+    fn failing_since(&self) -> &Mutex<Option<Timestamp>> {
+        &self.failing_since
     }
 }
 
@@ -163,16 +202,22 @@ impl Caller {
         overdue_by().unwrap_or_default()
     }
 
-    /// Returns `true` if another caller is polled more often than this one. That caller has been polled
-    /// again since `time`, or has begun its call then.
+    /// Returns `true` if this caller has been ignoring a probe since `time` or earlier.
+    ///
+    /// At `time`, another caller has begun its call, or was sent a probe that it has answered by now.
+    /// That caller is then polled more often than this one.
     pub(in crate::engine) fn is_slower(&self, time: Option<Timestamp>, now: Timestamp) -> bool {
         time >= Some(now.before(self.overdue_by(now)))
     }
 
-    /// Records the outage of the queue that the call is leaving, in case it has been preempted.
-    pub(in crate::engine) fn keep_outage(&self, since: Option<Timestamp>) {
+    /// Updates the start of the outage with which the call starts over if it has been preempted.
+    pub(in crate::engine) fn keep_outage(
+        &self,
+        update: impl FnOnce(Option<Timestamp>) -> Option<Timestamp>,
+    ) {
         if let Some(call) = self.call.upgrade() {
-            call.keep_outage(since);
+            let mut since = call.failing_since().lock();
+            *since = update(*since);
         }
     }
 

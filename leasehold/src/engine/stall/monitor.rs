@@ -27,8 +27,8 @@ pub(in crate::engine) enum Visit {
     End,
 }
 
-#[derive(Default)]
 pub(crate) struct StallMonitor {
+    pub(in crate::engine) clock: Clock,
     /// What the next round visits.
     watched: Mutex<Vec<Weak<dyn Contended>>>,
     added: Notify,
@@ -44,6 +44,14 @@ impl Contended for UnreturnedHolds {
 }
 
 impl StallMonitor {
+    pub(in crate::engine) fn new(clock: Clock) -> Self {
+        Self {
+            clock,
+            watched: Mutex::default(),
+            added: Notify::new(),
+        }
+    }
+
     /// Watches `contended` until it is dropped, or ends the watch.
     pub(in crate::engine) fn watch(&self, contended: &Arc<impl Contended + 'static>) {
         let contended: Weak<_> = Arc::downgrade(contended);
@@ -60,7 +68,9 @@ impl StallMonitor {
         caller: &Caller,
         limit: Duration,
     ) -> Arc<UnreturnedHolds> {
-        let holds = Arc::new(UnreturnedHolds(caller.with_patience(Patience(limit))));
+        // A caller that is slower than `limit` would otherwise start over forever.
+        let patience = caller.patience().limited().max(Patience(limit));
+        let holds = Arc::new(UnreturnedHolds(caller.with_patience(patience)));
         self.watch(&holds);
         holds
     }
@@ -92,15 +102,17 @@ impl StallMonitor {
     }
 
     /// Runs rounds of visits, which are at least [`STALL_TIME`] apart.
-    pub(in crate::engine) async fn run(&self, clock: Clock) -> Infallible {
+    pub(in crate::engine) async fn run(&self) -> Infallible {
+        let clock = self.clock;
         let mut resting = BTreeMap::<Timestamp, Vec<_>>::new();
         loop {
             let first_due = resting.keys().next().copied();
             let rest_end = first_due.map_or(Timestamp::NEVER, |due| due.before(STALL_TIME));
             clock.timeout_at(rest_end, self.until_watching()).await;
             clock.sleep(STALL_TIME).await;
-            let mut now = clock.now();
             let mut watched = std::mem::take(&mut *self.watched.lock());
+            // Nothing in `watched` may be due after this time.
+            let mut now = clock.now();
             while let Some(first) = resting.first_entry().filter(|first| *first.key() <= now) {
                 watched.extend(first.remove());
             }

@@ -60,7 +60,7 @@ struct State {
     attempt: Option<Caller>,
     /// The longest patience of any caller that has come back after a preemption.
     patience: Option<Patience>,
-    /// The latest time at which a waiter was polled that has been polled again since.
+    /// Some waiter was polled at this time, and once more since.
     polled_again_since: Option<Timestamp>,
     /// The stall monitor watches this group.
     is_watched: bool,

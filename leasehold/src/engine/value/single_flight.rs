@@ -148,7 +148,8 @@ impl<'a> Caller<'a> {
             self.tables,
             &self.request,
             self.outage,
-            (known, now),
+            known,
+            now,
         );
         let mut free_in = Some(0);
         loop {

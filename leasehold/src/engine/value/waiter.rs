@@ -49,7 +49,8 @@ impl<'a> ValueWaiter<'a> {
         tables: &'a Arc<ValueTables>,
         request: &'a AcquireRequest,
         outage: Duration,
-        (known, read_at): (Stored, Timestamp),
+        known: Stored,
+        read_at: Timestamp,
     ) -> Self {
         let (group, mut readings) = tables.waiters.join(&request.name, outage);
         readings.mark_changed();

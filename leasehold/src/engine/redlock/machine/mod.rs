@@ -258,13 +258,13 @@ impl Call {
         }
     }
 
-    /// A round outlasts a wait that is about to end, unless too few servers were reachable before.
+    /// A round outlasts a wait that is about to end, unless too few servers were reachable just before.
     fn round_deadline(&self, now: Timestamp) -> Timestamp {
         let timeout = self.settings.node_timeout;
         let deadline = self.budget.within_wait(now, timeout);
         match self.budget.failing_since() {
-            Some(_) => deadline,
-            None => deadline.max(now.after(timeout.min(MIN_REQUEST_TIME))),
+            Some(_) if !self.budget.is_stale(now) => deadline,
+            _ => deadline.max(now.after(timeout.min(MIN_REQUEST_TIME))),
         }
     }
 

@@ -171,7 +171,7 @@ impl Membership<'_> {
     /// Makes the monitor visit the locked `queue` soon, if a change has made that necessary.
     fn watch(&self, queue: &mut Queue) {
         if let (Some(table), Some(shared)) = (self.table, self.queue.get())
-            && queue.request_visit()
+            && queue.request_visit(table.stalls.clock)
         {
             table.stalls.watch(shared);
         }

@@ -7,9 +7,10 @@
 //! recovered unnoticed. One waiter then *rechecks*: it sends a request beside the head, and the others
 //! wait for the result.
 
+use std::time::Duration;
+
 use tokio::sync::watch;
 
-use crate::engine::spec::request::MIN_REQUEST_TIME;
 use crate::error::Error;
 use crate::model::Timestamp;
 
@@ -60,13 +61,14 @@ impl Outage {
         &mut self,
         fresh_from: Timestamp,
         stalled_at: Option<Timestamp>,
+        request_time: Duration,
         now: Timestamp,
     ) -> Verdict {
         if self.failed_at >= fresh_from || stalled_at < Some(self.failed_at) {
             return Verdict::Fail;
         }
         // The other call may stall too, so it has only a limited time.
-        if self.retried_at > self.failed_at && now.since(self.retried_at) < MIN_REQUEST_TIME {
+        if self.retried_at > self.failed_at && now.since(self.retried_at) < request_time {
             return Verdict::Await(self.failed.subscribe(), self.retried_at);
         }
         self.on_request(now);

@@ -117,6 +117,18 @@ impl Queue {
         Some(self.outage()?.since)
     }
 
+    /// Returns the start of the outage for a call that has known of one since the `earlier` time.
+    pub(super) fn outage_start(&mut self, earlier: Option<Timestamp>) -> Option<Timestamp> {
+        let own = self.failing_since();
+        match earlier {
+            // No reply has ended the call's outage.
+            Some(since) if self.seen_busy_at <= earlier => Some(since),
+            // That is the queue's outage, which the call has joined after its start.
+            Some(since) if own.is_some_and(|own| own <= since) => Some(since),
+            _ => own,
+        }
+    }
+
     /// Returns the error that keeps a waiter from concluding that the lock is busy, if any.
     pub(super) fn store_error(&self, now: Timestamp) -> Option<Error> {
         // A head that is not polled may have its reply.

@@ -8,8 +8,8 @@ use tokio::sync::Notify;
 use super::outage::{Outage, Verdict};
 use super::state::{HeadRequest, HeadState, Queue, Queued, Ticket};
 use super::{Membership, QueueKey};
+use crate::engine::context::shared::Shared;
 use crate::engine::send::budget::Budget;
-use crate::engine::spec::request::MIN_REQUEST_TIME;
 use crate::engine::stall::STALL_TIME;
 use crate::engine::wait::subscriptions::Subscription;
 use crate::error::{Error, Result};
@@ -28,7 +28,8 @@ pub(crate) struct Waiter<'a> {
 pub(super) enum Role {
     /// Sends requests, and waits for notifications on behalf of the queue.
     Head(HeadState),
-    /// Sends requests beside the head, until one finds the semaphore exhausted.
+    /// Sends requests beside the head, until one finds the lock busy. It waits for a semaphore, or
+    /// rechecks a stale outage.
     Admitted,
     Queued(Arc<Notify>),
 }
@@ -126,7 +127,9 @@ impl Waiter<'_> {
     }
 
     /// Finds out whether the [outage](super::outage) for which [`Self::admitted`] has failed is stale.
-    pub(crate) async fn check_outage(&mut self, clock: Clock, budget: &Budget) -> OutageCheck {
+    pub(crate) async fn check_outage(&mut self, shared: &Shared, budget: &Budget) -> OutageCheck {
+        let clock = shared.clock;
+        let request_time = shared.min_request_time.min(shared.call_timeout);
         let mut fresh_from = Timestamp::NEVER;
         loop {
             let (mut failed, sent_at) = {
@@ -144,7 +147,7 @@ impl Waiter<'_> {
                     // This is a later outage.
                     return OutageCheck::Over;
                 }
-                match outage.judge(fresh_from.min(limit), stalled_at, now) {
+                match outage.judge(fresh_from.min(limit), stalled_at, request_time, now) {
                     Verdict::Fail => return OutageCheck::Confirmed,
                     Verdict::Await(failed, sent_at) => (failed, sent_at),
                     Verdict::Recheck => {
@@ -158,8 +161,9 @@ impl Waiter<'_> {
             };
             fresh_from = sent_at;
             let overdue = async {
-                clock.sleep_until(sent_at.after(MIN_REQUEST_TIME)).await;
-                // That call's timer has fired together with this one, however late both are.
+                clock.sleep_until(sent_at.after(request_time)).await;
+                // The request times out at this moment too. Its caller needs time to record that,
+                // also if a blocked runtime has delayed both timers.
                 clock.sleep(STALL_TIME).await;
             };
             tokio::select! {
@@ -214,6 +218,11 @@ impl Waiter<'_> {
         self.head_state()?.busy_until.take()
     }
 
+    /// Returns when the monitor has last found the head or itself stalled.
+    pub(crate) fn last_stall(&self, now: Timestamp) -> Option<Timestamp> {
+        self.queue.lock_if_used()?.last_stall(now)
+    }
+
     /// Returns when the head's requests started failing, if they are.
     pub(crate) fn failing_since(&self) -> Option<Timestamp> {
         self.queue.lock_if_used()?.failing_since()
@@ -224,12 +233,11 @@ impl Waiter<'_> {
         let Some(mut queue) = self.queue.lock_if_used() else {
             return;
         };
-        let failing_since = queue.failing_since();
-        let replied_at = (queue.seen_busy_at).min(failing_since.or(Some(Timestamp::NEVER)));
-        if budget.failing_since() < replied_at {
+        let since = queue.outage_start(budget.failing_since());
+        if since != budget.failing_since() {
             budget.end_outage();
         }
-        if let Some(since) = failing_since {
+        if let Some(since) = since {
             budget.begin_outage(since);
         }
     }
@@ -339,7 +347,7 @@ impl Drop for Waiter<'_> {
         let sender = queue.senders.remove(&self.queue.ticket);
         if let Some(caller) = sender.or_else(|| Some(queued?.caller)) {
             // The queue may no longer exist when a preempted call starts over.
-            caller.keep_outage(queue.failing_since());
+            caller.keep_outage(|earlier| queue.outage_start(earlier));
         }
         if let Role::Head(state) = &mut self.role {
             std::mem::swap(&mut queue.head_state, state);

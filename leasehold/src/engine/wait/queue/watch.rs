@@ -1,8 +1,8 @@
 //! Decides when the client's [monitor](crate::engine::stall::monitor) probes the waiters of a queue.
 //!
 //! A head that only waits for a release is probed rarely, and the monitor rests in between. A request or
-//! a new head ends that rest by adding the queue to the monitor again. Of its two entries there, the one
-//! that finds no visit due is dropped.
+//! a new head ends that rest by adding the queue to the monitor a second time. The monitor then visits the
+//! queue twice. One of those visits comes before it is due, and that removes the duplicate.
 
 use std::time::Duration;
 
@@ -11,6 +11,7 @@ use crate::engine::stall::STALL_TIME;
 use crate::engine::stall::call::Caller;
 use crate::engine::stall::monitor::{Contended, Visit};
 use crate::model::Timestamp;
+use crate::store::Clock;
 use crate::sync::Mutex;
 
 /// How often the monitor probes a head that is waiting for a release.
@@ -19,14 +20,13 @@ const IDLE_PROBE_INTERVAL: Duration = Duration::from_secs(1);
 /// then takes a time that is logarithmic in its length.
 const PROBES_PER_LATE_WAITER: usize = 4;
 
-#[derive(Default)]
 pub(super) struct Watch {
     /// The head at the last probe, and the time of that probe or of a later request.
     probed: Option<(Option<Ticket>, Timestamp)>,
     /// How many queued waiters that probe has included. It is 0 unless a waiter has ignored one.
     lookahead: usize,
-    /// When the monitor must visit the queue again. `None` if that is as soon as it can.
-    due: Option<Timestamp>,
+    /// The monitor visits the queue in its first round after this time.
+    due: Timestamp,
     is_resting: bool,
 }
 
@@ -37,20 +37,24 @@ impl Watch {
 
     /// Returns `true` if the monitor has not run, as while the runtime or the process is blocked.
     fn is_overdue(&self, now: Timestamp) -> bool {
-        self.due.is_some_and(|due| now.since(due) >= STALL_TIME)
+        now.since(self.due) >= MAX_REPLY_AGE
     }
 }
 
 impl Queue {
     /// Returns `true` if the caller must add this queue to the monitor.
-    pub(super) fn request_visit(&mut self) -> bool {
+    pub(super) fn request_visit(&mut self, clock: Clock) -> bool {
         let is_needed = match &self.watch {
             None => self.has_dependent_waiter(),
             Some(watch) => watch.is_resting && self.idle_probe_time(watch).is_none(),
         };
         if is_needed {
-            let watch = self.watch.get_or_insert_default();
-            (watch.due, watch.is_resting) = (None, false);
+            self.watch = Some(Watch {
+                probed: self.watch.as_ref().and_then(|watch| watch.probed),
+                lookahead: 0,
+                due: clock.now(),
+                is_resting: false,
+            });
         }
         is_needed
     }
@@ -117,7 +121,7 @@ impl Queue {
 impl Contended for Mutex<Queue> {
     fn visit(&self, now: Timestamp) -> Visit {
         let mut queue = self.lock();
-        if queue.watch.as_ref().is_none_or(|it| it.due > Some(now)) {
+        if queue.watch.as_ref().is_none_or(|it| it.due > now) {
             return Visit::End;
         }
         if queue.head_request.since().is_some() {
@@ -136,10 +140,10 @@ impl Contended for Mutex<Queue> {
         let rest_end = (queue.idle_probe_time(&watch)).filter(|at| late == 0 && now < *at);
         watch.is_resting = rest_end.is_some();
         let visit = if let Some(end) = rest_end {
-            watch.due = Some(end);
+            watch.due = end;
             Visit::Rest(end)
         } else {
-            watch.due = Some(now.after(STALL_TIME));
+            watch.due = now.after(STALL_TIME);
             watch.probed = Some((queue.head, now));
             Visit::Probe(queue.callers_to_probe(watch.lookahead, now))
         };
