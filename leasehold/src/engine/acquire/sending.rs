@@ -131,7 +131,12 @@ impl Acquisition<'_> {
             && outcome.is_rejection()
             && engine.shared.clock.is_before(options.time.deadline);
         let reply = match outcome.into_result() {
-            Err(error) if is_group_rejected => return Err(AcquireError::GroupRejected(error)),
+            // Single requests would only meet the same outage, and count it from the start again.
+            Err(error)
+                if is_group_rejected && (!is_transient(&error) || error.may_depend_on_keys()) =>
+            {
+                return Err(AcquireError::GroupRejected(error));
+            }
             reply => reply?,
         };
         // Dropping the attempt releases whatever it holds, and a retry uses new IDs.
