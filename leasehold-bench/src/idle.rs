@@ -1,10 +1,10 @@
 //! The CPU time of a client whose calls only wait.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use leasehold::Client;
 use tokio::task::JoinSet;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
 use crate::figures::median_cell;
 use crate::process;

@@ -181,6 +181,42 @@ fn a_slow_caller_fails_by_its_limit_also_after_the_others_have_left() {
 }
 
 #[test]
+fn slow_callers_that_preempt_each_other_fail_by_their_limit() {
+    simulate(async {
+        for fault in Fault::ALL {
+            let process = fault.start().await;
+            for (gap, limit) in [(1, OUTAGE), (2, OUTAGE), (3, OUTAGE), (3, DEFAULT_OUTAGE)] {
+                let (gap, stagger) = (secs(gap), millis(37));
+                let calls = (0..10).map(|index| {
+                    let call = process.call_with(Kind::Mutex, "x", Limit::Outage(limit));
+                    poll_slowly(call, stagger * index, gap).boxed()
+                });
+                let time = time_to_fail(&process, calls.collect(), limit).await;
+                // A slow head needs two gaps to report the outage, which can be after a short limit.
+                let gaps = if limit < gap * 2 { 4 } else { 2 };
+                let bound = limit + MIN_REQUEST_TIME + gap * gaps + stagger * 10;
+                assert!(time < bound, "{fault:?}, {gap:?}, {limit:?}: {time:?}");
+            }
+        }
+    });
+}
+
+#[test]
+fn a_multi_lock_that_becomes_the_head_during_an_outage_keeps_its_limit() {
+    simulate(async {
+        let process = Fault::Refusing.start().await;
+        let head = process.call(Kind::Mutex, "{a}1", OUTAGE - secs(1));
+        let _head = spawn_failing(&process, head);
+        sleep(millis(100)).await;
+        // One request acquires both members.
+        let multi = process.client().multi_lock(["{a}1", "{a}2"]).outage(OUTAGE);
+        let call = async move { multi.lock().await.map(|_| None) };
+        let time = time_to_fail(&process, vec![call.boxed()], OUTAGE).await;
+        assert!(time < OUTAGE + MIN_REQUEST_TIME, "{time:?}");
+    });
+}
+
+#[test]
 fn waiters_that_are_polled_fail_at_their_deadlines() {
     simulate(async {
         for fault in Fault::ALL {

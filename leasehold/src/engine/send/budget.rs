@@ -110,11 +110,6 @@ impl Budget {
         since.max(self.started).after(self.limit.outage())
     }
 
-    /// Returns when a queued call stops waiting if an outage that has begun at `since` continues.
-    pub(crate) fn limit_at(&self, since: Timestamp) -> Timestamp {
-        self.outage_end(since).min(self.wait_end())
-    }
-
     /// Gives the next request its time, even if the outage has reached its limit.
     pub(crate) fn mark_stale(&mut self) {
         if let Some(outage) = &mut self.outage {

@@ -8,6 +8,7 @@ use tokio::sync::Notify;
 
 use super::outage::Outage;
 use super::watch::Watch;
+use crate::engine::send::budget::Budget;
 use crate::engine::stall::call::Caller;
 use crate::engine::wait::subscriptions::Subscription;
 use crate::error::Error;
@@ -39,6 +40,8 @@ pub(super) struct Queue {
     /// The waiters that may not send.
     pub(super) queued: BTreeMap<Ticket, Queued>,
     pub(super) head_request: HeadRequest,
+    /// When the first request since the last reply was sent, also by a head that has left since.
+    pub(super) unanswered_since: Option<Timestamp>,
     /// When a head has last been found to be stalled.
     pub(super) stalled_at: Option<Timestamp>,
     /// When the latest request was sent that found the lock busy, or acquired it exclusively.
@@ -90,6 +93,7 @@ impl Queue {
         Arc::new(Mutex::new(Self {
             head: Some(first.0),
             senders: [first].into(),
+            unanswered_since: head_request.since(),
             head_request,
             ..Self::default()
         }))
@@ -120,13 +124,18 @@ impl Queue {
     /// Returns the start of the outage for a call that has known of one since the `earlier` time.
     pub(super) fn outage_start(&mut self, earlier: Option<Timestamp>) -> Option<Timestamp> {
         let own = self.failing_since();
-        match earlier {
-            // No reply has ended the call's outage.
-            Some(since) if self.seen_busy_at <= earlier => Some(since),
-            // That is the queue's outage, which the call has joined after its start.
-            Some(since) if own.is_some_and(|own| own <= since) => Some(since),
-            _ => own,
-        }
+        // A later reply has ended the call's outage.
+        let earlier = earlier.filter(|since| self.seen_busy_at <= Some(*since));
+        earlier.into_iter().chain(own).min()
+    }
+
+    /// Returns when a queued call stops waiting, unless an outage begins or ends first.
+    pub(super) fn limit_of(&mut self, budget: &Budget) -> Timestamp {
+        let since = self
+            .failing_since()
+            .and(self.outage_start(budget.failing_since()));
+        let outage_end = since.map_or(Timestamp::NEVER, |since| budget.outage_end(since));
+        outage_end.min(budget.wait_end())
     }
 
     /// Returns the error that keeps a waiter from concluding that the lock is busy, if any.

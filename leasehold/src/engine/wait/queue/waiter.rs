@@ -106,14 +106,12 @@ impl Waiter<'_> {
     /// Fails instead if the store is not replying to the head then, or if the head's requests have
     /// failed for longer than `budget` allows.
     pub(crate) async fn admitted(&mut self, clock: Clock, budget: &Budget) -> Result<bool> {
-        let deadline = budget.wait_end();
         while let Role::Queued(signal) = &self.role {
             let signal = Arc::clone(signal);
             let limit = {
                 let now = clock.now();
                 let mut queue = self.queue.lock();
-                let limit =
-                    (queue.failing_since()).map_or(deadline, |since| budget.limit_at(since));
+                let limit = queue.limit_of(budget);
                 if now >= limit {
                     return queue.store_error(now).map_or(Ok(false), Err);
                 } else if self.role.update(&mut queue, self.queue.ticket) {
@@ -135,14 +133,13 @@ impl Waiter<'_> {
             let (mut failed, sent_at) = {
                 let now = clock.now();
                 let mut queue = self.queue.lock();
-                let stalled_at = queue.last_stall(now);
+                let (limit, stalled_at) = (queue.limit_of(budget), queue.last_stall(now));
                 let Some(outage) = queue.outage() else {
                     return match queue.store_error(now) {
                         Some(_) if now >= budget.wait_end() => OutageCheck::Confirmed,
                         _ => OutageCheck::Over,
                     };
                 };
-                let limit = budget.limit_at(outage.since);
                 if now < limit {
                     // This is a later outage.
                     return OutageCheck::Over;
@@ -234,7 +231,7 @@ impl Waiter<'_> {
             return;
         };
         let since = queue.outage_start(budget.failing_since());
-        if since != budget.failing_since() {
+        if since.map(|since| since.max(budget.started)) != budget.failing_since() {
             budget.end_outage();
         }
         if let Some(since) = since {
@@ -257,6 +254,7 @@ impl Waiter<'_> {
                 Some(outage) => outage.on_request(now),
                 None => queue.head_request = HeadRequest::Pending { since: now },
             }
+            queue.unanswered_since.get_or_insert(now);
             queue.postpone_probe(now);
             self.queue.watch(&mut queue);
         }
@@ -265,7 +263,9 @@ impl Waiter<'_> {
     /// Records that no request is pending or failing.
     pub(crate) fn on_idle(&self) {
         if self.is_head() {
-            self.queue.lock().set_head_request(HeadRequest::Idle);
+            let mut queue = self.queue.lock();
+            queue.unanswered_since = None;
+            queue.set_head_request(HeadRequest::Idle);
         }
     }
 
@@ -276,6 +276,7 @@ impl Waiter<'_> {
         if self.is_head() || queue.outage().is_some_and(|it| it.failed_at < sent_at) {
             queue.set_head_request(HeadRequest::Idle);
         }
+        (queue.unanswered_since).take_if(|since| self.is_head() || *since <= sent_at);
     }
 
     /// Lets every queued waiter send its own requests.
@@ -292,7 +293,7 @@ impl Waiter<'_> {
         if let Some(outage) = queue.outage() {
             outage.on_failure(error, sent_at);
         } else if self.is_head() {
-            let outage = Outage::new(error, sent_at);
+            let outage = Outage::new(queue.unanswered_since.unwrap_or(sent_at), error, sent_at);
             queue.set_head_request(HeadRequest::Failing(Box::new(outage)));
         }
     }
@@ -347,7 +348,7 @@ impl Drop for Waiter<'_> {
         let sender = queue.senders.remove(&self.queue.ticket);
         if let Some(caller) = sender.or_else(|| Some(queued?.caller)) {
             // The queue may no longer exist when a preempted call starts over.
-            caller.keep_outage(|earlier| queue.outage_start(earlier));
+            caller.keep_outage(|earlier| queue.outage_start(earlier).or(queue.unanswered_since));
         }
         if let Role::Head(state) = &mut self.role {
             std::mem::swap(&mut queue.head_state, state);
