@@ -181,7 +181,7 @@ fn a_slow_caller_fails_by_its_limit_also_after_the_others_have_left() {
 }
 
 #[test]
-fn slow_callers_that_preempt_each_other_fail_by_their_limit() {
+fn slow_callers_that_preempt_each_other_fail_a_few_polls_after_their_limit() {
     simulate(async {
         for fault in Fault::ALL {
             let process = fault.start().await;
@@ -192,8 +192,8 @@ fn slow_callers_that_preempt_each_other_fail_by_their_limit() {
                     poll_slowly(call, stagger * index, gap).boxed()
                 });
                 let time = time_to_fail(&process, calls.collect(), limit).await;
-                // A slow head needs two gaps to report the outage, which can be after a short limit.
-                let gaps = if limit < gap * 2 { 4 } else { 2 };
+                // Unless connecting fails, the outage begins with a head that is not preempted.
+                let gaps = if matches!(fault, Fault::Killed) { 2 } else { 4 };
                 let bound = limit + MIN_REQUEST_TIME + gap * gaps + stagger * 10;
                 assert!(time < bound, "{fault:?}, {gap:?}, {limit:?}: {time:?}");
             }
@@ -383,6 +383,24 @@ fn a_call_that_was_preempted_in_an_outage_has_time_for_a_request_after_its_wait(
             let _links = Vec::from_iter(process.apps.iter().map(slow_down));
             let result = away.await.map(|guard| guard.is_some());
             assert!(matches!(result, Ok(true)), "{name}: {result:?}");
+        }
+    });
+}
+
+#[test]
+fn the_unread_reply_of_a_preempted_call_does_not_count_toward_a_later_outage() {
+    simulate(async {
+        let (process, _) = Process::pair().await;
+        for kind in Kind::ALL {
+            let name = &format!("{kind:?}");
+            let mut away = process.call_with(kind, name, Limit::Outage(OUTAGE));
+            poll_once(&mut away).await;
+            drop(process.acquire(kind, name, secs(2)).await);
+            sleep(OUTAGE * 2).await;
+            refuse_writes(&process.servers, true).await;
+            assert!(timeout(OUTAGE / 2, &mut away).await.is_none(), "{name}");
+            refuse_writes(&process.servers, false).await;
+            assert!(away.await.unwrap().is_some(), "{name}");
         }
     });
 }

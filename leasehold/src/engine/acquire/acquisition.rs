@@ -117,6 +117,22 @@ pub(super) enum Seen {
     Outage(Box<Error>),
 }
 
+impl Drop for Acquisition<'_> {
+    /// Slow callers can preempt each other before any has read a failure. So a head that leaves with a
+    /// pending request begins the queue's outage if the store is known to be down.
+    fn drop(&mut self) {
+        if let Some(waiter) = &self.position.waiter
+            && self.engine.shared.store.is_down(self.position.blocked_on)
+            && waiter.is_awaiting_reply()
+        {
+            waiter.on_failure(
+                Error::unavailable("cannot connect to the server"),
+                self.now(),
+            );
+        }
+    }
+}
+
 impl<'a> Acquisition<'a> {
     pub(super) fn new(
         engine: &'a Arc<Engine>,

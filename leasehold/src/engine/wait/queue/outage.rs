@@ -1,7 +1,6 @@
 //! The outage that the waiters of one queue share.
 //!
-//! It begins when a request of the head fails, and counts from the first request since the last reply.
-//! Only a reply ends it. A queued waiter fails with
+//! The head's first failed request begins it, and only a reply ends it. A queued waiter fails with
 //! the head's error once the outage has reached its own limit.
 //!
 //! That error is *stale* if the head has stalled since it sent the request, because the store may have
@@ -36,9 +35,9 @@ pub(super) enum Verdict {
 }
 
 impl Outage {
-    pub(super) fn new(since: Timestamp, error: Error, sent_at: Timestamp) -> Self {
+    pub(super) fn new(error: Error, sent_at: Timestamp) -> Self {
         Self {
-            since,
+            since: sent_at,
             error,
             failed_at: sent_at,
             retried_at: sent_at,

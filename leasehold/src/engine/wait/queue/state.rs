@@ -40,8 +40,6 @@ pub(super) struct Queue {
     /// The waiters that may not send.
     pub(super) queued: BTreeMap<Ticket, Queued>,
     pub(super) head_request: HeadRequest,
-    /// When the first request since the last reply was sent, also by a head that has left since.
-    pub(super) unanswered_since: Option<Timestamp>,
     /// When a head has last been found to be stalled.
     pub(super) stalled_at: Option<Timestamp>,
     /// When the latest request was sent that found the lock busy, or acquired it exclusively.
@@ -93,7 +91,6 @@ impl Queue {
         Arc::new(Mutex::new(Self {
             head: Some(first.0),
             senders: [first].into(),
-            unanswered_since: head_request.since(),
             head_request,
             ..Self::default()
         }))

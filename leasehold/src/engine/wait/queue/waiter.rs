@@ -220,6 +220,11 @@ impl Waiter<'_> {
         self.queue.lock_if_used()?.last_stall(now)
     }
 
+    /// Returns `true` if this is the head, and its request is pending outside an outage.
+    pub(crate) fn is_awaiting_reply(&self) -> bool {
+        self.is_head() && matches!(self.queue.lock().head_request, HeadRequest::Pending { .. })
+    }
+
     /// Returns when the head's requests started failing, if they are.
     pub(crate) fn failing_since(&self) -> Option<Timestamp> {
         self.queue.lock_if_used()?.failing_since()
@@ -231,7 +236,7 @@ impl Waiter<'_> {
             return;
         };
         let since = queue.outage_start(budget.failing_since());
-        if since.map(|since| since.max(budget.started)) != budget.failing_since() {
+        if since.is_none() || since > budget.failing_since() {
             budget.end_outage();
         }
         if let Some(since) = since {
@@ -254,7 +259,6 @@ impl Waiter<'_> {
                 Some(outage) => outage.on_request(now),
                 None => queue.head_request = HeadRequest::Pending { since: now },
             }
-            queue.unanswered_since.get_or_insert(now);
             queue.postpone_probe(now);
             self.queue.watch(&mut queue);
         }
@@ -263,9 +267,7 @@ impl Waiter<'_> {
     /// Records that no request is pending or failing.
     pub(crate) fn on_idle(&self) {
         if self.is_head() {
-            let mut queue = self.queue.lock();
-            queue.unanswered_since = None;
-            queue.set_head_request(HeadRequest::Idle);
+            self.queue.lock().set_head_request(HeadRequest::Idle);
         }
     }
 
@@ -276,7 +278,6 @@ impl Waiter<'_> {
         if self.is_head() || queue.outage().is_some_and(|it| it.failed_at < sent_at) {
             queue.set_head_request(HeadRequest::Idle);
         }
-        (queue.unanswered_since).take_if(|since| self.is_head() || *since <= sent_at);
     }
 
     /// Lets every queued waiter send its own requests.
@@ -293,7 +294,7 @@ impl Waiter<'_> {
         if let Some(outage) = queue.outage() {
             outage.on_failure(error, sent_at);
         } else if self.is_head() {
-            let outage = Outage::new(queue.unanswered_since.unwrap_or(sent_at), error, sent_at);
+            let outage = Outage::new(error, sent_at);
             queue.set_head_request(HeadRequest::Failing(Box::new(outage)));
         }
     }
@@ -348,7 +349,7 @@ impl Drop for Waiter<'_> {
         let sender = queue.senders.remove(&self.queue.ticket);
         if let Some(caller) = sender.or_else(|| Some(queued?.caller)) {
             // The queue may no longer exist when a preempted call starts over.
-            caller.keep_outage(|earlier| queue.outage_start(earlier).or(queue.unanswered_since));
+            caller.keep_outage(|earlier| queue.outage_start(earlier));
         }
         if let Role::Head(state) = &mut self.role {
             std::mem::swap(&mut queue.head_state, state);
