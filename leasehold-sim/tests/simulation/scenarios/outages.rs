@@ -404,3 +404,26 @@ fn the_unread_reply_of_a_preempted_call_does_not_count_toward_a_later_outage() {
         }
     });
 }
+
+#[test]
+fn callers_that_are_canceled_under_overload_get_the_lock_again_after_an_outage() {
+    simulate(async {
+        let process = &*Box::leak(Box::new(Fault::Killed.start().await));
+        let (server, host) = (process.servers[0], process.apps[0].host);
+        let mut calls = vec![];
+        // The oldest waiter always has less time left than a round trip takes.
+        for index in 0..2500 {
+            if index == 250 {
+                server.launch(&[]);
+            }
+            let call = process.call_with(Kind::Mutex, "x", Limit::Outage(DEFAULT_OUTAGE));
+            calls.push(
+                host.spawn(timeout(millis(100), call).map(|it| it.is_some_and(|it| it.is_ok()))),
+            );
+            sleep(millis(1)).await;
+        }
+        let results = try_join_all(calls).await.unwrap();
+        // The last calls succeed in any case, because no more arrive.
+        assert!(results[1500..2300].contains(&true));
+    });
+}

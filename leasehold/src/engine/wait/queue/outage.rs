@@ -49,6 +49,10 @@ impl Outage {
         self.retried_at = now;
     }
 
+    pub(super) fn has_pending_request(&self) -> bool {
+        self.retried_at > self.failed_at
+    }
+
     pub(super) fn on_failure(&mut self, error: Error, sent_at: Timestamp) {
         self.error = error;
         self.failed_at = self.failed_at.max(sent_at);
@@ -68,7 +72,7 @@ impl Outage {
             return Verdict::Fail;
         }
         // The other call may stall too, so it has only a limited time.
-        if self.retried_at > self.failed_at && now.since(self.retried_at) < request_time {
+        if self.has_pending_request() && now.since(self.retried_at) < request_time {
             return Verdict::Await(self.failed.subscribe(), self.retried_at);
         }
         self.on_request(now);

@@ -164,10 +164,15 @@ impl Queue {
     /// with a request in flight, the newest waiter goes first, but never twice in a row. That does
     /// not apply to a head that has stalled.
     pub(super) fn promote_next(&mut self) {
-        let was_canceled = matches!(self.head_request, HeadRequest::Pending { .. });
-        if was_canceled {
-            self.head_request = HeadRequest::Idle;
-        }
+        let was_canceled = match &self.head_request {
+            HeadRequest::Idle => false,
+            HeadRequest::Pending { .. } => {
+                self.head_request = HeadRequest::Idle;
+                true
+            }
+            // Otherwise no head might live to read the reply that ends the outage.
+            HeadRequest::Failing(outage) => outage.has_pending_request(),
+        };
         let has_stalled = self.watch.as_ref().is_some_and(Watch::has_found_stall);
         self.head_was_newest = was_canceled && !has_stalled && !self.head_was_newest;
         let next = if self.head_was_newest {
