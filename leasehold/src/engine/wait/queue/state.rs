@@ -130,7 +130,7 @@ impl Queue {
     pub(super) fn limit_of(&mut self, budget: &Budget) -> Timestamp {
         let since = self
             .failing_since()
-            .and(self.outage_start(budget.failing_since()));
+            .and_then(|_| self.outage_start(budget.failing_since()));
         let outage_end = since.map_or(Timestamp::NEVER, |since| budget.outage_end(since));
         outage_end.min(budget.wait_end())
     }
