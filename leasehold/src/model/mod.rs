@@ -28,6 +28,7 @@ pub(crate) mod ttl;
 pub(crate) mod wait;
 pub(crate) mod waiter_ttl;
 pub(crate) mod wire;
+pub(crate) mod witnesses;
 
 pub(crate) use finding::{Examined, Finding, Severity, Topic};
 pub(crate) use hold::{ClientId, HoldId};

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use super::sentinel::Group;
 use crate::error::{Error, Result};
-use crate::model::grace::Witnesses;
+use crate::model::witnesses::Witnesses;
 use crate::store::redis::connect::dial::Endpoint;
 use crate::store::redis::connect::settings::Settings;
 use crate::store::url::{Host, StoreUrl, Target};

@@ -20,7 +20,7 @@ use self::query::{Contact, SentinelConnection};
 use super::node::{Candidates, Node};
 use crate::error::{Error, Refusal, Result};
 use crate::model::Timestamp;
-use crate::model::grace::{WitnessReport, Witnesses};
+use crate::model::witnesses::{WitnessReport, Witnesses};
 use crate::store::Clock;
 use crate::store::redis::address::Address;
 use crate::store::redis::connect::backoff::{ReconnectBackoff, idle_delay};
