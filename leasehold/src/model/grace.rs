@@ -2,20 +2,24 @@
 //!
 //! *L* is the client's longest lease, and *S* is [`SLACK`]. An *era* is the time in which one server
 //! is the master without losing data. Its *age* counts from when a client first saw it. The
-//! *witnesses* are the listed sentinels, whose configuration epoch is then part of the era. A witness may
-//! give the master another name, if one of the same epoch shows that both names have one run ID. This
-//! assumes that a name leads to one server throughout an epoch.
+//! *witnesses* are the listed sentinels, whose configuration epoch is then part of the era. They identify
+//! the master by its run ID. A report without one counts for the name that it gives, unless a witness
+//! of that epoch gives another ID.
 //!
 //! 1. No lease exceeds L.
 //! 2. A client starts an era only after more than half of the witnesses have reported it.
 //! 3. A reply counts only if at least half of them have reported its era within S before it was read.
 //!    The era's age is part of the reply, even if a later request reads it.
-//! 4. A renewal counts only at an age of S, and a new hold only at an age of L + S.
+//! 4. A renewal counts only at an age of S, and a new hold only at an age of L + S. In a cluster, a
+//!    renewal also counts once the client has known the replication ID for S. That does not show a
+//!    flush, but a flush leaves no old master.
 //!
 //! For an era that starts at T, they give these invariants:
 //!
 //! - No reply of an older era counts if it was read after T + S. The quorums of rules 2 and 3
-//!   intersect, and a witness's epoch never falls. Without witnesses, this is an assumption.
+//!   intersect. This assumes that no witness returns to an earlier epoch or process, and that a name
+//!   passes to another process only while they give run IDs. Without witnesses, all of it is an
+//!   assumption.
 //! - Every lease from an older era has ended by T + S + L, before any new hold counts.
 //! - A hold whose key has survived is renewed only if its old lease lasts until T + S. Until then its
 //!   key on the old master excludes other clients, and afterwards its key on the new one does.

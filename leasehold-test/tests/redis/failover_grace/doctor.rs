@@ -43,6 +43,20 @@ async fn a_failover_is_covered_if_the_url_lists_every_sentinel() {
 }
 
 #[tokio::test]
+async fn two_names_of_one_sentinel_are_an_error() {
+    let group = Group::start().await;
+    let [first, second] = [0, 1].map(|index| group.sentinels[index].port());
+    let url =
+        format!("redis-sentinel://127.0.0.1:{first},localhost:{first},127.0.0.1:{second}/locks");
+    let reports = builder().examine(&url).await.unwrap();
+    assert!(findings(reports.clone(), Topic::Locking).is_empty());
+    let found = findings(reports, Topic::Sentinels);
+    let is_alias =
+        |it: &Finding| it.severity == Severity::Error && it.seen.contains("the same sentinel");
+    assert!(found.iter().any(is_alias), "{found:#?}");
+}
+
+#[tokio::test]
 async fn a_setting_that_cannot_work_is_an_error_and_covers_nothing() {
     let server = Server::start().await;
     let deny = ["ACL", "SETUSER", "default", "-time"];

@@ -48,6 +48,46 @@ async fn a_server_that_may_be_a_proxy_is_a_configuration_error() {
 }
 
 #[tokio::test]
+async fn a_replication_id_of_zeros_is_a_configuration_error() {
+    let server = Server::start().await;
+    // The script's text is the only place where a front can change what `INFO` tells it.
+    let info = format!("'master_replid:{}'", "0".repeat(40));
+    let script = include_str!("../../../../leasehold/src/store/redis/grace/era.lua");
+    let script = script.replace("redis.call('info', 'replication')", &info);
+    let call = ["EVAL", &script, "1", "leasehold:era", "direct", "1", "0"];
+    let mut command = redis::Cmd::new();
+    let reply = (command
+        .arg(&call)
+        .query_async::<()>(&mut server.connection().await))
+    .await;
+    let rejection = format!("ERR {}", reply.unwrap_err().detail().unwrap());
+    assert!(server.keys().await.is_empty());
+    let front = Front::start(server.port(), move |request| {
+        if request.0.iter().any(|word| word == "leasehold:era") {
+            Handling::refuse(&rejection)
+        } else {
+            Handling::Forward
+        }
+    })
+    .await;
+    assert_config(errors(&front.url()).await, "no replication ID");
+}
+
+#[tokio::test]
+async fn garnet_is_a_configuration_error() {
+    let server = Server::start().await;
+    let front = Front::start(server.port(), |request| {
+        if request.is_any(&["HELLO"]) {
+            Handling::Reply("%2\r\n+server\r\n+redis\r\n+garnet_version\r\n+1.0.50\r\n".to_owned())
+        } else {
+            Handling::Forward
+        }
+    })
+    .await;
+    assert_config(errors(&front.url()).await, "Garnet");
+}
+
+#[tokio::test]
 async fn a_url_with_two_sentinels_is_a_configuration_error() {
     let url = "redis-sentinel://127.0.0.1:1,127.0.0.1:2,127.0.0.1:1/locks";
     assert_config(errors(url).await, "at least 3 different sentinels");

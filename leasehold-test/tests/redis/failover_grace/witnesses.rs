@@ -17,6 +17,7 @@ struct Report {
     id: Option<usize>,
     host: &'static str,
     port: u16,
+    run_id: String,
     epoch: u64,
     /// How often clients have received it.
     queries: usize,
@@ -31,9 +32,13 @@ fn reply(report: &mut Report, request: &Request) -> Handling {
     if request.is_any(&["SENTINEL MASTER"]) {
         report.queries += 1;
         let Report {
-            host, port, epoch, ..
+            host,
+            port,
+            run_id,
+            epoch,
+            ..
         } = report;
-        let fields = format!("ip {host} port {port} runid process-{port} config-epoch {epoch}");
+        let fields = format!("ip {host} port {port} runid {run_id} config-epoch {epoch}");
         Handling::Reply(format!("*8\r\n+{}\r\n", fields.replace(' ', "\r\n+")))
     } else if request.is_any(&["SENTINEL GET-MASTER-ADDR-BY-NAME"]) {
         Handling::Reply(format!("*2\r\n+{}\r\n+{}\r\n", report.host, report.port))
@@ -45,13 +50,21 @@ fn reply(report: &mut Report, request: &Request) -> Handling {
     }
 }
 
+async fn run_id(server: &Server) -> String {
+    let info: String = server.query(&["INFO", "server"]).await;
+    let mut ids = info.lines().filter_map(|line| line.strip_prefix("run_id:"));
+    ids.next().unwrap().to_owned()
+}
+
 impl Sentinels {
-    /// Starts three sentinels that name the master at `port`. `server` answers their handshakes.
+    /// Starts three sentinels that name `server` at `port`. It also answers their handshakes.
     async fn start(server: &Server, port: u16) -> Self {
+        let run_id = run_id(server).await;
         let report = |id| Report {
             id: Some(id),
             host: "127.0.0.1",
             port,
+            run_id: run_id.clone(),
             epoch: 0,
             queries: 0,
         };
@@ -140,7 +153,12 @@ async fn one_sentinel_neither_starts_an_era_nor_confirms_it() {
     let (old, new) = (Server::start().await, Server::start().await);
     let sentinels = Sentinels::start(&old, old.port()).await;
     let client = connect_after_grace(&old, &sentinels.url()).await;
-    let switch = |report: &mut Report| (report.port, report.epoch) = (new.port(), 1);
+    // Sentinels have no run ID just after a failover.
+    let name = |server: &Server, epoch| {
+        let port = server.port();
+        move |it: &mut Report| (it.port, it.run_id, it.epoch) = (port, String::new(), epoch)
+    };
+    let switch = name(&new, 1);
     sentinels.set(&[0], switch);
     sentinels.are_known().await;
     assert_unconfirmed(&client).await;
@@ -155,7 +173,7 @@ async fn one_sentinel_neither_starts_an_era_nor_confirms_it() {
     let later = connect(&sentinels.url()).await;
     client.close().await;
     assert!(later.mutex("y").try_lock().await.unwrap().is_some());
-    sentinels.set(&[1], |report| (report.port, report.epoch) = (old.port(), 0));
+    sentinels.set(&[1], name(&old, 0));
     sentinels.are_known().await;
     assert_unconfirmed(&later).await;
 }
@@ -206,12 +224,34 @@ async fn reports_must_be_recent_when_a_later_request_reads_the_age() {
 }
 
 #[tokio::test]
-async fn sentinels_need_three_different_ids() {
+async fn a_name_that_sentinels_report_with_another_run_id_grants_nothing() {
     let server = Server::start().await;
     let sentinels = Sentinels::start(&server, server.port()).await;
-    for (id, expected) in [(Some(0), "leads to only 2"), (None, "SENTINEL MYID")] {
-        sentinels.set(&[1], |report| report.id = id);
-        sentinels.set(&[2], |report| report.id = id.map(|_| 2));
+    let client = connect_after_grace(&server, &sentinels.url()).await;
+    let held = client.mutex("held").try_lock().await.unwrap().unwrap();
+    for (other, unknown) in [(&[0, 1][..], &[][..]), (&[0], &[1, 2])] {
+        sentinels.set(other, |report| report.run_id = "another".to_owned());
+        sentinels.set(unknown, |report| report.run_id.clear());
+        sentinels.are_known().await;
+        assert_unconfirmed(&client).await;
+    }
+    held.release().await.unwrap();
+    sentinels.set(&[0], |report| report.run_id.clear());
+    sentinels.are_known().await;
+    assert!(client.mutex("x").try_lock().await.unwrap().is_some());
+}
+
+/// Makes two of `sentinels` give the ID of the third, or none.
+fn break_ids(sentinels: &Sentinels, id: Option<usize>) {
+    sentinels.set(&[1, 2], |report| report.id = id);
+}
+
+#[tokio::test]
+async fn sentinels_that_have_never_given_enough_ids_are_a_configuration_error() {
+    let server = Server::start().await;
+    let sentinels = Sentinels::start(&server, server.port()).await;
+    for (id, expected) in [(Some(0), "leads to only 1"), (None, "SENTINEL MYID")] {
+        break_ids(&sentinels, id);
         let client = builder().lazy().connect(&sentinels.url()).await.unwrap();
         sentinels.are_known().await;
         let error = leasehold_test::step("the error", client.mutex("x").lock())
@@ -220,5 +260,27 @@ async fn sentinels_need_three_different_ids() {
         let is_named = error.to_string().contains(expected);
         assert!(matches!(error, Error::Config(_)) && is_named, "{error}");
         client.close().await;
+    }
+}
+
+#[tokio::test]
+async fn the_same_faults_of_sentinels_that_have_worked_are_an_outage() {
+    let server = Server::start().await;
+    let sentinels = Sentinels::start(&server, server.port()).await;
+    let client = connect_after_grace(&server, &sentinels.url()).await;
+    for (id, cause) in [(Some(0), "the same sentinel"), (None, "SENTINEL MYID")] {
+        break_ids(&sentinels, id);
+        let mutex = client.mutex("x");
+        eventually("the client stops", async || {
+            let result = mutex.try_lock_for(Duration::ZERO).await;
+            result.is_err_and(|error| {
+                assert!(error.is_retryable(), "{error}");
+                error.to_string().contains(cause)
+            })
+        })
+        .await;
+        // Two different sentinels suffice.
+        sentinels.set(&[1], |report| report.id = Some(1));
+        mutex.lock().await.unwrap().release().await.unwrap();
     }
 }

@@ -367,7 +367,7 @@ impl Request {
             script::check_runs_before_6_2(call.script())?;
         }
         let trailer = match (&session.grace, self.options.claim) {
-            (Some(grace), Some(claim)) => grace.prepare(&session.connection, claim)?,
+            (Some(grace), Some(claim)) => grace.prepare(&session, claim)?,
             _ => None,
         };
         let merge = self.merge(call, capabilities);

@@ -38,6 +38,7 @@ pub(crate) struct Capabilities {
     pub(crate) lacks_getex: bool,
     pub(crate) is_cluster_node: bool,
     pub(crate) identity: Identity,
+    pub(crate) is_garnet: bool,
 }
 
 /// What the probes have shown of the server's support for scripts.
@@ -91,6 +92,7 @@ impl Capabilities {
             lacks_getex: may_be_old && lacks_getex(handle, scripts).await.map_err(&lost)?,
             is_cluster_node: handle.dialect == Dialect::Resp3 && is("mode", "cluster"),
             identity,
+            is_garnet: hello.contains_key("garnet_version"),
         };
         Ok((capabilities, server, replies.collect()))
     }

@@ -53,6 +53,8 @@ pub(crate) struct Endpoint {
     /// Set once the client has selected it as the only master of its host list.
     pub(crate) was_selected: Arc<AtomicBool>,
     pub(crate) expected: Expected,
+    /// Whether the handshake reads the server's run ID, for a comparison with the sentinels' reports.
+    pub(crate) needs_run_id: bool,
     history: Arc<Mutex<History>>,
     renewal_runtime: Option<runtime::Handle>,
 }
@@ -120,6 +122,7 @@ impl Endpoint {
             record_key: settings.client_info.key(),
             was_selected: Arc::default(),
             expected: Expected::AnyMaster,
+            needs_run_id: false,
             addresses: AddressChoice::All,
             history: Arc::default(),
             renewal_runtime: settings.renewal_runtime.clone(),

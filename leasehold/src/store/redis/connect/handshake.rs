@@ -5,13 +5,14 @@ use super::dial::Endpoint;
 use super::identity::Identity;
 use super::membership::Expected;
 use super::role::check_role;
-use crate::error::{Error, Result};
+use crate::error::{Error, Refusal, Result};
 use crate::op::Operation;
 use crate::op::record::WriteRecord;
 use crate::store::SharedClientInfo;
+use crate::store::redis::error;
 use crate::store::redis::io::handle::Handle;
 use crate::store::redis::pubsub_mode::PubSubMode;
-use crate::store::redis::reply::string;
+use crate::store::redis::reply::{info_fields, string};
 use crate::store::redis::resp::{Commands, Value};
 use crate::store::redis::script;
 use crate::store::redis::script::ScriptMode;
@@ -24,11 +25,16 @@ pub(crate) struct Peer {
     pub(crate) address: String,
 }
 
+/// What the handshake has found out.
+pub(super) struct Greeting {
+    pub(super) capabilities: Capabilities,
+    pub(super) peer: Option<Peer>,
+    /// Empty unless the endpoint needs it.
+    pub(super) run_id: String,
+}
+
 /// Runs the handshake of a command connection. On Redis, it is one pipeline.
-pub(super) async fn handshake(
-    endpoint: &Endpoint,
-    handle: &Handle,
-) -> Result<(Capabilities, Option<Peer>)> {
+pub(super) async fn handshake(endpoint: &Endpoint, handle: &Handle) -> Result<Greeting> {
     let lost = |cause| {
         Error::unavailable(format!(
             "the connection to {endpoint} was lost during the handshake: {cause}"
@@ -37,6 +43,10 @@ pub(super) async fn handshake(
     let mut pipeline = Commands::default();
     if !matches!(endpoint.expected, Expected::AnyMaster) {
         pipeline.cmd(&["CLUSTER", "NODES"]);
+    }
+    let run_id_at = pipeline.count();
+    if endpoint.needs_run_id {
+        pipeline.cmd(&["INFO", "server"]);
     }
     pipeline.cmd(&["CLIENT", "SETNAME", &endpoint.name]);
     let record = endpoint.client_info.record();
@@ -54,6 +64,10 @@ pub(super) async fn handshake(
     if capabilities.identity != Identity::Proxy || server.role != Value::Nil {
         check_role(Some(&server.role), endpoint, capabilities.is_cluster_node)?;
     }
+    let run_id = match replies.get(run_id_at) {
+        Some(info) if endpoint.needs_run_id => parse_run_id(info, endpoint)?,
+        _ => String::new(),
+    };
     if let Some(record) = &record {
         let reply = match capabilities.scripts {
             ScriptMode::Hash => replies.pop().unwrap_or_default(),
@@ -65,7 +79,28 @@ pub(super) async fn handshake(
         };
         on_record_reply(&endpoint.client_info, reply);
     }
-    Ok((capabilities, parse_peer(&server.client_info)))
+    Ok(Greeting {
+        capabilities,
+        peer: parse_peer(&server.client_info),
+        run_id,
+    })
+}
+
+fn parse_run_id(info: &Value, server: &Endpoint) -> Result<String> {
+    let problem = format!("`failover_grace` needs the run ID of {server}");
+    let Value::ServerError(rejection) = info else {
+        let missing = || Error::config(format!("{problem}, but its `INFO` has none"));
+        return info_fields(info).remove("run_id").ok_or_else(missing);
+    };
+    let refused = format!(
+        "{problem} ({}); allow the command INFO",
+        error::server_message(rejection)
+    );
+    Err(match error::classify(rejection, "").error {
+        error if error.is_retryable() => error,
+        Error::Refused(Refusal::Permission(_)) => Error::Refused(Refusal::Permission(refused)),
+        _ => Error::config(refused),
+    })
 }
 
 /// Handles the reply to writing the client record. A failure is only logged, because locks work

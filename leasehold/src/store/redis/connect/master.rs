@@ -32,6 +32,8 @@ pub(crate) struct Dialled {
     pub(crate) connection: RawConnection,
     pub(crate) capabilities: Capabilities,
     pub(crate) peer: Option<Peer>,
+    /// Empty unless the endpoint needs it.
+    pub(crate) run_id: String,
     pub(crate) pushes: mpsc::UnboundedReceiver<Vec<Value>>,
 }
 
@@ -92,11 +94,12 @@ async fn dial_after(
     let (sender, pushes) = mpsc::unbounded_channel();
     let handshake: Handshake<_> = |endpoint, handle| Box::pin(handshake(endpoint, handle));
     match endpoint.dial(Pushes::Resp3(sender), handshake).await {
-        Ok((connection, (capabilities, peer))) => Ok(Dialled {
-            capabilities,
+        Ok((connection, greeting)) => Ok(Dialled {
+            capabilities: greeting.capabilities,
             endpoint,
             connection,
-            peer,
+            peer: greeting.peer,
+            run_id: greeting.run_id,
             pushes,
         }),
         Err(error) => Err((endpoint, error)),

@@ -72,6 +72,7 @@ pub(super) async fn check(group: &Group) -> Result<(Examined, Endpoint)> {
     };
     let master = group.server.at(&chosen.master)?;
     let mut findings = findings(&reports);
+    findings.extend(check_aliases(&reports));
     findings.extend(check_listed(&reports, group));
     findings.extend(reports.iter().filter_map(skipped_checks));
     findings.extend(failed.iter().map(|(name, error)| {
@@ -155,7 +156,9 @@ fn findings(reports: &[SentinelReport]) -> Vec<Finding> {
             ),
             "clients may acquire the same lock on different masters",
             "check again in a minute; if they still disagree, restore the links between the \
-             sentinels, or correct the wrong ones with SENTINEL REMOVE and SENTINEL MONITOR",
+             sentinels, or correct the wrong ones with SENTINEL REMOVE and SENTINEL MONITOR; those \
+             reset the epoch, so first restart any former master that was never demoted, or it can \
+             grant locks that are held, even with `failover_grace`",
         );
     }
     let known = reports.iter().filter_map(|report| report.known).max();
@@ -180,6 +183,25 @@ fn findings(reports: &[SentinelReport]) -> Vec<Finding> {
         );
     }
     findings
+}
+
+/// Checks that each name leads to another sentinel, if the client has a failover grace.
+fn check_aliases(reports: &[SentinelReport]) -> Option<Finding> {
+    let (one, other) = reports.iter().enumerate().find_map(|(index, one)| {
+        let is_alias = |other: &&SentinelReport| one.id.is_some() && other.id == one.id;
+        Some((one, reports[index + 1..].iter().find(is_alias)?))
+    })?;
+    let seen = format!(
+        "{} and {} lead to the same sentinel",
+        one.sentinel, other.sentinel
+    );
+    let why = "`failover_grace` counts it once, so the failure of one sentinel can stop all locks";
+    Some(
+        Finding::new(Severity::Error, Topic::Sentinels, seen, why).with_fix(
+            "list every sentinel once, under its own address; if one has just restarted, check \
+             again when DNS has its new address",
+        ),
+    )
 }
 
 /// Checks that the URL lists every sentinel.

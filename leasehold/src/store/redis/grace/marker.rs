@@ -53,14 +53,14 @@ pub(super) struct QueryArgs {
 }
 
 impl QueryArgs {
-    pub(super) fn encode(self, key: &str, sentinel_service: Option<&str>) -> Commands {
+    pub(super) fn encode(self, key: Option<&str>, sentinel_service: Option<&str>) -> Commands {
         let epoch = self.epoch.to_string();
         let scope = match sentinel_service {
             Some(service) => format!("sentinel:{service}:{epoch}"),
             None => "direct".to_owned(),
         };
         let mut call = Commands::default();
-        source().call(self.scripts, &[key], &mut call);
+        source().call(self.scripts, key.as_slice(), &mut call);
         let may_start = if self.may_start { "1" } else { "0" };
         call.args(&[scope.as_str(), may_start, &epoch]);
         call
@@ -68,10 +68,11 @@ impl QueryArgs {
 }
 
 /// The script's reply.
-pub(super) struct Reading {
+pub(super) struct Reply<'a> {
     /// The epoch of the [`QueryArgs`].
     pub(super) epoch: u64,
-    /// `None` if no client has been allowed to start the era.
+    pub(super) replication_id: &'a [u8],
+    /// `None` without a marker, or if no client has been allowed to start the era.
     pub(super) era: Option<Era>,
 }
 
@@ -83,25 +84,28 @@ pub(super) struct Era {
     pub(super) cause: &'static str,
 }
 
-impl Reading {
-    pub(super) fn parse(reply: &Value) -> Option<Self> {
+impl<'a> Reply<'a> {
+    pub(super) fn parse(reply: &'a Value) -> Option<Self> {
         let Value::Array(items) = reply else {
             return None;
         };
-        let (epoch, era) = match &items[..] {
-            [Value::Int(epoch)] => (epoch, None),
-            [Value::Int(epoch), Value::Int(start), Value::Int(age), cause] => {
-                let era = Era {
-                    start: *start,
-                    age: Duration::from_millis(u64::try_from(*age).ok()?),
-                    cause: describe_cause(cause),
-                };
-                (epoch, Some(era))
-            }
+        let [Value::Int(epoch), Value::Bytes(replication_id), era @ ..] = &items[..] else {
+            return None;
+        };
+        let era = match era {
+            [] => None,
+            [Value::Int(start), Value::Int(age), cause] => Some(Era {
+                start: *start,
+                age: Duration::from_millis(u64::try_from(*age).ok()?),
+                cause: describe_cause(cause),
+            }),
             _ => return None,
         };
-        let epoch = u64::try_from(*epoch).ok()?;
-        Some(Self { epoch, era })
+        Some(Self {
+            epoch: u64::try_from(*epoch).ok()?,
+            replication_id,
+            era,
+        })
     }
 }
 
@@ -129,7 +133,8 @@ pub(super) fn refused(rejection: &ServerError, server: &str, key: &str) -> Error
             "{problem}; allow that key, and the commands INFO, TIME, HGET, HLEN, HSET, HDEL and DEL"
         ))),
         Error::Protocol(_) | Error::Refused(Refusal::ScriptsDisabled(_)) => Error::config(format!(
-            "{problem}; scripts must be able to call INFO and TIME, and the key must have no other use"
+            "{problem}; scripts must be able to call INFO and TIME, the server needs a replication ID \
+             that changes at each restart, and the key must have no other use"
         )),
         other => other,
     };

@@ -6,18 +6,18 @@
 //! requests that could not count.
 
 mod marker;
+mod supervision;
 
-use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 
-use self::marker::{QueryArgs, Reading};
+use self::marker::{Era, QueryArgs, Reply};
 use super::connect::identity::Identity;
 use super::error::Subject;
 use super::io::lanes::Priority;
-use super::reply::{info_fields, string};
+use super::reply::string;
 use super::resp::{Commands, Value, cmd};
 use super::script::ScriptMode;
 use super::session::connection::Connection;
@@ -25,7 +25,7 @@ use super::session::state::Session;
 use crate::error::{Error, Result, excerpt};
 use crate::model::Timestamp;
 use crate::model::grace::{Claim, SLACK, time_until_counted};
-use crate::model::witnesses::{Verdict, Witnesses};
+use crate::model::witnesses::{Master, Verdict, Witnesses};
 use crate::store::Clock;
 use crate::sync::Mutex;
 use crate::telemetry;
@@ -48,6 +48,8 @@ pub(crate) struct FailoverGrace {
     settings: GraceSettings,
     sentinels: Option<Sentinels>,
     state: Mutex<State>,
+    /// Notified when a reading finds a new grace.
+    grace_found: Notify,
 }
 
 #[derive(Default)]
@@ -59,9 +61,31 @@ struct State {
     /// When the query of the latest reading was queued.
     queried_at: Option<Timestamp>,
     /// The grace that this reading has found, and the time at which it ends.
-    current: Option<(marker::Era, Timestamp)>,
-    /// The replication ID of a node without a marker, and when this client first read it.
-    unmarked_era: Option<(String, Timestamp)>,
+    current: Option<(Era, Timestamp)>,
+    /// The replication ID of a cluster node, and when this client first read it.
+    known_id: Option<(Vec<u8>, Timestamp)>,
+}
+
+impl State {
+    /// Returns for how long the client had known `id` when it queued the query that has returned it.
+    fn age_of_id(&mut self, id: &[u8], queued_at: Timestamp) -> Duration {
+        match &self.known_id {
+            Some((known, since)) if known == id => return queued_at.since(*since),
+            // A reply that is read late can have the previous ID.
+            Some((_, since)) if queued_at < *since => {}
+            _ => self.known_id = Some((id.to_vec(), Clock::Boot.now())),
+        }
+        Duration::ZERO
+    }
+}
+
+/// The result of a query.
+struct Reading {
+    epoch: u64,
+    era: Option<Era>,
+    /// For how long the client had known the replication ID, if the server is a cluster node. Unlike
+    /// the era's age, that does not start again when the marker's slot migrates.
+    age_of_id: Option<Duration>,
 }
 
 impl FailoverGrace {
@@ -70,6 +94,7 @@ impl FailoverGrace {
             settings,
             sentinels,
             state: Mutex::default(),
+            grace_found: Notify::new(),
         })
     }
 
@@ -77,16 +102,13 @@ impl FailoverGrace {
     ///
     /// Fails for a new hold if its reply could not count. A renewal is still worth sending then,
     /// because it keeps the key alive and may find it missing.
-    pub(crate) fn prepare(
-        &self,
-        connection: &Connection,
-        claim: Claim,
-    ) -> Result<Option<Arc<Commands>>> {
+    pub(crate) fn prepare(&self, session: &Session, claim: Claim) -> Result<Option<Arc<Commands>>> {
+        let connection = &session.connection;
         self.check_support(connection)?;
-        let args = self.query_args(connection);
+        let args = self.query_args(session);
         if claim == Claim::NewHold {
             self.check_not_in_grace(&connection.server)?;
-            self.verdict(&connection.server, args.epoch, Clock::Boot.now())?;
+            self.verdict(session.master(), args.epoch, Clock::Boot.now())?;
         }
         Ok(self.query(connection, args))
     }
@@ -112,70 +134,41 @@ impl FailoverGrace {
         priority: Priority,
         deadline: Timestamp,
     ) -> Result<()> {
-        let server = &*session.connection.server;
-        let reading = match trailer.and_then(Reading::parse) {
-            Some(reading) => self.remember(reading, server, queued_at),
-            None => match Box::pin(self.read(session, priority, deadline)).await? {
-                Some(reading) => reading,
-                None => {
-                    return Box::pin(self.confirm_unmarked(session, claim, priority, deadline))
-                        .await;
-                }
-            },
+        let reading = trailer.and_then(|reply| self.remember(reply, session, queued_at));
+        let reading = match reading {
+            Some(reading) => reading,
+            None => Box::pin(self.read(session, priority, deadline)).await?,
         };
         // An era keeps aging on a replaced master, so the reports must be recent when its age is read.
         let read_at = Clock::Boot.now();
-        let Some(era) = reading.era else {
-            return Err(self.unconfirmed(server));
-        };
-        let remaining = time_until_counted(claim, era.age, self.settings.longest_lease);
-        match claim {
-            _ if remaining.is_zero() => {}
-            Claim::NewHold => return Err(Error::in_grace(server, era.cause, remaining)),
-            Claim::Renewal => {
-                return Err(Error::unavailable(format!(
-                    "{server} has begun a failover grace ({}), and renewals succeed again in \
-                     {remaining:.1?}",
-                    era.cause
-                )));
-            }
-        }
-        if self.verdict(server, reading.epoch, read_at)? == Verdict::Pending {
-            Box::pin(self.await_witnesses(server, reading.epoch, read_at, deadline)).await?;
+        self.check_age(session, claim, &reading)?;
+        let master = session.master();
+        if self.verdict(master, reading.epoch, read_at)? == Verdict::Pending {
+            Box::pin(self.await_witnesses(master, reading.epoch, read_at, deadline)).await?;
         }
         Ok(())
     }
 
-    /// Checks a reply of a cluster node that cannot keep a marker while a slot migrates.
-    ///
-    /// The age then counts from when this client first read the replication ID. That does not show
-    /// a flush, so it suffices only for a renewal, which has found its key.
-    async fn confirm_unmarked(
-        &self,
-        session: &Session,
-        claim: Claim,
-        priority: Priority,
-        deadline: Timestamp,
-    ) -> Result<()> {
-        if claim == Claim::Renewal {
-            let queued_at = Clock::Boot.now();
-            let request = cmd(&["INFO", "replication"]);
-            let key = marker::key(&self.settings.prefix);
-            let info = send(session, &request, &key, priority, deadline).await?;
-            let id = info_fields(&info).remove("master_replid");
-            let id = id.ok_or_else(|| Error::protocol("`INFO` has no `master_replid`"))?;
-            let era = &mut self.state.lock().unmarked_era;
-            era.take_if(|(known, _)| *known != id);
-            let (_, started) = era.get_or_insert_with(|| (id, Clock::Boot.now()));
-            let age = queued_at.since(*started);
-            if time_until_counted(claim, age, self.settings.longest_lease).is_zero() {
-                return Ok(());
-            }
-        }
-        Err(Error::unavailable(format!(
-            "{} has no slot for the marker of `failover_grace` until a migration has ended",
-            session.connection.server
-        )))
+    fn check_age(&self, session: &Session, claim: Claim, reading: &Reading) -> Result<()> {
+        let server = &*session.connection.server;
+        let age_of_id = reading.age_of_id.filter(|_| claim == Claim::Renewal);
+        let age = reading.era.map(|era| era.age).max(age_of_id);
+        let remaining = age.map(|age| time_until_counted(claim, age, self.settings.longest_lease));
+        Err(match (remaining, reading.era) {
+            (Some(Duration::ZERO), _) => return Ok(()),
+            (Some(remaining), Some(era)) => match claim {
+                Claim::NewHold => Error::in_grace(server, era.cause, remaining),
+                Claim::Renewal => Error::unavailable(format!(
+                    "{server} has begun a failover grace ({}), and renewals succeed again in \
+                     {remaining:.1?}",
+                    era.cause
+                )),
+            },
+            _ if self.sentinels.is_some() => self.unconfirmed(session.master()),
+            _ => Error::unavailable(format!(
+                "{server} has no slot for the marker of `failover_grace` until a migration has ended"
+            )),
+        })
     }
 
     /// Reads the era, and starts it if possible. Fails if the setting cannot work on this server.
@@ -184,33 +177,21 @@ impl FailoverGrace {
         reading.map(drop)
     }
 
-    /// Starts each era of `session` as early as the witnesses allow, even if no request needs it yet.
-    pub(crate) async fn start_eras(&self, session: &Session) -> Infallible {
-        let mut witnesses = (self.sentinels.as_ref()).map(|sentinels| sentinels.witnesses.clone());
-        let mut answered = None;
-        loop {
-            let args = Some(self.query_args(&session.connection));
-            // Ignore a failure: the next request reports it.
-            if args != answered && self.probe(session).await.is_ok() {
-                answered = args;
-            }
-            let has_changed = match &mut witnesses {
-                Some(witnesses) => witnesses.changed().await.is_ok(),
-                None => false,
-            };
-            if !has_changed {
-                return std::future::pending().await;
-            }
-        }
-    }
-
     fn check_support(&self, connection: &Connection) -> Result<()> {
+        let server = &connection.server;
         if connection.capabilities.identity != Identity::Server {
             return Err(Error::config(format!(
                 "`failover_grace` needs a direct connection to Redis 6.2 or later, or to Valkey, \
-                 but {} may be a proxy; connect to the server itself, and allow `HELLO 3`, `ROLE` \
-                 and `CLIENT INFO` there",
-                connection.server
+                 but {server} may be a proxy; if you run the server, connect to it directly, and \
+                 allow `HELLO 3`, `ROLE` and `CLIENT INFO`; a service that lacks one of them cannot \
+                 support the setting, so use fencing tokens there instead"
+            )));
+        }
+        // In cluster mode, it reloads its replication ID, which no probe can show without a restart.
+        if connection.capabilities.is_garnet {
+            return Err(Error::config(format!(
+                "`failover_grace` cannot detect a restart of {server}, because Garnet keeps its \
+                 replication ID; use fencing tokens there instead"
             )));
         }
         match &self.sentinels {
@@ -219,16 +200,16 @@ impl FailoverGrace {
         }
     }
 
-    fn query_args(&self, connection: &Connection) -> QueryArgs {
+    fn query_args(&self, session: &Session) -> QueryArgs {
         let (epoch, may_start) = self.sentinels.as_ref().map_or((0, true), |sentinels| {
             let witnesses = sentinels.witnesses.borrow();
-            let epoch = witnesses.epoch_of(&connection.server);
-            (epoch, witnesses.may_start(&connection.server, epoch))
+            let epoch = witnesses.epoch_of(session.master());
+            (epoch, witnesses.may_start(session.master(), epoch))
         });
         QueryArgs {
             epoch,
             may_start,
-            scripts: connection.capabilities.scripts,
+            scripts: session.connection.capabilities.scripts,
         }
     }
 
@@ -245,7 +226,8 @@ impl FailoverGrace {
         if let Some((_, query)) = state.query.as_ref().filter(|(last, _)| *last == args) {
             return Some(Arc::clone(query));
         }
-        let query = Arc::new(args.encode(&self.key(connection, &state)?, self.service()));
+        let key = self.key(connection, &state)?;
+        let query = Arc::new(args.encode(Some(&key), self.service()));
         state.query = Some((args, Arc::clone(&query)));
         Some(query)
     }
@@ -255,30 +237,27 @@ impl FailoverGrace {
     }
 
     /// Reads the era with requests of its own. They find the marker and load the script anew,
-    /// because either may be why an earlier query has failed. Returns `None` without a marker.
+    /// because either may be why an earlier query has failed.
     async fn read(
         &self,
         session: &Session,
         priority: Priority,
         deadline: Timestamp,
-    ) -> Result<Option<Reading>> {
-        let connection = &session.connection;
-        let server = &*connection.server;
-        self.check_support(connection)?;
-        let Some(key) = self.find_key(session, priority, deadline).await? else {
-            return Ok(None);
-        };
-        let args = self.query_args(connection);
+    ) -> Result<Reading> {
+        self.check_support(&session.connection)?;
+        let key = self.find_key(session, priority, deadline).await?;
+        let args = self.query_args(session);
         let mut pipeline = Commands::default();
         if args.scripts == ScriptMode::Hash {
             pipeline.append(&marker::source().load());
         }
-        pipeline.append(&args.encode(&key, self.service()));
+        pipeline.append(&args.encode(key.as_deref(), self.service()));
+        let key = key.unwrap_or_else(|| marker::key(&self.settings.prefix));
         let queued_at = Clock::Boot.now();
         let reply = send(session, &pipeline, &key, priority, deadline).await?;
         let unexpected = || Error::protocol(format!("the era script returned {}", excerpt(&reply)));
-        let reading = Reading::parse(&reply).ok_or_else(unexpected)?;
-        Ok(Some(self.remember(reading, server, queued_at)))
+        self.remember(&reply, session, queued_at)
+            .ok_or_else(unexpected)
     }
 
     async fn find_key(
@@ -301,11 +280,23 @@ impl FailoverGrace {
         Ok(key)
     }
 
-    /// Records whether `reading` has found a grace, and reports a new one.
-    fn remember(&self, reading: Reading, server: &str, queued_at: Timestamp) -> Reading {
-        let Some(era) = reading.era else {
-            return reading;
-        };
+    /// Parses the `reply` to a query, and records what it shows. Returns `None` if the query has failed.
+    fn remember(&self, reply: &Value, session: &Session, queued_at: Timestamp) -> Option<Reading> {
+        let reply = Reply::parse(reply)?;
+        let connection = &session.connection;
+        if let Some(era) = reply.era {
+            self.remember_era(era, &connection.server, queued_at);
+        }
+        let age_of_id = || self.state.lock().age_of_id(reply.replication_id, queued_at);
+        Some(Reading {
+            epoch: reply.epoch,
+            era: reply.era,
+            age_of_id: connection.capabilities.is_cluster_node.then(age_of_id),
+        })
+    }
+
+    /// Records whether `era` is in its grace, and reports a new one.
+    fn remember_era(&self, era: Era, server: &str, queued_at: Timestamp) {
         let remaining = time_until_counted(Claim::NewHold, era.age, self.settings.longest_lease);
         let grace = (!remaining.is_zero()).then(|| {
             // A caller that reads its reply late must not delay the others.
@@ -315,25 +306,25 @@ impl FailoverGrace {
         let previous = {
             let mut state = self.state.lock();
             if state.queried_at > Some(queued_at) {
-                return reading;
+                return;
             }
             state.queried_at = Some(queued_at);
             std::mem::replace(&mut state.current, grace)
         };
         if grace.is_some() && previous.is_none_or(|(previous, _)| previous.start != era.start) {
             telemetry::failover_grace(server, era.cause, remaining);
+            self.grace_found.notify_one();
         }
-        reading
     }
 
     /// Returns the witnesses' verdict, or an error if that is a refusal.
-    fn verdict(&self, server: &str, epoch: u64, read_at: Timestamp) -> Result<Verdict> {
+    fn verdict(&self, master: Master<'_>, epoch: u64, read_at: Timestamp) -> Result<Verdict> {
         let verdict = match &self.sentinels {
-            Some(sentinels) => sentinels.witnesses.borrow().verdict(server, epoch, read_at),
+            Some(sentinels) => sentinels.witnesses.borrow().verdict(master, epoch, read_at),
             None => Verdict::Confirmed,
         };
         if verdict == Verdict::Refused {
-            return Err(self.unconfirmed(server));
+            return Err(self.unconfirmed(master));
         }
         Ok(verdict)
     }
@@ -341,7 +332,7 @@ impl FailoverGrace {
     /// Waits for the reports that a slow link has delayed.
     async fn await_witnesses(
         &self,
-        server: &str,
+        master: Master<'_>,
         epoch: u64,
         read_at: Timestamp,
         deadline: Timestamp,
@@ -349,21 +340,21 @@ impl FailoverGrace {
         if let Some(sentinels) = &self.sentinels {
             let mut witnesses = sentinels.witnesses.clone();
             let is_decided =
-                |all: &Witnesses| all.verdict(server, epoch, read_at) != Verdict::Pending;
+                |all: &Witnesses| all.verdict(master, epoch, read_at) != Verdict::Pending;
             let decided = async { witnesses.wait_for(is_decided).await.is_ok() };
             Clock::Boot.timeout_at(deadline, decided).await;
         }
-        match self.verdict(server, epoch, read_at)? {
+        match self.verdict(master, epoch, read_at)? {
             Verdict::Confirmed => Ok(()),
-            Verdict::Pending | Verdict::Refused => Err(self.unconfirmed(server)),
+            Verdict::Pending | Verdict::Refused => Err(self.unconfirmed(master)),
         }
     }
 
-    fn unconfirmed(&self, server: &str) -> Error {
+    fn unconfirmed(&self, Master { name, run_id }: Master<'_>) -> Error {
         let states = (self.sentinels.as_ref()).map(|it| it.witnesses.borrow().describe());
         Error::unavailable(format!(
-            "too few sentinels confirm that {server} is the master, which `failover_grace` requires: \
-             {}",
+            "too few sentinels confirm that {name} (run ID {run_id:.8}) is the master, which \
+             `failover_grace` requires: {}",
             states.unwrap_or_default()
         ))
     }

@@ -14,6 +14,7 @@ use super::peers::Peers;
 use super::replicas::Replication;
 use super::tracking::Tracking;
 use crate::error::Result;
+use crate::model::witnesses::Master;
 use crate::model::{ServerEpoch, Timestamp};
 use crate::op::{SCRIPTS, Script};
 use crate::store::redis::connect::master::Dialled;
@@ -48,6 +49,8 @@ pub(crate) struct Session {
     reloaded_at: Mutex<[Option<Timestamp>; SCRIPTS.len()]>,
     pub(crate) peers: Arc<Peers>,
     pub(crate) grace: Option<Arc<FailoverGrace>>,
+    /// Empty unless the grace has witnesses.
+    run_id: String,
     /// Set if only a new connection can have another epoch.
     epoch: OnceLock<ServerEpoch>,
 }
@@ -135,6 +138,7 @@ impl Session {
             connection,
             peers: Arc::clone(&context.peers),
             grace: context.grace.clone(),
+            run_id: dialled.run_id,
             epoch: OnceLock::new(),
         });
         ActiveSession {
@@ -203,6 +207,14 @@ impl Session {
             *reloaded_at = Some(Clock::Boot.now());
         }
         is_needed
+    }
+
+    /// Returns what the witnesses of a failover grace must report.
+    pub(crate) fn master(&self) -> Master<'_> {
+        Master {
+            name: &self.connection.server,
+            run_id: &self.run_id,
+        }
     }
 
     /// Fails if the client knows that the master is in its failover grace.

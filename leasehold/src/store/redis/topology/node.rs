@@ -380,11 +380,9 @@ impl Supervisor {
         ));
         let server = Arc::clone(&self.endpoint.borrow());
         let mut replaced = pin!(wait_for_successor(connection, &server, &doubted));
-        let eras = session
-            .grace
-            .as_ref()
-            .map(|grace| grace.start_eras(session));
-        let mut eras = pin!(OptionFuture::from(eras));
+        let grace = session.grace.as_ref();
+        let grace = grace.map(|grace| grace.supervise(session, &server));
+        let mut superseded = pin!(OptionFuture::from(grace));
         let silence = &connection.handle.silence;
         let reason = loop {
             tokio::select! {
@@ -396,7 +394,7 @@ impl Supervisor {
                 () = &mut replaced, if !server.expected.is_node() => {
                     break "its address leads to another master";
                 }
-                Some(never) = &mut eras => match never {},
+                Some(()) = &mut superseded => break "the sentinels report another process",
                 Ok(()) = self.candidates.changed() => {
                     if !self.is_still_listed() {
                         break "another server became the master";

@@ -38,11 +38,11 @@ impl Servers {
                 // A sentinel that is listed twice has only one vote.
                 let mut listed = BTreeSet::new();
                 sentinels.retain(|sentinel| listed.insert(sentinel.address()));
-                let witnesses =
-                    (settings.failover_grace.as_ref()).map(|_| Witnesses::new(sentinels.len()));
-                if let Some(witnesses) = &witnesses {
-                    witnesses.check()?;
-                }
+                let names = sentinels.iter().map(Endpoint::to_string);
+                let witnesses = (settings.failover_grace.as_ref()).map(|_| Witnesses::new(names));
+                let witnesses = witnesses.transpose()?;
+                let mut server = sentinels.first().ok_or_else(no_server)?.clone();
+                server.needs_run_id = witnesses.is_some();
                 Self::Sentinel(Box::new(Group {
                     witnesses,
                     sentinels: sentinels
@@ -50,7 +50,7 @@ impl Servers {
                         .map(|sentinel| logins(sentinel, settings))
                         .collect(),
                     service: service.clone(),
-                    server: sentinels.into_iter().next().ok_or_else(no_server)?,
+                    server,
                 }))
             }
         })

@@ -5,6 +5,7 @@
 
 pub(crate) mod choice;
 pub(crate) mod query;
+mod witness;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
@@ -20,7 +21,7 @@ use self::query::{Contact, SentinelConnection};
 use super::node::{Candidates, Node};
 use crate::error::{Error, Refusal, Result};
 use crate::model::Timestamp;
-use crate::model::witnesses::{WitnessReport, Witnesses};
+use crate::model::witnesses::Witnesses;
 use crate::store::Clock;
 use crate::store::redis::address::Address;
 use crate::store::redis::connect::backoff::{ReconnectBackoff, idle_delay};
@@ -206,9 +207,7 @@ impl SentinelState {
             rejected = 0;
             let error = discovery_failed(format_args!("sentinel {sentinel}"), error);
             telemetry::sentinel_lost(&sentinel, &error);
-            if let Some(witnesses) = &self.witnesses {
-                witnesses.send_modify(|witnesses| witnesses.record(index, Err(error.clone())));
-            }
+            self.record(index, Err(error.clone()));
             if let Some(startup) = startup.take() {
                 let _ = startup.send(Err((sentinel.to_string(), error)));
             }
@@ -238,6 +237,7 @@ impl SentinelState {
                 biased;
                 failed = self.poll(index, connection, startup) => return failed,
                 better = self.find_better(sentinel), if is_only_name => better,
+                other = self.find_other_witness(index, sentinel) => other,
             };
         }
     }
@@ -256,30 +256,6 @@ impl SentinelState {
             }
             connection.wait_for_change().await?;
         }
-    }
-
-    /// Returns the sentinel's report, and records it for the failover grace.
-    async fn ask(
-        &self,
-        index: usize,
-        connection: &SentinelConnection,
-    ) -> Result<(Report, Contact)> {
-        let Some(witnesses) = &self.witnesses else {
-            return connection.report(&self.service).await;
-        };
-        let asked_at = Clock::Boot.now();
-        let (report, id) = tokio::join!(connection.report(&self.service), connection.id());
-        let (report, contact) = report?;
-        let master = self.server.at(&report.master)?.to_string();
-        let result = id.map(|id| WitnessReport {
-            id,
-            master,
-            run_id: contact.run_id.clone(),
-            epoch: report.epoch,
-            asked_at,
-        });
-        witnesses.send_modify(|witnesses| witnesses.record(index, result));
-        Ok((report, contact))
     }
 
     /// Dials each address of `name` in turn, until one has a higher epoch than the connected sentinel.

@@ -18,7 +18,7 @@ use crate::store::redis::reply::{pairs, string};
 use crate::store::redis::resp::{Commands, Value, cmd};
 
 /// How often each sentinel is polled, in case a notification is missed.
-const POLL_INTERVAL: Duration = Duration::from_secs(1);
+pub(super) const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// The failover channels. Every sentinel publishes `+switch-master`; the failover leader publishes
 /// `+promoted-slave` before that.
 const FAILOVER_CHANNELS: [&str; 2] = ["+switch-master", "+promoted-slave"];
