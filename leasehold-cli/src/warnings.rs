@@ -21,6 +21,7 @@ const MAX_DEFERRED: usize = 10_000;
 static DEFERRED: Mutex<Option<Vec<String>>> = Mutex::new(None);
 
 /// Starts printing warnings. Each is printed once, however often the command retries connecting.
+/// Only successive failover graces can repeat one.
 pub(crate) fn install(sources: Sources, log: Option<Level>) {
     let printed = Mutex::default();
     // This fails only if a subscriber is already installed.
@@ -102,7 +103,7 @@ impl Subscriber for Printer {
     fn event(&self, event: &Event<'_>) {
         let metadata = event.metadata();
         let is_log_line = metadata.target() != TARGET && self.is_logged(metadata);
-        let (mut message, mut fields) = (String::new(), vec![]);
+        let (mut message, mut fields, mut is_grace) = (String::new(), vec![], false);
         event.record(&mut |field: &Field, value: &dyn Debug| match field.name() {
             "message" => message = format!("{value:?}"),
             "event" if !is_log_line => {}
@@ -110,6 +111,7 @@ impl Subscriber for Printer {
             "remaining_ms" => {
                 let millis = format!("{value:?}").parse().unwrap_or(0);
                 status_line::record_grace(Duration::from_millis(millis));
+                is_grace = true;
             }
             name => fields.push(format!(" {name}={value:?}")),
         });
@@ -131,7 +133,7 @@ impl Subscriber for Printer {
             return;
         }
         let mut printed = self.printed.lock().unwrap_or_else(PoisonError::into_inner);
-        if printed.insert(text.clone()) {
+        if is_grace || printed.insert(text.clone()) {
             print(format!("warning: {text}"));
         }
     }

@@ -251,9 +251,9 @@ pub(crate) struct Global {
     ///
     /// A new master, or one that is used for the first time, then grants no lock for TIME plus 2s.
     /// `run`, `elect` and `acquire` wait for the end of that grace, even with --no-wait or --wait,
-    /// and `renew` fails. A longer --ttl or --lease is an error. All clients of a lock need this
-    /// option, and a Sentinel URL must list every sentinel. `doctor` starts the first grace, and says
-    /// which faults the option covers.
+    /// and `renew` fails. `status`, `wait` and `leader` only warn of it. A longer --ttl or --lease is
+    /// an error. All clients of a lock need this option, and a Sentinel URL must list every sentinel.
+    /// `doctor` starts the first grace, and says which faults the option covers.
     #[arg(
         long,
         global = true,

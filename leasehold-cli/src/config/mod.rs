@@ -59,6 +59,14 @@ impl Task {
             Self::Leader(_) | Self::Top(_) | Self::Recover(_) => false,
         }
     }
+
+    /// Returns `true` if the task may call a lock free that a failover grace keeps others from acquiring.
+    fn reports_grace(&self) -> bool {
+        matches!(
+            self,
+            Self::Leader(_) | Self::Request(Request::Status { .. } | Request::Wait(_))
+        )
+    }
 }
 
 /// A subcommand that needs a store, but no signal handling or cleanup.
@@ -147,7 +155,8 @@ impl TryFrom<Cli> for Config {
             run.check_store(&store)?;
         }
         // `release` adopts its hold, which a grace would refuse.
-        store.failover_grace.take_if(|_| !task.relies_on_lease());
+        let unneeded = store.failover_grace.take_if(|_| !task.relies_on_lease());
+        store.reported_grace = unneeded.filter(|_| task.reports_grace());
         Ok(Self {
             store,
             task,

@@ -51,6 +51,9 @@ pub(crate) struct StoreConfig {
     /// The longest lease of any client. `None` if this process neither acquires nor renews one.
     #[serde(skip)]
     pub(crate) failover_grace: Option<Duration>,
+    /// The same setting, if this process only reports that a grace is running.
+    #[serde(skip)]
+    pub(crate) reported_grace: Option<Duration>,
     /// The maximum TTL that any client of a RedLock uses.
     pub(crate) longest_lease: Option<Duration>,
     #[serde(skip)]
@@ -129,6 +132,7 @@ impl StoreConfig {
                 sharded: global.sharded_pubsub,
                 replicas: global.replicas,
                 failover_grace: global.failover_grace,
+                reported_grace: None,
                 longest_lease: global.longest_lease,
                 recovery_dir: global.recovery_dir,
                 recovery_delay: None,

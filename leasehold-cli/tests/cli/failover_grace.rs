@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use crate::pty::{INTERRUPT, Terminal};
-use crate::support::{Fixture, timed};
+use crate::support::{Fixture, eventually, timed};
 
 /// Starts a grace that outlasts the test, unless one has begun.
 const LONG: [&str; 2] = ["--failover-grace", "10m"];
@@ -48,6 +48,39 @@ fn a_waiter_shows_the_rest_of_the_grace_on_a_terminal() {
     terminal.wait_for_text("waiting for job: free");
     terminal.send_keys(INTERRUPT);
     assert_eq!(terminal.wait().code, 130);
+}
+
+#[test]
+fn a_waiter_reports_each_of_several_graces() {
+    let fixture = Fixture::redis();
+    let args = Vec::from_iter("run -n --failover-grace 3s --ttl 3s job -- true".split(' '));
+    let log = std::fs::File::create(fixture.file("log")).unwrap();
+    let waiter = crate::support::Process::spawn(fixture.leasehold(&args).stderr(log));
+    let reports = || {
+        let log = std::fs::read_to_string(fixture.file("log")).unwrap();
+        log.matches("is in its failover grace").count()
+    };
+    for graces in 1..3 {
+        eventually("the grace is reported", || reports() == graces);
+        fixture.server().command("FLUSHALL");
+    }
+    assert_eq!(waiter.wait().code, 0);
+    assert_eq!(reports(), 3);
+}
+
+#[test]
+fn subcommands_that_only_read_warn_of_a_grace_and_need_no_support_for_it() {
+    let fixture = Fixture::redis();
+    for is_supported in [true, false] {
+        for subcommand in ["status", "wait", "leader"] {
+            let without = fixture.exec(&[subcommand, "job"]);
+            let with = fixture.exec(&[&[subcommand, "job"][..], &LONG].concat());
+            assert_eq!((with.code, &with.stdout), (without.code, &without.stdout));
+            let warns = with.stderr.contains("is in its failover grace");
+            assert_eq!(warns, is_supported, "{with:?}");
+        }
+        fixture.server().command("ACL SETUSER default -info");
+    }
 }
 
 #[test]
