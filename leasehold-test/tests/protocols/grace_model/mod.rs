@@ -18,12 +18,12 @@ mod step;
 use stateright::{Checker, HasDiscoveries, Model};
 
 use crate::report;
-use protocol::{EXCLUSION, Flaw, Protocol};
+use protocol::{Deployment, EXCLUSION, Flaw, Protocol};
 
 /// A shorter lease would hide [`Flaw::WitnessesCheckedBeforeTheAge`].
 const ALL_RULES: Protocol = Protocol {
     longest_lease: 3,
-    has_witnesses: true,
+    deployment: Deployment::Sentinel,
     loses_data: true,
     flaw: None,
 };
@@ -45,7 +45,14 @@ fn smallest_with(flaw: Flaw) -> Protocol {
     );
     Protocol {
         longest_lease: 2 + u8::from(flaw == Flaw::WitnessesCheckedBeforeTheAge),
-        has_witnesses: flaw != Flaw::OldMasterKeepsRunning,
+        deployment: match flaw {
+            Flaw::OldMasterKeepsRunning => Deployment::Direct,
+            Flaw::NameWithoutRunId | Flaw::ReplacedBeforeRunIdsAreKnown => {
+                Deployment::ReplacedProcess
+            }
+            Flaw::KnownIdCountsAtOnce | Flaw::KnownIdGrants => Deployment::Cluster,
+            _ => Deployment::Sentinel,
+        },
         loses_data,
         flaw: Some(flaw),
     }
@@ -59,10 +66,30 @@ fn the_grace_is_exclusive_with_witnesses() {
 #[test]
 fn the_grace_is_exclusive_without_witnesses_if_the_old_master_stops() {
     let protocol = Protocol {
-        has_witnesses: false,
+        deployment: Deployment::Direct,
         ..ALL_RULES
     };
     assert_exclusive("without witnesses", protocol);
+}
+
+#[test]
+fn the_grace_is_exclusive_if_a_name_passes_to_a_new_process() {
+    let protocol = Protocol {
+        longest_lease: 2,
+        deployment: Deployment::ReplacedProcess,
+        ..ALL_RULES
+    };
+    assert_exclusive("with two processes under one name", protocol);
+}
+
+#[test]
+fn the_grace_is_exclusive_in_a_cluster_whose_markers_move() {
+    let protocol = Protocol {
+        longest_lease: 2,
+        deployment: Deployment::Cluster,
+        ..ALL_RULES
+    };
+    assert_exclusive("in a cluster", protocol);
 }
 
 #[test]
@@ -88,6 +115,10 @@ fn omitting_any_rule_of_the_grace_allows_two_holders() {
         Flaw::AdoptIsARenewal,
         Flaw::ReadUnderExpiredWriteIsARenewal,
         Flaw::OldMasterKeepsRunning,
+        Flaw::NameWithoutRunId,
+        Flaw::ReplacedBeforeRunIdsAreKnown,
+        Flaw::KnownIdCountsAtOnce,
+        Flaw::KnownIdGrants,
     ] {
         let flawed = smallest_with(flaw);
         let trace = find_overlap(flawed).unwrap_or_else(|| panic!("{flaw:?} is exclusive"));

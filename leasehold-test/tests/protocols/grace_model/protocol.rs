@@ -28,12 +28,29 @@ pub(super) enum Flaw {
     AdoptIsARenewal,
     ReadUnderExpiredWriteIsARenewal,
     OldMasterKeepsRunning,
+    /// A report counts for every process that has the master's name.
+    NameWithoutRunId,
+    ReplacedBeforeRunIdsAreKnown,
+    KnownIdCountsAtOnce,
+    /// The age of the replication ID suffices for a new hold.
+    KnownIdGrants,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(super) enum Deployment {
+    Sentinel,
+    /// The last change of master is no failover, but a new process under the same name. The
+    /// witnesses move to it one by one, as if it had an epoch of its own.
+    ReplacedProcess,
+    /// One address or a host list.
+    Direct,
+    Cluster,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) struct Protocol {
     pub(super) longest_lease: u8,
-    pub(super) has_witnesses: bool,
+    pub(super) deployment: Deployment,
     /// Whether a server can lose its data other than by its promotion.
     pub(super) loses_data: bool,
     pub(super) flaw: Option<Flaw>,
@@ -42,6 +59,18 @@ pub(super) struct Protocol {
 impl Protocol {
     fn has(&self, flaw: Flaw) -> bool {
         self.flaw == Some(flaw)
+    }
+
+    fn has_witnesses(&self) -> bool {
+        matches!(
+            self.deployment,
+            Deployment::Sentinel | Deployment::ReplacedProcess
+        )
+    }
+
+    /// Returns `true` if the reports about the last two masters count for both.
+    fn confuses_processes(&self, state: &State) -> bool {
+        state.is_replaced && (!state.has_run_ids || self.has(Flaw::NameWithoutRunId))
     }
 
     fn lease(&self) -> u8 {
@@ -65,7 +94,7 @@ impl Protocol {
     }
 
     fn has_scope_per_epoch(&self) -> bool {
-        self.has_witnesses && !self.has(Flaw::EraWithoutEpoch)
+        self.has_witnesses() && !self.has(Flaw::EraWithoutEpoch)
     }
 
     /// Returns the index in `State::ages` of the start that a client in `epoch` uses.
@@ -83,6 +112,26 @@ impl Protocol {
             (Claim::NewHold, Some(Flaw::GraceWithoutSlack)) => self.longest_lease,
             (Claim::NewHold, _) => self.longest_lease + SLACK,
             (_, Some(Flaw::RenewalsCountAtOnce)) => 0,
+            _ => SLACK,
+        }
+    }
+
+    /// Returns `true` if a reply with `claim` counts in an `epoch` of this age.
+    fn is_old_enough(&self, state: &State, epoch: usize, claim: Claim) -> bool {
+        let id_age = match (claim, self.flaw) {
+            (Claim::NewHold, Some(Flaw::KnownIdGrants)) | (Claim::Renewal, _) => {
+                state.id_ages[epoch]
+            }
+            _ => None,
+        };
+        state.ages[self.scope(epoch)] >= Some(self.required_age(claim))
+            || id_age >= Some(self.required_id_age())
+    }
+
+    fn required_id_age(&self) -> u8 {
+        match self.flaw {
+            Some(Flaw::KnownIdCountsAtOnce) => 0,
+            Some(Flaw::KnownIdGrants) => self.required_age(Claim::NewHold),
             _ => SLACK,
         }
     }
@@ -131,12 +180,18 @@ impl Protocol {
             if let Some(age) = &mut state.ages[epoch] {
                 *age = (*age + 1).min(self.longest_lease + SLACK);
             }
+            if let Some(age) = &mut state.id_ages[epoch] {
+                *age = (*age + 1).min(self.required_id_age());
+            }
             if let Some(ticks) = &mut state.superseded[epoch] {
                 *ticks = (*ticks + 1).min(SLACK + 1);
             }
             // No client reads this start again, so states that differ only in it are equal.
             if self.has_scope_per_epoch() && !self.may_count(state, epoch) {
                 state.ages[epoch] = None;
+            }
+            if !self.may_count(state, epoch) {
+                state.id_ages[epoch] = None;
             }
         }
     }
@@ -148,6 +203,7 @@ impl Protocol {
             if !keeps_marker {
                 state.ages[self.scope(epoch)] = None;
             }
+            state.id_ages[epoch] = None;
             if is_restart {
                 for client in &mut state.clients {
                     client.trusted &= !(1 << epoch);
@@ -166,7 +222,20 @@ impl Protocol {
         for witness in &mut state.witnesses[..witnesses] {
             *witness = epoch.max(*witness);
         }
-        supersede_before(state, state.witnesses[self.superseding_quorum() - 1]);
+        self.update_superseded(state);
+    }
+
+    fn update_superseded(&self, state: &mut State) {
+        let reached = state.witnesses[self.superseding_quorum() - 1];
+        let last = EPOCHS - 1 - usize::from(self.confuses_processes(state));
+        supersede_before(state, reached.min(last));
+    }
+
+    fn lose_marker(&self, state: &mut State, epoch: usize, is_flush: bool) {
+        state.ages[self.scope(epoch)] = None;
+        for client in state.clients.iter_mut().filter(|_| is_flush) {
+            client.keys[MASTERS[epoch]] = 0;
+        }
     }
 
     fn promote(&self, state: &mut State, epoch: usize) {
@@ -179,7 +248,7 @@ impl Protocol {
 
     fn start_era(&self, state: &mut State, epoch: usize) {
         state.ages[self.scope(epoch)] = Some(0);
-        if !self.has_witnesses && !self.has(Flaw::OldMasterKeepsRunning) {
+        if !self.has_witnesses() && !self.has(Flaw::OldMasterKeepsRunning) {
             supersede_before(state, epoch);
         }
     }
@@ -218,9 +287,9 @@ impl Protocol {
         } else {
             self.is_confirmed(state, epoch)
         };
+        let is_old_enough = state.clients[index].trusted & (1 << epoch) != 0
+            || self.is_old_enough(state, epoch, request.claim);
         let client = &mut state.clients[index];
-        let is_old_enough = client.trusted & (1 << epoch) != 0
-            || state.ages[self.scope(epoch)]? >= self.required_age(request.claim);
         let has_expired = request.claim == Claim::Renewal && client.lease == 0;
         if !is_confirmed || !is_old_enough || has_expired {
             return None;
@@ -294,7 +363,41 @@ impl Protocol {
 
     /// Returns `true` if enough witnesses have reported `epoch`, however long ago.
     fn has_begun(&self, state: &State, epoch: usize) -> bool {
-        state.witnesses[self.start_quorum() - 1] >= epoch
+        state.witnesses[self.start_quorum() - 1] >= epoch || self.confuses_processes(state)
+    }
+
+    /// Adds the steps that only some deployments have.
+    fn deployment_steps(&self, state: &State, steps: &mut Vec<Step>) {
+        match self.deployment {
+            Deployment::ReplacedProcess if self.has_begun(state, 1) => {
+                steps.extend((!state.has_run_ids).then_some(Step::LearnRunId));
+                let is_identified =
+                    state.has_run_ids || self.has(Flaw::ReplacedBeforeRunIdsAreKnown);
+                // The new process takes the place of the first server.
+                if !state.is_replaced && is_identified && !self.may_count(state, 0) {
+                    steps.push(Step::Replace);
+                }
+            }
+            Deployment::Cluster => {
+                let is_live =
+                    |&epoch: &usize| self.has_begun(state, epoch) && self.may_count(state, epoch);
+                for epoch in (0..EPOCHS).filter(is_live) {
+                    steps.extend(
+                        state.id_ages[epoch]
+                            .is_none()
+                            .then_some(Step::ReadId(epoch)),
+                    );
+                    steps
+                        .extend([false, true].map(|is_flush| Step::LoseMarker { epoch, is_flush }));
+                }
+            }
+            _ => {}
+        }
+    }
+
+    /// Returns `true` if witnesses can move to the master of `epoch`.
+    fn exists(&self, state: &State, epoch: usize) -> bool {
+        self.deployment != Deployment::ReplacedProcess || epoch < EPOCHS - 1 || state.is_replaced
     }
 
     /// Returns `true` if a client has a reply with `claim` that counts in the last epoch.
@@ -325,6 +428,9 @@ impl Model for Protocol {
             ages: [Some(self.longest_lease + SLACK), None, None],
             witnesses: [0; WITNESSES],
             superseded: [None; EPOCHS],
+            id_ages: [None; EPOCHS],
+            has_run_ids: false,
+            is_replaced: false,
         }]
     }
 
@@ -347,8 +453,9 @@ impl Model for Protocol {
                 }
             }
         }
-        for epoch in 0..EPOCHS {
-            if self.has_witnesses {
+        self.deployment_steps(state, steps);
+        for epoch in (0..EPOCHS).filter(|&epoch| self.exists(state, epoch)) {
+            if self.has_witnesses() {
                 // Other moves of the witnesses change no quorum.
                 for witnesses in [self.start_quorum(), self.superseding_quorum()] {
                     if state.witnesses[witnesses - 1] + 1 == epoch {
@@ -382,6 +489,19 @@ impl Model for Protocol {
             Step::Announce { epoch, witnesses } => self.announce(&mut state, epoch, witnesses),
             Step::Promote(epoch) => self.promote(&mut state, epoch),
             Step::StartEra(epoch) => self.start_era(&mut state, epoch),
+            Step::LearnRunId => {
+                state.has_run_ids = true;
+                self.update_superseded(&mut state);
+            }
+            Step::Replace => {
+                state.is_replaced = true;
+                self.lose_data(&mut state, MASTERS[EPOCHS - 1], None, true);
+            }
+            Step::ReadId(epoch) => {
+                state.id_ages[epoch] = Some(0);
+                supersede_before(&mut state, epoch);
+            }
+            Step::LoseMarker { epoch, is_flush } => self.lose_marker(&mut state, epoch, is_flush),
             Step::Client(index, step) => self.client_step(&mut state, index, step)?,
         }
         Some(state)

@@ -49,6 +49,12 @@ pub(super) struct State {
     pub(super) witnesses: [usize; WITNESSES],
     /// For how long each epoch has been superseded, up to one tick more than the slack.
     pub(super) superseded: [Option<u8>; EPOCHS],
+    /// For how long the first client has known each master's replication ID, up to the slack.
+    pub(super) id_ages: [Option<u8>; EPOCHS],
+    /// Whether the witnesses give run IDs since the first failover.
+    pub(super) has_run_ids: bool,
+    /// Whether two processes have the name of that failover's master.
+    pub(super) is_replaced: bool,
 }
 
 impl Client {
@@ -85,6 +91,7 @@ impl Hash for State {
         hasher.write_u64(one.min(other));
         hasher.write_u64(one.max(other));
         hasher.write_u64(pack(self.ages) << 32 | pack(self.superseded));
-        hasher.write_usize(a << 8 | b << 4 | c);
+        let flags = usize::from(self.has_run_ids) << 1 | usize::from(self.is_replaced);
+        hasher.write_u64(pack(self.id_ages) << 32 | (flags << 12 | a << 8 | b << 4 | c) as u64);
     }
 }

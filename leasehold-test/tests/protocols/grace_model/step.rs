@@ -13,6 +13,7 @@ pub(super) enum Script {
 pub(super) enum Step {
     Tick,
     /// The server is flushed, restarts, or is demoted and promoted. It then has the key of `owner`.
+    /// In a cluster, it also has a new replication ID.
     LoseData {
         server: usize,
         owner: Option<usize>,
@@ -26,6 +27,17 @@ pub(super) enum Step {
     /// Without witnesses, the master of this epoch is promoted.
     Promote(usize),
     StartEra(usize),
+    /// The witnesses have read the run ID of the master that they announced first.
+    LearnRunId,
+    /// That master's name now also leads to a new process, which is the master of the last epoch.
+    Replace,
+    /// A client of a cluster first reads the replication ID of this epoch's master.
+    ReadId(usize),
+    /// That master loses its marker and keeps its ID. A migration keeps the locks, and a flush does not.
+    LoseMarker {
+        epoch: usize,
+        is_flush: bool,
+    },
     Client(usize, ClientStep),
 }
 
