@@ -10,7 +10,7 @@ use super::wire;
 
 /// The address at which clients reach the master of [`Topology::MovingAddress`].
 pub(crate) const FLOATING_PORT: u16 = 6379;
-const SERVICE: &str = "locks";
+pub(super) const SERVICE: &str = "locks";
 /// How long servers may take to agree on their roles.
 const SETTLE_TIMEOUT: Duration = Duration::from_secs(180);
 /// A replica whose offset is still 0 is never promoted, so masters ping theirs often.

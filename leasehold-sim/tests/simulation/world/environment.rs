@@ -5,7 +5,9 @@ use std::time::Duration;
 use leasehold_sim::sim::Host;
 use leasehold_sim::sim::time::{sleep, timeout};
 
-use super::deployment::{CLUSTER_SETTINGS, Deployment, assign_slots, node_id, sentinel_settings};
+use super::deployment::{
+    CLUSTER_SETTINGS, Deployment, SERVICE, assign_slots, node_id, sentinel_settings,
+};
 use super::link::{Effect, Scope};
 use super::server::Server;
 use super::wire::{self, Impairment};
@@ -50,6 +52,26 @@ impl Foreign {
 /// Restarts `sentinel` at epoch 0, with the master at `port`.
 pub(crate) fn recreate_sentinel(sentinel: Server, port: u16) {
     sentinel.recreate_sentinel(&sentinel_settings(port));
+}
+
+/// Makes `sentinels` forget their master, and monitor `master` after a `pause`.
+pub(crate) async fn monitor_again(sentinels: &[Server], master: Server, pause: Duration) {
+    for sentinel in sentinels {
+        let () = sentinel.query(&["SENTINEL", "REMOVE", SERVICE]).await;
+    }
+    sleep(pause).await;
+    let port = master.port.to_string();
+    let monitor = ["SENTINEL", "MONITOR", SERVICE, "127.0.0.1", &port, "2"];
+    for sentinel in sentinels {
+        let () = sentinel.query(&monitor).await;
+    }
+}
+
+/// Restarts `server` without the snapshot that it has written for its replica.
+pub(crate) fn restart_empty(server: Server) {
+    server.kill();
+    let _ = std::fs::remove_file(server.directory().join("dump.rdb"));
+    server.launch(&[]);
 }
 
 /// Kills `old`, and gives its address to `new`.

@@ -41,6 +41,8 @@ pub(super) struct Network {
     pub(super) servers: BTreeMap<u16, Process>,
     /// The ports that lead to another port's server.
     pub(super) routes: BTreeMap<u16, u16>,
+    /// The same for the connections that servers open.
+    pub(super) server_routes: BTreeMap<u16, u16>,
     pub(super) conditions: BTreeMap<u64, Condition>,
     pub(super) traps: Vec<(Trap, oneshot::Sender<ConnectionId>)>,
     /// The connections that a trap has silenced.
@@ -349,6 +351,7 @@ impl Network {
         self.servers.get_mut(&port).unwrap().step();
         while let Some((stream, target)) = self.servers[&port].accept() {
             let dialer = End::new(Node::Server(port), Socket::server(stream));
+            let target = self.server_routes.get(&target).copied().unwrap_or(target);
             self.open(socket::next_id(), dialer, target);
         }
         for (id, side) in self.ready_sockets(port) {

@@ -77,6 +77,12 @@ pub(crate) fn route(port: u16, target: u16) {
     with_network(|network| network.routes.insert(port, target));
 }
 
+/// Does the same for the connections that servers and sentinels open.
+pub(crate) fn route_for_servers(port: u16, target: u16) {
+    note!("for servers, the address :{port} leads to :{target}");
+    with_network(|network| network.server_routes.insert(port, target));
+}
+
 /// Returns every connection that `host` has opened, oldest first.
 pub(crate) fn connections(host: Host) -> Vec<ConnectionInfo> {
     with_network(|network| {

@@ -6,7 +6,7 @@ use leasehold_sim::Client;
 use leasehold_sim::sim::dns;
 use leasehold_sim::sim::time::sleep;
 
-use super::{HELD, NAME};
+use super::{HELD, NAME, pods};
 use crate::search::draw::{one_in, one_of, some_of, up_to};
 use crate::world::deployment::{Deployment, FLOATING_PORT, Topology};
 use crate::world::environment::{
@@ -18,7 +18,7 @@ use crate::world::server::Server;
 use crate::world::wire::{self, Impairment};
 
 /// A client that reaches the sentinels has received all of their reports after this time.
-const REPORT_TIME: Duration = Duration::from_secs(3);
+pub(super) const REPORT_TIME: Duration = Duration::from_secs(3);
 /// A lease of the default TTL outlasts a refusal of this length.
 const MAX_REFUSAL: Duration = Duration::from_secs(9);
 
@@ -63,6 +63,16 @@ pub(crate) enum Fault {
     UnreadyNode,
     /// A new master stops importing its first slot. Another one later moves to a new port.
     AbortedImport,
+    /// Sentinels restart at each other's addresses, while their names are stale.
+    RestartedSentinels,
+    /// An operator sends `SENTINEL REMOVE`, and later `SENTINEL MONITOR`.
+    ResetSentinels,
+    /// The master's address leads to a new process, while the old one keeps running.
+    ReplacedProcess,
+    /// The master restarts without its data, and its replica returns later.
+    RestartedMaster,
+    /// A cluster's master loses one slot after another.
+    Drain,
 }
 
 /// The state after a fault.
@@ -76,9 +86,20 @@ pub(super) struct Aftermath {
     _partition: Vec<Impairment>,
 }
 
+impl Aftermath {
+    /// The clients must have left `former`, and its successor lacks its locks.
+    pub(super) fn without_data_of(former: Server) -> Self {
+        Self {
+            wrong: vec![former],
+            has_lost_data: true,
+            ..Self::default()
+        }
+    }
+}
+
 impl Fault {
     pub(crate) fn of(seed: u64) -> Self {
-        const ALL: [Fault; 20] = [
+        const ALL: [Fault; 25] = [
             Fault::WrongSentinel,
             Fault::StaleSentinel,
             Fault::StaleSentinelBehindName,
@@ -99,8 +120,39 @@ impl Fault {
             Fault::RefusedFirstLogin,
             Fault::UnreadyNode,
             Fault::AbortedImport,
+            Fault::RestartedSentinels,
+            Fault::ResetSentinels,
+            Fault::ReplacedProcess,
+            Fault::RestartedMaster,
+            Fault::Drain,
         ];
         ALL[usize::try_from(seed).unwrap() % ALL.len()]
+    }
+
+    /// Returns `true` if the fault matters only to clients with a failover grace.
+    pub(super) fn needs_grace(self) -> bool {
+        matches!(
+            self,
+            Self::RestartedSentinels
+                | Self::ResetSentinels
+                | Self::ReplacedProcess
+                | Self::RestartedMaster
+                | Self::Drain
+        )
+    }
+
+    /// Returns `false` if the URL may list too few sentinels for a failover grace.
+    pub(super) fn allows_grace(self) -> bool {
+        !matches!(self, Self::StaleSentinelBehindName | Self::UnreadyNode)
+    }
+
+    /// Returns `true` if a failover grace keeps locks exclusive through the fault.
+    pub(super) fn is_covered_by_grace(self) -> bool {
+        self.needs_grace()
+            || matches!(
+                self,
+                Self::WrongSentinel | Self::StaleSentinel | Self::RecreatedSentinels
+            )
     }
 
     /// Starts the servers to which the fault applies, and returns their URL.
@@ -109,13 +161,18 @@ impl Fault {
             Self::WrongSentinel
             | Self::StaleSentinel
             | Self::StaleSentinelBehindName
-            | Self::RecreatedSentinels => (Topology::Sentinel, 1),
+            | Self::RecreatedSentinels
+            | Self::ResetSentinels
+            | Self::ReplacedProcess => (Topology::Sentinel, 1),
+            Self::RestartedSentinels => return pods::deploy_with_names().await,
+            Self::RestartedMaster => (one_of(&[Topology::Sentinel, Topology::HostList]), 1),
             Self::RefusedLogins | Self::RefusedFirstLogin => return self.deploy_with_user().await,
             Self::UnreadyNode => return deploy_with_unready_node().await,
             Self::ReusedAddress
             | Self::RebuiltCluster
             | Self::ClusterDown
-            | Self::AbortedImport => (Topology::Cluster, 3),
+            | Self::AbortedImport
+            | Self::Drain => (Topology::Cluster, 3),
             Self::OneShardChanges | Self::OneShardLosesMaster | Self::OneShardTakeover => {
                 (Topology::Cluster, 1)
             }
@@ -136,7 +193,7 @@ impl Fault {
             dns::set_name(NAME, &ports);
             return (deployment, format!("redis-sentinel://{NAME}/locks"));
         }
-        if topology == Topology::Sentinel || shards > 1 {
+        if matches!(topology, Topology::Sentinel | Topology::HostList) || shards > 1 {
             let url = deployment.urls().remove(0);
             return (deployment, url);
         }
@@ -224,6 +281,16 @@ impl Fault {
                 change_port(master).await;
             }
             Self::MovedName => return move_name(deployment, master, replica).await,
+            Self::RestartedSentinels => pods::restart_sentinels(deployment).await,
+            Self::ResetSentinels => pods::reset_sentinels(deployment, master, replica).await,
+            Self::ReplacedProcess => {
+                return pods::replace_process(deployment, master, replica).await;
+            }
+            Self::RestartedMaster => {
+                pods::restart_master(deployment, master, replica, client).await;
+                aftermath.has_lost_data = true;
+            }
+            Self::Drain => pods::drain(deployment).await,
         }
         aftermath
     }

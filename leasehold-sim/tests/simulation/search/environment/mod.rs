@@ -2,6 +2,7 @@
 //! and name servers the clients can reach. The crate's README lists the violations.
 
 mod fault;
+mod pods;
 
 use std::convert::Infallible;
 use std::sync::Mutex;
@@ -10,7 +11,7 @@ use std::time::Duration;
 use leasehold_sim::sim::Host;
 use leasehold_sim::sim::dns::{self, Behavior};
 use leasehold_sim::sim::time::{now, sleep, timeout};
-use leasehold_sim::{Client, testing};
+use leasehold_sim::{Client, Lease, testing};
 
 use super::draw::{any_scale, one_in, one_of, up_to};
 use crate::world::link::{Effect, Scope};
@@ -26,6 +27,7 @@ const NAME: &str = "locks.test";
 const HELD: &str = "lock:held";
 /// How long a running client may lag behind a new one.
 const CATCH_UP: Duration = Duration::from_secs(20);
+const DEFAULT_TTL: Duration = Duration::from_secs(30);
 /// Longer than any run.
 const HOUR: Duration = Duration::from_secs(3600);
 
@@ -36,13 +38,17 @@ struct Plan {
     /// Whether links become slow or silent, besides being cut.
     impairs_links: bool,
     renewal_thread: bool,
+    /// Whether the clients have a failover grace.
+    has_grace: bool,
+    ttl: Duration,
 }
 
 impl Plan {
     fn new(seed: u64) -> Self {
         let seconds = Duration::from_secs;
+        let fault = Fault::of(seed);
         Self {
-            fault: Fault::of(seed),
+            fault,
             resolver: one_of(&[
                 Behavior::HEALTHY,
                 Behavior::AnswersAfter(up_to(seconds(6))),
@@ -52,13 +58,22 @@ impl Plan {
             ]),
             impairs_links: fastrand::bool(),
             renewal_thread: !one_in(4),
+            has_grace: fault.needs_grace() || (fault.allows_grace() && one_in(3)),
+            // A drain takes only seconds.
+            ttl: if fault == Fault::Drain {
+                seconds(6)
+            } else {
+                DEFAULT_TTL
+            },
         }
     }
 
-    /// Returns `true` if the holder may be unable to reach its master.
+    /// Returns `true` if the holder may be unable to reach its master, or the sentinels that it needs.
     fn may_isolate_holder(&self) -> bool {
         let has_answers = matches!(self.resolver, Behavior::AnswersAfter(_));
-        self.impairs_links || (self.fault == Fault::MovedName && !has_answers)
+        self.impairs_links
+            || (self.fault == Fault::MovedName && !has_answers)
+            || (self.fault == Fault::RestartedSentinels && self.resolver != Behavior::HEALTHY)
     }
 
     fn fail(&self, violation: &str) -> ! {
@@ -66,7 +81,10 @@ impl Plan {
     }
 
     async fn connect(&self, host: Host, url: &str) -> Option<Client> {
-        let builder = Client::builder().renewal_thread(self.renewal_thread);
+        let mut builder = Client::builder().renewal_thread(self.renewal_thread);
+        if self.has_grace {
+            builder = builder.ttl(self.ttl).failover_grace(self.ttl);
+        }
         let url = url.to_owned();
         let connected = host.spawn(async move { builder.connect(&url).await });
         connected.await.unwrap().ok()
@@ -99,10 +117,12 @@ pub(super) async fn run(seed: u64) {
         sleep(CATCH_UP).await;
         aftermath
     };
+    let is_covered = plan.has_grace && plan.fault.is_covered_by_grace();
     let aftermath = tokio::select! {
         biased;
         aftermath = faults => aftermath,
         never = keep_acquiring(&plan, &holder, &wrong) => match never {},
+        never = keep_contending(&plan, &url, guard.lease()), if is_covered => match never {},
     };
 
     if let Some(loss) = guard.lease().loss()
@@ -148,6 +168,21 @@ async fn keep_acquiring(plan: &Plan, client: &Client, wrong: &Mutex<Vec<Server>>
             }
             Err(error) if !error.is_retryable() => plan.fail(&format!("Permanent: {error}")),
             _ => {}
+        }
+        sleep(up_to(Duration::from_secs(2))).await;
+    }
+}
+
+/// Lets one new client after another wait for [`HELD`], and checks that none gets it during `lease`.
+async fn keep_contending(plan: &Plan, url: &str, lease: Lease) -> Infallible {
+    let host = Host::start();
+    loop {
+        if let Some(client) = plan.connect(host, url).await {
+            let result = client.mutex(HELD).try_lock_for(plan.ttl * 3 / 2).await;
+            if matches!(result, Ok(Some(_))) && lease.is_held() {
+                plan.fail("Overlap: a new client has acquired the held lock");
+            }
+            client.close().await;
         }
         sleep(up_to(Duration::from_secs(2))).await;
     }
