@@ -253,7 +253,8 @@ pub(crate) struct Global {
     /// `run`, `elect` and `acquire` wait for the end of that grace, even with --no-wait or --wait,
     /// and `renew` fails. `status`, `wait` and `leader` only warn of it. A longer --ttl or --lease is
     /// an error. All clients of a lock need this option, and a Sentinel URL must list every sentinel.
-    /// `doctor` starts the first grace, and says which faults the option covers.
+    /// `doctor` starts the first grace, and says which faults the option covers. The manual's page on
+    /// failovers has the conditions, and says when to add --replicas.
     #[arg(
         long,
         global = true,

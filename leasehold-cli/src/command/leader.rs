@@ -8,6 +8,7 @@ use leasehold::{Client, Election, Leader};
 use serde_json::json;
 use tokio::time::sleep;
 
+use super::grace;
 use super::job::unix_millis;
 use crate::cli;
 use crate::config::StoreConfig;
@@ -28,6 +29,7 @@ pub(super) async fn leader(store: &StoreConfig, args: cli::Leader) -> Result<Exi
     valid?;
 
     let client = connect(store, "").await?;
+    let watchers = grace::watch(store).await;
     let election = client.election(&args.name);
     let exit = if args.watch {
         tokio::select! {
@@ -38,7 +40,9 @@ pub(super) async fn leader(store: &StoreConfig, args: cli::Leader) -> Result<Exi
         show(&client, &election, &args).await
     };
     let exit = hints::add_hints(&client, &[args.name], Expected::Mutex, exit).await;
-    client.close().await;
+    for client in watchers.into_iter().chain([client]) {
+        client.close().await;
+    }
     exit
 }
 

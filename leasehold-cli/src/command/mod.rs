@@ -3,6 +3,7 @@
 mod acquire;
 mod count;
 mod doctor;
+mod grace;
 mod job;
 mod leader;
 mod ls;
@@ -70,10 +71,18 @@ async fn dispatch(config: Config) -> Result<Exit, CommandError> {
         }
         other => validate(&config.store, other.lock()).await?,
     }
-    if config.store.urls.len() > 1 {
-        return execute_on_red_lock(&config.store, request).await;
-    }
-    let (client, wait_limit) = connect_within(&config.store, "", request.wait_limit()).await?;
+    let exit = if config.store.urls.len() > 1 {
+        execute_on_red_lock(&config.store, request).await?
+    } else {
+        execute_on_one_store(&config.store, request).await?
+    };
+    // A wait can end because the server has just lost the lock, so this comes last.
+    grace::report(&config.store).await;
+    Ok(exit)
+}
+
+async fn execute_on_one_store(store: &StoreConfig, request: Request) -> Result<Exit, CommandError> {
+    let (client, wait_limit) = connect_within(store, "", request.wait_limit()).await?;
     let (names, expected) = hints::expected_by(&request);
     let rollback_warning = match &request {
         Request::Count(task) => count::rollback_warning(task),

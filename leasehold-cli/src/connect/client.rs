@@ -46,24 +46,7 @@ pub(crate) async fn connect(store: &StoreConfig, label: &str) -> Result<Client, 
     if !others.is_empty() {
         return Err(too_many_urls(store));
     }
-    connect_to_url(builder, store, 0).await
-}
-
-/// Connects to the URL with this `index`.
-pub(super) async fn connect_to_url(
-    builder: ClientBuilder,
-    store: &StoreConfig,
-    index: usize,
-) -> Result<Client, Error> {
-    let (builder, url) = follow_url_file(builder, store, index);
-    if let Some(longest_lease) = store.reported_grace {
-        let with_grace = builder.clone().failover_grace(longest_lease);
-        match with_grace.connect(url).await {
-            // The subcommand also works for a user or a URL that cannot support the setting.
-            Err(error) if !error.is_retryable() => {}
-            result => return result,
-        }
-    }
+    let (builder, url) = follow_url_file(builder, store, 0);
     builder.connect(url).await
 }
 

@@ -10,7 +10,8 @@ use leasehold::{Client, Error};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
-use self::client::{builder, connect, connect_to_url};
+use self::client::{builder, connect};
+use self::credentials::follow_url_file;
 use crate::config::{StoreConfig, WaitLimit};
 use crate::output::{format_duration, print_stderr};
 
@@ -36,7 +37,8 @@ pub(crate) async fn connect_all(
     let start = Instant::now();
     let mut clients = vec![];
     for index in 0..store.urls.len() {
-        clients.push(connect_to_url(builder(store, label)?.lazy(), store, index).await?);
+        let (builder, url) = follow_url_file(builder(store, label)?, store, index);
+        clients.push(builder.lazy().connect(url).await?);
     }
     wait_for_majority(&clients).await;
     Ok((clients, wait_limit.after(start.elapsed())))

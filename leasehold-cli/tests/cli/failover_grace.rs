@@ -69,18 +69,49 @@ fn a_waiter_reports_each_of_several_graces() {
 }
 
 #[test]
-fn subcommands_that_only_read_warn_of_a_grace_and_need_no_support_for_it() {
+fn subcommands_that_only_read_warn_of_a_grace_and_keep_their_results() {
     let fixture = Fixture::redis();
-    for is_supported in [true, false] {
+    for warning in [
+        "is in its failover grace",
+        "cannot check for a failover grace",
+    ] {
         for subcommand in ["status", "wait", "leader"] {
             let without = fixture.exec(&[subcommand, "job"]);
             let with = fixture.exec(&[&[subcommand, "job"][..], &LONG].concat());
             assert_eq!((with.code, &with.stdout), (without.code, &without.stdout));
-            let warns = with.stderr.contains("is in its failover grace");
-            assert_eq!(warns, is_supported, "{with:?}");
+            assert!(with.stderr.contains(warning), "{with:?}");
         }
         fixture.server().command("ACL SETUSER default -info");
     }
+}
+
+#[test]
+fn a_wait_that_a_flush_ends_warns_of_the_grace() {
+    let fixture = Fixture::redis();
+    fixture.exec(&["acquire", "job", "--lease", "5m"]);
+    let waiter = fixture.start(&[&["wait", "job"][..], &LONG].concat());
+    fixture.server().command("FLUSHALL");
+    let result = waiter.wait();
+    assert_eq!(result.code, 0, "{result:?}");
+    assert!(
+        result.stderr.contains("is in its failover grace"),
+        "{result:?}"
+    );
+}
+
+#[test]
+fn the_status_of_a_red_lock_accepts_a_grace_below_the_default_ttl() {
+    let durable = ["--appendonly", "yes", "--appendfsync", "always"];
+    let fixtures = [(); 3].map(|()| Fixture::redis_with(&durable));
+    let urls = fixtures.each_ref().map(|fixture| fixture.server().url());
+    let mut args = vec!["status", "job", "--failover-grace", "3s"];
+    args.extend(urls.iter().flat_map(|url| ["--url", url]));
+    let result = fixtures[0].exec(&args);
+    assert!(
+        result.code == 1 && result.stdout.starts_with("job: free"),
+        "{result:?}"
+    );
+    assert_eq!(result.stderr.matches("is in its failover grace").count(), 3);
 }
 
 #[test]

@@ -1,0 +1,49 @@
+//! Warns of a failover grace in a subcommand that only reads.
+
+use leasehold::Client;
+use tokio::task::JoinSet;
+use tokio::time::timeout;
+
+use crate::config::StoreConfig;
+use crate::connect::client::builder;
+use crate::connect::credentials::follow_url_file;
+use crate::locking::red_lock::REPLY_TIMEOUT;
+use crate::warnings;
+
+/// Connects to each server with the setting, so that the library reports a grace that is running. It
+/// reports later ones for as long as the returned clients are open.
+///
+/// The subcommand's own clients lack the setting, because it must not change their results.
+pub(super) async fn watch(store: &StoreConfig) -> Vec<Client> {
+    let Some(longest_lease) = store.reported_grace else {
+        return vec![];
+    };
+    let mut attempts = JoinSet::new();
+    for index in 0..store.urls.len() {
+        let Ok(builder) = builder(store, "") else {
+            break;
+        };
+        let (builder, url) = follow_url_file(builder.failover_grace(longest_lease), store, index);
+        let url = url.to_owned();
+        attempts.spawn(async move { timeout(REPLY_TIMEOUT, builder.connect(&url)).await });
+    }
+    let mut clients = vec![];
+    for result in attempts.join_all().await {
+        match result {
+            Ok(Ok(client)) => clients.push(client),
+            Ok(Err(error)) if !error.is_retryable() => {
+                warnings::warn(&format!("cannot check for a failover grace: {error}"));
+            }
+            // The subcommand itself reports a server that is down.
+            Ok(Err(_)) | Err(_) => {}
+        }
+    }
+    clients
+}
+
+/// Reports a grace that is running now.
+pub(super) async fn report(store: &StoreConfig) {
+    for client in watch(store).await {
+        client.close().await;
+    }
+}
