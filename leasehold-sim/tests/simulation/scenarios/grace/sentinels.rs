@@ -9,7 +9,7 @@ use leasehold_sim::{ClientBuilder, Error, Loss};
 use super::{builder, connect};
 use crate::scenarios::support::{App, count_lost, eventually, millis, secs};
 use crate::world::deployment::{Deployment, Topology};
-use crate::world::environment::cut_off;
+use crate::world::environment::{cut_off, partition};
 use crate::world::link::{Effect, Scope};
 use crate::world::marker::GRACE_SLACK;
 use crate::world::runner::simulate;
@@ -203,6 +203,25 @@ fn a_reply_that_a_paused_client_reads_after_a_failover_does_not_count() {
                 assert!(acquired.unwrap() && extended.is_ok() && after > before);
             }
         }
+    });
+}
+
+#[test]
+fn sentinels_that_restart_and_cannot_reach_the_master_confirm_no_process() {
+    simulate(async {
+        let (servers, app) = start(builder(TTL)).await;
+        let (master, replica) = servers.roles(0).await;
+        let _cut = partition(&servers, &[master]);
+        // Without a replica, the sentinels keep naming the master.
+        replica.unwrap().kill();
+        for sentinel in &servers.sentinels {
+            sentinel.kill();
+            sentinel.launch(&["--sentinel"]);
+        }
+        sleep(GRACE_SLACK * 3).await;
+        let error = app.client.mutex("lock:x").try_lock().await.unwrap_err();
+        assert_blames_sentinels(&error);
+        assert!(error.to_string().contains("to read its run ID"), "{error}");
     });
 }
 

@@ -243,14 +243,7 @@ impl Fault {
             Self::RecreatedSentinels => {
                 return recreate_sentinels(deployment, master, replica).await;
             }
-            Self::ReusedAddress => {
-                let foreign = one_of(&Foreign::ALL).start().await;
-                let shard = some_of(&[master, replica], 2);
-                reuse_address(shard[0], foreign);
-                aftermath.wrong.push(foreign);
-                // A seed may lead to another cluster once no node of the old one replies.
-                aftermath.witness = deployment.shards[0].contains(&master).then_some(shard[1]);
-            }
+            Self::ReusedAddress => return replace_node(deployment, master, replica).await,
             Self::RebuiltCluster => {
                 let rebuilt = Foreign::ClusterNode.start().await;
                 deployment.servers().into_iter().for_each(Server::kill);
@@ -315,6 +308,18 @@ async fn deploy_with_unready_node() -> (Deployment, String) {
     dns::stop_rotating();
     dns::set_name(NAME, &[unready.port, ready.port]);
     (deployment, format!("{scheme}://{NAME}/{path}"))
+}
+
+async fn replace_node(deployment: &Deployment, master: Server, replica: Server) -> Aftermath {
+    let foreign = one_of(&Foreign::ALL).start().await;
+    let shard = some_of(&[master, replica], 2);
+    reuse_address(shard[0], foreign);
+    Aftermath {
+        wrong: vec![foreign],
+        // A seed may lead to another cluster once no node of the old one replies.
+        witness: deployment.shards[0].contains(&master).then_some(shard[1]),
+        ..Aftermath::default()
+    }
 }
 
 async fn move_name(deployment: &Deployment, master: Server, replica: Server) -> Aftermath {

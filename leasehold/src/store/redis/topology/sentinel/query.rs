@@ -34,6 +34,8 @@ pub(super) struct Contact {
     pub(super) run_id: Option<String>,
     /// The sentinel's pings fail, or have not been answered lately.
     pub(super) is_silent: bool,
+    /// The sentinel has no run ID because it cannot reach the master, so none is about to arrive.
+    pub(super) is_unidentified: bool,
     /// The master has answered one of them at this time or later.
     pub(super) heard_at: Timestamp,
 }
@@ -45,11 +47,13 @@ impl Contact {
         let age = |name| Some(Duration::from_millis(fields.get(name)?.parse().ok()?));
         let last_success = age("last-ok-ping-reply");
         // A sentinel also pings once per second.
-        let is_silent = last_success > age("last-ping-reply")
-            || last_success > Some(POLL_INTERVAL * 2)
+        let is_overdue = last_success > Some(POLL_INTERVAL * 2);
+        let is_silent = is_overdue
+            || last_success > age("last-ping-reply")
             || (fields.get("flags")).is_some_and(|flags| flags.contains("disconnected"));
         Self {
             run_id: parse_run_id(reply, master),
+            is_unidentified: is_overdue && fields.get("runid").is_some_and(String::is_empty),
             is_silent,
             heard_at: asked_at.before(last_success.unwrap_or_default()),
         }
@@ -88,6 +92,10 @@ impl SentinelConnection {
         let epoch = parse_epoch(&state);
         let contact = Contact::parse(&state, &master, asked_at);
         Ok((Report { epoch, master }, contact))
+    }
+
+    pub(super) fn server(&self) -> &str {
+        &self.connection.server
     }
 
     pub(super) async fn id(&self) -> Result<String> {

@@ -3,7 +3,7 @@
 use super::SentinelState;
 use super::choice::Report;
 use super::query::{Contact, POLL_INTERVAL, SentinelConnection};
-use crate::error::Result;
+use crate::error::{Error, Result};
 use crate::model::witnesses::WitnessReport;
 use crate::store::Clock;
 use crate::store::redis::connect::backoff::idle_delay;
@@ -25,7 +25,8 @@ impl SentinelState {
         Ok((report, contact))
     }
 
-    /// A sentinel that refuses its ID is no witness, but still leads to the master.
+    /// A sentinel that refuses its ID or has never reached the master is no witness, but still leads
+    /// to the master.
     async fn ask_witness(
         &self,
         connection: &SentinelConnection,
@@ -34,6 +35,11 @@ impl SentinelState {
         let (report, id) = tokio::join!(connection.report(&self.service), connection.id());
         let (report, contact) = report?;
         let master = self.server.at(&report.master)?.to_string();
+        if contact.is_unidentified {
+            let sentinel = connection.server();
+            let error = format!("sentinel {sentinel} cannot reach {master} to read its run ID");
+            return Ok((report, contact, Err(Error::unavailable(error))));
+        }
         let as_witness = id.map(|id| WitnessReport {
             id,
             master,
