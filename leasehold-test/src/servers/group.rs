@@ -83,6 +83,14 @@ impl Group {
         }
     }
 
+    /// Starts a master and two replicas without sentinels.
+    pub async fn trio() -> Self {
+        Self {
+            servers: start_replicated(2, &[]).await,
+            sentinels: vec![],
+        }
+    }
+
     /// Returns the URL that clients connect to.
     #[must_use]
     pub fn url(&self) -> String {

@@ -381,9 +381,14 @@ impl ClientBuilder {
     /// | Renewals, `extend`, re-entries and downgrades | Succeed after the first 2 s |
     /// | Releases, reads, semaphores without leases, latches and counters | Are not affected |
     ///
+    /// Without Sentinel, an old master that keeps running is covered only together with
+    /// [`replicas`](Self::replicas), on a shard of three nodes. The grace then starts once that many
+    /// replicas are online, and the time until then is an outage.
+    ///
     /// The client needs a direct connection to each master, and permission for `INFO`. A Sentinel
     /// URL must list every sentinel, and at least three. No acquisition or renewal succeeds while
-    /// most of them are unreachable.
+    /// most of them are unreachable. The sentinels must keep their configuration files, and a
+    /// master's name must never lead back to a former process.
     ///
     /// # Examples
     ///
@@ -777,6 +782,7 @@ impl ClientBuilder {
             failover_grace: self.failover_grace.map(|longest_lease| GraceSettings {
                 longest_lease,
                 prefix: self.prefix.clone(),
+                replicas: self.replicas,
             }),
             login: self.login.with_url(&url.options.credentials)?,
             sentinel_login: (self.sentinel_login).with_url(&url.options.sentinel_credentials)?,

@@ -7,19 +7,22 @@
 //! of that epoch gives another ID.
 //!
 //! 1. No lease exceeds L.
-//! 2. A client starts an era only after more than half of the witnesses have reported it.
+//! 2. A client starts an era only after more than half of the witnesses have reported it. If it has no
+//!    witnesses and waits for K replicas, it starts one only while K replicas are online.
 //! 3. A reply counts only if at least half of them have reported its era within S before it was read.
 //!    The era's age is part of the reply, even if a later request reads it.
 //! 4. A renewal counts only at an age of S, and a new hold only at an age of L + S. In a cluster, a
-//!    renewal also counts once the client has known the replication ID for S. That does not show a
-//!    flush, but a flush leaves no old master.
+//!    renewal also counts once the client has known the replication ID for S. A flush keeps that
+//!    ID, which is safe for a renewal because no old master exists then.
 //!
 //! For an era that starts at T, they give these invariants:
 //!
 //! - No reply of an older era counts if it was read after T + S. The quorums of rules 2 and 3
 //!   intersect. This assumes that no witness returns to an earlier epoch or process, and that a name
-//!   passes to another process only while they give run IDs. Without witnesses, all of it is an
-//!   assumption.
+//!   passes to another process only while they give run IDs.
+//! - With replicas instead, no later request to an older master counts. A replica follows one master,
+//!   so too few remain to acknowledge it. This assumes at most 2K + 1 nodes, and that no replica
+//!   returns to a replaced master. With neither, the older master is assumed to have stopped by T + S.
 //! - Every lease from an older era has ended by T + S + L, before any new hold counts.
 //! - A hold whose key has survived is renewed only if its old lease lasts until T + S. Until then its
 //!   key on the old master excludes other clients, and afterwards its key on the new one does.

@@ -5,7 +5,7 @@ use leasehold_test::{Group, Server, eventually, long_timeouts};
 
 use super::builder;
 
-fn findings(reports: Vec<Examined>, topic: Topic) -> Vec<Finding> {
+pub(super) fn findings(reports: Vec<Examined>, topic: Topic) -> Vec<Finding> {
     let all = reports.into_iter().flat_map(|report| report.findings);
     all.filter(|finding| finding.topic == topic).collect()
 }

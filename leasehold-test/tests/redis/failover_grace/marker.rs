@@ -169,9 +169,9 @@ async fn a_hold_is_renewed_while_the_slot_of_its_marker_migrates() {
     for key in [MARKER, "{app}:held"] {
         cluster.migrate(&[key.to_owned()], from, to).await;
         guard.extend(LONG).await.unwrap();
-        // Each node may have become a master just before the client connected.
-        assert!(started.elapsed() >= Duration::from_secs(2));
     }
+    // Each node may have become a master just before the client connected.
+    assert!(started.elapsed() >= Duration::from_secs(2));
     let error = client.mutex("free").try_lock_for(Duration::ZERO).await;
     let error = error.unwrap_err().to_string();
     assert!(error.contains("until a migration has ended"), "{error}");

@@ -6,6 +6,7 @@
 mod calls;
 mod doctor;
 mod marker;
+mod replicas;
 mod support_errors;
 mod witnesses;
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use leasehold::Client;
-use leasehold_test::{LONG, Server, long_timeouts};
+use leasehold_test::{Group, LONG, Server, long_timeouts};
 
 const KEY: &str = "app:leasehold:era";
 
@@ -29,6 +29,26 @@ async fn a_new_marker_has_format_1() {
     let (seconds, _): (u64, u64) = server.query(&["TIME"]).await;
     assert!(seconds.abs_diff(start / 1000) < 60, "{fields:?}");
     assert_eq!(server.query::<i64>(&["PTTL", KEY]).await, -1);
+}
+
+#[tokio::test]
+async fn a_client_with_replicas_adds_its_own_field_to_a_marker_of_format_1() {
+    let group = Group::trio().await;
+    let master = &group.servers[0];
+    master.wait_for_replicas(2).await;
+    let (id, old) = (replication_id(master).await, "1700000000000 replid");
+    let stored = ["HSET", KEY, "replid", &id, "direct", old];
+    master.query::<()>(&stored).await;
+    let builder = long_timeouts().prefix("app:").failover_grace(LONG);
+    builder.replicas(1).connect(&master.url()).await.unwrap();
+    let fields: BTreeMap<String, String> = master.query(&["HGETALL", KEY]).await;
+    assert_eq!(
+        Vec::from_iter(fields.keys()),
+        ["direct", "direct/1", "replid"]
+    );
+    assert_eq!([&fields["direct"], &fields["replid"]], [old, &id]);
+    let start = fields["direct/1"].strip_suffix(" scope").unwrap();
+    assert!(start.parse::<u64>().unwrap() > 1_700_000_000_000);
 }
 
 #[tokio::test]

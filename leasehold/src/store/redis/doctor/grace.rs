@@ -6,7 +6,11 @@ use crate::model::grace::SLACK;
 use crate::model::{Examined, Finding, Severity, Topic};
 
 /// Describes a grace that works, and that lasts for the `remaining` time.
-pub(super) fn coverage(has_sentinels: bool, remaining: Option<Duration>) -> Finding {
+pub(super) fn coverage(
+    has_sentinels: bool,
+    has_replicas: bool,
+    remaining: Option<Duration>,
+) -> Finding {
     let seen = match remaining {
         Some(remaining) => {
             format!("`failover_grace` is set, and the current grace ends in {remaining:.1?}")
@@ -14,7 +18,13 @@ pub(super) fn coverage(has_sentinels: bool, remaining: Option<Duration>) -> Find
         None => "`failover_grace` is set, and no master is in its grace".to_owned(),
     };
     let failover = if has_sentinels {
-        "and a failover if every client lists all sentinels".to_owned()
+        "and a failover if every client lists all sentinels, and those keep their configuration \
+         files"
+            .to_owned()
+    } else if has_replicas {
+        "and a failover in a shard of three nodes if every client also has `replicas`, no replica \
+         returns to a replaced master, and no slot migrates"
+            .to_owned()
     } else {
         format!(
             "but through a failover only if the old master stops within {SLACK:?} and does not \
@@ -25,7 +35,14 @@ pub(super) fn coverage(has_sentinels: bool, remaining: Option<Duration>) -> Find
         "among clients with this setting, locks stay exclusive through a restart and a flush, \
          {failover}; no lock is granted during the grace that follows each"
     );
-    Finding::new(Severity::Note, Topic::Failover, seen, why)
+    let finding = Finding::new(Severity::Note, Topic::Failover, seen, why);
+    if has_sentinels || has_replicas {
+        return finding;
+    }
+    finding.with_fix(
+        "if a replica can replace the master, give each master two, and set `replicas` to 1 in \
+         every client; each acquire then waits for a replica",
+    )
 }
 
 /// Turns the risks that the client's grace covers into notes, or else offers it as their fix.

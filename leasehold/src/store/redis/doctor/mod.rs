@@ -12,6 +12,7 @@ mod probe;
 mod replication;
 mod scripts;
 mod sentinel;
+mod shard;
 mod storage;
 
 use std::sync::Arc;
@@ -65,6 +66,7 @@ pub(super) struct Doctor {
     servers: Arc<Servers>,
     skips_tls_verification: bool,
     has_failover_grace: bool,
+    replicas: u32,
 }
 
 impl Doctor {
@@ -73,6 +75,7 @@ impl Doctor {
             servers: Arc::new(Servers::new(url, settings)?),
             skips_tls_verification: settings.tls.is_insecure(),
             has_failover_grace: settings.failover_grace.is_some(),
+            replicas: settings.replicas,
         })
     }
 
@@ -80,9 +83,15 @@ impl Doctor {
         matches!(*self.servers, Servers::Sentinel(_))
     }
 
+    /// Returns how many replicas an era of the client's failover grace needs.
+    fn replicas_per_era(&self) -> u32 {
+        self.replicas * u32::from(self.has_failover_grace && !self.has_sentinels())
+    }
+
     /// Describes the client's failover grace, if it has one.
     pub(super) fn grace_coverage(&self, remaining: Option<Duration>) -> Option<Finding> {
-        (self.has_failover_grace).then(|| grace::coverage(self.has_sentinels(), remaining))
+        let coverage = || grace::coverage(self.has_sentinels(), self.replicas > 0, remaining);
+        self.has_failover_grace.then(coverage)
     }
 
     /// Checks every server, for a client whose lock names start with `prefix`.
@@ -91,6 +100,7 @@ impl Doctor {
     pub(super) async fn examine(&self, prefix: &str) -> Result<Vec<Examined>> {
         let mut diagnosis = Diagnosis {
             prefix,
+            replicas_per_era: self.replicas_per_era() as usize,
             slots: None,
             probed: vec![],
             failed: vec![],
@@ -201,6 +211,7 @@ impl ProbedServer {
 /// The results of one run so far.
 struct Diagnosis<'a> {
     prefix: &'a str,
+    replicas_per_era: usize,
     /// The slot map and pub/sub mode, if the servers form a cluster.
     slots: Option<(Slots, PubSubMode)>,
     probed: Vec<ProbedServer>,
@@ -304,7 +315,10 @@ impl Diagnosis<'_> {
     fn reports(&self, discovery: Discovery) -> impl Iterator<Item = Examined> {
         let all: Vec<_> = self.infos().collect();
         let probed = self.probed.iter().map(move |probed| {
-            let (info, findings) = (&probed.info, probed.findings(&all, discovery));
+            let (info, mut findings) = (&probed.info, probed.findings(&all, discovery));
+            if self.replicas_per_era > 0 && !(info.is_master() && probed.probe.has_no_slots) {
+                shard::adapt_findings(&mut findings, info, &all, self.replicas_per_era);
+            }
             Examined {
                 is_replica: matches!(info.role, Role::Replica(_)),
                 ..Examined::new(info.server.to_string(), info.description(), findings)

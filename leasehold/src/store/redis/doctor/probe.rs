@@ -15,13 +15,15 @@ use crate::store::redis::reply::{info_fields, pair_list, string};
 use crate::store::redis::resp::{Commands, Value, cmd};
 
 /// The parameters to read with `CONFIG GET`.
-const SETTINGS: [&str; 7] = [
+const SETTINGS: [&str; 9] = [
     "maxmemory-policy",
     "maxmemory",
     "appendonly",
     "appendfsync",
     "save",
     "min-replicas-to-write",
+    "cluster-allow-replica-migration",
+    "cluster-migration-barrier",
     // Only KeyDB has this one.
     "active-replica",
 ];

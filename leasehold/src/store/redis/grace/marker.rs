@@ -43,6 +43,18 @@ pub(super) fn key_in_cluster(prefix: &str, nodes: &str) -> Option<String> {
     keys.find(|key| slots.contains(&slot_of(key)))
 }
 
+/// The clients that share the start of an era.
+#[derive(Clone, Copy)]
+pub(super) enum Scope<'a> {
+    /// Those that wait for this many replicas, and have no sentinels.
+    Direct {
+        replicas: u32,
+    },
+    Sentinel {
+        service: &'a str,
+    },
+}
+
 /// The arguments of a query.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) struct QueryArgs {
@@ -53,11 +65,12 @@ pub(super) struct QueryArgs {
 }
 
 impl QueryArgs {
-    pub(super) fn encode(self, key: Option<&str>, sentinel_service: Option<&str>) -> Commands {
+    pub(super) fn encode(self, key: Option<&str>, scope: Scope<'_>) -> Commands {
         let epoch = self.epoch.to_string();
-        let scope = match sentinel_service {
-            Some(service) => format!("sentinel:{service}:{epoch}"),
-            None => "direct".to_owned(),
+        let scope = match scope {
+            Scope::Direct { replicas: 0 } => "direct".to_owned(),
+            Scope::Direct { replicas } => format!("direct/{replicas}"),
+            Scope::Sentinel { service } => format!("sentinel:{service}:{epoch}"),
         };
         let mut call = Commands::default();
         source().call(self.scripts, key.as_slice(), &mut call);
@@ -72,8 +85,10 @@ pub(super) struct Reply<'a> {
     /// The epoch of the [`QueryArgs`].
     pub(super) epoch: u64,
     pub(super) replication_id: &'a [u8],
-    /// `None` without a marker, or if no client has been allowed to start the era.
+    /// `None` without a marker, or if the era has not started.
     pub(super) era: Option<Era>,
+    /// The number of replicas that are online, if the era cannot start with so few.
+    pub(super) too_few_replicas: Option<i64>,
 }
 
 #[derive(Clone, Copy)]
@@ -92,8 +107,12 @@ impl<'a> Reply<'a> {
         let [Value::Int(epoch), Value::Bytes(replication_id), era @ ..] = &items[..] else {
             return None;
         };
+        let too_few_replicas = match era {
+            [Value::Int(online)] => Some(*online),
+            _ => None,
+        };
         let era = match era {
-            [] => None,
+            [] | [Value::Int(_)] => None,
             [Value::Int(start), Value::Int(age), cause] => Some(Era {
                 start: *start,
                 age: Duration::from_millis(u64::try_from(*age).ok()?),
@@ -105,6 +124,7 @@ impl<'a> Reply<'a> {
             epoch: u64::try_from(*epoch).ok()?,
             replication_id,
             era,
+            too_few_replicas,
         })
     }
 }
@@ -113,7 +133,7 @@ fn describe_cause(code: &Value) -> &'static str {
     match string(code).as_str() {
         "missing" => "first use, or the server has lost its data",
         "replid" => "a restart or failover, or a new replication ID",
-        "scope" => "a new Sentinel epoch, or first use with this kind of URL",
+        "scope" => "a new Sentinel epoch, or first use with this kind of URL or number of replicas",
         "clock" => "the server's clock was set back",
         _ => "an unknown cause",
     }

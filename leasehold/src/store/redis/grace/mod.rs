@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use tokio::sync::{Notify, watch};
 
-use self::marker::{Era, QueryArgs, Reply};
+use self::marker::{Era, QueryArgs, Reply, Scope};
 use super::connect::identity::Identity;
 use super::error::Subject;
 use super::io::lanes::Priority;
@@ -35,6 +35,8 @@ pub(crate) struct GraceSettings {
     pub(crate) longest_lease: Duration,
     /// The prefix of the client's lock names.
     pub(crate) prefix: String,
+    /// How many replicas must acknowledge a grant.
+    pub(crate) replicas: u32,
 }
 
 /// The sentinels of a master, as their monitor sees them.
@@ -48,8 +50,8 @@ pub(crate) struct FailoverGrace {
     settings: GraceSettings,
     sentinels: Option<Sentinels>,
     state: Mutex<State>,
-    /// Notified when a reading finds a new grace.
-    grace_found: Notify,
+    /// Notified when a reading finds a new grace, or too few replicas.
+    pause_found: Notify,
 }
 
 #[derive(Default)]
@@ -62,6 +64,8 @@ struct State {
     queried_at: Option<Timestamp>,
     /// The grace that this reading has found, and the time at which it ends.
     current: Option<(Era, Timestamp)>,
+    /// That reading has found too few replicas for an era.
+    awaits_replicas: bool,
     /// The replication ID of a cluster node, and when this client first read it.
     known_id: Option<(Vec<u8>, Timestamp)>,
 }
@@ -69,13 +73,9 @@ struct State {
 impl State {
     /// Returns for how long the client had known `id` when it queued the query that has returned it.
     fn age_of_id(&mut self, id: &[u8], queued_at: Timestamp) -> Duration {
-        match &self.known_id {
-            Some((known, since)) if known == id => return queued_at.since(*since),
-            // A reply that is read late can have the previous ID.
-            Some((_, since)) if queued_at < *since => {}
-            _ => self.known_id = Some((id.to_vec(), Clock::Boot.now())),
-        }
-        Duration::ZERO
+        self.known_id.take_if(|(known, _)| known != id);
+        let (_, since) = (self.known_id).get_or_insert_with(|| (id.to_vec(), Clock::Boot.now()));
+        queued_at.since(*since)
     }
 }
 
@@ -83,6 +83,7 @@ impl State {
 struct Reading {
     epoch: u64,
     era: Option<Era>,
+    too_few_replicas: Option<i64>,
     /// For how long the client had known the replication ID, if the server is a cluster node. Unlike
     /// the era's age, that does not start again when the marker's slot migrates.
     age_of_id: Option<Duration>,
@@ -94,7 +95,7 @@ impl FailoverGrace {
             settings,
             sentinels,
             state: Mutex::default(),
-            grace_found: Notify::new(),
+            pause_found: Notify::new(),
         })
     }
 
@@ -164,11 +165,23 @@ impl FailoverGrace {
                     era.cause
                 )),
             },
-            _ if self.sentinels.is_some() => self.unconfirmed(session.master()),
-            _ => Error::unavailable(format!(
+            _ => self.not_started(session, reading),
+        })
+    }
+
+    fn not_started(&self, session: &Session, reading: &Reading) -> Error {
+        let server = &session.connection.server;
+        match reading.too_few_replicas {
+            Some(online) => Error::unavailable(format!(
+                "{server} is waiting for replicas before it starts its failover grace: {online} of \
+                 the {} required are online at distinct addresses",
+                self.settings.replicas
+            )),
+            None if self.sentinels.is_some() => self.unconfirmed(session.master()),
+            None => Error::unavailable(format!(
                 "{server} has no slot for the marker of `failover_grace` until a migration has ended"
             )),
-        })
+        }
     }
 
     /// Reads the era, and starts it if possible. Fails if the setting cannot work on this server.
@@ -227,13 +240,17 @@ impl FailoverGrace {
             return Some(Arc::clone(query));
         }
         let key = self.key(connection, &state)?;
-        let query = Arc::new(args.encode(Some(&key), self.service()));
+        let query = Arc::new(args.encode(Some(&key), self.scope()));
         state.query = Some((args, Arc::clone(&query)));
         Some(query)
     }
 
-    fn service(&self) -> Option<&str> {
-        Some(&self.sentinels.as_ref()?.service)
+    fn scope(&self) -> Scope<'_> {
+        let replicas = self.settings.replicas;
+        match &self.sentinels {
+            Some(Sentinels { service, .. }) => Scope::Sentinel { service },
+            None => Scope::Direct { replicas },
+        }
     }
 
     /// Reads the era with requests of its own. They find the marker and load the script anew,
@@ -251,7 +268,7 @@ impl FailoverGrace {
         if args.scripts == ScriptMode::Hash {
             pipeline.append(&marker::source().load());
         }
-        pipeline.append(&args.encode(key.as_deref(), self.service()));
+        pipeline.append(&args.encode(key.as_deref(), self.scope()));
         let key = key.unwrap_or_else(|| marker::key(&self.settings.prefix));
         let queued_at = Clock::Boot.now();
         let reply = send(session, &pipeline, &key, priority, deadline).await?;
@@ -284,36 +301,40 @@ impl FailoverGrace {
     fn remember(&self, reply: &Value, session: &Session, queued_at: Timestamp) -> Option<Reading> {
         let reply = Reply::parse(reply)?;
         let connection = &session.connection;
-        if let Some(era) = reply.era {
-            self.remember_era(era, &connection.server, queued_at);
-        }
+        self.remember_pause(&reply, &connection.server, queued_at);
         let age_of_id = || self.state.lock().age_of_id(reply.replication_id, queued_at);
         Some(Reading {
             epoch: reply.epoch,
             era: reply.era,
+            too_few_replicas: reply.too_few_replicas,
             age_of_id: connection.capabilities.is_cluster_node.then(age_of_id),
         })
     }
 
-    /// Records whether `era` is in its grace, and reports a new one.
-    fn remember_era(&self, era: Era, server: &str, queued_at: Timestamp) {
+    /// Records whether the master grants no lock for now, and reports a new grace.
+    fn remember_pause(&self, reply: &Reply<'_>, server: &str, queued_at: Timestamp) {
+        let mut state = self.state.lock();
+        if state.queried_at > Some(queued_at) {
+            return;
+        }
+        state.queried_at = Some(queued_at);
+        state.awaits_replicas = reply.too_few_replicas.is_some();
+        if state.awaits_replicas {
+            state.current = None;
+            self.pause_found.notify_one();
+        }
+        let Some(era) = reply.era else { return };
         let remaining = time_until_counted(Claim::NewHold, era.age, self.settings.longest_lease);
         let grace = (!remaining.is_zero()).then(|| {
             // A caller that reads its reply late must not delay the others.
             let executed_at = Clock::Boot.now().min(queued_at.after(SLACK / 4));
             (era, executed_at.after(remaining))
         });
-        let previous = {
-            let mut state = self.state.lock();
-            if state.queried_at > Some(queued_at) {
-                return;
-            }
-            state.queried_at = Some(queued_at);
-            std::mem::replace(&mut state.current, grace)
-        };
+        let previous = std::mem::replace(&mut state.current, grace);
+        drop(state);
         if grace.is_some() && previous.is_none_or(|(previous, _)| previous.start != era.start) {
             telemetry::failover_grace(server, era.cause, remaining);
-            self.grace_found.notify_one();
+            self.pause_found.notify_one();
         }
     }
 

@@ -23,7 +23,7 @@ impl FailoverGrace {
         tokio::select! {
             biased;
             never = self.start_eras(session) => match never {},
-            never = self.reread_during_graces(session) => match never {},
+            never = self.reread_during_pauses(session) => match never {},
             () = self.wait_for_reported_process(session, server) => {}
         }
     }
@@ -48,19 +48,23 @@ impl FailoverGrace {
         }
     }
 
-    /// Starts an era that begins within a grace, such as when a replica returns. The callers send no
-    /// acquire then, so its grace would otherwise follow the current one.
-    async fn reread_during_graces(&self, session: &Session) -> Infallible {
+    /// Starts an era once its replicas are online, and one that begins within a grace. The callers
+    /// send no acquire then, so its grace would otherwise follow the current one.
+    async fn reread_during_pauses(&self, session: &Session) -> Infallible {
         loop {
-            while session.check_not_in_grace().is_err() {
+            while self.is_paused(session) {
                 Clock::Boot.sleep(RECHECK_INTERVAL).await;
-                // The known marker saves a cluster node the listing of all slots.
+                // A probe could choose another marker on a cluster node, and so start another grace.
                 if self.repeat_query(session).await.is_none() {
                     let _ = self.probe(session).await;
                 }
             }
-            self.grace_found.notified().await;
+            self.pause_found.notified().await;
         }
+    }
+
+    fn is_paused(&self, session: &Session) -> bool {
+        session.check_not_in_grace().is_err() || self.state.lock().awaits_replicas
     }
 
     /// Returns `None` if the query that follows requests is unknown, or fails.
@@ -91,6 +95,6 @@ impl FailoverGrace {
             }
             Clock::Boot.sleep(RECHECK_INTERVAL).await;
         }
-        pending().await
+        pending::<()>().await;
     }
 }

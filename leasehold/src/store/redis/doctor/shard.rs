@@ -1,0 +1,83 @@
+//! Checks that a shard has the nodes with which `replicas` and the failover grace cover a failover.
+
+use std::collections::BTreeSet;
+
+use super::format::{pluralize, settings_fix};
+use super::probe::{Role, ServerInfo, replica_field};
+use crate::model::{Finding, Severity, Topic};
+
+/// Adapts the `findings` of `server`, one of `all`, to clients that have the grace, no sentinels, and
+/// wait for `required` replicas.
+pub(super) fn adapt_findings(
+    findings: &mut Vec<Finding>,
+    server: &ServerInfo,
+    all: &[&ServerInfo],
+    required: usize,
+) {
+    if matches!(server.role, Role::Master(Some(_))) {
+        let replicas = count_replicas(server, all);
+        if required == 1 && (1..=2).contains(&replicas) {
+            // The other protections of a failover would add nothing.
+            findings.retain(|finding| finding.topic != Topic::Failover);
+        }
+        findings.push(check_size(replicas, required));
+    }
+    findings.extend(check_migration(server, required));
+}
+
+/// Also counts replicas that are syncing, and those behind another replica.
+fn count_replicas(master: &ServerInfo, all: &[&ServerInfo]) -> usize {
+    let id = master.field("master_replid");
+    let shard = (all.iter()).filter(|server| server.field("master_replid") == id);
+    let entries = shard.flat_map(|server| server.replica_entries());
+    let address = |entry| Some((replica_field(entry, "ip")?, replica_field(entry, "port")?));
+    // Tools such as `redis-cli --replica` have no port.
+    let addresses = entries.filter_map(address).filter(|(_, port)| *port != "0");
+    BTreeSet::from_iter(addresses).len()
+}
+
+fn check_size(replicas: usize, required: usize) -> Finding {
+    let seen = format!(
+        "the master has {}, and clients with `failover_grace` wait for {required}",
+        pluralize(replicas, "replica")
+    );
+    let finding = |severity, why: &str| Finding::new(severity, Topic::Failover, &seen, why);
+    if replicas > required * 2 {
+        let why = "an old master can keep enough replicas while a new one has enough too, so both \
+                   can grant the same lock";
+        return finding(Severity::Warning, why).with_fix(format!(
+            "remove replicas until {} remain; the shard then tolerates fewer failures",
+            required * 2
+        ));
+    }
+    let why = match replicas {
+        _ if replicas < required => "no lock is granted until enough replicas are online",
+        _ if replicas == required => {
+            "locks stay exclusive through a failover, but none is granted or renewed while any \
+             node is down"
+        }
+        2 => {
+            "locks stay exclusive through a failover even if the old master keeps running, and \
+             they work while one node is down"
+        }
+        _ => {
+            "the protection against an old master that keeps running is verified only for three \
+             nodes, with `replicas` set to 1"
+        }
+    };
+    finding(Severity::Note, why)
+}
+
+/// A replica decides by its own settings whether it migrates, and any node can become a replica.
+fn check_migration(server: &ServerInfo, required: usize) -> Option<Finding> {
+    let barrier: usize = server.setting("cluster-migration-barrier")?.parse().ok()?;
+    let may_migrate = server.field("cluster_enabled") == Some("1")
+        && server.setting("cluster-allow-replica-migration") != Some("no")
+        && barrier < required * 2;
+    let seen = format!("replica migration is allowed, and cluster-migration-barrier is {barrier}");
+    let why = "a replica can move to a master that has lost its own; this shard then has no spare \
+               replica, and the other one can end up with too many nodes to keep locks exclusive";
+    let fix = settings_fix(server, &[("cluster-allow-replica-migration", "no")]);
+    let fix = format!("{fix}; you must then replace lost replicas yourself");
+    may_migrate.then(|| Finding::new(Severity::Warning, Topic::Replicas, seen, why).with_fix(fix))
+}
