@@ -9,6 +9,7 @@
 mod grace_model;
 mod quorum_model;
 mod recovery_model;
+mod replica_model;
 
 use std::io::Write;
 
