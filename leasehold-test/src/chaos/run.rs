@@ -74,6 +74,7 @@ pub struct Run {
     seed: u64,
     ttl: Duration,
     failover_grace: Option<Duration>,
+    replicas: u32,
     binary: String,
     dir: PathBuf,
     log: Log,
@@ -99,10 +100,10 @@ impl Run {
         ttl: Duration,
         nemesis: Nemesis,
     ) -> Self {
-        Self::start_with(binary, dir, store, ttl, nemesis, None).await
+        Self::start_with(binary, dir, store, ttl, nemesis, None, 0).await
     }
 
-    /// Like [`start`](Self::start), with the workers' `failover_grace`.
+    /// Like [`start`](Self::start), with the workers' `failover_grace` and `replicas`.
     ///
     /// # Panics
     ///
@@ -114,6 +115,7 @@ impl Run {
         ttl: Duration,
         nemesis: Nemesis,
         failover_grace: Option<Duration>,
+        replicas: u32,
     ) -> Self {
         let cell = dir.file_name().unwrap_or_default();
         let cell = cell.to_string_lossy();
@@ -138,6 +140,7 @@ impl Run {
             seed,
             ttl,
             failover_grace,
+            replicas,
             binary: binary.to_owned(),
             dir: dir.to_owned(),
             log,
@@ -251,6 +254,7 @@ impl Run {
             ttl: self.ttl,
             outlasts: self.nemesis != Nemesis::NoFault,
             failover_grace: self.failover_grace,
+            replicas: self.replicas,
             addresses,
         };
         self.workers.push(Worker::spawn(&self.binary, plan));

@@ -60,6 +60,8 @@ pub struct Plan {
     pub outlasts: bool,
     /// The client's `failover_grace`.
     pub failover_grace: Option<Duration>,
+    /// The client's `replicas`.
+    pub replicas: u32,
     /// The client's `map_addresses`.
     pub addresses: Vec<(String, String)>,
 }

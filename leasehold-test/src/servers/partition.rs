@@ -1,4 +1,4 @@
-//! A network partition that separates a Sentinel master and some of its clients from all others.
+//! A network partition that separates a master and some of its clients from all others.
 //!
 //! The master moves to another port, which only a proxy knows. The clients on its side connect
 //! through that proxy, and through one for each sentinel. They also log in as their own user, so
@@ -9,7 +9,7 @@ use redis::aio::MultiplexedConnection;
 use crate::group::SERVICE;
 use crate::proxy::{Direction, Flow};
 use crate::server::query;
-use crate::{Group, Port, Proxy};
+use crate::{Group, Port, Proxy, Server, eventually};
 
 /// The name and the password of the user on the master's side.
 const USER: &str = "inside";
@@ -56,6 +56,12 @@ impl Partition {
     /// Returns the URL of a client on the master's side.
     #[must_use]
     pub fn url(&self) -> String {
+        if self.sentinel_proxies.is_empty() {
+            return format!(
+                "redis://{USER}:{USER}@{}",
+                address(self.master_proxy.port())
+            );
+        }
         let sentinels = self.sentinel_proxies.iter().map(Proxy::port).map(address);
         let sentinels = sentinels.collect::<Vec<_>>().join(",");
         format!("redis-sentinel://{USER}:{USER}@{sentinels}/{SERVICE}")
@@ -79,6 +85,21 @@ impl Partition {
         query::<u64>(&mut self.control, &["CLIENT", "KILL", "USER", "default"]).await;
     }
 
+    /// Lets `replica` follow the master that is cut off.
+    pub async fn keep_replica(&self, replica: &Server) {
+        let login = ["CONFIG", "SET", "masteruser", USER, "masterauth", USER];
+        replica.query::<()>(&login).await;
+        let port = self.hidden_port.number().to_string();
+        replica
+            .query::<()>(&["REPLICAOF", "127.0.0.1", &port])
+            .await;
+        eventually("the replica is connected", async || {
+            let info: String = replica.query(&["INFO", "replication"]).await;
+            info.contains("master_link_status:up")
+        })
+        .await;
+    }
+
     /// Cuts the clients on the master's side off from the sentinels, and waits for a failover.
     pub async fn fail_over(&self, group: &Group) {
         self.set_sentinel_flow(Flow::Stopped);
@@ -88,9 +109,13 @@ impl Partition {
 
     /// Ends the partition, and makes the old master a replica of the new one.
     pub async fn heal(&mut self, group: &Group) {
-        let port = group.servers[group.master().await].port().to_string();
-        query::<()>(&mut self.control, &["REPLICAOF", "127.0.0.1", &port]).await;
+        let new = group.servers[group.master().await].port();
+        let demote = ["REPLICAOF", "127.0.0.1", &new.to_string()];
+        query::<()>(&mut self.control, &demote).await;
         self.move_master(self.public_port).await;
+        if self.sentinel_proxies.is_empty() {
+            self.master_proxy.set_upstream(new);
+        }
         self.set_sentinel_flow(Flow::Immediate);
     }
 

@@ -55,7 +55,8 @@ impl Conditions {
         let may_lose_keys = faults.iter().any(|injected| match injected.fault {
             _ if injected.end < since => false,
             Fault::DataLoss | Fault::Flush | Fault::Deletion | Fault::SecondMaster => true,
-            Fault::Failover => !plan.waits_for_replica,
+            // Of two replicas, the one that has not acknowledged a write can be promoted.
+            Fault::Failover => !plan.waits_for_replica || plan.has_three_nodes,
             _ => false,
         });
         let is_draining = faults.iter().any(|injected| match injected.fault {

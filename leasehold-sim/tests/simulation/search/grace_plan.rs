@@ -5,6 +5,7 @@ use std::time::Duration;
 use super::draw::{one_in, one_of, some_of};
 use super::plan::{ClientFault, Grace, Lock, Plan, ServerFault, Work};
 use crate::world::deployment::Topology;
+use crate::world::split::OldMaster;
 
 /// Sentinel has the most rules, so it gets more seeds.
 const TOPOLOGIES: [Topology; 8] = [
@@ -45,7 +46,40 @@ pub(super) fn topology(seed: u64) -> Topology {
 
 /// Returns a plan with contention, whose first fault of a server is one that the setting covers.
 pub(super) fn new(seed: u64) -> Plan {
-    let mut plan = Plan::any(seed, topology(seed));
+    on_topology(seed, topology(seed))
+}
+
+pub(super) fn topology_with_three_nodes(seed: u64) -> Topology {
+    let all = [
+        Topology::HostList,
+        Topology::MovingAddress,
+        Topology::Cluster,
+    ];
+    all[usize::try_from(seed).unwrap() % all.len()]
+}
+
+/// Returns a plan with `replicas(1)` and three nodes, whose first failover leaves the old master running.
+pub(super) fn with_three_nodes(seed: u64) -> Plan {
+    let mut plan = on_topology(seed, topology_with_three_nodes(seed));
+    (plan.has_three_nodes, plan.waits_for_replica) = (true, true);
+    // A split is the same fault, but excuses no second holder.
+    plan.server_faults
+        .retain(|fault| *fault != ServerFault::SecondMaster);
+    let kinds = [
+        OldMaster::CutOff,
+        OldMaster::Frozen,
+        OldMaster::KeepsReplica,
+        OldMaster::KeepsReplica,
+    ];
+    plan.server_faults.splice(
+        ..0,
+        some_of(&kinds.map(ServerFault::Split), one_of(&[1, 2, 4])),
+    );
+    plan
+}
+
+fn on_topology(seed: u64, topology: Topology) -> Plan {
+    let mut plan = Plan::any(seed, topology);
     plan.grace = Grace::On;
     plan.hosts = plan.hosts.max(2);
     plan.crowd = plan.crowd.min(300);

@@ -37,6 +37,7 @@ use plan::Plan;
 const DEFAULT_SEEDS: u64 = 30;
 /// One for each turn of the topologies.
 const GRACE_SEEDS: u64 = 8;
+const THREE_NODE_SEEDS: u64 = 3;
 /// The runs with a failover grace are long, so `SEEDS` is divided by this for them.
 const GRACE_COST: u64 = 6;
 /// Every seed that is a multiple of this runs twice. The number of topologies is no factor of it.
@@ -79,6 +80,14 @@ fn no_seed_violates_the_failover_grace() {
     let simulation = Simulation::new(|seed| run::run(grace_plan::new(seed)));
     run_seeds(&simulation, GRACE_SEEDS, GRACE_COST, |seed| {
         format!("{:?}", grace_plan::topology(seed))
+    });
+}
+
+#[test]
+fn no_old_master_of_three_nodes_causes_two_holders() {
+    let simulation = Simulation::new(|seed| run::run(grace_plan::with_three_nodes(seed)));
+    run_seeds(&simulation, THREE_NODE_SEEDS, GRACE_COST, |seed| {
+        format!("{:?}", grace_plan::topology_with_three_nodes(seed))
     });
 }
 

@@ -17,6 +17,7 @@ use crate::world::deployment::{Topology, follow};
 use crate::world::environment::cut_off;
 use crate::world::link::{Effect, Scope};
 use crate::world::server::Server;
+use crate::world::split::{OldMaster, Split};
 use crate::world::trap::{Point, Trap};
 use crate::world::{ConnectionInfo, wire};
 
@@ -253,6 +254,7 @@ async fn disturb_servers(shared: &Shared, fault: ServerFault, length: Duration) 
         }
         ServerFault::Pause => return pause(shared, master, replica, length).await,
         ServerFault::CutOffMaster => cut_off_master(shared, master, replica.unwrap(), length).await,
+        ServerFault::Split(kind) => split(shared, kind, master, length).await,
         ServerFault::Blackout => black_out(shared).await,
         ServerFault::Restart => restart(shared, master, length).await,
         ServerFault::Failover => {
@@ -302,8 +304,9 @@ async fn delete_keys(plan: &Plan, master: Server) {
 async fn pause(shared: &Shared, master: Server, replica: Option<Server>, length: Duration) {
     master.set_paused(true);
     sleep(length).await;
-    // Without sentinels, a grace does not cover an old master that returns as a master.
+    // Without sentinels or three nodes, a grace does not cover an old master that returns as a master.
     let returns_as_master = shared.plan.has_grace()
+        && !shared.plan.has_three_nodes
         && shared.plan.topology == Topology::Cluster
         && replica.unwrap().info("replication", "role").await == "master";
     let _fault = returns_as_master.then(|| ActiveFault::begin(Fault::SecondMaster, None));
@@ -322,6 +325,18 @@ async fn cut_off_master(shared: &Shared, master: Server, replica: Server, length
     deployment.promote(replica).await;
     // Only after the grace can both sides grant a lock.
     sleep(length + shared.plan.grace() * fastrand::u32(..2)).await;
+}
+
+async fn split(shared: &Shared, kind: OldMaster, master: Server, length: Duration) {
+    let mut hosts = shared.hosts.borrow().clone();
+    let inside = hosts.swap_remove(fastrand::usize(..hosts.len()));
+    let mut split = Split::begin(&shared.deployment, kind, master, (inside, &hosts)).await;
+    // Two holders are most likely around the end of a grace that starts at the promotion.
+    let grace = shared.plan.grace();
+    sleep(one_of(&[length, grace + length, grace + length])).await;
+    split.advance().await;
+    sleep(up_to(grace * 2)).await;
+    split.end().await;
 }
 
 async fn refuse_writes(servers: &[Server], length: Duration) {
@@ -438,7 +453,7 @@ fn consequence(plan: &Plan, fault: ServerFault) -> Fault {
         }
         (ServerFault::DeleteKeys, _) => Fault::Deletion,
         (ServerFault::Restart | ServerFault::SecondMaster, _) => Fault::DataLoss,
-        (ServerFault::Failover | ServerFault::CutOffMaster, _)
+        (ServerFault::Failover | ServerFault::CutOffMaster | ServerFault::Split(_), _)
         | (ServerFault::Pause, Topology::Sentinel | Topology::Cluster)
         | (ServerFault::Switchover, Topology::Sentinel) => Fault::Failover,
         (ServerFault::Pause | ServerFault::Switchover, _) => Fault::Outage,

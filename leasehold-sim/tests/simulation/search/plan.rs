@@ -10,6 +10,7 @@ use leasehold_sim::{Client, ClientBuilder, Wire};
 use super::draw::{one_in, one_of, some_of};
 use crate::world::deployment::Topology;
 use crate::world::marker::GRACE_SLACK;
+use crate::world::split::OldMaster;
 
 /// The library's default.
 pub(super) const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
@@ -29,8 +30,10 @@ pub(super) struct Plan {
     pub(super) response_timeout: Duration,
     pub(super) renewal_thread: bool,
     pub(super) key_tracking: bool,
-    /// Grants wait for the replica.
+    /// Grants wait for one replica.
     pub(super) waits_for_replica: bool,
+    /// Each master has two replicas.
+    pub(super) has_three_nodes: bool,
     pub(super) grace: Grace,
     /// The setting of [`Lock::MinHold`].
     pub(super) min_hold: Duration,
@@ -148,6 +151,8 @@ pub(crate) enum ServerFault {
     SecondMaster,
     /// The sentinels replace a master that only one host can reach.
     CutOffMaster,
+    /// A shard of three nodes gets a new master, while one host stays with the old one.
+    Split(OldMaster),
     /// A minority of a RedLock's servers fails for so long that the checkers expect progress.
     LastingOutage,
     /// No server accepts a write of any client, for longer than the outage limit.
@@ -433,6 +438,7 @@ impl Plan {
             renewal_thread: !one_in(5),
             key_tracking: !one_in(5),
             waits_for_replica: topology.has_replicas() && one_in(3),
+            has_three_nodes: false,
             grace: Grace::Off,
             min_hold: Duration::ZERO,
             wire: if one_in(2) {

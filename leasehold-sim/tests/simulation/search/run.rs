@@ -90,7 +90,11 @@ pub(super) async fn run(plan: Plan) {
 
 async fn set_up(plan: Plan) -> &'static Shared {
     let settings = if plan.is_durable { DURABLE } else { "" };
-    let deployment = Deployment::start(plan.topology, settings).await;
+    let deployment = if plan.has_three_nodes {
+        Deployment::with_three_nodes(plan.topology).await
+    } else {
+        Deployment::start(plan.topology, settings).await
+    };
     if plan.topology == Topology::RedLock {
         // A new server does not count toward the quorum until then.
         sleep(plan.longest_ttl() + Duration::from_secs(2)).await;

@@ -38,7 +38,7 @@ pub(crate) enum Topology {
 #[derive(Clone, Debug)]
 pub(crate) struct Deployment {
     pub(crate) topology: Topology,
-    /// Each master with its replica, if it has one. Their roles can change.
+    /// Each master with its replicas. Their roles can change.
     pub(crate) shards: Vec<Vec<Server>>,
     pub(crate) sentinels: Vec<Server>,
 }
@@ -59,7 +59,24 @@ impl Deployment {
         Self::with_shards(shard_count, topology, settings).await
     }
 
+    /// Starts a deployment without sentinels in which each master has two replicas.
+    pub(crate) async fn with_three_nodes(topology: Topology) -> Self {
+        let shard_count = if topology == Topology::Cluster { 3 } else { 1 };
+        // Both sides of a partition must keep serving the slots that they have.
+        Self::with_replicas(2, shard_count, topology, "cluster-require-full-coverage no").await
+    }
+
     pub(crate) async fn with_shards(
+        shard_count: usize,
+        topology: Topology,
+        settings: &str,
+    ) -> Self {
+        let replicas = topology.has_replicas().into();
+        Self::with_replicas(replicas, shard_count, topology, settings).await
+    }
+
+    async fn with_replicas(
+        replicas: usize,
         shard_count: usize,
         topology: Topology,
         settings: &str,
@@ -74,8 +91,8 @@ impl Deployment {
             sentinels: vec![],
         };
         for _ in 0..shard_count {
-            let mut shard = vec![Server::start(&settings).await];
-            if topology.has_replicas() {
+            let mut shard = vec![];
+            for _ in 0..=replicas {
                 shard.push(Server::start(&settings).await);
             }
             deployment.shards.push(shard);
@@ -83,8 +100,10 @@ impl Deployment {
         let first = deployment.shards[0].clone();
         if topology == Topology::Cluster {
             deployment.form_cluster().await;
-        } else if let [master, replica] = first[..] {
-            follow(replica, master).await;
+        } else {
+            for replica in &first[1..] {
+                follow(*replica, first[0]).await;
+            }
         }
         deployment.settle().await;
         match topology {
@@ -118,8 +137,10 @@ impl Deployment {
             let master = node_id(shard[0]).await;
             let command = ["CLUSTER", "REPLICATE", &master];
             let poll = Poll::start("the cluster nodes know each other");
-            while shard[1].try_query::<()>(&command).await.is_err() {
-                poll.wait().await;
+            for replica in &shard[1..] {
+                while replica.try_query::<()>(&command).await.is_err() {
+                    poll.wait().await;
+                }
             }
         }
     }
@@ -157,16 +178,26 @@ impl Deployment {
         vec![url]
     }
 
-    /// Returns the master of a settled shard, and its replica.
+    /// Returns the other nodes of the shard of `server`.
+    pub(crate) fn others_in_shard(&self, server: Server) -> Vec<Server> {
+        let shard = self.shards.iter().find(|shard| shard.contains(&server));
+        let mut others = shard.unwrap().clone();
+        others.retain(|other| *other != server);
+        others
+    }
+
+    /// Returns the master of a settled shard, and one of its replicas.
     pub(crate) async fn roles(&self, shard: usize) -> (Server, Option<Server>) {
         let mut servers = self.shards[shard].clone();
-        if !is_master(servers[0]).await {
-            servers.reverse();
+        for _ in 1..servers.len() {
+            if !is_master(servers[0]).await {
+                servers.rotate_left(1);
+            }
         }
         (servers[0], servers.get(1).copied())
     }
 
-    /// Waits until each shard has one master, which its replica and all monitors know.
+    /// Waits until each shard has one master, which its replicas and all monitors know.
     pub(crate) async fn settle(&self) {
         let poll = Poll::start("the servers agree on their roles");
         // A failover may be about to start, so one good result is not enough.
@@ -184,9 +215,9 @@ impl Deployment {
     async fn is_settled(&self) -> bool {
         let mut is_settled = true;
         for shard in 0..self.shards.len() {
-            let (master, replica) = self.roles(shard).await;
+            let (master, _) = self.roles(shard).await;
             is_settled &= is_master(master).await;
-            if let Some(replica) = replica {
+            for replica in self.others_in_shard(master) {
                 is_settled &= replica.info("replication", "master_link_status").await == "up";
             }
             let expected = format!(
@@ -216,15 +247,33 @@ impl Deployment {
         is_settled
     }
 
-    /// Makes `replica` the master, or waits until the sentinels or the cluster have done so.
+    /// Makes `replica` the master, or waits until the sentinels or the cluster have done so. A
+    /// cluster may choose another replica of its shard.
     pub(crate) async fn promote(&self, replica: Server) {
         if matches!(self.topology, Topology::HostList | Topology::MovingAddress) {
-            let () = replica.query(&["REPLICAOF", "NO", "ONE"]).await;
-            wire::route(FLOATING_PORT, replica.port);
+            self.promote_alone(replica).await;
+            return self.gather_replicas(replica).await;
         }
-        let poll = Poll::start("the replica is promoted");
-        while !is_master(replica).await {
+        let poll = Poll::start("a replica is promoted");
+        let master_port = async || replica.info("replication", "master_port").await;
+        let old = master_port().await;
+        while !is_master(replica).await && master_port().await == old {
             poll.wait().await;
+        }
+    }
+
+    /// Promotes `replica` by hand, and moves the address to it. No other replica follows it.
+    pub(crate) async fn promote_alone(&self, replica: Server) {
+        let () = replica.query(&["REPLICAOF", "NO", "ONE"]).await;
+        wire::route(FLOATING_PORT, replica.port);
+    }
+
+    /// Makes the replicas in the shard of `master` follow it.
+    async fn gather_replicas(&self, master: Server) {
+        for other in self.others_in_shard(master) {
+            if other.info("replication", "role").await == "slave" {
+                follow(other, master).await;
+            }
         }
     }
 
@@ -249,6 +298,11 @@ impl Deployment {
             _ => master.try_query(&["FAILOVER"]).await,
         };
         note!("planned failover to :{}: {result:?}", replica.port);
+        // `FAILOVER` leaves a third node behind the old master.
+        if self.topology == Topology::HostList && self.shards[0].len() > 2 {
+            self.settle().await;
+            self.gather_replicas(self.roles(0).await.0).await;
+        }
     }
 
     /// Returns the master that owns the slot of `key`, and the other masters.

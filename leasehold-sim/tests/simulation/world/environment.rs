@@ -135,6 +135,18 @@ pub(crate) fn cut_off(
     outside: &[Host],
 ) -> Vec<Impairment> {
     let mut impairments = partition(deployment, minority);
+    impairments.extend(isolate_hosts(deployment, minority, inside, outside));
+    impairments
+}
+
+/// Lets the host `inside` reach only `minority`, and the hosts `outside` only the other servers.
+pub(super) fn isolate_hosts(
+    deployment: &Deployment,
+    minority: &[Server],
+    inside: Host,
+    outside: &[Host],
+) -> Vec<Impairment> {
+    let mut impairments = vec![];
     for server in [deployment.servers(), deployment.sentinels.clone()].concat() {
         let hosts = if minority.contains(&server) {
             outside

@@ -12,6 +12,7 @@ mod pipe;
 mod process;
 pub(crate) mod runner;
 pub(crate) mod server;
+pub(crate) mod split;
 pub(crate) mod timeline;
 pub(crate) mod trap;
 pub(crate) mod wire;

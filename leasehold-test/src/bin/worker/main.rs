@@ -52,6 +52,7 @@ async fn run(plan: Plan) {
     };
     let mut builder = Client::builder()
         .map_addresses(plan.addresses.clone())
+        .replicas(plan.replicas)
         .connect_timeout(timeout(1_000))
         .response_timeout(timeout(500))
         .call_timeout(timeout(3_000));

@@ -45,6 +45,7 @@ impl Contest {
             Some(longest_lease) => long_timeouts().failover_grace(longest_lease),
             None => long_timeouts(),
         };
+        let builder = builder.replicas(injector.fault.replicas());
         let holder = match &injector.partition {
             Some(partition) => {
                 let builder = builder.clone().map_addresses(partition.addresses());

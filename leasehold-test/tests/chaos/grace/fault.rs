@@ -1,5 +1,7 @@
 //! The faults that the failover grace covers. Each loses every write after a known point.
 
+use std::time::Duration;
+
 use leasehold_test::deployment::StaleReplicas;
 use leasehold_test::run::Store;
 use leasehold_test::worker::FENCED;
@@ -20,6 +22,26 @@ pub(super) enum Fault {
     Partition,
     /// The master of [`FENCED`] crashes.
     ClusterCrash,
+    /// In a shard of three nodes without sentinels, the master is cut off with some clients.
+    LiveMaster,
+    /// That master has both replicas until it freezes, and resumes after the grace.
+    FrozenMaster,
+    /// It keeps one replica until a grace has passed since the promotion of the other.
+    LateReplica,
+}
+
+impl Fault {
+    fn has_three_nodes(self) -> bool {
+        matches!(
+            self,
+            Self::LiveMaster | Self::FrozenMaster | Self::LateReplica
+        )
+    }
+
+    /// Returns the clients' `replicas`.
+    pub(super) fn replicas(self) -> u32 {
+        self.has_three_nodes().into()
+    }
 }
 
 /// Injects one fault.
@@ -40,11 +62,18 @@ impl Injector {
                 Store::Replicated(Deployment::sentinel().await)
             }
             Fault::ClusterCrash => Store::Replicated(Deployment::cluster().await),
+            Fault::LiveMaster | Fault::FrozenMaster | Fault::LateReplica => {
+                let mut group = Group::trio().await;
+                group.servers[0].wait_for_replicas(2).await;
+                // Of two masters, the group then finds the new one.
+                group.servers.reverse();
+                Store::Replicated(Deployment::Group(group))
+            }
         };
-        let partition = match fault {
-            Fault::Partition => Some(Partition::prepare(group(&store)).await),
-            _ => None,
-        };
+        let mut partition = None;
+        if fault == Fault::Partition || fault.has_three_nodes() {
+            partition = Some(Partition::prepare(group(&store)).await);
+        }
         let injector = Self {
             fault,
             partition,
@@ -74,14 +103,17 @@ impl Injector {
                 let kill = ["CLIENT", "KILL", "TYPE", "replica"];
                 master.query::<u64>(&kill).await;
             }
-            (.., Some(partition)) => partition.cut_off_master().await,
+            (Fault::Partition, _, Some(partition)) => partition.cut_off_master().await,
             _ => {}
         }
     }
 
     /// Injects the fault, and returns once there is a master again.
     pub(super) async fn inject(&mut self, store: &mut Store) {
-        match (self.fault, &mut *store, &self.partition) {
+        match (self.fault, &mut *store, &mut self.partition) {
+            (fault, _, Some(partition)) if fault.has_three_nodes() => {
+                split(fault, group(store), partition).await;
+            }
             (Fault::Flush, Store::Server(server, _), _) => server.query(&["FLUSHALL"]).await,
             (_, Store::Server(server, _), _) => {
                 server.restart().await;
@@ -96,6 +128,44 @@ impl Injector {
             _ => group(store).fail_over().await,
         }
     }
+
+    /// Lets a late replica follow the new master, or resumes a frozen one, after `delay`.
+    pub(super) async fn advance(&self, store: &Store, delay: Duration) {
+        if matches!(self.fault, Fault::FrozenMaster | Fault::LateReplica) {
+            tokio::time::sleep(delay).await;
+            let [new, other, old] = nodes(group(store));
+            old.resume();
+            follow(other, new).await;
+        }
+    }
+}
+
+/// Returns the new master of a shard with three nodes, the other replica, and the old master.
+fn nodes(group: &Group) -> [&Server; 3] {
+    [0, 1, 2].map(|index| &group.servers[index])
+}
+
+async fn split(fault: Fault, group: &Group, partition: &mut Partition) {
+    let [new, other, old] = nodes(group);
+    partition.cut_off_master().await;
+    if fault != Fault::LiveMaster {
+        partition.keep_replica(other).await;
+    }
+    if fault == Fault::FrozenMaster {
+        partition.keep_replica(new).await;
+        old.pause();
+    }
+    new.query::<()>(&["REPLICAOF", "NO", "ONE"]).await;
+    if fault != Fault::LateReplica {
+        follow(other, new).await;
+    }
+}
+
+async fn follow(replica: &Server, master: &Server) {
+    let port = master.port().to_string();
+    replica
+        .query::<()>(&["REPLICAOF", "127.0.0.1", &port])
+        .await;
 }
 
 /// Returns the current master of [`FENCED`].
@@ -110,6 +180,6 @@ pub(super) async fn master(store: &Store) -> &Server {
 pub(super) fn group(store: &Store) -> &Group {
     match store {
         Store::Replicated(Deployment::Group(group)) => group,
-        _ => panic!("the store has no sentinels"),
+        _ => panic!("the store is no replication group"),
     }
 }

@@ -33,7 +33,8 @@ pub(super) async fn assert_exclusive(fault: Fault) {
     let dir = histories.join(format!("grace-{fault:?}"));
     let (mut injector, store) = Injector::start(fault).await;
     // The nemesis injects nothing here. It only selects the timeouts of a run with faults.
-    let mut run = Run::start_with(WORKER, &dir, store, TTL, Nemesis::Flush, Some(TTL)).await;
+    let (nemesis, replicas) = (Nemesis::Flush, fault.replicas());
+    let mut run = Run::start_with(WORKER, &dir, store, TTL, nemesis, Some(TTL), replicas).await;
     if let Some(partition) = &injector.partition {
         run.spawn_with(partition.url(), partition.addresses());
     }
@@ -83,6 +84,7 @@ async fn inject(run: &mut Run, injector: &mut Injector, dir: &Path) -> Result<()
     contest.hold(injector).await;
     run.workers[0].pause();
     injector.inject(&mut run.store).await;
+    injector.advance(&run.store, GRACE).await;
     let resume = async {
         sleep(PAUSE).await;
         run.workers[0].resume();

@@ -1,11 +1,13 @@
 //! Clients with a failover grace.
 
 mod conversions;
+mod eras;
 mod exclusion;
 mod fencing;
 mod holders;
 mod search_control;
 mod sentinels;
+mod three_nodes;
 mod waiters;
 
 use std::time::Duration;
