@@ -15,9 +15,9 @@ use crate::run::{BoxError, Run};
 use crate::server::Server;
 
 /// It is short, because the scenarios wait for several graces.
-const LONGEST_LEASE: Duration = Duration::from_secs(1);
+pub(super) const LONGEST_LEASE: Duration = Duration::from_secs(1);
 const DELAY: Duration = Duration::from_millis(20);
-const MAX_PAUSES: u32 = 5;
+pub(super) const MAX_PAUSES: u32 = 5;
 
 /// Connects a client with the setting, and waits for the end of its first grace.
 pub(crate) async fn connect(url: &str) -> Result<Client, BoxError> {
@@ -49,7 +49,7 @@ pub(crate) async fn measure(run: &Run, report: &mut Report) -> Result<(), BoxErr
     report.row(&label, &[spread_cell(&trips)]);
     report.row("`lock` after `FLUSHALL`, in ms", &[spread_cell(&pauses)]);
     report.target(&label, Target::AtMost(2.2), &trips);
-    Ok(())
+    super::three_nodes::measure(run, report).await
 }
 
 async fn compare(run: &Run, server: &Server, tasks: usize) -> Result<Comparison, BoxError> {
@@ -93,7 +93,7 @@ async fn pauses(run: &Run, server: &Server) -> Result<Vec<f64>, BoxError> {
 }
 
 /// Returns the time in milliseconds.
-async fn time_one_op(run: &Run, client: &Client) -> Result<f64, BoxError> {
+pub(super) async fn time_one_op(run: &Run, client: &Client) -> Result<f64, BoxError> {
     let mutex = Contender::mutex(client, &run.unique_name());
     let start = Instant::now();
     mutex.hold(async || ()).await?;

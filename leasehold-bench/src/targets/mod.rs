@@ -9,6 +9,7 @@ mod proxy;
 pub(crate) mod renewals;
 pub(crate) mod scaling;
 #[cfg(feature = "rivals")]
+mod three_nodes;
 pub(crate) mod throughput;
 pub(crate) mod values;
 

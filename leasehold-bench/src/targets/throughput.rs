@@ -15,7 +15,7 @@ const FORMATS: [(&str, Wire); 2] = [("hash", Wire::Redisson), ("plain", Wire::Pl
 pub(super) const TASKS: usize = 64;
 const REDLOCK_SERVERS: usize = 5;
 
-const SHARED_CORES: &str =
+pub(super) const SHARED_CORES: &str =
     "Each spawned task has its own lock name. Clients and servers share all cores.";
 pub(super) const SEPARATE_CORES: &str =
     "Each spawned task has its own lock name. The client and the server have one core each.";
