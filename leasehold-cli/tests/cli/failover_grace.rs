@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use crate::pty::{INTERRUPT, Terminal};
-use crate::support::{Fixture, eventually, timed};
+use crate::support::{Fixture, Server, eventually, timed};
 
 /// Starts a grace that outlasts the test, unless one has begun.
 const LONG: [&str; 2] = ["--failover-grace", "10m"];
@@ -101,12 +101,17 @@ fn a_wait_that_a_flush_ends_warns_of_the_grace() {
 
 #[test]
 fn the_status_of_a_red_lock_accepts_a_grace_below_the_default_ttl() {
-    let durable = ["--appendonly", "yes", "--appendfsync", "always"];
-    let fixtures = [(); 3].map(|()| Fixture::redis_with(&durable));
-    let urls = fixtures.each_ref().map(|fixture| fixture.server().url());
+    let fixture = Fixture::local();
+    let servers = ["a", "b", "c"].map(|name| {
+        let dir = fixture.file(name);
+        std::fs::create_dir(&dir).unwrap();
+        let durable = ["--appendonly", "yes", "--appendfsync", "always"];
+        Server::start(&[&durable[..], &["--dir", dir.to_str().unwrap()]].concat())
+    });
+    let urls = servers.each_ref().map(Server::url);
     let mut args = vec!["status", "job", "--failover-grace", "3s"];
     args.extend(urls.iter().flat_map(|url| ["--url", url]));
-    let result = fixtures[0].exec(&args);
+    let result = fixture.exec(&args);
     assert!(
         result.code == 1 && result.stdout.starts_with("job: free"),
         "{result:?}"
