@@ -19,6 +19,7 @@ use crate::world::runner::fail;
 use crate::world::server::Server;
 use crate::world::timeline::note;
 use crate::world::wire;
+use fault::Aftermath;
 pub(super) use fault::Fault;
 
 /// The host name of a deployment with one address.
@@ -68,12 +69,19 @@ impl Plan {
         }
     }
 
-    /// Returns `true` if the holder may be unable to reach its master, or the sentinels that it needs.
-    fn may_isolate_holder(&self) -> bool {
-        let has_answers = matches!(self.resolver, Behavior::AnswersAfter(_));
-        self.impairs_links
-            || (self.fault == Fault::MovedName && !has_answers)
-            || (self.fault == Fault::RestartedSentinels && self.resolver != Behavior::HEALTHY)
+    /// Fails if `lease` has ended, unless the fault or the resolver explains that.
+    fn check_not_lost(&self, lease: &Lease, aftermath: &Aftermath) {
+        let lacks_addresses = match self.fault {
+            Fault::MovedName => !matches!(self.resolver, Behavior::AnswersAfter(_)),
+            Fault::RestartedSentinels => self.resolver != Behavior::HEALTHY,
+            _ => false,
+        };
+        if let Some(loss) = lease.loss()
+            && !aftermath.has_lost_data
+            && !lacks_addresses
+        {
+            self.fail(&format!("Lost: {loss}"));
+        }
     }
 
     fn fail(&self, violation: &str) -> ! {
@@ -109,6 +117,7 @@ pub(super) async fn run(seed: u64) {
     let faults = async {
         dns::set_behavior(plan.resolver);
         let aftermath = plan.fault.inject(&mut deployment, &holder).await;
+        plan.check_not_lost(&guard.lease(), &aftermath);
         *wrong.lock().unwrap() = aftermath.wrong.clone();
         let mut servers = [deployment.servers(), deployment.sentinels.clone()].concat();
         servers.retain(|server| Some(*server) != aftermath.witness);
@@ -125,11 +134,8 @@ pub(super) async fn run(seed: u64) {
         never = keep_contending(&plan, &url, guard.lease()), if is_covered => match never {},
     };
 
-    if let Some(loss) = guard.lease().loss()
-        && !aftermath.has_lost_data
-        && !plan.may_isolate_holder()
-    {
-        plan.fail(&format!("Lost: {loss}"));
+    if !plan.impairs_links {
+        plan.check_not_lost(&guard.lease(), &aftermath);
     }
     compare_with_new_client(&plan, &url, [&holder, &waiter], &aftermath.wrong).await;
     drop(guard);
