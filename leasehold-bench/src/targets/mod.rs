@@ -10,6 +10,7 @@ pub(crate) mod renewals;
 pub(crate) mod scaling;
 #[cfg(feature = "rivals")]
 mod three_nodes;
+#[cfg(feature = "rivals")]
 pub(crate) mod throughput;
 pub(crate) mod values;
 
