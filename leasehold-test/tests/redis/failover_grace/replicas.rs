@@ -130,6 +130,31 @@ async fn doctor_says_whether_the_nodes_of_a_shard_protect_a_failover() {
 }
 
 #[tokio::test]
+async fn doctor_warns_of_a_replica_behind_another_until_it_follows_the_master() {
+    let master = start_master().await;
+    let first = add_replica(&master, &["--repl-diskless-sync-delay", "0"]).await;
+    let second = add_replica(&first, &[]).await;
+    wait_until_online(&first, 1).await;
+    let finding = examine_size(&master.url()).await;
+    assert_eq!(finding.severity, Severity::Warning, "{finding:?}");
+    assert!(finding.cure.unwrap().contains("REPLICAOF"));
+    let port = master.port().to_string();
+    second.query::<()>(&["REPLICAOF", "127.0.0.1", &port]).await;
+    wait_until_online(&master, 2).await;
+    wait_until_online(&first, 0).await;
+    assert_eq!(examine_size(&master.url()).await.severity, Severity::Note);
+}
+
+#[tokio::test]
+async fn doctor_counts_a_cluster_replica_that_is_down() {
+    let mut cluster = Cluster::start_with(1, &[]).await;
+    cluster.servers[1].kill();
+    wait_until_online(&cluster.servers[0], 0).await;
+    let finding = examine_size(&cluster.url()).await;
+    assert!(finding.seen.contains("has 1 replica"), "{finding:?}");
+}
+
+#[tokio::test]
 async fn doctor_warns_of_replica_migration_until_its_fix_is_applied() {
     let cluster = Cluster::start_with(1, &[]).await;
     let warnings = async || {

@@ -35,18 +35,16 @@ pub(super) fn coverage(
         "among clients with this setting, locks stay exclusive through a restart and a flush, \
          {failover}; no lock is granted during the grace that follows each"
     );
-    let finding = Finding::new(Severity::Note, Topic::Failover, seen, why);
-    if has_sentinels || has_replicas {
-        return finding;
-    }
-    finding.with_fix(
-        "if a replica can replace the master, give each master two, and set `replicas` to 1 in \
-         every client; each acquire then waits for a replica",
-    )
+    Finding::new(Severity::Note, Topic::Failover, seen, why)
 }
 
 /// Turns the risks that the client's grace covers into notes, or else offers it as their fix.
-pub(super) fn adapt_findings(reports: &mut [Examined], is_set: bool, has_sentinels: bool) {
+pub(super) fn adapt_findings(
+    reports: &mut [Examined],
+    is_set: bool,
+    has_sentinels: bool,
+    has_replicas: bool,
+) {
     for report in reports {
         let mut findings = std::mem::take(&mut report.findings);
         for finding in &mut findings {
@@ -59,6 +57,14 @@ pub(super) fn adapt_findings(reports: &mut [Examined], is_set: bool, has_sentine
                     .to_owned();
             } else if is_coverable && let Some(fix) = &mut finding.cure {
                 fix.push_str("; or set `failover_grace` in every client");
+            } else if finding.topic == Topic::Failover
+                && !(is_set && has_replicas)
+                && let Some(fix) = &mut finding.cure
+            {
+                fix.push_str(
+                    "; or, to keep locks exclusive and available, give each master two replicas, \
+                     and give every client `failover_grace` and `replicas` of 1",
+                );
             }
         }
         report.extend(findings);

@@ -150,7 +150,12 @@ impl Doctor {
         if let Some(first) = reports.first_mut() {
             first.extend(self.skips_tls_verification.then(unverified_tls));
         }
-        grace::adapt_findings(&mut reports, self.has_failover_grace, self.has_sentinels());
+        grace::adapt_findings(
+            &mut reports,
+            self.has_failover_grace,
+            self.has_sentinels(),
+            self.replicas > 0,
+        );
         Ok(reports)
     }
 }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::format::{pluralize, settings_fix};
+use super::format::{pluralize, settings_fix, unseen};
 use super::probe::{Role, ServerInfo, replica_field};
 use crate::model::{Finding, Severity, Topic};
 
@@ -15,28 +15,31 @@ pub(super) fn adapt_findings(
     required: usize,
 ) {
     if matches!(server.role, Role::Master(Some(_))) {
-        let replicas = count_replicas(server, all);
+        let id = server.field("master_replid");
+        let shard = (all.iter().copied()).filter(|node| node.field("master_replid") == id);
+        let connected = count_replicas(shard);
+        let replicas = connected.max(server.known_replicas);
         if required == 1 && (1..=2).contains(&replicas) {
             // The other protections of a failover would add nothing.
             findings.retain(|finding| finding.topic != Topic::Failover);
         }
-        findings.push(check_size(replicas, required));
+        let has_chain = count_replicas([server]) < connected;
+        findings.push(check_size(replicas, required, has_chain));
     }
     findings.extend(check_migration(server, required));
 }
 
-/// Also counts replicas that are syncing, and those behind another replica.
-fn count_replicas(master: &ServerInfo, all: &[&ServerInfo]) -> usize {
-    let id = master.field("master_replid");
-    let shard = (all.iter()).filter(|server| server.field("master_replid") == id);
-    let entries = shard.flat_map(|server| server.replica_entries());
+/// Counts the nodes that follow any of `servers`, even if they are still syncing.
+fn count_replicas<'a>(servers: impl IntoIterator<Item = &'a ServerInfo>) -> usize {
+    let entries = servers.into_iter().flat_map(ServerInfo::replica_entries);
     let address = |entry| Some((replica_field(entry, "ip")?, replica_field(entry, "port")?));
     // Tools such as `redis-cli --replica` have no port.
     let addresses = entries.filter_map(address).filter(|(_, port)| *port != "0");
     BTreeSet::from_iter(addresses).len()
 }
 
-fn check_size(replicas: usize, required: usize) -> Finding {
+/// Checks a master with this many `replicas`. With `has_chain`, one of them follows another.
+fn check_size(replicas: usize, required: usize, has_chain: bool) -> Finding {
     let seen = format!(
         "the master has {}, and clients with `failover_grace` wait for {required}",
         pluralize(replicas, "replica")
@@ -46,12 +49,21 @@ fn check_size(replicas: usize, required: usize) -> Finding {
         let why = "an old master can keep enough replicas while a new one has enough too, so both \
                    can grant the same lock";
         return finding(Severity::Warning, why).with_fix(format!(
-            "remove replicas until {} remain; the shard then tolerates fewer failures",
+            "remove replicas until {} remain, and make a cluster forget them, also those that are \
+             down; the shard then tolerates fewer failures",
             required * 2
         ));
     }
+    if has_chain {
+        let why = "a replica that follows another replica acknowledges nothing, so the failure of \
+                   one node can stop all locks";
+        return finding(Severity::Warning, why)
+            .with_fix("make every replica follow the master with REPLICAOF");
+    }
     let why = match replicas {
-        _ if replicas < required => "no lock is granted until enough replicas are online",
+        _ if replicas < required => {
+            "no lock is granted until enough replicas are online, and announce a port"
+        }
         _ if replicas == required => {
             "locks stay exclusive through a failover, but none is granted or renewed while any \
              node is down"
@@ -70,10 +82,16 @@ fn check_size(replicas: usize, required: usize) -> Finding {
 
 /// A replica decides by its own settings whether it migrates, and any node can become a replica.
 fn check_migration(server: &ServerInfo, required: usize) -> Option<Finding> {
-    let barrier: usize = server.setting("cluster-migration-barrier")?.parse().ok()?;
-    let may_migrate = server.field("cluster_enabled") == Some("1")
-        && server.setting("cluster-allow-replica-migration") != Some("no")
-        && barrier < required * 2;
+    let is_forbidden = server.setting("cluster-allow-replica-migration") == Some("no");
+    if server.field("cluster_enabled") != Some("1") || is_forbidden {
+        return None;
+    }
+    let barrier = server.setting("cluster-migration-barrier");
+    let Some(barrier) = barrier.and_then(|barrier| barrier.parse::<usize>().ok()) else {
+        let fix = "confirm with the provider that no replica moves to another shard";
+        return Some(unseen("whether replicas can migrate is unknown".to_owned()).with_fix(fix));
+    };
+    let may_migrate = barrier < required * 2;
     let seen = format!("replica migration is allowed, and cluster-migration-barrier is {barrier}");
     let why = "a replica can move to a master that has lost its own; this shard then has no spare \
                replica, and the other one can end up with too many nodes to keep locks exclusive";
