@@ -9,8 +9,8 @@
 //! 1. No lease exceeds L.
 //! 2. A client starts an era only after more than half of the witnesses have reported it. If it has no
 //!    witnesses and waits for K replicas, it starts one only while K replicas are online.
-//! 3. A reply counts only if at least half of them have reported its era within S before it was read.
-//!    The era's age is part of the reply, even if a later request reads it.
+//! 3. A reply counts only if at least half of the witnesses have reported its era within S before it was
+//!    read. The era's age is part of the reply, even if a later request reads it.
 //! 4. A renewal counts only at an age of S, and a new hold only at an age of L + S. In a cluster, a
 //!    renewal also counts once the client has known the replication ID for S. A flush keeps that
 //!    ID, which is safe for a renewal because no old master exists then.

@@ -251,7 +251,12 @@ impl Witnesses {
     }
 
     fn votes(&self, master: Master<'_>, epoch: u64) -> usize {
-        self.count(|witness| self.report_of(witness, master, epoch).is_some())
+        // A report without a run ID no longer counts once its witness has failed.
+        let stands = |witness: &Witness| {
+            let report = self.report_of(witness, master, epoch);
+            report.is_some_and(|report| report.run_id.is_some() || witness.failure.is_none())
+        };
+        self.count(stands)
     }
 
     /// Counts the selected witnesses. Those with one ID count once.
@@ -343,6 +348,15 @@ mod tests {
             assert_eq!(witnesses.may_start(MASTER, 1), counts, "{masters:?}");
             let verdict = witnesses.verdict(MASTER, 1, at(0));
             assert_eq!(verdict == Verdict::Confirmed, counts, "{masters:?}");
+        }
+    }
+
+    #[test]
+    fn a_witness_that_has_failed_starts_an_era_only_by_a_run_id() {
+        for run_id in [None, Some("p")] {
+            let mut witnesses = naming([1, 1, 0].map(|epoch| (MASTER.name, run_id, epoch)));
+            witnesses.record(0, Err(Error::unavailable("down")));
+            assert_eq!(witnesses.may_start(MASTER, 1), run_id.is_some());
         }
     }
 

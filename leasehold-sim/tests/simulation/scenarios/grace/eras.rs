@@ -5,7 +5,7 @@ use leasehold_sim::sim::time::{now, sleep};
 use super::{builder, connect, delete_marker, era_start, shard_of_lock};
 use crate::scenarios::support::{App, count_lost, millis, secs};
 use crate::world::deployment::{Deployment, Topology};
-use crate::world::environment::monitor_again;
+use crate::world::environment::{monitor_again, restart_empty};
 use crate::world::marker;
 use crate::world::runner::simulate;
 use crate::world::server::Server;
@@ -20,6 +20,19 @@ fn an_idle_client_starts_an_era_that_begins_within_a_grace() {
         let deleted_at = now();
         sleep(millis(1100)).await;
         assert!(era_start(server).await + millis(1) >= deleted_at);
+    });
+}
+
+#[test]
+fn an_idle_client_starts_the_era_of_a_cluster_node_that_refuses_keys_after_its_restart() {
+    simulate(async {
+        let servers = Deployment::start(Topology::Cluster, "").await;
+        let _app = connect(builder(secs(6)), &servers.urls()[0]).await;
+        let (master, _) = shard_of_lock(&servers).await;
+        let restarted_at = now();
+        restart_empty(master);
+        sleep(secs(5)).await;
+        assert!(era_start(master).await >= restarted_at);
     });
 }
 

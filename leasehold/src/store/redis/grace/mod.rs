@@ -172,16 +172,20 @@ impl FailoverGrace {
     fn not_started(&self, session: &Session, reading: &Reading) -> Error {
         let server = &session.connection.server;
         match reading.too_few_replicas {
-            Some(online) => Error::unavailable(format!(
-                "{server} is waiting for replicas before it starts its failover grace: {online} of \
-                 the {} required are online at distinct addresses",
-                self.settings.replicas
-            )),
+            Some(online) => Error::unavailable(self.describe_wait(server, online)),
             None if self.sentinels.is_some() => self.unconfirmed(session.master()),
             None => Error::unavailable(format!(
                 "{server} has no slot for the marker of `failover_grace` until a migration has ended"
             )),
         }
+    }
+
+    fn describe_wait(&self, server: &str, online: i64) -> String {
+        format!(
+            "{server} is waiting for replicas before it starts its failover grace: {online} of the \
+             {} required are online at distinct addresses",
+            self.settings.replicas
+        )
     }
 
     /// Reads the era, and starts it if possible. Fails if the setting cannot work on this server.
@@ -318,10 +322,13 @@ impl FailoverGrace {
             return;
         }
         state.queried_at = Some(queued_at);
+        let has_waited = state.awaits_replicas;
         state.awaits_replicas = reply.too_few_replicas.is_some();
-        if state.awaits_replicas {
+        if let Some(online) = reply.too_few_replicas.filter(|_| !has_waited) {
             state.current = None;
-            self.pause_found.notify_one();
+            drop(state);
+            telemetry::config_warning(&self.describe_wait(server, online));
+            return self.pause_found.notify_one();
         }
         let Some(era) = reply.era else { return };
         let remaining = time_until_counted(Claim::NewHold, era.age, self.settings.longest_lease);

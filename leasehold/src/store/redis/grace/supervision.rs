@@ -34,9 +34,17 @@ impl FailoverGrace {
         let mut answered = None;
         loop {
             let args = Some(self.query_args(session));
-            // Ignore a failure: the next request reports it.
-            if args != answered && self.probe(session).await.is_ok() {
-                answered = args;
+            if args != answered {
+                match self.probe(session).await {
+                    Ok(()) => answered = args,
+                    // For example, a cluster node refuses all keys just after it has started.
+                    Err(error) if error.is_retryable() => {
+                        Clock::Boot.sleep(RECHECK_INTERVAL).await;
+                        continue;
+                    }
+                    // The next request reports it.
+                    Err(_) => {}
+                }
             }
             let has_changed = match &mut witnesses {
                 Some(witnesses) => witnesses.changed().await.is_ok(),
