@@ -1,6 +1,6 @@
 //! Warns of a failover grace in a subcommand that only reads.
 
-use leasehold::Client;
+use leasehold::{Client, Error};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
@@ -29,13 +29,9 @@ pub(super) async fn watch(store: &StoreConfig) -> Vec<Client> {
     }
     let mut clients = vec![];
     for result in attempts.join_all().await {
-        match result {
-            Ok(Ok(client)) => clients.push(client),
-            Ok(Err(error)) if !error.is_retryable() => {
-                warnings::warn(&format!("cannot check for a failover grace: {error}"));
-            }
-            // The subcommand itself reports a server that is down.
-            Ok(Err(_)) | Err(_) => {}
+        match result.unwrap_or(Err(Error::Timeout(REPLY_TIMEOUT))) {
+            Ok(client) => clients.push(client),
+            Err(error) => warnings::warn(&format!("cannot check for a failover grace: {error}")),
         }
     }
     clients

@@ -89,8 +89,18 @@ fn subcommands_that_only_read_warn_of_a_grace_and_keep_their_results() {
 fn a_wait_that_a_flush_ends_warns_of_the_grace() {
     let fixture = Fixture::redis();
     fixture.exec(&["acquire", "job", "--lease", "5m"]);
+    let server = fixture.server();
+    fixture.exec(&[&["status", "job"][..], &LONG].concat());
+    assert_eq!(
+        server.command("HSET leasehold:era direct \"1 missing\""),
+        ":0\r\n"
+    );
+    let keys = server.command("DBSIZE");
     let waiter = fixture.start(&[&["wait", "job"][..], &LONG].concat());
-    fixture.server().command("FLUSHALL");
+    eventually("the waiter has a client record", || {
+        server.command("DBSIZE") != keys
+    });
+    server.command("FLUSHALL");
     let result = waiter.wait();
     assert_eq!(result.code, 0, "{result:?}");
     assert!(
