@@ -334,6 +334,10 @@ impl ClientBuilder {
     /// and releases do not. Replicas may lag by up to three quarters of
     /// [`response_timeout`](Self::response_timeout).
     ///
+    /// On a master with two replicas, a value of 1 together with
+    /// [`failover_grace`](Self::failover_grace) keeps locks exclusive and available when
+    /// [any one node fails](crate::manual::failover#three-nodes).
+    ///
     /// A client created with [`memory`](Self::memory) ignores this setting. Connecting to a
     /// `local:` or `memory:` URL fails with a nonzero value.
     ///
