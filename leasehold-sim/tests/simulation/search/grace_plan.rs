@@ -62,6 +62,11 @@ pub(super) fn topology_with_three_nodes(seed: u64) -> Topology {
 pub(super) fn with_three_nodes(seed: u64) -> Plan {
     let mut plan = on_topology(seed, topology_with_three_nodes(seed));
     (plan.has_three_nodes, plan.waits_for_replica) = (true, true);
+    if plan.topology == Topology::Cluster {
+        // Nine nodes make a long and busy run take many minutes.
+        plan.ttl = plan.ttl.min(Duration::from_secs(12));
+        plan.tasks = plan.tasks.min(2);
+    }
     // A split is the same fault, but excuses no second holder.
     plan.server_faults
         .retain(|fault| *fault != ServerFault::SecondMaster);
