@@ -8,13 +8,13 @@ use leasehold::{Client, Election, Leader};
 use serde_json::json;
 use tokio::time::sleep;
 
-use super::grace;
 use super::job::unix_millis;
 use crate::cli;
 use crate::config::StoreConfig;
 use crate::connect::client::{connect, dry_run_client};
 use crate::error::CommandError;
 use crate::exit::Exit;
+use crate::locking::grace_warning;
 use crate::locking::hints::{self, Expected};
 use crate::output::{escaped, json_text, print_line, print_stderr};
 
@@ -29,7 +29,7 @@ pub(super) async fn leader(store: &StoreConfig, args: cli::Leader) -> Result<Exi
     valid?;
 
     let client = connect(store, "").await?;
-    let watchers = grace::watch(store).await;
+    let watchers = grace_warning::watch(store).await;
     let election = client.election(&args.name);
     let exit = if args.watch {
         tokio::select! {

@@ -3,7 +3,6 @@
 mod acquire;
 mod count;
 mod doctor;
-mod grace;
 mod job;
 mod leader;
 mod ls;
@@ -24,7 +23,7 @@ use crate::connect::client::{dry_run_client, lock_status, too_many_urls};
 use crate::connect::{connect_all, connect_within};
 use crate::error::{CommandError, report};
 use crate::exit::Exit;
-use crate::locking::{hints, red_lock};
+use crate::locking::{grace_warning, hints, red_lock};
 use crate::output::notice;
 use crate::signals::Signals;
 use crate::{runtime, warnings};
@@ -77,7 +76,7 @@ async fn dispatch(config: Config) -> Result<Exit, CommandError> {
         execute_on_one_store(&config.store, request).await?
     };
     // A wait can end because the server has just lost the lock, so this comes last.
-    grace::report(&config.store).await;
+    grace_warning::report(&config.store).await;
     Ok(exit)
 }
 

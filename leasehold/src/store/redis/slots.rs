@@ -57,8 +57,6 @@ struct NodeLine<'a> {
     id: &'a str,
     address: &'a str,
     flags: &'a str,
-    /// The ID of a replica's master.
-    master: &'a str,
     is_silent: bool,
     epoch: u64,
     claims: Vec<&'a str>,
@@ -71,7 +69,7 @@ impl<'a> NodeLine<'a> {
             id,
             address,
             flags,
-            master,
+            _,
             ping_sent,
             _,
             epoch,
@@ -85,7 +83,6 @@ impl<'a> NodeLine<'a> {
             id,
             address,
             flags,
-            master,
             is_silent: ping_sent != "0" || link == "disconnected",
             // Leave room for the increments of `apply_moved`.
             epoch: epoch.parse::<u64>().unwrap_or(0).min(u64::MAX / 2),
@@ -138,15 +135,6 @@ fn node_ids(text: &str) -> NodeIds {
     let nodes = text.lines().filter_map(NodeLine::parse);
     let members = nodes.filter(|node| !node.has_flag("handshake"));
     members.map(|node| node.id.to_owned()).collect()
-}
-
-/// Counts the replicas of the sender of a reply to `CLUSTER NODES`, including those that are down.
-pub(crate) fn count_known_replicas(text: &str) -> usize {
-    let nodes = text.lines().filter_map(NodeLine::parse);
-    let myself = nodes.clone().find(|node| node.has_flag("myself"));
-    myself.map_or(0, |myself| {
-        nodes.filter(|node| node.master == myself.id).count()
-    })
 }
 
 /// Returns the slots that the sender of a reply to `CLUSTER NODES` owns and is not migrating.

@@ -13,7 +13,6 @@ use crate::store::redis::connect::probe::ProbeConnection;
 use crate::store::redis::error;
 use crate::store::redis::reply::{info_fields, pair_list, string};
 use crate::store::redis::resp::{Commands, Value, cmd};
-use crate::store::redis::slots::count_known_replicas;
 
 /// The parameters to read with `CONFIG GET`.
 const SETTINGS: [&str; 9] = [
@@ -46,8 +45,6 @@ pub(super) struct ServerInfo {
     info: BTreeMap<String, String>,
     settings: BTreeMap<String, String>,
     pub(super) role: Role,
-    /// The number of a cluster node's replicas, including those that are down.
-    pub(super) known_replicas: usize,
     pub(super) clock: Option<ClockOffset>,
     /// The replies come from Envoy, which merges or invents some of them.
     pub(super) is_envoy: bool,
@@ -99,14 +96,8 @@ impl ServerInfo {
             clock = measure_clock(connection).await?;
             rejected_commands.extend(clock.is_none().then_some("TIME"));
         }
-        let mut known_replicas = 0;
-        if info.get("cluster_enabled").is_some_and(|it| it == "1") && !is_envoy {
-            let nodes = connection.send(&cmd(&["CLUSTER", "NODES"])).await?;
-            known_replicas = count_known_replicas(&string(&nodes));
-        }
         Ok(Self {
             role: parse_role(replies.get(2), &info),
-            known_replicas,
             info,
             settings,
             clock,

@@ -4,17 +4,17 @@ use leasehold::{Client, Error};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
+use super::red_lock::REPLY_TIMEOUT;
 use crate::config::StoreConfig;
 use crate::connect::client::builder;
 use crate::connect::credentials::follow_url_file;
-use crate::locking::red_lock::REPLY_TIMEOUT;
 use crate::warnings;
 
 /// Connects to each server with the setting, so that the library reports a grace that is running. It
 /// reports later ones for as long as the returned clients are open.
 ///
 /// The subcommand's own clients lack the setting, because it must not change their results.
-pub(super) async fn watch(store: &StoreConfig) -> Vec<Client> {
+pub(crate) async fn watch(store: &StoreConfig) -> Vec<Client> {
     let Some(longest_lease) = store.reported_grace else {
         return vec![];
     };
@@ -25,20 +25,25 @@ pub(super) async fn watch(store: &StoreConfig) -> Vec<Client> {
         };
         let (builder, url) = follow_url_file(builder.failover_grace(longest_lease), store, index);
         let url = url.to_owned();
-        attempts.spawn(async move { timeout(REPLY_TIMEOUT, builder.connect(&url)).await });
+        attempts.spawn(async move { (index, timeout(REPLY_TIMEOUT, builder.connect(&url)).await) });
     }
     let mut clients = vec![];
-    for result in attempts.join_all().await {
+    for (index, result) in attempts.join_all().await {
         match result.unwrap_or(Err(Error::Timeout(REPLY_TIMEOUT))) {
             Ok(client) => clients.push(client),
-            Err(error) => warnings::warn(&format!("cannot check for a failover grace: {error}")),
+            Err(error) => {
+                let server = store.address_of(index);
+                warnings::warn(&format!(
+                    "cannot check for a failover grace at {server}: {error}"
+                ));
+            }
         }
     }
     clients
 }
 
 /// Reports a grace that is running now.
-pub(super) async fn report(store: &StoreConfig) {
+pub(crate) async fn report(store: &StoreConfig) {
     for client in watch(store).await {
         client.close().await;
     }
