@@ -335,8 +335,8 @@ impl ClientBuilder {
     /// [`response_timeout`](Self::response_timeout).
     ///
     /// On a master with two replicas, a value of 1 together with
-    /// [`failover_grace`](Self::failover_grace) keeps locks exclusive and available when
-    /// [any one node fails](crate::manual::failover#three-nodes).
+    /// [`failover_grace`](Self::failover_grace) keeps locks exclusive when
+    /// [any one node fails](crate::manual::failover#three-nodes), and available after a pause.
     ///
     /// A client created with [`memory`](Self::memory) ignores this setting. Connecting to a
     /// `local:` or `memory:` URL fails with a nonzero value.

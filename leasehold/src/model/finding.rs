@@ -77,6 +77,9 @@ pub enum Topic {
     /// For a master with replicas, this is a warning if `min-replicas-to-write` is 0, and otherwise
     /// a note. With Sentinel and a [failover grace](crate::ClientBuilder::failover_grace), it is always
     /// a note. A further note says what that setting covers, and how long the current grace lasts.
+    ///
+    /// With that setting and `replicas`, and without Sentinel, it is a warning if a shard has too many
+    /// nodes, or if a replica follows another replica.
     Failover,
     /// A master has no replica, or a replica is out of sync.
     ///

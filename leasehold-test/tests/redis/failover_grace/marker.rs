@@ -9,7 +9,8 @@ use leasehold_test::{Cluster, LONG, Proxy, Server, eventually, long_timeouts};
 use tokio::time::Instant;
 
 use super::{
-    GRACE, MARKER, add_age, builder, connect, connect_after_grace, in_grace, promote_again,
+    GRACE, MARKER, add_age, assert_outage, builder, connect, connect_after_grace, in_grace,
+    promote_again,
 };
 
 async fn cause(server: &Server) -> String {
@@ -172,9 +173,7 @@ async fn a_hold_is_renewed_while_the_slot_of_its_marker_migrates() {
     }
     // Each node may have become a master just before the client connected.
     assert!(started.elapsed() >= Duration::from_secs(2));
-    let error = client.mutex("free").try_lock_for(Duration::ZERO).await;
-    let error = error.unwrap_err().to_string();
-    assert!(error.contains("until a migration has ended"), "{error}");
+    assert_outage(&client, "until a migration has ended").await;
     cluster.finish_migration(MARKER, from, to).await;
     guard.release().await.unwrap();
 }

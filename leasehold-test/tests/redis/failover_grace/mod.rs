@@ -15,7 +15,7 @@ use std::fmt::Debug;
 use std::time::Duration;
 
 use leasehold::{Client, ClientBuilder, Error};
-use leasehold_test::{LONG, Port, Server, long_timeouts};
+use leasehold_test::{LONG, Port, Server, eventually, long_timeouts};
 
 const MARKER: &str = "leasehold:era";
 const GRACE: Duration = LONG.saturating_add(Duration::from_secs(2));
@@ -55,6 +55,18 @@ async fn promote_again(server: &Server) {
     pipeline.cmd("REPLICAOF").arg(&["NO", "ONE"]);
     let mut connection = server.connection().await;
     pipeline.query_async::<()>(&mut connection).await.unwrap();
+}
+
+/// Asserts that an acquire fails with an outage that names `cause`.
+async fn assert_outage(client: &Client, cause: &str) {
+    // The last retry of a call can also time out, if it starts just before the limit.
+    eventually(cause, async || {
+        let result = client.mutex("free").try_lock_for(Duration::ZERO).await;
+        let error = result.unwrap_err();
+        assert!(error.is_retryable() && error.grace_remaining().is_none());
+        error.to_string().contains(cause)
+    })
+    .await;
 }
 
 /// Returns the remaining time of the grace that has made a call fail.

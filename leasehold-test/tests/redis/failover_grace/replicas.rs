@@ -1,12 +1,12 @@
 //! The era of a client that also waits for replicas.
 
-use std::time::Duration;
-
-use leasehold::{Client, ClientBuilder, Finding, Severity, Topic};
+use leasehold::{ClientBuilder, Finding, Severity, Topic};
 use leasehold_test::{Cluster, Group, Server, eventually};
 
 use super::doctor::findings;
-use super::{GRACE, MARKER, add_age, builder, connect, connect_after_grace, in_grace};
+use super::{
+    GRACE, MARKER, add_age, assert_outage, builder, connect, connect_after_grace, in_grace,
+};
 
 fn protected() -> ClientBuilder {
     builder().replicas(1)
@@ -29,18 +29,11 @@ async fn start_master() -> Server {
     Server::start_with(&["--repl-diskless-sync-delay", "0"]).await
 }
 
-async fn assert_awaits(client: &Client, expected: &str) {
-    let error = client.mutex("x").try_lock_for(Duration::ZERO).await;
-    let error = error.unwrap_err();
-    assert!(error.to_string().contains(expected), "{error}");
-    assert!(error.is_retryable() && error.grace_remaining().is_none());
-}
-
 #[tokio::test]
 async fn an_era_starts_only_once_enough_distinct_replicas_are_online() {
     let master = start_master().await;
     let client = builder().replicas(2).connect(&master.url()).await.unwrap();
-    assert_awaits(&client, "0 of the 2 required").await;
+    assert_outage(&client, "0 of the 2 required").await;
     // A replica that has reconnected can be listed twice.
     let same = ["--replica-announce-port", "1"];
     let _twice = [
@@ -55,7 +48,7 @@ async fn an_era_starts_only_once_enough_distinct_replicas_are_online() {
         .await
         .unwrap();
     wait_until_online(&master, 3).await;
-    assert_awaits(&client, "1 of the 2 required").await;
+    assert_outage(&client, "1 of the 2 required").await;
     assert!(!master.query::<bool>(&["EXISTS", MARKER]).await);
 
     let _second = add_replica(&master, &[]).await;
@@ -134,6 +127,7 @@ async fn doctor_warns_of_a_replica_behind_another_until_it_follows_the_master() 
     let master = start_master().await;
     let first = add_replica(&master, &["--repl-diskless-sync-delay", "0"]).await;
     let second = add_replica(&first, &[]).await;
+    wait_until_online(&master, 1).await;
     wait_until_online(&first, 1).await;
     let finding = examine_size(&master.url()).await;
     assert_eq!(finding.severity, Severity::Warning, "{finding:?}");
@@ -146,12 +140,18 @@ async fn doctor_warns_of_a_replica_behind_another_until_it_follows_the_master() 
 }
 
 #[tokio::test]
-async fn doctor_counts_a_cluster_replica_that_is_down() {
-    let mut cluster = Cluster::start_with(1, &[]).await;
-    cluster.servers[1].kill();
-    wait_until_online(&cluster.servers[0], 0).await;
-    let finding = examine_size(&cluster.url()).await;
-    assert!(finding.seen.contains("has 1 replica"), "{finding:?}");
+async fn doctor_says_that_a_node_which_is_down_must_be_removed_before_its_replacement() {
+    let mut group = Group::trio().await;
+    group.servers[0].wait_for_replicas(2).await;
+    group.servers[2].kill();
+    let reports = protected().examine(&group.url()).await.unwrap();
+    let found = findings(reports, Topic::Failover);
+    assert!(
+        found
+            .iter()
+            .any(|it| it.why.contains("has been replaced and returns")),
+        "{found:#?}"
+    );
 }
 
 #[tokio::test]

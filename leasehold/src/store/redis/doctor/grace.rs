@@ -62,8 +62,8 @@ pub(super) fn adapt_findings(
                 && let Some(fix) = &mut finding.cure
             {
                 fix.push_str(
-                    "; or, to keep locks exclusive and available, give each master two replicas, \
-                     and give every client `failover_grace` and `replicas` of 1",
+                    "; or, if the service supports `failover_grace`, give each master exactly two \
+                     replicas, and give every client that setting and `replicas` of 1",
                 );
             }
         }

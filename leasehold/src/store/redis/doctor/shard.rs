@@ -17,16 +17,26 @@ pub(super) fn adapt_findings(
     if matches!(server.role, Role::Master(Some(_))) {
         let id = server.field("master_replid");
         let shard = (all.iter().copied()).filter(|node| node.field("master_replid") == id);
-        let connected = count_replicas(shard);
-        let replicas = connected.max(server.known_replicas);
+        let replicas = count_replicas(shard);
         if required == 1 && (1..=2).contains(&replicas) {
             // The other protections of a failover would add nothing.
             findings.retain(|finding| finding.topic != Topic::Failover);
         }
-        let has_chain = count_replicas([server]) < connected;
+        let has_chain = count_replicas([server]) < replicas;
         findings.push(check_size(replicas, required, has_chain));
     }
     findings.extend(check_migration(server, required));
+}
+
+/// Describes a node that could not be checked.
+pub(super) fn missing_node() -> Finding {
+    let seen = "the node may be down, and is then missing from the count of replicas";
+    let why = "if it has been replaced and returns, the shard can have too many nodes to keep locks \
+               exclusive";
+    Finding::new(Severity::Note, Topic::Failover, seen, why).with_fix(
+        "before you add a replacement, make sure that this node cannot return; in a cluster, run \
+         CLUSTER FORGET for it",
+    )
 }
 
 /// Counts the nodes that follow any of `servers`, even if they are still syncing.
@@ -49,8 +59,8 @@ fn check_size(replicas: usize, required: usize, has_chain: bool) -> Finding {
         let why = "an old master can keep enough replicas while a new one has enough too, so both \
                    can grant the same lock";
         return finding(Severity::Warning, why).with_fix(format!(
-            "remove replicas until {} remain, and make a cluster forget them, also those that are \
-             down; the shard then tolerates fewer failures",
+            "remove replicas until {} remain; in a cluster, run CLUSTER FORGET for each removed \
+             node; the shard then tolerates fewer failures",
             required * 2
         ));
     }
@@ -62,7 +72,7 @@ fn check_size(replicas: usize, required: usize, has_chain: bool) -> Finding {
     }
     let why = match replicas {
         _ if replicas < required => {
-            "no lock is granted until enough replicas are online, and announce a port"
+            "no lock is granted until enough replicas that announce a port are online"
         }
         _ if replicas == required => {
             "locks stay exclusive through a failover, but none is granted or renewed while any \
