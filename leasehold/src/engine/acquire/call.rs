@@ -32,20 +32,20 @@ pub(crate) fn acquire<'a>(
     let has_dependents = request.owner.is_some()
         || request.kind.takes_unleased_permits()
         || (limit.may_wait() && request.kind.queues_locally());
-    let run = if has_dependents {
-        Run::Preemptible(Restartable::new(engine.shared.clock))
-    } else {
-        Run::Direct(Box::pin(async move {
+    let direct = (!has_dependents).then(|| {
+        let run = async move {
             let budget = Budget::new(limit, started);
             report(engine, request, &Caller::none(), budget, started).await
-        }))
-    };
+        };
+        run.boxed()
+    });
     Acquire {
         engine,
         request,
         limit,
         started,
-        run,
+        direct,
+        preemptible: Restartable::new(engine.shared.clock),
         timer,
     }
 }
@@ -56,15 +56,12 @@ struct Acquire<'a> {
     request: &'a AcquireRequest,
     limit: WaitLimit,
     started: Timestamp,
-    run: Run<'a>,
+    /// Runs instead of `preemptible` if no other call can depend on this one. An enum of the two
+    /// would add a level to the layout of every caller's future, which rustc's recursion limit counts.
+    direct: Option<BoxFuture<'a, AcquireResult>>,
+    preemptible: Restartable<AcquireResult>,
     /// `None` if the client was already closed.
     timer: Option<AcquireTimer<'a>>,
-}
-
-enum Run<'a> {
-    Preemptible(Restartable<AcquireResult>),
-    /// No other call can depend on this one.
-    Direct(BoxFuture<'a, AcquireResult>),
 }
 
 impl Future for Acquire<'_> {
@@ -81,9 +78,9 @@ impl Future for Acquire<'_> {
             }
             async move { report(&engine, &request, &caller, budget, now).await }
         };
-        let result = ready!(match &mut this.run {
-            Run::Direct(run) => run.poll_unpin(context),
-            Run::Preemptible(run) => run.poll(context, start),
+        let result = ready!(match &mut this.direct {
+            Some(run) => run.poll_unpin(context),
+            None => this.preemptible.poll(context, start),
         });
         if let Some(timer) = this.timer.take() {
             timer.finish(&result);
