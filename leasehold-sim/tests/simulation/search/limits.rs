@@ -7,8 +7,8 @@ use leasehold_sim::sim::Host;
 use leasehold_sim::sim::time::now;
 
 use super::journal::{self, Call, Journal};
-use super::locks::{self, Method};
-use super::plan::{Lock, Plan};
+use super::locks::Method;
+use super::plan::Plan;
 use super::progress::{MAX_TAKEOVERS, TAKEOVER};
 
 /// The library's defaults.
@@ -94,11 +94,6 @@ fn due(wait: &Wait, since: Duration, plan: &Plan, journal: &Journal) -> Duration
     let limit = match wait.method {
         Method::Try => start.max(since) + CALL_TIMEOUT,
         Method::TryFor(time) => (start + time).max(since),
-        // A round that has one member tries the others and rolls back, before it waits for the one
-        // that has failed. Only that wait has the outage limit.
-        Method::Wait if start < since && wait.lock.starts_with(&locks::name(Lock::Multi)) => {
-            since + SLOW_POLL + CALL_TIMEOUT * 2 + gap * 4 + OUTAGE_LIMIT
-        }
         Method::Wait if start < since => since + SLOW_POLL + gap + OUTAGE_LIMIT,
         Method::Wait => start + OUTAGE_LIMIT,
     };

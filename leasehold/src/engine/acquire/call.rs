@@ -3,6 +3,7 @@
 use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
+use std::time::Duration;
 
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
@@ -26,7 +27,19 @@ pub(crate) fn acquire<'a>(
     request: &'a AcquireRequest,
     limit: WaitLimit,
 ) -> impl Future<Output = AcquireResult> + Send {
-    let started = engine.shared.clock.now();
+    acquire_in_outage(engine, request, limit, None)
+}
+
+/// Like [`acquire`], for a caller whose earlier requests have been `failing_for` some time. That
+/// counts toward the outage limit, unless the store replies.
+pub(in crate::engine) fn acquire_in_outage<'a>(
+    engine: &'a Arc<Engine>,
+    request: &'a AcquireRequest,
+    limit: WaitLimit,
+    failing_for: Option<Duration>,
+) -> impl Future<Output = AcquireResult> + Send {
+    let now = engine.shared.clock.now();
+    let started = failing_for.map_or(now, |time| now.before(time));
     let is_open = engine.shared.shutdown.check().is_ok();
     let timer = is_open.then(|| AcquireTimer::start(&engine.shared, request, started));
     let has_dependents = request.owner.is_some()
@@ -34,8 +47,9 @@ pub(crate) fn acquire<'a>(
         || (limit.may_wait() && request.kind.queues_locally());
     let direct = (!has_dependents).then(|| {
         let run = async move {
-            let budget = Budget::new(limit, started);
-            report(engine, request, &Caller::none(), budget, started).await
+            let mut budget = Budget::new(limit, started);
+            budget.resume_outage(failing_for.map(|_| started));
+            report(engine, request, &Caller::none(), budget, now).await
         };
         run.boxed()
     });
@@ -45,7 +59,7 @@ pub(crate) fn acquire<'a>(
         limit,
         started,
         direct,
-        preemptible: Restartable::new(engine.shared.clock),
+        preemptible: Restartable::new(engine.shared.clock).in_outage(failing_for.map(|_| started)),
         timer,
     }
 }

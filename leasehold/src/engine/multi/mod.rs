@@ -19,7 +19,7 @@ use futures_util::{FutureExt, StreamExt};
 use self::batches::{MAX_LOCKS, in_batches, release_all};
 pub(crate) use self::holds::MultiHolds;
 use super::acquire::acquisition::AcquireError;
-use super::acquire::call::acquire as acquire_one;
+use super::acquire::call::acquire_in_outage;
 use super::acquire::existing_hold::extend;
 use super::release::owned_hold::OwnedHold;
 use super::send::budget::{Budget, MIN_ROLLBACK_TIME};
@@ -96,8 +96,12 @@ impl Member {
         })
     }
 
-    async fn acquire(&self, limit: WaitLimit) -> Result<Option<Vec<OwnedHold>>, AcquireError> {
-        let grant = acquire_one(&self.engine, &self.request, limit).await?;
+    async fn acquire(
+        &self,
+        limit: WaitLimit,
+        failing_for: Option<Duration>,
+    ) -> Result<Option<Vec<OwnedHold>>, AcquireError> {
+        let grant = acquire_in_outage(&self.engine, &self.request, limit, failing_for).await?;
         Ok(grant.map(|grant| std::iter::once(grant.hold).chain(grant.extra).collect()))
     }
 }
@@ -166,6 +170,9 @@ struct MultiAcquisition {
     /// A series of rounds in which a lease expires counts as an outage.
     budget: Budget,
     failed_rounds: u32,
+    /// When the first try or release was sent that has failed since the last reply to a try. The
+    /// next round's wait continues that outage.
+    failing_since: Option<Timestamp>,
     held: Held,
 }
 
@@ -221,6 +228,7 @@ impl MultiAcquisition {
             members,
             steps,
             failed_rounds: 0,
+            failing_since: None,
             held: Held::new(),
         })
     }
@@ -251,11 +259,12 @@ impl MultiAcquisition {
                 let label = first.request.settings.metric_label;
                 _wait = Some(first.engine.waits.measure(label, waited));
             }
-            let limit = match first.limit {
-                WaitLimit::Timeout(wait) => self.wait_limit(wait),
-                limit => limit,
+            let failing_for = (self.failing_since.take()).map(|it| self.clock.now().since(it));
+            let (limit, failing_for) = match first.limit {
+                WaitLimit::Timeout(wait) => (self.wait_limit(wait), None),
+                limit => (limit, failing_for),
             };
-            match first.acquire(limit).await? {
+            match first.acquire(limit, failing_for).await? {
                 Some(holds) => self.held = [(self.blocked_on, holds)].into(),
                 None if !self.may_wait() || first.request.extra_locks.is_empty() => {
                     return Ok(false);
@@ -379,7 +388,11 @@ impl MultiAcquisition {
             let retry = self.budget.remaining(self.clock.now());
             WaitLimit::NoWait { retry }
         };
-        let acquire = |index: usize| self.steps[index].acquire(limit).map(move |it| (index, it));
+        let sent_at = self.clock.now();
+        let acquire = |index: usize| {
+            let result = self.steps[index].acquire(limit, None);
+            result.map(move |result| (index, result))
+        };
         let missing = batch.filter(|index| *index != self.blocked_on);
         let mut results = FuturesOrdered::from_iter(missing.map(acquire));
         let (mut first_failure, mut deadline) = (None, Timestamp::NEVER);
@@ -401,6 +414,12 @@ impl MultiAcquisition {
             // The store of a later step may be down. Dropping its try rolls it back.
             deadline = deadline.min(self.clock.now().after(MIN_ROLLBACK_TIME));
         }
+        self.failing_since = match &first_failure {
+            Some(Ok(RoundFailure::Unavailable(_, error))) if error.grace_remaining().is_none() => {
+                self.failing_since.or(Some(sent_at))
+            }
+            _ => None,
+        };
         first_failure.transpose()
     }
 
@@ -438,7 +457,12 @@ impl MultiAcquisition {
     /// the others free. At the deadline, the releases continue in the background.
     async fn release_from(&mut self, index: usize) {
         let holds = Vec::from_iter(self.held.split_off(&index).into_values().flatten().rev());
-        let deadline = self.budget.rollback_deadline(self.clock.now());
-        self.clock.timeout_at(deadline, release_all(holds)).await;
+        let sent_at = self.clock.now();
+        let deadline = self.budget.rollback_deadline(sent_at);
+        let results = self.clock.timeout_at(deadline, release_all(holds)).await;
+        let mut errors = results.into_iter().flatten().filter_map(Result::err);
+        if errors.any(|error| error.is_retryable()) {
+            self.failing_since.get_or_insert(sent_at);
+        }
     }
 }

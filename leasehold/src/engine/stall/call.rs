@@ -23,6 +23,8 @@ use crate::sync::Mutex;
 /// A call that starts over after each preemption, with the patience that its caller has earned.
 pub(in crate::engine) struct Restartable<T> {
     pace: Pace,
+    /// Set if the first run continues an outage.
+    first: Option<Restart>,
     run: Option<Preemptible<T>>,
 }
 
@@ -37,8 +39,15 @@ impl<T: 'static> Restartable<T> {
     pub(in crate::engine) fn new(clock: Clock) -> Self {
         Self {
             pace: Pace::new(clock, Patience::INITIAL),
+            first: None,
             run: None,
         }
+    }
+
+    /// Lets the first run start as if it had been preempted in an outage, if there is one.
+    pub(in crate::engine) fn in_outage(mut self, failing_since: Option<Timestamp>) -> Self {
+        self.first = failing_since.map(|_| Restart { failing_since });
+        self
     }
 
     /// Polls the future from `start`, which it calls at the first poll and after each preemption.
@@ -47,17 +56,21 @@ impl<T: 'static> Restartable<T> {
         context: &mut Context<'_>,
         start: impl Fn(Caller, Option<Restart>) -> F,
     ) -> Poll<T> {
-        let first = || Preemptible::new(Patience::INITIAL, |caller| start(caller, None));
-        let run = self.run.get_or_insert_with(first);
+        let begin = |patience, restart: Option<Restart>| {
+            let run = Preemptible::new(patience, |caller| start(caller, restart));
+            if let Some(restart) = restart {
+                *run.0.failing_since.lock() = restart.failing_since;
+            }
+            run
+        };
+        let run = (self.run).get_or_insert_with(|| begin(Patience::INITIAL, self.first));
         loop {
             if let Some(output) = ready!(self.pace.on_poll(run.poll_unpin(context))) {
                 return Poll::Ready(output);
             }
             self.pace.on_preempted();
             let failing_since = *run.0.failing_since.lock();
-            let restart = Some(Restart { failing_since });
-            *run = Preemptible::new(self.pace.patience, |caller| start(caller, restart));
-            *run.0.failing_since.lock() = failing_since;
+            *run = begin(self.pace.patience, Some(Restart { failing_since }));
         }
     }
 }
