@@ -1,4 +1,4 @@
-//! A Redis Cluster with at most one replica per master.
+//! A Redis Cluster, with or without replicas.
 
 use std::time::Duration;
 
@@ -39,6 +39,15 @@ impl Cluster {
         Self::launch(masters, 0, args, false).await
     }
 
+    /// Starts one master with two replicas, passing `args` to every server.
+    ///
+    /// # Panics
+    ///
+    /// See [`Cluster::start_with`].
+    pub async fn trio(args: &[&str]) -> Self {
+        Self::launch(1, 2, args, false).await
+    }
+
     /// Starts servers whose wall clocks can be [shifted](Server::shift_clock). The first `replicas`
     /// masters have a replica.
     ///
@@ -49,7 +58,7 @@ impl Cluster {
         Self::launch(masters, replicas, args, true).await
     }
 
-    /// Starts a cluster in which the first `replicas` masters have a replica.
+    /// Starts a cluster whose masters get the `replicas` in turn.
     async fn launch(masters: usize, replicas: usize, args: &[&str], with_clock: bool) -> Self {
         let defaults = [
             "--cluster-enabled",
@@ -85,7 +94,8 @@ impl Cluster {
         let cluster = Self { servers };
         cluster.meet().await;
         for index in 0..replicas {
-            let id: String = cluster.servers[index].query(&["CLUSTER", "MYID"]).await;
+            let master = &cluster.servers[index % masters];
+            let id: String = master.query(&["CLUSTER", "MYID"]).await;
             let replicate = ["CLUSTER", "REPLICATE", &id];
             cluster.servers[masters + index]
                 .query::<()>(&replicate)

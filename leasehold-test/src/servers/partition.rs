@@ -1,8 +1,8 @@
 //! A network partition that separates a master and some of its clients from all others.
 //!
 //! The master moves to another port, which only a proxy knows. The clients on its side connect
-//! through that proxy, and through one for each sentinel. They also log in as their own user, so
-//! that the master can close every other connection.
+//! through that proxy, and through one for each sentinel or other cluster node. They also log in as
+//! their own user, so that the master can close every other connection.
 
 use redis::aio::MultiplexedConnection;
 
@@ -15,6 +15,8 @@ use crate::{Group, Port, Proxy, Server, eventually};
 const USER: &str = "inside";
 
 /// The master's side of a partition. It needs a server that can change its port: Redis 7 or later.
+///
+/// A cluster must have one shard, and run Valkey with the `DEBUG` command.
 #[derive(Debug)]
 pub struct Partition {
     /// The master's index in its group.
@@ -25,6 +27,8 @@ pub struct Partition {
     control: MultiplexedConnection,
     master_proxy: Proxy,
     sentinel_proxies: Vec<Proxy>,
+    /// The port and the proxy of each other node, if the servers form a cluster.
+    node_proxies: Vec<(u16, Proxy)>,
 }
 
 impl Partition {
@@ -43,6 +47,17 @@ impl Partition {
         for sentinel in &group.sentinels {
             sentinel_proxies.push(Proxy::start(sentinel.port()).await);
         }
+        let mut node_proxies = vec![];
+        let info: String = query(&mut control, &["INFO", "cluster"]).await;
+        if info.contains("cluster_enabled:1") {
+            let port = public_port.to_string();
+            let announce = ["CONFIG", "SET", "cluster-announce-port", &port];
+            query::<()>(&mut control, &announce).await;
+            let ports = group.servers.iter().map(Server::port);
+            for port in ports.filter(|port| *port != public_port) {
+                node_proxies.push((port, Proxy::start(port).await));
+            }
+        }
         Self {
             master,
             public_port,
@@ -50,6 +65,7 @@ impl Partition {
             control,
             master_proxy: Proxy::start(public_port).await,
             sentinel_proxies,
+            node_proxies,
         }
     }
 
@@ -70,7 +86,9 @@ impl Partition {
     /// Returns the `map_addresses` of a client on the master's side.
     #[must_use]
     pub fn addresses(&self) -> Vec<(String, String)> {
-        vec![(address(self.public_port), address(self.master_proxy.port()))]
+        let nodes = self.node_proxies.iter().map(|(port, proxy)| (*port, proxy));
+        let all = nodes.chain([(self.public_port, &self.master_proxy)]);
+        Vec::from_iter(all.map(|(port, proxy)| (address(port), address(proxy.port()))))
     }
 
     /// Returns the proxy through which the clients on the master's side reach it.
@@ -81,6 +99,7 @@ impl Partition {
 
     /// Cuts the master off from its replicas, the sentinels, and the clients of the other side.
     pub async fn cut_off_master(&mut self) {
+        self.set_cluster_flow(Flow::Stopped).await;
         self.move_master(self.hidden_port.number()).await;
         query::<u64>(&mut self.control, &["CLIENT", "KILL", "USER", "default"]).await;
     }
@@ -110,18 +129,36 @@ impl Partition {
     /// Ends the partition, and makes the old master a replica of the new one.
     pub async fn heal(&mut self, group: &Group) {
         let new = group.servers[group.master().await].port();
-        let demote = ["REPLICAOF", "127.0.0.1", &new.to_string()];
-        query::<()>(&mut self.control, &demote).await;
+        // A cluster node demotes itself once it hears of its successor.
+        if self.node_proxies.is_empty() {
+            let demote = ["REPLICAOF", "127.0.0.1", &new.to_string()];
+            query::<()>(&mut self.control, &demote).await;
+        }
         self.move_master(self.public_port).await;
-        if self.sentinel_proxies.is_empty() {
+        if self.sentinel_proxies.is_empty() && self.node_proxies.is_empty() {
             self.master_proxy.set_upstream(new);
         }
+        self.set_cluster_flow(Flow::Immediate).await;
         self.set_sentinel_flow(Flow::Immediate);
     }
 
     /// Sets how traffic flows between the clients on the master's side and the sentinels.
     pub fn set_sentinel_flow(&self, flow: Flow) {
         for proxy in &self.sentinel_proxies {
+            proxy.set_flow(Direction::Requests, flow);
+            proxy.set_flow(Direction::Replies, flow);
+        }
+    }
+
+    /// Sets whether the master and its clients hear from the other nodes of a cluster.
+    async fn set_cluster_flow(&mut self, flow: Flow) {
+        if self.node_proxies.is_empty() {
+            return;
+        }
+        let dropped = if flow == Flow::Stopped { "-2" } else { "-1" };
+        let filter = ["DEBUG", "DROP-CLUSTER-PACKET-FILTER", dropped];
+        query::<()>(&mut self.control, &filter).await;
+        for (_, proxy) in &self.node_proxies {
             proxy.set_flow(Direction::Requests, flow);
             proxy.set_flow(Direction::Replies, flow);
         }

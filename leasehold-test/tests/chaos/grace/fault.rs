@@ -5,7 +5,7 @@ use std::time::Duration;
 use leasehold_test::deployment::StaleReplicas;
 use leasehold_test::run::Store;
 use leasehold_test::worker::FENCED;
-use leasehold_test::{Deployment, Group, Partition, Server};
+use leasehold_test::{Cluster, Deployment, Group, Partition, Server};
 
 /// A key that shows whether a restarted server has loaded its snapshot.
 const SAVED: &str = "saved";
@@ -28,19 +28,23 @@ pub(super) enum Fault {
     FrozenMaster,
     /// It keeps one replica until a grace has passed since the promotion of the other.
     LateReplica,
+    /// That master is a cluster node, and a replica replaces it with `CLUSTER FAILOVER TAKEOVER`.
+    Takeover,
+    /// Like `Partition`, but the clients wait for a replica too.
+    PartitionWithWait,
 }
 
 impl Fault {
     fn has_three_nodes(self) -> bool {
         matches!(
             self,
-            Self::LiveMaster | Self::FrozenMaster | Self::LateReplica
+            Self::LiveMaster | Self::FrozenMaster | Self::LateReplica | Self::Takeover
         )
     }
 
     /// Returns the clients' `replicas`.
     pub(super) fn replicas(self) -> u32 {
-        self.has_three_nodes().into()
+        (self.has_three_nodes() || self == Self::PartitionWithWait).into()
     }
 }
 
@@ -58,12 +62,13 @@ impl Injector {
             Fault::EmptyRestart | Fault::RestartFromSnapshot | Fault::Flush => {
                 Store::Server(Server::start().await, None)
             }
-            Fault::SentinelCrash | Fault::ForcedFailover | Fault::Partition => {
-                Store::Replicated(Deployment::sentinel().await)
-            }
+            Fault::SentinelCrash
+            | Fault::ForcedFailover
+            | Fault::Partition
+            | Fault::PartitionWithWait => Store::Replicated(Deployment::sentinel().await),
             Fault::ClusterCrash => Store::Replicated(Deployment::cluster().await),
-            Fault::LiveMaster | Fault::FrozenMaster | Fault::LateReplica => {
-                let mut group = Group::trio().await;
+            Fault::LiveMaster | Fault::FrozenMaster | Fault::LateReplica | Fault::Takeover => {
+                let mut group = start_three_nodes(fault).await;
                 group.servers[0].wait_for_replicas(2).await;
                 // Of two masters, the group then finds the new one.
                 group.servers.reverse();
@@ -71,7 +76,7 @@ impl Injector {
             }
         };
         let mut partition = None;
-        if fault == Fault::Partition || fault.has_three_nodes() {
+        if fault == Fault::Partition || fault.replicas() > 0 {
             partition = Some(Partition::prepare(group(&store)).await);
         }
         let injector = Self {
@@ -124,7 +129,12 @@ impl Injector {
                 let stale = self.stale_replicas.take().unwrap();
                 deployment.fail_over_to_stale(FENCED, stale).await;
             }
-            (.., Some(partition)) => partition.fail_over(group(store)).await,
+            (fault, _, Some(partition)) => {
+                if fault == Fault::PartitionWithWait {
+                    partition.cut_off_master().await;
+                }
+                partition.fail_over(group(store)).await;
+            }
             _ => group(store).fail_over().await,
         }
     }
@@ -140,6 +150,15 @@ impl Injector {
     }
 }
 
+async fn start_three_nodes(fault: Fault) -> Group {
+    if fault != Fault::Takeover {
+        return Group::trio().await;
+    }
+    let Cluster { servers } = Cluster::trio(&["--enable-debug-command", "yes"]).await;
+    let sentinels = vec![];
+    Group { servers, sentinels }
+}
+
 /// Returns the new master of a shard with three nodes, the other replica, and the old master.
 fn nodes(group: &Group) -> [&Server; 3] {
     [0, 1, 2].map(|index| &group.servers[index])
@@ -148,6 +167,9 @@ fn nodes(group: &Group) -> [&Server; 3] {
 async fn split(fault: Fault, group: &Group, partition: &mut Partition) {
     let [new, other, old] = nodes(group);
     partition.cut_off_master().await;
+    if fault == Fault::Takeover {
+        return new.query(&["CLUSTER", "FAILOVER", "TAKEOVER"]).await;
+    }
     if fault != Fault::LiveMaster {
         partition.keep_replica(other).await;
     }

@@ -76,6 +76,16 @@ async fn three_nodes_are_safe_when_a_frozen_master_resumes() {
     assert_exclusive(Fault::FrozenMaster).await;
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn three_nodes_are_safe_through_a_takeover_in_a_partition() {
+    assert_exclusive(Fault::Takeover).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn three_nodes_with_sentinels_are_safe_while_the_old_master_is_cut_off() {
+    assert_exclusive(Fault::PartitionWithWait).await;
+}
+
 /// The control experiment: the era starts at the promotion, as it would without the rule for replicas.
 async fn assert_two_holders_with_an_early_era() {
     // The overlap lasts for most of a lease, which must exceed the replica's synchronization.
