@@ -88,6 +88,33 @@ fn a_rejected_login_ends_a_wait_only_if_the_sentinels_reach_that_master() {
 }
 
 #[test]
+fn without_a_sentinel_a_rejected_login_is_an_outage_unless_all_of_them_reject_it_too() {
+    simulate(async {
+        let servers = Deployment::start(Topology::Sentinel, "").await;
+        let (master, foreign) = (servers.shards[0][0], start_with_other_password().await);
+        let app = connect(&servers.urls()[0]).await;
+        let mutex = app.client.mutex("x");
+        servers.sentinels.iter().copied().for_each(Server::kill);
+        wire::route(master.port, foreign.port);
+        wire::cut(Scope::Host(app.host));
+        let recovery = async {
+            sleep(secs(6)).await;
+            wire::route(master.port, master.port);
+        };
+        let (guard, ()) = tokio::join!(mutex.try_lock_for(secs(60)), recovery);
+        guard.unwrap().unwrap().release().await.unwrap();
+
+        for server in [&servers.sentinels[..], &[master]].concat() {
+            wire::route(server.port, foreign.port);
+        }
+        wire::cut(Scope::Host(app.host));
+        sleep(secs(10)).await;
+        let error = mutex.lock().await.unwrap_err();
+        assert!(matches!(error, Error::Refused(_)), "{error}");
+    });
+}
+
+#[test]
 fn a_rejected_login_ends_a_wait_only_if_the_cluster_has_replied_since() {
     simulate(async {
         let servers = Deployment::start(Topology::Cluster, "").await;

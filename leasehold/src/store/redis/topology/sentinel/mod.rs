@@ -69,6 +69,7 @@ impl SentinelMonitor {
             view: Mutex::new(View {
                 tally: Tally::new(group.sentinels.len()),
                 contacts: BTreeMap::new(),
+                rejecting: BTreeSet::new(),
                 choice: None,
                 node: Weak::new(),
                 logged_disagreement: BTreeSet::new(),
@@ -117,8 +118,10 @@ impl SentinelMonitor {
         })
     }
 
-    /// Returns `false` if at least half of the sentinels that name the master have lost contact with
-    /// it, or have not heard from it since it began to reject this client.
+    /// Returns `true` if most reachable sentinels that name the master are in contact with it, and
+    /// have heard from it since it began to reject this client.
+    ///
+    /// If every sentinel rejects the client too, its credentials are wrong for the whole deployment.
     pub(crate) fn confirm_master(&self) -> bool {
         let view = self.state.view.lock();
         let rejects_since = view.node.upgrade().and_then(|node| node.rejects_since());
@@ -128,7 +131,7 @@ impl SentinelMonitor {
         let doubts = (contacts.clone())
             .filter(|(_, it)| it.is_silent || Some(it.heard_at) <= rejects_since)
             .count();
-        doubts == 0 || doubts * 2 < contacts.count()
+        doubts * 2 < contacts.count() || view.rejecting.len() == view.tally.listed()
     }
 
     /// Lets the choice depend on whether `node`, which follows it, is connected.
@@ -153,6 +156,8 @@ struct View {
     tally: Tally,
     /// The master of each reachable sentinel, and what that sentinel hears from it.
     contacts: BTreeMap<usize, (Address, Contact)>,
+    /// The sentinels whose latest connection has ended with a permanent rejection.
+    rejecting: BTreeSet<usize>,
     /// `None` during startup.
     choice: Option<Choice>,
     node: Weak<Node>,
@@ -161,6 +166,14 @@ struct View {
 }
 
 impl View {
+    fn on_failure(&mut self, index: usize, error: &Error) {
+        self.contacts.remove(&index);
+        self.rejecting.remove(&index);
+        if matches!(error, Error::Refused(_)) && !error.is_retryable() {
+            self.rejecting.insert(index);
+        }
+    }
+
     /// Returns `true` if the sentinels reach the same process at each of `addresses`.
     fn is_one_server(&self, addresses: &BTreeSet<Address>) -> bool {
         let run_id = |address| {
@@ -195,7 +208,7 @@ impl SentinelState {
             let Err(error) = self
                 .run_connection(index, &sentinel, &mut startup, &mut backoff)
                 .await;
-            self.view.lock().contacts.remove(&index);
+            self.view.lock().on_failure(index, &error);
             if matches!(error, Error::Refused(Refusal::Auth(_))) {
                 // The login stays listed, because another server may have had the address.
                 logins.rotate_left(1);
@@ -280,6 +293,7 @@ impl SentinelState {
         let view = &mut *self.view.lock();
         let now = Clock::Boot.now();
         (view.contacts).insert(index, (report.master.clone(), contact));
+        view.rejecting.remove(&index);
         view.tally.on_report(index, report, now);
         let master = view.master();
         let Some(choice) = &mut view.choice else {
