@@ -59,6 +59,7 @@ pub(super) fn main(context: &Context<'_>, gate: &mut Gate) -> io::Result<()> {
         first_group,
         relay: Relay::default(),
         drain: Drain::default(),
+        must_terminate: false,
         termination: None,
         foreground: None,
         terminal_modes,
@@ -84,6 +85,9 @@ struct Supervisor<'a> {
     first_group: Group,
     relay: Relay,
     drain: Drain,
+    /// Whether `run` has asked for a termination. That begins only once this process has looked for
+    /// the command's exit, because `elect` restarts a command that was terminated.
+    must_terminate: bool,
     termination: Option<Termination>,
     foreground: Option<Foreground>,
     /// The modes from before the command started.
@@ -129,7 +133,7 @@ impl Supervisor<'_> {
         }
         if self.helper.run_has_died {
             self.terminate().kill_within(MAX_ORPHAN_GRACE);
-        } else if clock::now() >= self.terminate_at() {
+        } else if self.must_terminate || clock::now() >= self.terminate_at() {
             self.terminate();
         }
         let termination = self.termination.as_mut()?;
@@ -162,7 +166,7 @@ impl Supervisor<'_> {
         while let Some(instruction) = Instruction::receive(&self.context.instruction_reader) {
             let (relay, now) = (&mut self.relay, clock::now());
             match instruction {
-                Instruction::Terminate => _ = self.terminate(),
+                Instruction::Terminate => self.must_terminate = true,
                 Instruction::RunSignalled { number, since } => {
                     relay.run_received(number, since, now);
                 }

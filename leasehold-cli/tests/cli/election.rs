@@ -6,7 +6,7 @@ use std::io::{Read, Write};
 use leasehold_test::{Port, Server};
 use serde_json::{Value, json};
 
-use crate::support::{Fixture, Process, SHORT_TTL, alive, eventually, kill};
+use crate::support::{Fixture, Process, SHORT_TTL, alive, eventually, kill, stopped};
 
 on_each_store![
     a_standby_takes_over_when_the_leader_is_terminated,
@@ -167,6 +167,24 @@ async fn elect_and_watch_continue_through_an_outage() {
     fixture.wait_for_text("watch.log", "available again");
     elect.signal("TERM");
     elect.wait();
+}
+
+#[test]
+fn a_command_that_has_exited_is_not_restarted_if_the_supervisor_learns_of_a_loss_first() {
+    let fixture = Fixture::local();
+    let script = "echo $PPID > supervisor; until [ -e finish ]; do sleep 0.02; done";
+    let elect = candidate(&fixture, "a", &[], script);
+    let (command, _) = wait_for_term(&fixture, "a", 1);
+    let supervisor = fixture.wait_for_file("supervisor");
+    kill("STOP", &supervisor);
+    eventually("the supervisor to stop", || stopped(&supervisor));
+    File::create(fixture.file("finish")).unwrap();
+    eventually("the command to exit", || !alive(&command));
+    fixture.exec(&["unlock", "job", "--force"]);
+    fixture.wait_for_text("a.log", "lost the lock");
+    kill("CONT", &supervisor);
+    assert_eq!(elect.wait().code, 76);
+    assert_eq!(fixture.wait_for_file("a").lines().count(), 1);
 }
 
 #[test]

@@ -87,10 +87,6 @@ impl Ending {
     }
 
     /// Records that the command has exited without being terminated.
-    ///
-    /// This can follow [`Self::on_termination`]: the supervisor reaps the command, then reads the
-    /// instruction to terminate it, and only then reports that a signal has ended it. If the state stayed
-    /// [`Self::Terminated`], `elect` would restart a command that the loss has not ended.
     pub(super) fn on_exit(&mut self) {
         debug_assert_ne!(*self, Self::ExitedFirst, "the command exits only once");
         *self = Self::ExitedFirst;
