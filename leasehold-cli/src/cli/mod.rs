@@ -437,8 +437,9 @@ pub(crate) enum Command {
     /// loss does not count.
     ///
     /// If it cannot connect at startup, leasehold exits with 69. It reports a later outage on
-    /// stderr and keeps retrying, also if TLS fails or the server rejects the credentials. For a
-    /// rejected password, that needs a URL file.
+    /// stderr and keeps retrying, also if TLS fails. If the server begins to reject its password
+    /// or to deny a permission, it retries for 30s, and then exits with 77. It retries the password
+    /// of a URL file without a limit.
     ///
     /// Signal N ends a campaign with exit code 128+N. A campaign ignores the reload signals SIGUSR1
     /// and SIGUSR2, and also SIGHUP unless leasehold has a terminal.

@@ -2,7 +2,9 @@
 
 use std::fs::{self, File};
 use std::io::{Read, Write};
+use std::time::{Duration, Instant};
 
+use leasehold_test::time::eventually_within;
 use leasehold_test::{Port, Server};
 use serde_json::{Value, json};
 
@@ -167,6 +169,63 @@ async fn elect_and_watch_continue_through_an_outage() {
     fixture.wait_for_text("watch.log", "available again");
     elect.signal("TERM");
     elect.wait();
+}
+
+/// Starts a server, and returns the URL of its user `app`.
+async fn start_with_user() -> (Server, String) {
+    let server = Server::start_with(&["--user", "app", "on", ">p", "~*", "&*", "+@all"]).await;
+    let url = server.url().replace("://", "://app:p@");
+    (server, url)
+}
+
+async fn set_user(server: &Server, rules: &[&str]) {
+    let change = [&["ACL", "SETUSER", "app"], rules].concat();
+    server.query::<()>(&change).await;
+    let kill = ["CLIENT", "KILL", "USER", "app"];
+    server.query::<u64>(&kill).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn candidates_outlast_a_rejection_that_passes() {
+    for rule in ["off", "resetkeys"] {
+        let (fixture, (server, url)) = (Fixture::local(), start_with_user().await);
+        let options = [SHORT_TTL, &["--url", &url]].concat();
+        let script = "until [ -e finish ]; do sleep 0.02; done";
+        let leader = candidate(&fixture, "a", &options, script);
+        wait_for_term(&fixture, "a", 1);
+        let standby = candidate(&fixture, "b", &options, script);
+        let is_waiting = async || server.subscribers("redisson_lock__channel:{job}").await == 1;
+        leasehold_test::eventually("the standby waits", is_waiting).await;
+
+        set_user(&server, &[rule]).await;
+        fixture.wait_for_text("a.log", "still campaigning");
+        fixture.wait_for_text("b.log", "still campaigning");
+        File::create(fixture.file("finish")).unwrap();
+        set_user(&server, &["on", "~*"]).await;
+        assert_eq!((leader.wait().code, standby.wait().code), (0, 0));
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_candidate_that_has_never_worked_exits_at_the_first_rejection() {
+    let (fixture, (server, url)) = (Fixture::local(), start_with_user().await);
+    set_user(&server, &["resetkeys"]).await;
+    let elect = candidate(&fixture, "a", &["--url", &url], "true");
+    assert_eq!(elect.wait().code, 77);
+    assert!(!fixture.wait_for_file("a.log").contains("still campaigning"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_rejection_that_lasts_ends_the_campaign_with_77() {
+    let (fixture, (server, url)) = (Fixture::local(), start_with_user().await);
+    let options = [SHORT_TTL, &["--url", &url]].concat();
+    let mut elect = candidate(&fixture, "a", &options, "exec sleep 60");
+    wait_for_term(&fixture, "a", 1);
+    let (pid, limit, started) = (elect.pid(), Duration::from_secs(30), Instant::now());
+    set_user(&server, &["off"]).await;
+    eventually_within(limit * 2, "`elect` exits", async || !alive(&pid)).await;
+    assert!(started.elapsed() >= limit);
+    assert_eq!(elect.wait().code, 77);
 }
 
 #[test]

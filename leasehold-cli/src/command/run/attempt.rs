@@ -18,12 +18,13 @@ pub(super) fn locks(clients: &[Client], store: &StoreConfig, task: &Run) -> Resu
 }
 
 /// Acquires the locks in the way that the task's mode requires. One that is being recovered on this
-/// host does not count as busy.
+/// host does not count as busy. `has_led` is `true` if `elect` campaigns again.
 pub(super) async fn attempt(
     clients: &[Client],
     store: &StoreConfig,
     task: &Run,
     locks: &AnyLock,
+    has_led: bool,
 ) -> Result<Attempt, Error> {
     match (&task.mode, clients) {
         // A second call could choose another period, so the library makes the retries.
@@ -31,7 +32,9 @@ pub(super) async fn attempt(
             let predecessor = Predecessor::find(clients, store, task);
             scheduled_run::claim(client, task, spec, predecessor).await
         }
-        (Mode::Elect(value), [client]) => elect::campaign(client, store, task, value).await.map(Ok),
+        (Mode::Elect(value), [client]) => elect::campaign(client, store, task, value, has_led)
+            .await
+            .map(Ok),
         _ => acquire_after_recovery(clients, store, task, locks).await,
     }
 }

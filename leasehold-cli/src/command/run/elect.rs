@@ -15,20 +15,39 @@ const OUTAGE_TIMEOUT: Duration = Duration::from_secs(3);
 const REPORT_INTERVAL: Duration = Duration::from_secs(60);
 /// The delay after a failed campaign.
 const RETRY_DELAY: Duration = Duration::from_millis(250);
+/// For how long a candidate that has worked retries a fixed password or a permission that the server
+/// rejects. The library's loops have the same limit.
+const REJECTION_LIMIT: Duration = Duration::from_secs(30);
 
 /// Waits until this process is the leader, through outages of any length.
+///
+/// `has_led` is `true` if this process has been the leader before.
 pub(super) async fn campaign(
     client: &Client,
     store: &StoreConfig,
     task: &Run,
     value: &str,
+    has_led: bool,
 ) -> Result<AnyGuard, Error> {
     let election = client.election(&task.locks.names[0]);
     let election = election.ttl(task.lease.length()).outage(OUTAGE_TIMEOUT);
     let mut next_report = Instant::now();
+    let mut access = if has_led {
+        Access::Works
+    } else {
+        Access::Untested
+    };
     loop {
-        match election.campaign(value).await {
-            Err(error) if may_recover(&error, store) => {
+        let result = match access {
+            Access::Works => election.campaign(value).await.map(Some),
+            // A campaign that waits does not show whether the store has replied to it.
+            Access::Untested | Access::RejectedSince(_) => election.try_campaign(value).await,
+        };
+        match result {
+            Ok(Some(leader)) => return Ok(AnyGuard::Leader(leader)),
+            Ok(None) | Err(Error::Lost(_)) => access = Access::Works,
+            Err(error) if error.grace_remaining().is_some() => access = Access::Works,
+            Err(error) if may_recover(&error, store) || access.may_return_after(&error) => {
                 if Instant::now() >= next_report {
                     next_report = Instant::now() + REPORT_INTERVAL;
                     let error = store.sources.describe(&error);
@@ -36,12 +55,34 @@ pub(super) async fn campaign(
                 }
                 sleep(RETRY_DELAY).await;
             }
-            result => return result.map(AnyGuard::Leader),
+            Err(error) => return Err(error),
         }
     }
 }
 
-/// Returns `true` if a client that has connected before can outlast `error`.
+/// Whether the store accepts this candidate's password and permissions.
+#[derive(Clone, Copy)]
+enum Access {
+    Untested,
+    Works,
+    /// The time of the first rejection since the last reply.
+    RejectedSince(Instant),
+}
+
+impl Access {
+    /// Records `error` if it is a rejection. Returns `true` if that may still pass.
+    fn may_return_after(&mut self, error: &Error) -> bool {
+        let Error::Refused(Refusal::Auth(_) | Refusal::Permission(_)) = error else {
+            return false;
+        };
+        if matches!(self, Self::Works) {
+            *self = Self::RejectedSince(Instant::now());
+        }
+        matches!(self, Self::RejectedSince(since) if since.elapsed() < REJECTION_LIMIT)
+    }
+}
+
+/// Returns `true` if a client that has connected before can outlast `error` without a limit.
 fn may_recover(error: &Error, store: &StoreConfig) -> bool {
     match error {
         Error::Refused(Refusal::Auth(_)) => store.url_file.is_some(),

@@ -97,7 +97,9 @@ async fn validate(store: &StoreConfig, task: &Run) -> Result<(), Error> {
     let result = match &task.mode {
         Mode::Exact | Mode::Flock { .. } => locks.acquire(WaitLimit::NoWait).await.map(drop),
         Mode::Job(spec) => scheduled_run::validate(&clients[0], task, spec).await,
-        Mode::Elect(_) => attempt(&clients, store, task, &locks).await.map(drop),
+        Mode::Elect(_) => attempt(&clients, store, task, &locks, false)
+            .await
+            .map(drop),
     };
     close(clients).await;
     result
@@ -124,13 +126,14 @@ async fn run_under_lock(
         wait_limit: task.wait_limit,
         busy: task.busy,
     };
+    let mut has_led = false;
     loop {
         cleanup.set_on_stop(match task.mode {
             Mode::Job(_) | Mode::Elect(_) => OnStop::Hurry,
             Mode::Exact | Mode::Flock { .. } => OnStop::Continue,
         });
         let start = Instant::now();
-        let attempt = attempt(clients, store, task, acquisition.locks);
+        let attempt = attempt(clients, store, task, acquisition.locks, has_led);
         let guard = match acquisition.run(attempt, signals, cleanup).await? {
             Ok(guard) => guard,
             Err(Exit::Signal(number)) => return Ok(canceled(task, number)),
@@ -157,6 +160,7 @@ async fn run_under_lock(
         }
         print_stderr("the command has exited; campaigning again");
         *cleanup = Cleanup::new();
+        has_led = true;
     }
 }
 
