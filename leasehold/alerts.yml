@@ -78,6 +78,14 @@ groups:
         annotations:
           summary: A whole period has passed without a success of the job {{ $labels.lock }}.
 
+      # This fires until the process restarts. If yours starts a failed loop again, use `increase`.
+      - alert: LeaseholdLoopFailed
+        expr: leasehold_loop_failures_total > 0
+        annotations:
+          summary: "{{ $labels.instance }} no longer runs the job or election {{ $labels.lock }}."
+          description: >
+            The process has logged the cause as `loop_failed`. Correct that, and restart the process.
+
       - alert: LeaseholdRedLockDegraded
         expr: increase(leasehold_votes_total{answer!="given",answer!="busy"}[5m]) > 0
         annotations:

@@ -40,9 +40,9 @@ mod sync;
 mod threads;
 
 pub use client::{Client, ClientBuilder};
-pub use error::{Answer, Error, Result};
+pub use error::{Answer, Error, Refusal, Result};
 pub use lock::{
-    FairMutex, JobOutcome, Leadership, Lease, Member, MultiLock, Mutex, MutexGuard, OldValue,
+    FairMutex, Job, JobOutcome, Leadership, Lease, Member, MultiLock, Mutex, MutexGuard, OldValue,
     ReadGuard, RedLock, RwLock, WriteGuard, guard,
 };
 pub use model::hold::HoldId;

@@ -118,6 +118,21 @@ async fn the_alerts_are_quiet_until_an_outage() {
 }
 
 #[tokio::test]
+async fn a_loop_that_has_failed_keeps_its_alert_firing() {
+    isolated_async(async {
+        let (metrics, client) = (record_metrics(), Client::memory());
+        let job = client.job("j", CENTURY);
+        job.run_next(async |_, _| ()).await.unwrap();
+        let healthy = metrics.scrape();
+        job.attempts(0).run_next(async |_, _| ()).await.unwrap_err();
+        let failed = metrics.scrape();
+        assert_alerts(&healthy, &healthy, &[]);
+        assert_alerts(&failed, &failed, &["LoopFailed"]);
+    })
+    .await;
+}
+
+#[tokio::test]
 async fn a_killed_runner_fires_an_alert_on_a_waiting_replica() {
     isolated_async(async {
         let (metrics, server) = (record_metrics(), Server::start().await);

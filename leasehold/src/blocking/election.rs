@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use super::driver::Driver;
 use super::{Interrupt, LeaderGuard, LeaderObserver};
-use crate::engine::report_failure;
+use crate::engine::Stop;
 use crate::error::{Error, Result};
 use crate::lock::repeated_work::{WorkResult, outcome_of, outcome_of_panic};
 use crate::lock::{LockOptions, Status, setters};
@@ -61,8 +61,9 @@ impl Election {
         shutdown: &Interrupt,
         mut work: impl FnMut(&LeaderGuard) -> R,
     ) -> Result<()> {
+        let work_loop = self.inner.start_loop(shutdown.flag.clone());
         loop {
-            let campaign = self.inner.campaign_before(value, &shutdown.flag);
+            let campaign = self.inner.campaign_before_stop(value, &work_loop);
             let Some(guard) = self.driver.call(campaign)? else {
                 return Ok(());
             };
@@ -70,7 +71,7 @@ impl Election {
             let caught = catch_unwind(AssertUnwindSafe(|| {
                 outcome_of(&guard.lease().scope(|| work(&guard)))
             }));
-            report_failure(self.name(), &caught.unwrap_or_else(outcome_of_panic));
+            work_loop.on_outcome(&caught.unwrap_or_else(outcome_of_panic));
             guard.step_down();
         }
     }
@@ -211,8 +212,9 @@ impl Election {
         interrupt: &Interrupt,
         mut work: impl FnMut(&LeaderGuard) -> T,
     ) -> Result<T> {
+        let work_loop = self.inner.start_loop(Stop::default());
         loop {
-            let campaign = interrupt.run(self.inner.campaign_through_outages(value));
+            let campaign = interrupt.run(self.inner.campaign_through_outages(value, &work_loop));
             let guard = LeaderGuard::new(self.driver.call(campaign)?, &self.driver);
             let output = guard.lease().scope(|| work(&guard));
             if guard.is_leader() && !matches!(guard.resign(), Err(Error::Lost(_))) {

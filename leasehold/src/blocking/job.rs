@@ -8,6 +8,8 @@ use std::time::{Duration, SystemTime};
 
 use super::driver::Driver;
 use super::{ActiveRun, Interrupt, Lease, MutexGuard};
+use crate::engine::Stop;
+use crate::engine::job::JobLoop;
 use crate::error::{Error, Result};
 use crate::lock::repeated_work::{WorkResult, outcome_of, outcome_of_panic};
 use crate::lock::{JobOutcome, LockOptions, setters};
@@ -67,8 +69,11 @@ impl Job {
         shutdown: &Interrupt,
         mut work: impl FnMut(Period, Lease) -> R,
     ) -> Result<()> {
-        while let Some(started) = self.start_before(shutdown)? {
-            self.run_in_loop(started, |period, lease| outcome_of(&work(period, lease)));
+        let job_loop = self.inner.start_loop(shutdown.flag.clone());
+        while let Some(started) = self.start_before_stop(&job_loop)? {
+            self.run_in_loop(&job_loop, started, |period, lease| {
+                outcome_of(&work(period, lease))
+            });
         }
         Ok(())
     }
@@ -222,7 +227,7 @@ impl Job {
     /// If `work` panics, the mutex is released and the panic propagates.
     #[track_caller]
     pub fn run_next<T>(&self, work: impl FnOnce(Period, Lease) -> T) -> Result<T> {
-        self.run(self.driver.call(self.inner.start_next())?, work)
+        self.run_next_interruptibly(&Interrupt::new(), work)
     }
 
     /// Like [`run_next`](Self::run_next), but stops waiting if `interrupt` is set.
@@ -241,7 +246,7 @@ impl Job {
         interrupt: &Interrupt,
         work: impl FnOnce(Period, Lease) -> T,
     ) -> Result<T> {
-        let started = self.start_before(interrupt)?;
+        let started = self.start_before_stop(&self.inner.start_loop(interrupt.flag.clone()))?;
         self.run(started.ok_or(Error::Interrupted)?, work)
     }
 
@@ -254,9 +259,11 @@ impl Job {
     /// Returns the same errors as the async [`run_forever`](crate::Job::run_forever).
     #[track_caller]
     pub fn run_forever(&self, mut work: impl FnMut(Period, Lease)) -> Result<Infallible> {
+        let job_loop = self.inner.start_loop(Stop::default());
         loop {
             self.run_in_loop(
-                self.driver.call(self.inner.start_next())?,
+                &job_loop,
+                self.driver.call(self.inner.start_next(&job_loop))?,
                 |period, lease| {
                     work(period, lease);
                     RunOutcome::Finished
@@ -308,8 +315,8 @@ impl Job {
     }
 
     #[track_caller]
-    fn start_before(&self, interrupt: &Interrupt) -> Result<Option<Started>> {
-        self.driver.call(self.inner.start_before(&interrupt.flag))
+    fn start_before_stop(&self, job_loop: &JobLoop) -> Result<Option<Started>> {
+        self.driver.call(self.inner.start_before_stop(job_loop))
     }
 
     #[track_caller]
@@ -318,12 +325,17 @@ impl Job {
     }
 
     #[track_caller]
-    fn run_in_loop(&self, (run, guard): Started, work: impl FnOnce(Period, Lease) -> RunOutcome) {
+    fn run_in_loop(
+        &self,
+        job_loop: &JobLoop,
+        (run, guard): Started,
+        work: impl FnOnce(Period, Lease) -> RunOutcome,
+    ) {
         // A loss has been logged and recorded.
         let _ = MutexGuard::new(guard, &self.driver).run(|lease| {
             let caught = catch_unwind(AssertUnwindSafe(|| work(run.period(), lease)));
             run.set_outcome(caught.unwrap_or_else(outcome_of_panic));
-            run.report_failure(self.name());
+            run.end_in(job_loop);
         });
     }
 }

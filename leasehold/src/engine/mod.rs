@@ -10,7 +10,7 @@
 //! |---|---|
 //! | 9 | [`admin`], [`election`], [`job`], [`multi`], [`redlock`], [`value`] |
 //! | 8 | [`acquire`](mod@acquire) |
-//! | 7 | [`release`] |
+//! | 7 | [`release`], [`work_loop`] |
 //! | 6 | [`state`], whose [`Engine`] owns the state of the levels below |
 //! | 5 | [`incident`] |
 //! | 4 | [`hold`] |
@@ -37,6 +37,7 @@ mod stall;
 mod state;
 pub(crate) mod value;
 mod wait;
+mod work_loop;
 
 pub(crate) use acquire::call::acquire;
 pub(crate) use acquire::existing_hold::{adopt, downgrade, extend};
@@ -54,16 +55,16 @@ pub(crate) use hold::lease_set::LeaseSet;
 pub(crate) use hold::scope::Holds;
 pub(crate) use hold::{Hold, Until};
 pub(crate) use job::recorder::Recorder;
-pub(crate) use job::warnings::report_failure;
 #[cfg(feature = "blocking")]
 pub(crate) use release::close::flush_releases;
 pub(crate) use release::close::{LiveHolds, close};
 pub(crate) use release::hand_off::add_permits;
 pub(crate) use release::owned_hold::OwnedHold;
 pub(crate) use spec::kind::Kind;
-pub(crate) use spec::request::{AcquireRequest, MIN_REQUEST_TIME, WaitLimit};
+pub(crate) use spec::request::{AcquireRequest, DEFAULT_OUTAGE, MIN_REQUEST_TIME, WaitLimit};
 pub(crate) use spec::value::{Ending, ValueSettings};
 pub(crate) use state::{Engine, EngineConfig};
 pub(crate) use wait::subscriptions::Subscriptions;
+pub(crate) use work_loop::WorkLoop;
 
 pub(crate) use crate::telemetry::MetricLabel;

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::time::SystemTime;
 
 use super::guard::MutexGuard;
-use crate::engine::job::Started;
-use crate::engine::{Engine, Recorder, report_failure};
+use crate::engine::job::{JobLoop, Started};
+use crate::engine::{Engine, Recorder};
 use crate::error::Result;
 use crate::model::job_status::{JobRun, RunOutcome};
 use crate::model::period::Period;
@@ -76,11 +76,9 @@ impl ActiveRun {
         self.recorder.set_outcome(outcome);
     }
 
-    /// Logs the outcome if it is a failure.
-    pub(crate) fn report_failure(&self, job: &str) {
-        if let Some(outcome) = self.recorder.pending_outcome() {
-            report_failure(job, &outcome);
-        }
+    /// Logs the outcome if it is a failure, and lets `job_loop` remember a success.
+    pub(crate) fn end_in(&self, job_loop: &JobLoop) {
+        job_loop.on_own_run(&self.recorder, &self.engine);
     }
 }
 

@@ -16,9 +16,7 @@ use super::setters::setters;
 use super::status::Status;
 use crate::engine::shallow;
 use crate::engine::succession::EndedTerms;
-use crate::engine::{
-    AcquireRequest, Engine, Kind, Stop, WaitLimit, admin, election, report_failure,
-};
+use crate::engine::{AcquireRequest, Engine, Kind, Stop, WaitLimit, WorkLoop, admin, election};
 use crate::error::{Error, Result};
 use crate::model::LockKind;
 use crate::model::leader::{Leader, check_value};
@@ -133,14 +131,14 @@ impl Election {
         shutdown: impl Future,
         work: impl AsyncFn(Leadership) -> R + Clone,
     ) -> Result<()> {
-        let stop = Stop::default();
-        let mut shutdown = pin!(shutdown.fuse());
+        let work_loop = self.start_loop(Stop::default());
+        let (stop, mut shutdown) = (&work_loop.stop, pin!(shutdown.fuse()));
         loop {
-            let campaign = pin!(shallow(self.campaign_before(value, &stop)));
+            let campaign = pin!(shallow(self.campaign_before_stop(value, &work_loop)));
             let Some(guard) = stop.follow(shutdown.as_mut(), campaign).await? else {
                 return Ok(());
             };
-            let mut term = Box::pin(lead(guard, work.clone()));
+            let mut term = Box::pin(lead(&work_loop, guard, work.clone()));
             stop.follow(shutdown.as_mut(), term.as_mut()).await;
         }
     }
@@ -159,9 +157,11 @@ impl Election {
     /// # Errors
     ///
     /// Returns the errors of [`campaign`](Self::campaign) that are not
-    /// [retryable](Error::is_retryable), except for a rejection of credentials that have worked and
-    /// can change. An unconfirmed resignation is not an error: the client finishes it in the
-    /// background.
+    /// [retryable](Error::is_retryable), and logs them as `loop_failed`. Once the loop has worked,
+    /// it [outlasts a rejection](crate::manual::jobs#when-a-loop-ends) of its password or
+    /// permissions for 30 s, and one of credentials that can change without a limit.
+    ///
+    /// An unconfirmed resignation is not an error: the client finishes it in the background.
     ///
     /// # Cancel safety
     ///
@@ -185,8 +185,9 @@ impl Election {
         value: &str,
         work: impl AsyncFnOnce(Leadership) -> T + Clone,
     ) -> Result<T> {
+        let work_loop = self.start_loop(Stop::default());
         loop {
-            let guard = shallow(self.campaign_through_outages(value)).await?;
+            let guard = shallow(self.campaign_through_outages(value, &work_loop)).await?;
             let (lease, work) = (guard.lease(), work.clone());
             if let Ok(output) = lease.while_held(work(guard.leadership.clone())).await
                 && !matches!(shallow(guard.resign()).await, Err(Error::Lost(_)))
@@ -294,8 +295,10 @@ impl Election {
 
         /// Stops renewal once a term has lasted for `longest`, so that it ends within one more TTL.
         ///
-        /// This limits how long a leader that hangs keeps the others waiting. [`run`](Self::run)
-        /// then campaigns again, behind any waiting candidate. By default there is no limit.
+        /// This ends the term of a healthy leader too, which counts as a lost lock.
+        /// [`run`](Self::run) then campaigns again, behind any waiting candidate. To replace only a
+        /// leader that hangs, give each step of its work a
+        /// [timeout](crate::manual::leader_election#a-leader-that-hangs). By default there is no limit.
         pub fn max_hold(..);
 
         /// Sets the outage timeout: how long [`campaign`](Self::campaign) retries while the store
@@ -344,28 +347,37 @@ impl Election {
         admin::force_unlock(&self.options.engine, Kind::Mutex, &self.options.key()?).await
     }
 
-    /// Campaigns until this candidate is elected, or an error is not retryable.
-    pub(crate) async fn campaign_through_outages(&self, value: &str) -> Result<LeaderGuard> {
+    pub(crate) fn start_loop(&self, stop: Stop) -> WorkLoop {
+        WorkLoop::new(&self.options.engine, self.name(), stop)
+    }
+
+    /// Campaigns until this candidate is elected, or an error ends `work_loop`.
+    pub(crate) async fn campaign_through_outages(
+        &self,
+        value: &str,
+        work_loop: &WorkLoop,
+    ) -> Result<LeaderGuard> {
         let (engine, limit) = (&self.options.engine, self.options.unbounded_wait());
-        let request = self.request(value)?;
-        let won =
-            election::campaign_through_outages(engine, &self.ended_terms, &request, value, limit)
-                .await?;
+        let request = work_loop.watch(work_loop.report(self.request(value))?);
+        let terms = &self.ended_terms;
+        let campaign =
+            election::campaign_through_outages(work_loop, engine, terms, &request, value, limit);
+        let won = work_loop.report(campaign.await)?;
         won.map(LeaderGuard::new).ok_or(WAIT_ENDED)
     }
 
-    /// Campaigns for a loop, and returns `None` after a `stop`.
-    pub(crate) async fn campaign_before(
+    /// Campaigns for a loop, and returns `None` once that must stop.
+    pub(crate) async fn campaign_before_stop(
         &self,
         value: &str,
-        stop: &Stop,
+        work_loop: &WorkLoop,
     ) -> Result<Option<LeaderGuard>> {
         let guard = tokio::select! {
             biased;
-            () = stop.requested() => return Ok(None),
-            guard = self.campaign_through_outages(value) => guard?,
+            () = work_loop.stop.requested() => return Ok(None),
+            guard = self.campaign_through_outages(value, work_loop) => guard?,
         };
-        guard.owned.hold().set_stop(stop);
+        guard.owned.hold().set_stop(&work_loop.stop);
         Ok(Some(guard))
     }
 
@@ -390,14 +402,18 @@ impl Election {
 }
 
 /// Runs `work` for one term.
-async fn lead<R: WorkResult>(guard: LeaderGuard, work: impl AsyncFnOnce(Leadership) -> R) {
+async fn lead<R: WorkResult>(
+    work_loop: &WorkLoop,
+    guard: LeaderGuard,
+    work: impl AsyncFnOnce(Leadership) -> R,
+) {
     let (lease, leadership) = (guard.lease(), guard.leadership.clone());
     let scoped = {
         let call = pin!(async { outcome_of(&work(leadership).await) });
         lease.until_ended(call, catch).await
     };
     if let Ok(outcome) = scoped.into_result() {
-        report_failure(guard.name(), &outcome);
+        work_loop.on_outcome(&outcome);
     }
     shallow(Stop::catch_up()).await;
     shallow(guard.step_down()).await;

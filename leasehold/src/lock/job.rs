@@ -15,9 +15,9 @@ use super::options::{LockOptions, WAIT_ENDED};
 use super::outcome::WorkOutcome;
 use super::repeated_work::{WorkResult, catch, outcome_of};
 use super::setters::setters;
-use crate::engine::job::{self, Reported, Skipped};
+use crate::engine::job::{self, JobLoop, Reported, Skipped};
 use crate::engine::shallow;
-use crate::engine::{Engine, Kind, Stop, admin};
+use crate::engine::{Engine, Kind, Stop, WorkLoop, admin};
 use crate::error::{Error, Result};
 use crate::model::job_plan::{Plan, Rules};
 use crate::model::job_status::{JobStatus, RunOutcome};
@@ -216,14 +216,14 @@ impl Job {
         shutdown: impl Future,
         work: impl AsyncFn(Period, Lease) -> R + Clone,
     ) -> Result<()> {
-        let stop = Stop::default();
-        let mut shutdown = pin!(shutdown.fuse());
+        let job_loop = self.start_loop(Stop::default());
+        let (stop, mut shutdown) = (&job_loop.work_loop.stop, pin!(shutdown.fuse()));
         loop {
-            let start = pin!(shallow(self.start_before(&stop)));
+            let start = pin!(shallow(self.start_before_stop(&job_loop)));
             let Some(started) = stop.follow(shutdown.as_mut(), start).await? else {
                 return Ok(());
             };
-            let mut run = Box::pin(self.run_in_loop(started, work.clone(), outcome_of));
+            let mut run = Box::pin(run_in_loop(&job_loop, started, work.clone(), outcome_of));
             stop.follow(shutdown.as_mut(), run.as_mut()).await;
         }
     }
@@ -458,14 +458,17 @@ impl Job {
     ///   finished; [`try_run`](Self::try_run) tells the two apart.
     /// - [`Error::Closed`] if the client is closed.
     /// - [`Error::Config`] if the name, the period or a setting is invalid.
-    /// - Any other error that is not [retryable](Error::is_retryable), except for a rejection of
-    ///   credentials that have worked and can change.
+    /// - Any other error that is not [retryable](Error::is_retryable). Once the wait has worked, it
+    ///   [outlasts a rejection](crate::manual::jobs#when-a-loop-ends) of its password or permissions
+    ///   for 30 s, and one of credentials that can change without a limit.
+    ///
+    /// Any error but the first two is also logged as `loop_failed`.
     ///
     /// # Cancel safety
     ///
     /// Same as [`try_run`](Self::try_run).
     pub async fn run_next<T>(&self, work: impl AsyncFnOnce(Period, Lease) -> T) -> Result<T> {
-        let (run, guard) = self.start_next().await?;
+        let (run, guard) = self.start_next(&self.start_loop(Stop::default())).await?;
         guard.scope(|lease| call(&run, lease, work)).await
     }
 
@@ -486,9 +489,13 @@ impl Job {
         &self,
         mut work: impl AsyncFnMut(Period, Lease),
     ) -> Result<Infallible> {
+        let job_loop = self.start_loop(Stop::default());
         loop {
-            let started = self.start_next().await?;
-            Box::pin(self.run_in_loop(started, &mut work, |()| RunOutcome::Finished)).await;
+            let started = self.start_next(&job_loop).await?;
+            Box::pin(run_in_loop(&job_loop, started, &mut work, |()| {
+                RunOutcome::Finished
+            }))
+            .await;
         }
     }
 
@@ -529,6 +536,10 @@ impl Job {
     /// A run in progress keeps its mutex, and its outcome is not recorded. A caller that is waiting
     /// notices the reset within a minute. [`start_within`](Self::start_within) still applies, and a
     /// value under the job's name is kept.
+    ///
+    /// On Redis, a loop that reconnects before it has noticed the reset
+    /// [restores the claim](crate::manual::jobs#a-restart-of-redis) of a successful run. Repeat the
+    /// reset then.
     ///
     /// Use this when you retire a job, or if a wrong clock or period has put the claim far into the
     /// future.
@@ -574,42 +585,25 @@ impl Job {
         Ok(started.map(activate).map_err(JobOutcome::of_skipped))
     }
 
-    pub(crate) async fn start_before(
+    pub(crate) fn start_loop(&self, stop: Stop) -> JobLoop {
+        let work_loop = WorkLoop::new(&self.options.engine, self.name(), stop);
+        JobLoop::new(work_loop)
+    }
+
+    /// Waits until `job_loop` has claimed a period, or returns `None` once it must stop.
+    pub(crate) async fn start_before_stop(
         &self,
-        stop: &Stop,
+        job_loop: &JobLoop,
     ) -> Result<Option<(ActiveRun, MutexGuard)>> {
-        let started = self.validate()?.start_next(stop).await?;
+        let work_loop = &job_loop.work_loop;
+        let job = work_loop.report(self.validate())?;
+        let started = work_loop.report(job.start_next(job_loop).await)?;
         Ok(started.map(|started| ActiveRun::new(&self.options.engine, started)))
     }
 
-    pub(crate) async fn start_next(&self) -> Result<(ActiveRun, MutexGuard)> {
-        let started = shallow(self.start_before(&Stop::default())).await?;
+    pub(crate) async fn start_next(&self, job_loop: &JobLoop) -> Result<(ActiveRun, MutexGuard)> {
+        let started = shallow(self.start_before_stop(job_loop)).await?;
         started.ok_or(WAIT_ENDED)
-    }
-
-    async fn run_in_loop<R>(
-        &self,
-        (run, guard): (ActiveRun, MutexGuard),
-        work: impl AsyncFnOnce(Period, Lease) -> R,
-        outcome_of: fn(&R) -> RunOutcome,
-    ) {
-        let lease = guard.lease();
-        let scoped = {
-            let call = pin!(async { outcome_of(&work(run.period(), lease.clone()).await) });
-            lease.until_ended(call, catch).await
-        };
-        match scoped.outcome {
-            WorkOutcome::Completed(outcome) | WorkOutcome::CompletedButLost(outcome, _) => {
-                run.set_outcome(outcome);
-            }
-            WorkOutcome::Canceled(_) => return,
-        }
-        shallow(Stop::catch_up()).await;
-        if lease.is_held() {
-            run.report_failure(self.name());
-            // A loss has been logged and recorded.
-            let _ = guard.release().await;
-        }
     }
 
     fn validate(&self) -> Result<job::Job<'_>> {
@@ -627,6 +621,7 @@ impl Job {
             engine: &self.options.engine,
             mutex: self.options.long_lived_request()?,
             reported: &self.reported,
+            job_loop: None,
             rules: Rules {
                 schedule: Schedule::new(self.periods.clone(), self.offset)?,
                 attempts: self.attempts,
@@ -635,6 +630,31 @@ impl Job {
                 start_within: millis(self.start_within),
             },
         })
+    }
+}
+
+async fn run_in_loop<R>(
+    job_loop: &JobLoop,
+    (run, guard): (ActiveRun, MutexGuard),
+    work: impl AsyncFnOnce(Period, Lease) -> R,
+    outcome_of: fn(&R) -> RunOutcome,
+) {
+    let lease = guard.lease();
+    let scoped = {
+        let call = pin!(async { outcome_of(&work(run.period(), lease.clone()).await) });
+        lease.until_ended(call, catch).await
+    };
+    match scoped.outcome {
+        WorkOutcome::Completed(outcome) | WorkOutcome::CompletedButLost(outcome, _) => {
+            run.set_outcome(outcome);
+        }
+        WorkOutcome::Canceled(_) => return,
+    }
+    shallow(Stop::catch_up()).await;
+    if lease.is_held() {
+        run.end_in(job_loop);
+        // A loss has been logged and recorded.
+        let _ = guard.release().await;
     }
 }
 

@@ -68,7 +68,7 @@ impl LockOptions {
             name,
             max_hold: None,
             min_hold: Duration::ZERO,
-            outage: Duration::from_secs(30),
+            outage: engine::DEFAULT_OUTAGE,
             polling: None,
             waiter_ttl: Duration::from_secs(5),
             prefer_writers: false,

@@ -96,6 +96,27 @@ impl<'a> Planner<'a> {
         self.record.last.as_ref().filter(|run| run.period != period)
     }
 
+    /// Returns the run that has completed the claimed period, if that period has not ended.
+    pub(crate) fn successful_run(&self) -> Option<&JobRun> {
+        self.record.last.as_ref().filter(|run| {
+            run.outcome.as_ref().is_some_and(RunOutcome::is_success)
+                && run.period.end == self.stored_claim
+                && self.progress.now < run.period.end
+        })
+    }
+
+    /// Returns `true` if the store could let the period of the successful `run` run again.
+    pub(crate) fn lacks_success_of(&self, run: &JobRun) -> bool {
+        self.stored_claim < run.period.end
+            || (self.stored_claim == run.period.end && self.follow_last_run().is_some())
+    }
+
+    /// Returns `true` if the store has the start of `run`, but not its end.
+    pub(crate) fn lacks_only_outcome_of(&self, run: &JobRun) -> bool {
+        let is_start = |last: &JobRun| last.started == run.started && last.ended.is_none();
+        self.record.last.as_ref().is_some_and(is_start)
+    }
+
     /// Returns the run that `host` must start now, if any.
     pub(crate) fn due_run(&self, host: String) -> Option<JobRun> {
         let (attempt, period, local) = match (self.plan(), &self.record.last) {

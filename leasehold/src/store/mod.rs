@@ -105,6 +105,18 @@ impl Store {
         }
     }
 
+    /// Returns `true` if the Redis connection for `name` is newer than `time`, or closed. Its server
+    /// may then have restarted or been replaced.
+    pub(crate) fn has_reconnected_since(&self, name: &Name, time: Timestamp) -> bool {
+        match self {
+            Self::Memory(_) | Self::Local(_) => false,
+            Self::Redis(store) => {
+                let connected_at = store.get().ok().and_then(|store| store.connected_at(name));
+                connected_at.is_none_or(|connected_at| connected_at > time)
+            }
+        }
+    }
+
     /// Returns `true` if a request has been executed when [`Store::submit`] returns.
     pub(crate) fn executes_at_once(&self) -> bool {
         matches!(self, Self::Memory(_)) && self.is_connected()

@@ -62,6 +62,14 @@ label! {
 }
 
 label! {
+    /// What has ended the loop of a job or an election.
+    LoopFailure {
+        Error = "error",
+        Panic = "panic",
+    }
+}
+
+label! {
     /// How a release ended.
     ReleaseOutcome {
         Freed = "freed",

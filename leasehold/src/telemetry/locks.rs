@@ -11,11 +11,11 @@ use tracing::field::Empty;
 use tracing::{Span, debug_span};
 
 use super::labels::{
-    AcquireOutcome, CONFIG_TARGET, LossLabel, MetricLabel, ReleaseOutcome, ReleasedBy, TARGET,
-    WakeCause, event, loss_cause,
+    AcquireOutcome, CONFIG_TARGET, LoopFailure, LossLabel, MetricLabel, ReleaseOutcome, ReleasedBy,
+    TARGET, WakeCause, event, loss_cause,
 };
 use super::metrics::{
-    MAX_LABEL_VALUES, Metrics, Presence, VoteCounters, count_job_runs, set_job_times,
+    MAX_LABEL_VALUES, Metrics, Presence, VoteCounters, count_job_runs, loop_failures, set_job_times,
 };
 use super::recorder::HAS_METRICS;
 use super::relay::{emit, relay};
@@ -259,6 +259,28 @@ impl Telemetry {
     pub(crate) fn job_ended(&self, name: &Name, outcome: &RunOutcome) {
         let (store, label, outcome) = (self.store, self.label(name).to_owned(), outcome.as_str());
         relay(move || count_job_runs(store, &label, outcome, 1));
+    }
+
+    /// Registers a loop's counters at zero. An invalid `name` is `None`.
+    pub(crate) fn loop_started(&self, name: Option<&Name>) {
+        let label = name.map_or("", |name| self.label(name));
+        for reason in LoopFailure::ALL {
+            loop_failures(self.store, label, reason).increment(0);
+        }
+    }
+
+    pub(crate) fn loop_failed(&self, name: Option<&Name>, reason: LoopFailure, error: &str) {
+        let label = name.map_or("", |name| self.label(name));
+        loop_failures(self.store, label, reason).increment(1);
+        event!(
+            error,
+            loop_failed,
+            lock = name.map_or("", Name::as_str),
+            store = self.store,
+            reason = reason.as_str(),
+            error,
+            "the loop of this job or election has ended, and no longer runs its work"
+        );
     }
 
     /// Exports when a job last succeeded, when it is overdue, and when it was seen to have failed,

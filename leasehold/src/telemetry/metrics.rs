@@ -3,7 +3,9 @@
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use super::labels::{AcquireOutcome, Age, LossLabel, MetricLabel, VoteLabel, WakeCause};
+use super::labels::{
+    AcquireOutcome, Age, LoopFailure, LossLabel, MetricLabel, VoteLabel, WakeCause,
+};
 use super::recorder::{Counter, Gauge, HAS_METRICS, Histogram, Unit};
 use super::relay::relay;
 use crate::error::Answer;
@@ -24,6 +26,7 @@ const JOB_RUNS: &str = "leasehold_job_runs_total";
 const JOB_SUCCESS: &str = "leasehold_job_last_success_timestamp_seconds";
 const JOB_OVERDUE: &str = "leasehold_job_overdue_timestamp_seconds";
 const JOB_FAILURE: &str = "leasehold_job_failure_seen_timestamp_seconds";
+const LOOP_FAILURES: &str = "leasehold_loop_failures_total";
 const HOLD_TIME: &str = "leasehold_hold_seconds";
 
 /// Limits the series of a client that has a job, an election or a label per tenant.
@@ -192,6 +195,15 @@ pub(super) fn count_job_runs(store: &'static str, lock: &str, outcome: &'static 
     .increment(runs);
 }
 
+pub(super) fn loop_failures(store: &'static str, lock: &str, reason: LoopFailure) -> Counter {
+    let labels = [
+        ("store", store),
+        ("lock", lock),
+        ("reason", reason.as_str()),
+    ];
+    Counter::new(LOOP_FAILURES, &labels)
+}
+
 pub(super) fn set_job_times(store: &'static str, lock: &str, times: [Option<u64>; 3]) {
     for (name, time) in [JOB_SUCCESS, JOB_OVERDUE, JOB_FAILURE]
         .into_iter()
@@ -337,6 +349,11 @@ fn describe() {
         JOB_FAILURE,
         Unit::Seconds,
         "Unix time at which a job's latest run was last seen to have failed",
+    );
+    Counter::describe(
+        LOOP_FAILURES,
+        Unit::Count,
+        "Loops of jobs and elections that an error or a panic has ended",
     );
     Histogram::describe(HOLD_TIME, Unit::Seconds, "Time for which locks were held");
     Gauge::describe(

@@ -16,7 +16,9 @@ pub(crate) use ages::{AgeGauges, Ages};
 pub(crate) use connections::{
     ConnectionKind, config_warning, failover_grace, job_abandoned, sentinel_lost, unresponsive,
 };
-pub(crate) use labels::{AcquireOutcome, Age, MetricLabel, ReleaseOutcome, ReleasedBy, WakeCause};
+pub(crate) use labels::{
+    AcquireOutcome, Age, LoopFailure, MetricLabel, ReleaseOutcome, ReleasedBy, WakeCause,
+};
 pub(crate) use locks::{HolderInfo, RenewSpan, Telemetry, in_span};
 pub(crate) use metrics::{Presence, VoteCounters};
 pub(crate) use recorder::HAS_METRICS;

@@ -7,6 +7,7 @@ mod denied_wait;
 mod deployments;
 mod fault_points;
 mod grace;
+mod loops;
 mod master;
 mod memory;
 mod multi_locks;

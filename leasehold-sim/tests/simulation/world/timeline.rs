@@ -89,7 +89,7 @@ fn words(bytes: &[u8]) -> String {
     words
 }
 
-/// Counts the warnings of all clients that contain `text`.
+/// Counts the warnings and errors of all clients that contain `text`.
 pub(crate) fn count_warnings(text: &str) -> usize {
     WARNINGS.with_borrow(|warnings| warnings.iter().filter(|line| line.contains(text)).count())
 }
@@ -119,7 +119,7 @@ impl Subscriber for LibraryLog {
             let (hold, _) = rest.split_once('"').unwrap();
             LOSSES.with_borrow_mut(|losses| losses.insert(hold.to_owned(), peek()));
         }
-        if *event.metadata().level() == Level::WARN {
+        if *event.metadata().level() <= Level::WARN {
             WARNINGS.with_borrow_mut(|warnings| warnings.push(fields));
         }
     }

@@ -5,6 +5,7 @@
 mod compat;
 mod incidents;
 mod jobs;
+mod loops;
 mod manual;
 mod mistakes;
 mod names;
@@ -64,6 +65,8 @@ async fn lead_and_run_a_job(client: &Client) {
         .run_next(async |_, _| ())
         .await
         .unwrap();
+    let invalid = client.job("j", TTL).attempts(0);
+    invalid.run_next(async |_, _| ()).await.unwrap_err();
 }
 
 /// Triggers every span, event and metric that the manual lists.

@@ -168,6 +168,7 @@ impl Acquisition<'_> {
 
     fn on_busy(&mut self, reply: Acquired, sent_at: Timestamp) -> Phase {
         self.seen = Seen::Busy;
+        self.request.on_told_to_wait();
         self.budget.end_outage();
         self.stall_threshold = STALL_TIME;
         let may_wait = self.budget.may_wait(self.now());
@@ -250,6 +251,7 @@ impl Acquisition<'_> {
     fn on_failure(&mut self, sent_at: Timestamp, deadline: Timestamp, error: Error) -> Phase {
         self.give_up_uncounted_grant(&error);
         if error.grace_remaining().is_some() {
+            self.request.on_told_to_wait();
             self.position.on_reply(sent_at);
         } else if let Some(waiter) = &self.position.waiter {
             waiter.on_failure(error.clone(), sent_at);

@@ -31,6 +31,9 @@ impl Acquisition<'_> {
                 is_admitted = shared.telemetry.waiting(name, label, admitted) => is_admitted,
             }
         };
+        if self.request.replies.is_some() && waiter.has_seen_busy_since(self.budget.started) {
+            self.request.on_told_to_wait();
+        }
         match is_admitted {
             Ok(true) => Phase::Ready,
             Ok(false) => self.on_timeout(),

@@ -19,6 +19,7 @@ use crate::engine::spec::request::{AcquireRequest, WaitLimit};
 use crate::engine::stall::Patience;
 use crate::engine::stall::call::Preemptible;
 use crate::engine::state::Engine;
+use crate::engine::work_loop::WorkLoop;
 use crate::error::{Error, Result};
 use crate::model::lease::LossReason;
 use crate::model::{Timestamp, Token};
@@ -91,8 +92,9 @@ pub(crate) async fn campaign(
     }
 }
 
-/// Like [`campaign`], but starts over after every error from which the client may recover.
+/// Like [`campaign`], but starts over after every error that `work_loop` outlasts.
 pub(crate) async fn campaign_through_outages(
+    work_loop: &WorkLoop,
     engine: &Arc<Engine>,
     terms: &Arc<EndedTerms>,
     request: &AcquireRequest,
@@ -103,7 +105,7 @@ pub(crate) async fn campaign_through_outages(
     let mut retry = Retry::default();
     loop {
         match campaign(engine, terms, request, value, limit).await {
-            Err(error) if engine.shared.store.may_recover_from(&error) => {
+            Err(error) if work_loop.outlasts(&error) => {
                 let lock = request.name.as_str();
                 warn_once!(
                     engine.shared,
@@ -114,7 +116,7 @@ pub(crate) async fn campaign_through_outages(
                 );
                 retry.back_off(clock, Timestamp::NEVER, error)?.await;
             }
-            result => return result,
+            result => return result.inspect(|_| work_loop.on_reply()),
         }
     }
 }

@@ -10,26 +10,26 @@
 //! A caller that is not polled for one TTL during steps 3 or 4 gives up the mutex, and starts over.
 
 mod claim;
+mod job_loop;
 pub(super) mod recorder;
 mod report;
-pub(super) mod warnings;
 
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
 use self::claim::{PendingClaim, interrupt_on_release};
+pub(crate) use self::job_loop::JobLoop;
 use self::recorder::Recorder;
 pub(crate) use self::report::Reported;
 use self::report::Reporter;
 use super::acquire::call::acquire;
 use super::context::repeats::warn_once;
-use super::context::stop::Stop;
 use super::hold::Hold;
 use super::hold::client_record::host_name;
 use super::release::owned_hold::OwnedHold;
 use super::send::budget::Budget;
-use super::spec::request::{AcquireRequest, WaitLimit};
+use super::spec::request::{AcquireRequest, DEFAULT_OUTAGE, WaitLimit};
 use super::state::Engine;
 use crate::error::{Error, Refusal, Result};
 use crate::model::Timestamp;
@@ -48,7 +48,7 @@ const RETRY_DELAY: Duration = Duration::from_millis(250);
 const NON_RETRYABLE_DELAY: Duration = Duration::from_secs(1);
 /// The wait for the mutex of a caller without a deadline. It logs an outage after this time.
 const UNBOUNDED: WaitLimit = WaitLimit::Unbounded {
-    outage: Duration::from_secs(30),
+    outage: DEFAULT_OUTAGE,
 };
 
 /// A caller whose wait is over still retries its requests, so that a reconnect skips no run.
@@ -70,6 +70,8 @@ pub(crate) struct Job<'a> {
     pub(crate) mutex: AcquireRequest,
     pub(crate) rules: Rules,
     pub(crate) reported: &'a Reported,
+    /// `None` for a call with a time limit.
+    pub(crate) job_loop: Option<&'a JobLoop>,
 }
 
 /// A run that holds the mutex, and has claimed its period.
@@ -120,7 +122,7 @@ impl Skipped {
     }
 }
 
-impl Job<'_> {
+impl<'a> Job<'a> {
     /// Claims the current period. Waits up to `wait` for the store and the mutex.
     pub(crate) async fn try_start(
         &self,
@@ -205,19 +207,25 @@ impl Job<'_> {
         }
     }
 
-    /// Waits until this caller has claimed a period, or returns `None` after a `stop`.
-    pub(crate) async fn start_next(&self, stop: &Stop) -> Result<Option<Started>> {
-        let shared = &self.engine.shared;
+    /// Waits until this caller has claimed a period, or returns `None` once its loop must stop.
+    pub(crate) async fn start_next(mut self, job_loop: &'a JobLoop) -> Result<Option<Started>> {
+        let (shared, work_loop) = (&self.engine.shared, &job_loop.work_loop);
+        let stop = &work_loop.stop;
+        self.mutex = work_loop.watch(self.mutex);
+        self.job_loop = Some(job_loop);
         shared.telemetry.job_scheduled(&self.mutex.name);
         loop {
             let due = tokio::select! {
                 biased;
                 () = stop.requested() => return Ok(None),
-                due = self.wait_until_due() => due?,
+                due = self.wait_until_due(job_loop) => due?,
             };
             due.hold.hold().set_stop(stop);
             match stop.limit(shared, self.start(due, UNBOUNDED)).await {
-                Ok(Some(started)) => return Ok(Some(started)),
+                Ok(Some(started)) => {
+                    work_loop.on_reply();
+                    return Ok(Some(started));
+                }
                 Ok(None) => {}
                 Err(error) if stop.is_requested() && error.is_retryable() => return Ok(None),
                 Err(error) => self.back_off(error).await?,
@@ -225,17 +233,23 @@ impl Job<'_> {
         }
     }
 
-    async fn wait_until_due(&self) -> Result<Due> {
+    async fn wait_until_due(&self, job_loop: &JobLoop) -> Result<Due> {
         let mut reported = None;
         loop {
+            let mut reconnects = self.engine.subscriptions.reconnects();
             let due = async {
-                let planner = self.read(UNBOUNDED).await?;
+                let mut planner = self.read(UNBOUNDED).await?;
+                while job_loop.lost_success().is_some() {
+                    Box::pin(self.restore_success(job_loop)).await?;
+                    planner = self.read(UNBOUNDED).await?;
+                }
                 self.report().abandoned_run(planner.record.last.as_ref());
                 self.acquire_if_due(&planner, UNBOUNDED, None).await
             };
             match due.await {
                 Ok(Ok(due)) => return Ok(due),
                 Ok(Err(skipped)) => {
+                    job_loop.work_loop.on_reply();
                     let state = Some((skipped.first_run, skipped.next));
                     if std::mem::replace(&mut reported, state) != state {
                         self.report().skip(skipped.first_run, skipped.starts_in);
@@ -244,11 +258,44 @@ impl Job<'_> {
                         Plan::RetryIn(delay) => delay,
                         _ => skipped.starts_in,
                     };
-                    self.sleep(delay.min(MAX_SLEEP)).await?;
+                    tokio::select! {
+                        biased;
+                        slept = self.sleep(delay.min(MAX_SLEEP)) => slept?,
+                        Ok(()) = reconnects.changed(), if job_loop.knows_success() => {}
+                    }
                 }
                 Err(error) => self.back_off(error).await?,
             }
         }
+    }
+
+    /// Stores the claim and the run that the store has lost, unless another replica is quicker.
+    async fn restore_success(&self, job_loop: &JobLoop) -> Result<()> {
+        let Some((owned, planner)) = self.acquire_and_read(UNBOUNDED).await? else {
+            return Ok(());
+        };
+        let hold = Arc::clone(owned.hold());
+        let restore = async {
+            let Some(run) = job_loop.lost_success() else {
+                return Ok(());
+            };
+            let sent_at = self.engine.shared.clock.now();
+            let is_first = planner.progress.claimed_until < run.period.end;
+            if self.claim(&hold, &run, is_first, UNBOUNDED).await? {
+                // The claim has stored the outcome. This only sets the time of the last success.
+                let success = Update::end_of(hold.name(), hold.id(), &run);
+                let _ = self.engine.execute(success).await;
+            }
+            self.report().restored_claim();
+            job_loop.remember(run, sent_at);
+            Ok(())
+        };
+        let Some((owned, result)) = self.keep_during(owned, restore).await else {
+            return Ok(());
+        };
+        // An unconfirmed release continues in the background.
+        let _ = owned.release().await;
+        result
     }
 
     /// With `wanted`, only that period is due. A later one belongs to the scheduler's next call.
@@ -336,6 +383,16 @@ impl Job<'_> {
     }
 
     async fn read(&self, limit: WaitLimit) -> Result<Planner<'_>> {
+        let shared = &self.engine.shared;
+        let sent_at = shared.clock.now();
+        let planner = self.inspect(limit).await?;
+        if let Some(job_loop) = self.job_loop {
+            job_loop.on_reading(&shared.store, &self.mutex.name, &planner, sent_at);
+        }
+        Ok(planner)
+    }
+
+    async fn inspect(&self, limit: WaitLimit) -> Result<Planner<'_>> {
         let engine = self.engine;
         let name = &self.mutex.name;
         let is_waiting = limit == UNBOUNDED;
@@ -408,19 +465,28 @@ impl Job<'_> {
         limit: WaitLimit,
     ) -> Result<bool> {
         let plain = job::Claim::new(hold.name(), hold.id(), run.period.end);
-        let mut is_recorded = true;
+        let mut record_error = None;
         loop {
             hold.check_not_lost()?;
+            let is_recorded = record_error.is_none();
             let claim = plain.clone().with_run(is_recorded.then_some(run));
             match self.engine.execute(claim).await {
-                Ok(true) => return Ok(is_recorded),
+                Ok(true) => {
+                    if let Some(error) = &record_error {
+                        self.report().missing_record(error);
+                    }
+                    return Ok(is_recorded);
+                }
                 Ok(false) => hold.mark_lost(LossReason::NotInStore),
                 // Only the record counts the attempts, so a retry cannot do without it.
                 Err(error) if is_recorded && is_first && may_be_about_record(&error) => {
-                    self.report().missing_record(&error);
-                    is_recorded = false;
+                    record_error = Some(error);
                 }
-                Err(error) if limit.may_wait() => self.back_off(error).await?,
+                Err(error) if limit.may_wait() => {
+                    // The claim alone is denied too, so the record may not have been the cause.
+                    record_error.take_if(|_| may_be_about_record(&error));
+                    self.back_off(error).await?;
+                }
                 Err(error) => return Err(error),
             }
         }
@@ -437,7 +503,11 @@ impl Job<'_> {
 
     /// Logs `error` and sleeps, or returns it if a later attempt cannot succeed.
     async fn back_off(&self, error: Error) -> Result<()> {
-        if !self.engine.shared.store.may_recover_from(&error) && !matches!(error, Error::Lost(_)) {
+        let may_recover = match self.job_loop {
+            Some(job_loop) => job_loop.work_loop.outlasts(&error),
+            None => self.engine.shared.store.may_recover_from(&error),
+        };
+        if !may_recover && !matches!(error, Error::Lost(_)) {
             return Err(error);
         }
         let lock = self.mutex.name.as_str();

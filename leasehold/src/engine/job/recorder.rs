@@ -28,7 +28,7 @@ pub(crate) struct Recorder {
     hold: Arc<Hold>,
     run: JobRun,
     /// The start of the run on the client's clock.
-    started_at: Timestamp,
+    pub(super) started_at: Timestamp,
     has_attempts_left: bool,
     /// The store has accepted the record of the start. Otherwise only the metrics get the outcome.
     is_stored: bool,
@@ -70,13 +70,22 @@ impl Recorder {
     }
 
     /// Returns the outcome that the store has yet to confirm.
-    pub(crate) fn pending_outcome(&self) -> Option<RunOutcome> {
+    pub(super) fn pending_outcome(&self) -> Option<RunOutcome> {
         let reported = match &*self.state.lock() {
             State::Running(reported) => reported.clone(),
             State::Ended(run) => return run.outcome.clone(),
             State::Settled => return None,
         };
         Some(final_outcome(reported, &self.hold))
+    }
+
+    /// Returns the run as it is recorded if it ends `now`.
+    pub(super) fn ended_run(&self, outcome: Option<RunOutcome>, now: Timestamp) -> JobRun {
+        JobRun {
+            outcome,
+            ended: Some(self.run.started + millis(now.since(self.started_at))),
+            ..self.run.clone()
+        }
     }
 
     /// Returns `true` if the outcome decides whether another caller runs the period again.
@@ -229,11 +238,7 @@ impl Recorder {
         let now = shared.clock.now();
         let mut state = self.state.lock();
         let run = match &*state {
-            State::Running(_) => JobRun {
-                outcome,
-                ended: Some(self.run.started + millis(now.since(self.started_at))),
-                ..self.run.clone()
-            },
+            State::Running(_) => self.ended_run(outcome, now),
             State::Ended(run) => run.clone(),
             State::Settled => return Response::ready(()),
         };

@@ -173,19 +173,19 @@ impl Reporter<'_> {
 
     /// Warns of a damaged record. A missing permission matters only to a caller that wants retries.
     pub(super) fn missing_record(&self, error: &Error) {
-        let lock = self.name();
+        let name = self.name();
         let key = self.key.runs_key();
         if self.rules.attempts == 1 && matches!(error, Error::Refused(_)) {
             return log!(
                 debug,
                 run_record_denied,
                 "cannot use the job's run record",
-                lock,
+                lock = self.key.as_str(),
                 error
             );
         }
         config_warning(&format!(
-            "job {lock:?} records no outcomes and repeats no run, because it cannot use the key \
+            "job {name:?} records no outcomes and repeats no run, because it cannot use the key \
              {key:?}: {error}"
         ));
     }
@@ -205,6 +205,16 @@ impl Reporter<'_> {
         config_warning(&format!(
             "job {name:?} is not due for {delay}, because {cause}"
         ));
+    }
+
+    pub(super) fn restored_claim(&self) {
+        let lock = self.key.as_str();
+        log!(
+            warn,
+            claim_restored,
+            "the store had lost this period's successful run; restored it, so that it is not repeated",
+            lock
+        );
     }
 
     pub(super) fn canceled_claim(&self) {

@@ -2,5 +2,6 @@
 
 pub(super) mod hold;
 pub(super) mod kind;
+pub(super) mod reply_flag;
 pub(super) mod request;
 pub(super) mod value;

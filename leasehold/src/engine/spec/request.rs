@@ -4,11 +4,14 @@ use std::time::Duration;
 
 use super::hold::HoldSettings;
 use super::kind::Kind;
+use super::reply_flag::ReplyFlag;
 use super::value::ValueSettings;
 use crate::model::{Backoff, HoldId, LeaseTerm, Name, Owner, WaiterTtl};
 
 /// The default time that a request gets for its reply, even if the caller's wait ends earlier.
 pub(crate) const MIN_REQUEST_TIME: Duration = Duration::from_secs(1);
+/// For how long a call without a time limit retries by default while the store is unavailable.
+pub(crate) const DEFAULT_OUTAGE: Duration = Duration::from_secs(30);
 
 /// The validated settings of one acquisition.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -32,6 +35,8 @@ pub(crate) struct AcquireRequest {
     pub(in crate::engine) downgrades: Option<HoldId>,
     /// The caller's read hold, which must exist and does not exclude this write hold.
     pub(in crate::engine) upgrades: Option<HoldId>,
+    /// Set whenever the call learns that it must wait, if a loop makes the call.
+    pub(in crate::engine) replies: Option<ReplyFlag>,
 }
 
 impl AcquireRequest {
@@ -48,6 +53,14 @@ impl AcquireRequest {
             extra_locks: vec![],
             downgrades: None,
             upgrades: None,
+            replies: None,
+        }
+    }
+
+    /// Records that the store has reported the lock as busy, or its master as in a failover grace.
+    pub(in crate::engine) fn on_told_to_wait(&self) {
+        if let Some(replies) = &self.replies {
+            replies.set();
         }
     }
 

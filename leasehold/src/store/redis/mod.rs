@@ -140,6 +140,13 @@ impl RedisStore {
             })
     }
 
+    /// Returns when the open connection to the master of `name` was established.
+    pub(super) fn connected_at(&self, name: &Name) -> Option<Timestamp> {
+        let topology = self.discovery.get()?;
+        let session = topology.try_session(topology.route(|| Some(name.as_str())))?;
+        Some(session.connection.opened_at)
+    }
+
     pub(super) fn is_down(&self, name: &Name) -> bool {
         match self.discovery.get() {
             Some(topology) => topology.is_down(topology.route(|| Some(name.as_str()))),
