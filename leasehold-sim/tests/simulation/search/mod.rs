@@ -11,6 +11,7 @@ mod grace_plan;
 mod journal;
 mod limits;
 mod locks;
+mod loops;
 mod losses;
 mod monitor;
 mod nemesis;
@@ -38,8 +39,9 @@ const DEFAULT_SEEDS: u64 = 30;
 /// One for each turn of the topologies.
 const GRACE_SEEDS: u64 = 8;
 const THREE_NODE_SEEDS: u64 = 3;
-/// The runs with a failover grace are long, so `SEEDS` is divided by this for them.
-const GRACE_COST: u64 = 6;
+const LOOP_SEEDS: u64 = 8;
+/// The runs with a failover grace or with loops are long, so `SEEDS` is divided by this for them.
+const LONG_RUN_COST: u64 = 6;
 /// Every seed that is a multiple of this runs twice. The number of topologies is no factor of it.
 const REPEAT_EVERY: u64 = 7;
 
@@ -76,9 +78,17 @@ fn no_environment_leads_a_client_to_the_wrong_master() {
 }
 
 #[test]
+fn no_loop_ends_silently_or_repeats_a_success() {
+    let simulation = Simulation::new(loops::run);
+    run_seeds(&simulation, LOOP_SEEDS, LONG_RUN_COST, |seed| {
+        format!("{:?}", loops::topology(seed))
+    });
+}
+
+#[test]
 fn no_seed_violates_the_failover_grace() {
     let simulation = Simulation::new(|seed| run::run(grace_plan::new(seed)));
-    run_seeds(&simulation, GRACE_SEEDS, GRACE_COST, |seed| {
+    run_seeds(&simulation, GRACE_SEEDS, LONG_RUN_COST, |seed| {
         format!("{:?}", grace_plan::topology(seed))
     });
 }
@@ -86,7 +96,7 @@ fn no_seed_violates_the_failover_grace() {
 #[test]
 fn no_old_master_of_three_nodes_causes_two_holders() {
     let simulation = Simulation::new(|seed| run::run(grace_plan::with_three_nodes(seed)));
-    run_seeds(&simulation, THREE_NODE_SEEDS, GRACE_COST, |seed| {
+    run_seeds(&simulation, THREE_NODE_SEEDS, LONG_RUN_COST, |seed| {
         format!("{:?}", grace_plan::topology_with_three_nodes(seed))
     });
 }
