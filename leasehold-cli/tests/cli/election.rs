@@ -8,7 +8,7 @@ use leasehold_test::time::eventually_within;
 use leasehold_test::{Port, Server};
 use serde_json::{Value, json};
 
-use crate::support::{Fixture, Process, SHORT_TTL, alive, eventually, kill, stopped};
+use crate::support::{Fixture, Process, SHORT_TTL, alive, children, eventually, kill, stopped};
 
 on_each_store![
     a_standby_takes_over_when_the_leader_is_terminated,
@@ -230,18 +230,20 @@ async fn a_rejection_that_lasts_ends_the_campaign_with_77() {
 
 #[test]
 fn a_command_that_has_exited_is_not_restarted_if_the_supervisor_learns_of_a_loss_first() {
-    let fixture = Fixture::local();
+    let fixture = Fixture::redis();
     let script = "echo $PPID > supervisor; until [ -e finish ]; do sleep 0.02; done";
-    let elect = candidate(&fixture, "a", &[], script);
+    let mut elect = candidate(&fixture, "a", SHORT_TTL, script);
     let (command, _) = wait_for_term(&fixture, "a", 1);
-    let supervisor = fixture.wait_for_file("supervisor");
-    kill("STOP", &supervisor);
-    eventually("the supervisor to stop", || stopped(&supervisor));
+    let monitor = children(&elect.pid()).remove(0);
+    // Each of these processes resumes the later ones.
+    for pid in [elect.pid(), monitor, fixture.wait_for_file("supervisor")] {
+        kill("STOP", &pid);
+        eventually("the process to stop", || stopped(&pid));
+    }
     File::create(fixture.file("finish")).unwrap();
     eventually("the command to exit", || !alive(&command));
-    fixture.exec(&["unlock", "job", "--force"]);
-    fixture.wait_for_text("a.log", "lost the lock");
-    kill("CONT", &supervisor);
+    eventually("the lease to expire", || fixture.is_free("job"));
+    elect.signal("CONT");
     assert_eq!(elect.wait().code, 76);
     assert_eq!(fixture.wait_for_file("a").lines().count(), 1);
 }

@@ -6,6 +6,7 @@
 
 use redis::aio::MultiplexedConnection;
 
+use super::port::CLUSTER_BUS_OFFSET;
 use crate::group::SERVICE;
 use crate::proxy::{Direction, Flow};
 use crate::server::query;
@@ -50,9 +51,17 @@ impl Partition {
         let mut node_proxies = vec![];
         let info: String = query(&mut control, &["INFO", "cluster"]).await;
         if info.contains("cluster_enabled:1") {
-            let port = public_port.to_string();
-            let announce = ["CONFIG", "SET", "cluster-announce-port", &port];
-            query::<()>(&mut control, &announce).await;
+            // The master would otherwise derive both from its hidden port.
+            for (setting, port) in [
+                ("cluster-announce-port", public_port),
+                (
+                    "cluster-announce-bus-port",
+                    public_port + CLUSTER_BUS_OFFSET,
+                ),
+            ] {
+                let announce = ["CONFIG", "SET", setting, &port.to_string()];
+                query::<()>(&mut control, &announce).await;
+            }
             let ports = group.servers.iter().map(Server::port);
             for port in ports.filter(|port| *port != public_port) {
                 node_proxies.push((port, Proxy::start(port).await));

@@ -90,8 +90,9 @@ async fn failed_work_is_reported_with_the_prefix() {
         ran.await.unwrap();
         let led = election.run_until("", second(), async |_| Err::<(), _>("no"));
         led.await.unwrap();
-        let names = capture.traces.values("work_failed", "lock");
-        assert_eq!(names, BTreeSet::from(["app:e", "app:j"].map(String::from)));
+        let events = capture.traces.named("work_failed");
+        let names = BTreeSet::from_iter(events.iter().map(|event| event["lock"].as_str()));
+        assert_eq!(names, ["app:e", "app:j"].into());
     })
     .await;
 }
