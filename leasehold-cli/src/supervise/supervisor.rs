@@ -119,7 +119,6 @@ impl Supervisor<'_> {
             }
             // As in a shell, the children of a command that exited by itself keep running.
             if self.descendants.command.is_none()
-                && self.termination.is_none()
                 && self.drain.poll(&mut self.descendants, self.context)
             {
                 if self.drain.has_started() {

@@ -106,13 +106,13 @@ impl Store {
     }
 
     /// Returns `true` if the Redis connection for `name` is newer than `time`, or closed. Its server
-    /// may then have restarted or been replaced.
-    pub(crate) fn has_reconnected_since(&self, name: &Name, time: Timestamp) -> bool {
+    /// may then have restarted or been replaced. Returns `None` for a store without connections.
+    pub(crate) fn has_reconnected_since(&self, name: &Name, time: Timestamp) -> Option<bool> {
         match self {
-            Self::Memory(_) | Self::Local(_) => false,
+            Self::Memory(_) | Self::Local(_) => None,
             Self::Redis(store) => {
                 let connected_at = store.get().ok().and_then(|store| store.connected_at(name));
-                connected_at.is_none_or(|connected_at| connected_at > time)
+                Some(connected_at.is_none_or(|connected_at| connected_at > time))
             }
         }
     }

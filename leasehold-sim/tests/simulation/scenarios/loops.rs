@@ -160,6 +160,35 @@ fn a_loop_does_not_retry_a_success_whose_outcome_the_store_has_lost() {
 }
 
 #[test]
+fn a_reset_during_a_run_counts_although_the_loop_has_reconnected_earlier_in_that_run() {
+    simulate(async {
+        let (_server, app) = start().await;
+        let runs = start_job(&app, secs(60));
+        sleep(secs(5)).await;
+        wire::cut(Scope::Host(app.host));
+        sleep(secs(30)).await;
+        assert!(app.client.job("j", CENTURY).reset().await.unwrap());
+        sleep(secs(30)).await;
+        assert_eq!((runs(), count_warnings("claim_restored")), (2, 0));
+    });
+}
+
+#[test]
+fn a_loop_whose_claim_is_denied_leaves_the_period_to_another_replica() {
+    simulate(async {
+        let (server, app) = start().await;
+        let other = App::connect(Client::builder(), &server.url()).await;
+        let job = app.client.job("j", secs(10));
+        let work = async move |_, _| set_user(server, &["-set"]).await;
+        (app.host).spawn(async move { job.run_forever(work).await });
+        sleep(secs(11)).await;
+        let (job, started) = (other.client.job("j", secs(10)), now());
+        job.run_next(async |_, _| ()).await.unwrap();
+        assert!(now() - started < secs(1));
+    });
+}
+
+#[test]
 fn a_reset_counts_once_the_loop_has_read_the_job_on_its_new_connection() {
     simulate(async {
         let (_server, app) = start().await;

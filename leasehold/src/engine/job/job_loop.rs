@@ -1,7 +1,8 @@
 //! Remembers that the current period has succeeded, in case the store loses that.
 //!
 //! A reset deletes the claim too. The loop takes a missing claim for lost data only if the client has
-//! reconnected since the store last showed it.
+//! reconnected since the store last showed it. A run whose start is stored without its end was not
+//! reset either. Only Redis has connections, so the loop restores nothing on another store.
 
 use super::recorder::Recorder;
 use crate::engine::state::Engine;
@@ -21,7 +22,7 @@ pub(crate) struct JobLoop {
 /// The successful run of the current period, by any replica.
 struct Success {
     run: JobRun,
-    /// When the latest request was sent that has shown or stored its claim.
+    /// When the latest request was sent that has shown or stored its claim, or renewed its mutex.
     seen_at: Timestamp,
     /// The latest reading lacks it, and no reset explains that.
     is_lost: bool,
@@ -43,7 +44,7 @@ impl JobLoop {
         self.work_loop.on_outcome(&outcome);
         if outcome.is_success() {
             let run = recorder.ended_run(Some(outcome), engine.shared.clock.now());
-            self.remember(run, recorder.started_at);
+            self.remember(run, recorder.confirmed_at());
         }
     }
 
@@ -59,8 +60,9 @@ impl JobLoop {
         let known = success.take();
         *success = match known.filter(|known| planner.progress.now < known.run.period.end) {
             Some(mut known) if planner.lacks_success_of(&known.run) => {
-                known.is_lost = store.has_reconnected_since(name, known.seen_at)
-                    || planner.lacks_only_outcome_of(&known.run);
+                let is_unrecorded = planner.lacks_only_outcome_of(&known.run);
+                known.is_lost = (store.has_reconnected_since(name, known.seen_at))
+                    .is_some_and(|has_reconnected| has_reconnected || is_unrecorded);
                 known.is_lost.then_some(known)
             }
             known => {

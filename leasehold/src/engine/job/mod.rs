@@ -482,11 +482,9 @@ impl<'a> Job<'a> {
                 Err(error) if is_recorded && is_first && may_be_about_record(&error) => {
                     record_error = Some(error);
                 }
-                Err(error) if limit.may_wait() => {
-                    // The claim alone is denied too, so the record may not have been the cause.
-                    record_error.take_if(|_| may_be_about_record(&error));
-                    self.back_off(error).await?;
-                }
+                // A replica with the permission can claim the period while this one backs off.
+                Err(error @ Error::Refused(Refusal::Permission(_))) => return Err(error),
+                Err(error) if limit.may_wait() => self.back_off(error).await?,
                 Err(error) => return Err(error),
             }
         }

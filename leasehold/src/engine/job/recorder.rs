@@ -28,7 +28,7 @@ pub(crate) struct Recorder {
     hold: Arc<Hold>,
     run: JobRun,
     /// The start of the run on the client's clock.
-    pub(super) started_at: Timestamp,
+    started_at: Timestamp,
     has_attempts_left: bool,
     /// The store has accepted the record of the start. Otherwise only the metrics get the outcome.
     is_stored: bool,
@@ -77,6 +77,12 @@ impl Recorder {
             State::Settled => return None,
         };
         Some(final_outcome(reported, &self.hold))
+    }
+
+    /// Returns a time after which the store still had the run's mutex, and so had lost no data.
+    pub(super) fn confirmed_at(&self) -> Timestamp {
+        let ttl = self.hold.term().ttl().as_duration();
+        self.started_at.max(self.hold.deadline().before(ttl))
     }
 
     /// Returns the run as it is recorded if it ends `now`.

@@ -121,7 +121,8 @@ impl SentinelMonitor {
     /// Returns `true` if most reachable sentinels that name the master are in contact with it, and
     /// have heard from it since it began to reject this client.
     ///
-    /// If every sentinel rejects the client too, its credentials are wrong for the whole deployment.
+    /// Also returns `true` if every sentinel rejects the client, because its credentials are then
+    /// wrong for the whole deployment.
     pub(crate) fn confirm_master(&self) -> bool {
         let view = self.state.view.lock();
         let rejects_since = view.node.upgrade().and_then(|node| node.rejects_since());
