@@ -41,7 +41,7 @@ pub(in crate::engine) fn acquire_in_outage<'a>(
     let now = engine.shared.clock.now();
     let started = failing_for.map_or(now, |time| now.before(time));
     let is_open = engine.shared.shutdown.check().is_ok();
-    let timer = is_open.then(|| AcquireTimer::start(&engine.shared, request, started));
+    let timer = is_open.then(|| AcquireTimer::start(&engine.shared, request, now));
     let has_dependents = request.owner.is_some()
         || request.kind.takes_unleased_permits()
         || (limit.may_wait() && request.kind.queues_locally());

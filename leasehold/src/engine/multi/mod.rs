@@ -89,7 +89,7 @@ impl Member {
         let is_simple =
             request.kind == Kind::Mutex && !request.settings.fenced && request.owner.is_none();
         is_simple.then(|| GroupKey {
-            engine: Arc::as_ptr(&self.engine).addr(),
+            client: id_of(&self.engine),
             slot: self.engine.shared.store.slot(&request.name),
             term: request.term,
             polling: request.polling.clone(),
@@ -106,11 +106,17 @@ impl Member {
     }
 }
 
+/// The address of a client's engine.
+type ClientId = usize;
+
+fn id_of(engine: &Arc<Engine>) -> ClientId {
+    Arc::as_ptr(engine).addr()
+}
+
 /// The mutexes that one request can acquire have equal keys.
 #[derive(PartialEq, Eq, Hash)]
 struct GroupKey {
-    /// The address of the client's engine.
-    engine: usize,
+    client: ClientId,
     slot: u64,
     term: LeaseTerm,
     polling: Option<Backoff>,
@@ -170,9 +176,9 @@ struct MultiAcquisition {
     /// A series of rounds in which a lease expires counts as an outage.
     budget: Budget,
     failed_rounds: u32,
-    /// When the first try or release was sent that has failed since the last reply to a try. The
-    /// next round's wait continues that outage.
-    failing_since: Option<Timestamp>,
+    /// For each client, when the first try or release was sent that has failed since the last reply
+    /// to a try. The next round's wait continues that outage.
+    failing_since: HashMap<ClientId, Timestamp>,
     held: Held,
 }
 
@@ -228,7 +234,7 @@ impl MultiAcquisition {
             members,
             steps,
             failed_rounds: 0,
-            failing_since: None,
+            failing_since: HashMap::new(),
             held: Held::new(),
         })
     }
@@ -259,7 +265,8 @@ impl MultiAcquisition {
                 let label = first.request.settings.metric_label;
                 _wait = Some(first.engine.waits.measure(label, waited));
             }
-            let failing_for = (self.failing_since.take()).map(|it| self.clock.now().since(it));
+            let since = std::mem::take(&mut self.failing_since).remove(&id_of(&first.engine));
+            let failing_for = since.map(|since| self.clock.now().since(since));
             let (limit, failing_for) = match first.limit {
                 WaitLimit::Timeout(wait) => (self.wait_limit(wait), None),
                 limit => (limit, failing_for),
@@ -414,12 +421,14 @@ impl MultiAcquisition {
             // The store of a later step may be down. Dropping its try rolls it back.
             deadline = deadline.min(self.clock.now().after(MIN_ROLLBACK_TIME));
         }
-        self.failing_since = match &first_failure {
-            Some(Ok(RoundFailure::Unavailable(_, error))) if error.grace_remaining().is_none() => {
-                self.failing_since.or(Some(sent_at))
-            }
-            _ => None,
-        };
+        if let Some(Ok(RoundFailure::Unavailable(index, error))) = &first_failure
+            && error.grace_remaining().is_none()
+        {
+            let client = id_of(&self.steps[*index].engine);
+            self.failing_since.entry(client).or_insert(sent_at);
+        } else {
+            self.failing_since.clear();
+        }
         first_failure.transpose()
     }
 
@@ -459,10 +468,12 @@ impl MultiAcquisition {
         let holds = Vec::from_iter(self.held.split_off(&index).into_values().flatten().rev());
         let sent_at = self.clock.now();
         let deadline = self.budget.rollback_deadline(sent_at);
+        let clients = Vec::from_iter(holds.iter().map(|held| id_of(&held.engine)));
         let results = self.clock.timeout_at(deadline, release_all(holds)).await;
-        let mut errors = results.into_iter().flatten().filter_map(Result::err);
-        if errors.any(|error| error.is_retryable()) {
-            self.failing_since.get_or_insert(sent_at);
+        for (client, result) in clients.into_iter().zip(results.into_iter().flatten()) {
+            if result.is_err_and(|error| error.is_retryable()) {
+                self.failing_since.entry(client).or_insert(sent_at);
+            }
         }
     }
 }
