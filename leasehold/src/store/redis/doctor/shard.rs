@@ -34,8 +34,8 @@ pub(super) fn missing_node() -> Finding {
     let why = "if it has been replaced and returns, the shard can have too many nodes to keep locks \
                exclusive";
     Finding::new(Severity::Note, Topic::Failover, seen, why).with_fix(
-        "before you add a replacement, make sure that this node cannot return; in a cluster, run \
-         CLUSTER FORGET for it",
+        "if this node has or will get a replacement, make sure that it cannot return; in a cluster, \
+         run CLUSTER FORGET for it",
     )
 }
 
