@@ -137,17 +137,16 @@ impl Partition {
 
     /// Ends the partition, and makes the old master a replica of the new one.
     pub async fn heal(&mut self, group: &Group) {
-        let new = group.servers[group.master().await].port();
-        // A cluster node demotes itself once it hears of its successor.
-        if self.node_proxies.is_empty() {
-            let demote = ["REPLICAOF", "127.0.0.1", &new.to_string()];
-            query::<()>(&mut self.control, &demote).await;
+        if !self.node_proxies.is_empty() {
+            return self.rejoin_cluster(&group.servers[self.master]).await;
         }
+        let new = group.servers[group.master().await].port();
+        let demote = ["REPLICAOF", "127.0.0.1", &new.to_string()];
+        query::<()>(&mut self.control, &demote).await;
         self.move_master(self.public_port).await;
-        if self.sentinel_proxies.is_empty() && self.node_proxies.is_empty() {
+        if self.sentinel_proxies.is_empty() {
             self.master_proxy.set_upstream(new);
         }
-        self.set_cluster_flow(Flow::Immediate).await;
         self.set_sentinel_flow(Flow::Immediate);
     }
 
@@ -157,6 +156,19 @@ impl Partition {
             proxy.set_flow(Direction::Requests, flow);
             proxy.set_flow(Direction::Replies, flow);
         }
+    }
+
+    /// Lets the `old` master hear of its successor, and waits until it has demoted itself.
+    async fn rejoin_cluster(&mut self, old: &Server) {
+        self.move_master(self.public_port).await;
+        self.set_cluster_flow(Flow::Immediate).await;
+        // A node repeats an unanswered ping only after half of this time.
+        let timeout = ["CONFIG", "SET", "cluster-node-timeout", "2000"];
+        old.query::<()>(&timeout).await;
+        eventually("the old master is a replica", async || {
+            !old.is_master().await
+        })
+        .await;
     }
 
     /// Sets whether the master and its clients hear from the other nodes of a cluster.
