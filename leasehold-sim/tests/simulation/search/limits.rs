@@ -7,8 +7,8 @@ use leasehold_sim::sim::Host;
 use leasehold_sim::sim::time::now;
 
 use super::journal::{self, Call, Journal};
-use super::locks::Method;
-use super::plan::Plan;
+use super::locks::{self, Method};
+use super::plan::{Lock, Plan};
 use super::progress::{MAX_TAKEOVERS, TAKEOVER};
 
 /// The library's defaults.
@@ -73,6 +73,12 @@ pub(super) fn overdue_calls(plan: &Plan, journal: &Journal) -> Vec<String> {
     violations
 }
 
+/// A call is recorded under its first lock, but any two MultiLocks have a common one.
+fn may_share_queue(one: &str, other: &str) -> bool {
+    let multi = locks::name(Lock::Multi);
+    one == other || (one.starts_with(&multi) && other.starts_with(&multi))
+}
+
 /// Returns when `wait` must have failed if the store is down from `since`.
 fn due(wait: &Wait, since: Duration, plan: &Plan, journal: &Journal) -> Duration {
     let start = wait.time.start;
@@ -81,13 +87,15 @@ fn due(wait: &Wait, since: Duration, plan: &Plan, journal: &Journal) -> Duration
     for stall in &journal.stalls {
         if stall.op == wait.op {
             gap = gap.max(stall.end.min(wait.time.end).saturating_sub(stall.start));
-        } else if (stall.host, &stall.lock) == (wait.host, &wait.lock)
+        } else if stall.host == wait.host
+            && may_share_queue(&stall.lock, &wait.lock)
             && stall.start < wait.time.end
             && start.max(since) < stall.end
         {
-            // Only the head of the queue can find out that the store is down.
+            // Only the head of the queue can find out that the store is down. A runtime that stutters
+            // probes a stalled head in one step, and preempts it in the next.
             takeovers += TAKEOVER;
-            behind_others += stall.earned_wait();
+            behind_others += stall.earned_wait() + plan.stutter;
         }
     }
     gap += plan.stutter;
