@@ -23,7 +23,9 @@ pub(crate) async fn watch(store: &StoreConfig) -> Vec<Client> {
         let Ok(builder) = builder(store, "") else {
             break;
         };
-        let (builder, url) = follow_url_file(builder.failover_grace(longest_lease), store, index);
+        // The renewal thread passes its events to another thread, which the exit does not wait for.
+        let builder = builder.failover_grace(longest_lease).renewal_thread(false);
+        let (builder, url) = follow_url_file(builder, store, index);
         let url = url.to_owned();
         attempts.spawn(async move { (index, timeout(REPLY_TIMEOUT, builder.connect(&url)).await) });
     }
