@@ -537,7 +537,7 @@ impl Job {
     /// notices the reset within a minute. [`start_within`](Self::start_within) still applies, and a
     /// value under the job's name is kept.
     ///
-    /// On Redis, a loop that reconnects before it has noticed the reset
+    /// If Redis restarts or fails over before a loop has noticed the reset, the loop
     /// [restores the claim](crate::manual::jobs#a-restart-of-redis) of a successful run. Repeat the
     /// reset then.
     ///

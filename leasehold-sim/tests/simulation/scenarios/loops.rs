@@ -189,9 +189,25 @@ fn a_loop_whose_claim_is_denied_leaves_the_period_to_another_replica() {
 }
 
 #[test]
-fn a_reset_counts_once_the_loop_has_read_the_job_on_its_new_connection() {
+fn a_reset_counts_although_the_loop_reconnects_to_the_same_process() {
     simulate(async {
         let (_server, app) = start().await;
+        let runs = start_job(&app, secs(1));
+        for count in 2..4 {
+            sleep(secs(5)).await;
+            assert!(app.client.job("j", CENTURY).reset().await.unwrap());
+            wire::cut(Scope::Host(app.host));
+            sleep(secs(1)).await;
+            assert_eq!((runs(), count_warnings("claim_restored")), (count, 0));
+        }
+    });
+}
+
+#[test]
+fn without_info_a_reset_counts_once_the_loop_has_read_the_job_on_its_new_connection() {
+    simulate(async {
+        let (server, app) = start().await;
+        set_user(server, &["-info"]).await;
         let runs = start_job(&app, secs(1));
         sleep(secs(5)).await;
         wire::cut(Scope::Host(app.host));
@@ -199,5 +215,9 @@ fn a_reset_counts_once_the_loop_has_read_the_job_on_its_new_connection() {
         assert!(app.client.job("j", CENTURY).reset().await.unwrap());
         sleep(secs(61)).await;
         assert_eq!((runs(), count_warnings("claim_restored")), (2, 0));
+        sleep(secs(5)).await;
+        restart_empty(server);
+        sleep(secs(5)).await;
+        assert_eq!((runs(), count_warnings("claim_restored")), (2, 1));
     });
 }

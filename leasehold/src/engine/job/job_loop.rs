@@ -1,21 +1,24 @@
 //! Remembers that the current period has succeeded, in case the store loses that.
 //!
 //! A reset deletes the claim too. The loop takes a missing claim for lost data only if the client has
-//! reconnected since the store last showed it. A run whose start is stored without its end was not
-//! reset either. Only Redis has connections, so the loop restores nothing on another store.
+//! reconnected since the store last showed it, and possibly to another process. A run whose start is
+//! stored without its end was not reset either. Only Redis has connections, so the loop restores
+//! nothing on another store.
 
 use super::recorder::Recorder;
+use crate::engine::context::shared::Shared;
 use crate::engine::state::Engine;
 use crate::engine::work_loop::WorkLoop;
 use crate::model::job_plan::Planner;
 use crate::model::job_status::JobRun;
 use crate::model::{Name, Timestamp};
-use crate::store::Store;
 use crate::sync::Mutex;
 
 /// The state of a job's loop.
 pub(crate) struct JobLoop {
     pub(crate) work_loop: WorkLoop,
+    /// The process that has replied to the latest reading, if that is known.
+    server: Mutex<Option<u64>>,
     success: Mutex<Option<Success>>,
 }
 
@@ -24,6 +27,8 @@ struct Success {
     run: JobRun,
     /// When the latest request was sent that has shown or stored its claim, or renewed its mutex.
     seen_at: Timestamp,
+    /// The process that had replied to the latest reading then.
+    server: Option<u64>,
     /// The latest reading lacks it, and no reset explains that.
     is_lost: bool,
 }
@@ -32,6 +37,7 @@ impl JobLoop {
     pub(crate) fn new(work_loop: WorkLoop) -> Self {
         Self {
             work_loop,
+            server: Mutex::default(),
             success: Mutex::default(),
         }
     }
@@ -49,26 +55,33 @@ impl JobLoop {
     }
 
     /// Compares the remembered success with a reading of the job `name` that was sent at `sent_at`.
-    pub(super) fn on_reading(
+    pub(super) async fn on_reading(
         &self,
-        store: &Store,
+        shared: &Shared,
         name: &Name,
         planner: &Planner<'_>,
         sent_at: Timestamp,
     ) {
+        let store = &shared.store;
+        let epoch = store.epoch(name, shared.call_deadline()).await;
+        let is_same_connection = store.has_reconnected_since(name, sent_at) == Some(false);
+        let server = epoch.server_id.filter(|_| is_same_connection);
+        *self.server.lock() = server;
         let mut success = self.success.lock();
         let known = success.take();
         *success = match known.filter(|known| planner.progress.now < known.run.period.end) {
             Some(mut known) if planner.lacks_success_of(&known.run) => {
                 let is_unrecorded = planner.lacks_only_outcome_of(&known.run);
-                known.is_lost = (store.has_reconnected_since(name, known.seen_at))
-                    .is_some_and(|has_reconnected| has_reconnected || is_unrecorded);
+                let may_be_another = server.is_none() || server != known.server;
+                known.is_lost = (store.has_reconnected_since(name, known.seen_at)).is_some_and(
+                    |has_reconnected| (has_reconnected && may_be_another) || is_unrecorded,
+                );
                 known.is_lost.then_some(known)
             }
             known => {
                 let run = planner.successful_run().cloned();
                 let run = run.or(known.map(|known| known.run));
-                run.map(|run| Success::new(run, sent_at))
+                run.map(|run| Success::new(run, sent_at, server))
             }
         };
     }
@@ -85,15 +98,17 @@ impl JobLoop {
     }
 
     pub(super) fn remember(&self, run: JobRun, seen_at: Timestamp) {
-        *self.success.lock() = Some(Success::new(run, seen_at));
+        let server = *self.server.lock();
+        *self.success.lock() = Some(Success::new(run, seen_at, server));
     }
 }
 
 impl Success {
-    fn new(run: JobRun, seen_at: Timestamp) -> Self {
+    fn new(run: JobRun, seen_at: Timestamp, server: Option<u64>) -> Self {
         Self {
             run,
             seen_at,
+            server,
             is_lost: false,
         }
     }

@@ -387,7 +387,7 @@ impl<'a> Job<'a> {
         let sent_at = shared.clock.now();
         let planner = self.inspect(limit).await?;
         if let Some(job_loop) = self.job_loop {
-            job_loop.on_reading(&shared.store, &self.mutex.name, &planner, sent_at);
+            Box::pin(job_loop.on_reading(shared, &self.mutex.name, &planner, sent_at)).await;
         }
         Ok(planner)
     }
