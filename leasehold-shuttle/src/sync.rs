@@ -71,6 +71,16 @@ impl Runtime {
     }
 }
 
+pub(crate) fn call_after(
+    timer: impl Future<Output = ()> + Send + 'static,
+    call: impl FnOnce() + Send + 'static,
+) {
+    task::spawn(async move {
+        timer.await;
+        call();
+    });
+}
+
 /// Keeps a request in flight while other tasks run.
 pub(crate) async fn reply_latency() {
     task::yield_now().await;

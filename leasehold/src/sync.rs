@@ -64,18 +64,7 @@ impl Runtime {
         if !self.is_current() {
             return call();
         }
-        let hook = Arc::new(TimerHook(Mutex::new(None)));
-        let mut timer = Box::pin(task::coop::unconstrained(time::sleep(Duration::from_secs(
-            3600,
-        ))));
-        let waker = Waker::from(Arc::clone(&hook));
-        if timer
-            .as_mut()
-            .poll(&mut Context::from_waker(&waker))
-            .is_pending()
-        {
-            *hook.0.lock() = Some((timer, call));
-        }
+        call_after(time::sleep(Duration::from_secs(3600)), call);
     }
 
     /// Runs `wait`, which blocks, without stalling another runtime.
@@ -91,6 +80,24 @@ impl Runtime {
             }
             _ => wait(),
         }
+    }
+}
+
+/// Calls `call` when `timer` fires, on the thread that fires it. That needs no task.
+pub(crate) fn call_after(
+    timer: impl Future<Output = ()> + Send + 'static,
+    call: impl FnOnce() + Send + 'static,
+) {
+    let hook = Arc::new(TimerHook(Mutex::new(None)));
+    let waker = Waker::from(Arc::clone(&hook));
+    let mut timer = Box::pin(task::coop::unconstrained(timer));
+    // Another thread may fire the timer before it is stored.
+    let mut slot = hook.0.lock();
+    if (timer.as_mut().poll(&mut Context::from_waker(&waker))).is_pending() {
+        *slot = Some((timer, call));
+    } else {
+        drop(slot);
+        call();
     }
 }
 

@@ -69,7 +69,7 @@ impl Store {
             Self::Memory(store) => store.submit(op, options),
             Self::Local(store) => store.submit(op, options),
             Self::Redis(store) => match store.with(|store| store.submit(op, options)) {
-                Ok(outcome) => outcome,
+                Ok(response) => return response,
                 Err(closed) => std::future::ready(Outcome::NotExecuted(closed)).boxed(),
             },
         };

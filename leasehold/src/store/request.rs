@@ -3,7 +3,7 @@
 use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
 
 use futures_util::future::{BoxFuture, FutureExt};
 
@@ -209,17 +209,36 @@ impl InFlight {
 /// Once polled, it may own timers of the polling runtime and must not move to another one.
 #[must_use = "dropping a response cancels its request"]
 pub(crate) struct Response<T> {
-    outcome: BoxFuture<'static, Outcome<T>>,
+    state: State<T>,
     /// Whether the caller may send the request again after [`Outcome::Unknown`].
     pub(crate) idempotent: bool,
 }
 
+enum State<T> {
+    Queued(Box<dyn QueuedRequest<T>>),
+    Running(BoxFuture<'static, Outcome<T>>),
+}
+
+/// A request on a connection, whose first reply is usually its outcome.
+pub(super) trait QueuedRequest<T>: Send {
+    fn poll_outcome(&mut self, context: &Context<'_>) -> Poll<FirstReply<T>>;
+}
+
+pub(super) enum FirstReply<T> {
+    Done(T),
+    /// The reply is late, or needs further commands. This future takes the request to its outcome.
+    Continued(BoxFuture<'static, Outcome<T>>),
+}
+
 impl<T: Send + 'static> Response<T> {
     pub(super) fn new(outcome: BoxFuture<'static, Outcome<T>>, idempotent: bool) -> Self {
-        Self {
-            outcome,
-            idempotent,
-        }
+        let state = State::Running(outcome);
+        Self { state, idempotent }
+    }
+
+    pub(super) fn queued(request: Box<dyn QueuedRequest<T>>, idempotent: bool) -> Self {
+        let state = State::Queued(request);
+        Self { state, idempotent }
     }
 
     /// Creates the response of a request that does not need the store.
@@ -232,12 +251,13 @@ impl<T: Send + 'static> Response<T> {
         self,
         convert: impl FnOnce(T) -> Result<U> + Send + 'static,
     ) -> Response<U> {
-        let outcome = self.outcome.map(|outcome| match outcome {
+        let idempotent = self.idempotent;
+        let outcome = self.map(|outcome| match outcome {
             Outcome::Done(reply) => convert(reply).map_or_else(Outcome::Unknown, Outcome::Done),
             Outcome::NotExecuted(error) => Outcome::NotExecuted(error),
             Outcome::Unknown(error) => Outcome::Unknown(error),
         });
-        Response::new(outcome.boxed(), self.idempotent)
+        Response::new(outcome.boxed(), idempotent)
     }
 }
 
@@ -245,6 +265,14 @@ impl<T> Future for Response<T> {
     type Output = Outcome<T>;
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Outcome<T>> {
-        self.outcome.as_mut().poll(context)
+        loop {
+            match &mut self.state {
+                State::Queued(request) => match ready!(request.poll_outcome(context)) {
+                    FirstReply::Done(reply) => return Poll::Ready(Outcome::Done(reply)),
+                    FirstReply::Continued(rest) => self.state = State::Running(rest),
+                },
+                State::Running(rest) => return rest.as_mut().poll(context),
+            }
+        }
     }
 }

@@ -32,11 +32,9 @@ mod topology;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::BoxFuture;
-
 use super::credentials::Login;
 use super::url::{StoreUrl, Target};
-use super::{Cursor, EventHandler, KeyPage, Outcome, RequestOptions, Sought};
+use super::{Cursor, EventHandler, KeyPage, RequestOptions, Response, Sought};
 use crate::error::Result;
 use crate::model::{Examined, Finding, Name, ServerEpoch, Timestamp};
 use crate::op::Operation;
@@ -111,7 +109,7 @@ impl RedisStore {
         &self,
         op: O,
         options: RequestOptions,
-    ) -> BoxFuture<'static, Outcome<O::Reply>> {
+    ) -> Response<O::Reply> {
         request::submit(&self.discovery, self.replicas, op, options)
     }
 

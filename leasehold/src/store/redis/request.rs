@@ -10,9 +10,11 @@
 //!   └─────────┘ not executed: the next `Form`, or a redirect
 //! ```
 //!
-//! Every request allocates this future, so the steps that most requests skip are boxed.
+//! Most requests end with their first reply, for which they wait as a [`FirstRequest`], without a
+//! future or a timer. Every other step runs in [`Request::finish`].
 
 use std::sync::Arc;
+use std::task::{Context, Poll, ready};
 
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
@@ -41,7 +43,8 @@ use crate::error::{Error, Result, excerpt};
 use crate::model::Timestamp;
 use crate::model::grace::Claim;
 use crate::op::{KeyList, Merge, Native, Operation, Raw, Script};
-use crate::store::{Clock, Outcome, Purpose, RequestOptions};
+use crate::store::request::{FirstReply, QueuedRequest};
+use crate::store::{Clock, Outcome, Purpose, RequestOptions, Response};
 
 const MAX_REDIRECTS: u32 = 5;
 
@@ -51,17 +54,18 @@ pub(crate) fn submit<O: Operation>(
     replicas: u32,
     op: O,
     options: RequestOptions,
-) -> BoxFuture<'static, Outcome<O::Reply>> {
+) -> Response<O::Reply> {
     if let Some(topology) = discovery.get() {
         return submit_to(topology, replicas, op, options);
     }
     let topology = discovery.wait(&options);
-    Box::pin(async move {
+    let outcome = async move {
         match topology.await {
             Ok(topology) => submit_to(&topology, replicas, op, options).await,
             Err(error) => Outcome::NotExecuted(error),
         }
-    })
+    };
+    Response::new(Box::pin(outcome), O::IDEMPOTENT)
 }
 
 fn submit_to<O: Operation>(
@@ -69,13 +73,13 @@ fn submit_to<O: Operation>(
     replicas: u32,
     op: O,
     mut options: RequestOptions,
-) -> BoxFuture<'static, Outcome<O::Reply>> {
+) -> Response<O::Reply> {
     // The commands that track a request's keys must follow it too.
     if options.purpose == Purpose::Independent && (O::KEEPS_ORDER || options.track) {
         options.purpose = Purpose::Call;
     }
     options.in_flight.add_live();
-    let mut request = Request {
+    let request = Request {
         slot: topology.route(|| op.keys().first().copied()),
         topology: Arc::clone(topology),
         idempotent: O::IDEMPOTENT,
@@ -86,15 +90,31 @@ fn submit_to<O: Operation>(
         redirects: 0,
         admission: None,
     };
-    let mut call = TypedCall { op, reply: None };
-    request.send_if_connected(&call);
-    Box::pin(async move {
-        let outcome = request.finish(&mut call).await;
-        outcome.map(|()| {
-            call.reply
-                .expect("a request is done only with a parsed reply")
-        })
-    })
+    let mut first = Box::new(FirstRequest(Some((request, TypedCall { op, reply: None }))));
+    if let Some((request, call)) = &mut first.0 {
+        request.send_if_connected(call);
+    }
+    Response::queued(first, O::IDEMPOTENT)
+}
+
+/// A request until its first reply. It is empty afterward.
+struct FirstRequest<O: Operation>(Option<(Request, TypedCall<O>)>);
+
+impl<O: Operation> QueuedRequest<O::Reply> for FirstRequest<O> {
+    fn poll_outcome(&mut self, context: &Context<'_>) -> Poll<FirstReply<O::Reply>> {
+        let (request, call) = self.0.as_mut().expect("the response has completed");
+        let step = ready!(request.poll_first_reply(call, context));
+        if let Some(Step::Return(Outcome::Done(()))) = step {
+            let reply = call.take_reply();
+            self.0 = None;
+            return Poll::Ready(FirstReply::Done(reply));
+        }
+        let (mut request, mut call) = self.0.take().expect("the request was just polled");
+        Poll::Ready(FirstReply::Continued(Box::pin(async move {
+            let outcome = request.finish(&mut call, step).await;
+            outcome.map(|()| call.take_reply())
+        })))
+    }
 }
 
 /// An operation without its type, so that [`Request`] is compiled only once.
@@ -111,6 +131,12 @@ trait Call: Send + Sync {
 struct TypedCall<O: Operation> {
     op: O,
     reply: Option<O::Reply>,
+}
+
+impl<O: Operation> TypedCall<O> {
+    fn take_reply(&mut self) -> O::Reply {
+        (self.reply.take()).expect("a request is done only with a parsed reply")
+    }
 }
 
 impl<O: Operation> Call for TypedCall<O> {
@@ -227,20 +253,44 @@ impl Drop for Request {
 }
 
 impl Request {
-    /// Sends the request unless it is sent, and takes it to its outcome.
-    async fn finish(&mut self, call: &mut dyn Call) -> Outcome<()> {
-        let mut route = Route::Master;
+    /// Returns what follows the first reply, or `None` if only [`Self::finish`] can wait for it.
+    fn poll_first_reply(
+        &mut self,
+        call: &mut dyn Call,
+        context: &Context<'_>,
+    ) -> Poll<Option<Step>> {
+        let (deadline, is_patient) = (self.options.reply_deadline(), self.is_patient());
+        let Some(Sent { target, reply, .. }) = self.sent.as_mut().filter(|_| is_patient) else {
+            return Poll::Ready(None);
+        };
+        let reply = ready!(
+            target
+                .session
+                .connection
+                .poll_reply(reply, deadline, context)
+        );
+        Poll::Ready(reply.map(|reply| self.on_reply(call, Ok(reply))))
+    }
+
+    /// Takes the request to its outcome, from the `first` step if it has had a reply.
+    async fn finish(&mut self, call: &mut dyn Call, mut first: Option<Step>) -> Outcome<()> {
+        let mut route = Some(Route::Master).filter(|_| self.sent.is_none() && first.is_none());
         let follow_up: BoxFuture<'_, _> = loop {
-            if self.sent.is_none()
+            if let Some(route) = route.take()
                 && let Err(error) = Box::pin(self.send_when_connected(call, route)).await
             {
                 return Outcome::NotExecuted(error);
             }
-            let reply = self.receive().await;
-            match self.on_reply(call, reply) {
+            let step = if let Some(step) = first.take() {
+                step
+            } else {
+                let reply = self.receive().await;
+                self.on_reply(call, reply)
+            };
+            match step {
                 Step::Send(form, next) => {
                     self.form = form;
-                    route = next;
+                    route = Some(next);
                 }
                 Step::Verify(target, checks) => break Box::pin(self.verify(call, target, checks)),
                 Step::Diagnose(target, error) => {
@@ -255,15 +305,21 @@ impl Request {
         follow_up.await
     }
 
+    /// Returns `true` if the request waits through a silence of its connection. A retry on that
+    /// connection could not be answered any sooner.
+    fn is_patient(&self) -> bool {
+        let is_last_attempt = self.options.fail_fast && self.options.late_reply_until.is_none();
+        self.idempotent && !is_last_attempt
+    }
+
     async fn receive(&mut self) -> Result<Reply> {
+        let is_patient = self.is_patient();
         let Some(Sent { target, reply, .. }) = &mut self.sent else {
             unreachable!("only a request that was sent has a reply");
         };
         let connection = &target.session.connection;
         let deadline = self.options.reply_deadline();
-        let is_last_attempt = self.options.fail_fast && self.options.late_reply_until.is_none();
-        if self.idempotent && !is_last_attempt {
-            // A retry on this connection could not be answered any sooner.
+        if is_patient {
             connection.receive(reply, target.queued_at, deadline).await
         } else {
             Box::pin(connection.promptly(connection.receive(reply, target.queued_at, deadline)))

@@ -4,6 +4,7 @@ use std::future::poll_fn;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
+use super::alarm::Alarm;
 use super::codec::{Pushes, Queue, Reply, Request};
 use super::dialect::{self, Dialect, Withheld};
 use super::driver::IoDriver;
@@ -13,7 +14,7 @@ use super::silence::{Monitor, Silence, Unresponsive};
 use super::task::{Stream, Task};
 use crate::model::Timestamp;
 use crate::store::redis::resp::{Commands, Value};
-use crate::sync::Mutex;
+use crate::sync::{Mutex, Runtime};
 use crate::threads::is_renewal_thread;
 
 /// A handle to a connection's task. A server error is an ordinary reply.
@@ -90,16 +91,26 @@ impl Handle {
     /// Waits for a reply. The renewal thread gets it even if the connection's runtime is blocked.
     pub(crate) async fn receive(&self, pending: &mut PendingReply) -> IoResult<Reply> {
         let _standby = is_renewal_thread().then(|| self.driver.stand_by());
-        poll_fn(|context| {
-            let reply = pending.poll(context);
-            if reply.is_pending() && pending.is_hand_off {
-                // The acquire may never come. Waking the task right beside the waiter would move
-                // one of the two to another thread.
-                self.queue.wake_task_later();
-            }
-            reply
-        })
-        .await
+        poll_fn(|context| self.poll_reply(pending, context)).await
+    }
+
+    pub(crate) fn poll_reply(
+        &self,
+        pending: &mut PendingReply,
+        context: &Context<'_>,
+    ) -> Poll<IoResult<Reply>> {
+        let reply = pending.poll(context);
+        if reply.is_pending() && pending.is_hand_off {
+            // The acquire may never come. Waking the task right beside the waiter would move one of
+            // the two to another thread.
+            self.queue.wake_task_later();
+        }
+        reply
+    }
+
+    /// Creates the alarm for the callers on `runtime`.
+    pub(crate) fn new_alarm(&self, runtime: Runtime) -> Arc<Alarm> {
+        Alarm::new(Arc::clone(&self.queue), runtime)
     }
 
     /// Sends commands that set up or maintain the connection, and returns the last reply.
@@ -208,7 +219,6 @@ mod tests {
     use crate::store::redis::io::task::MAX_BATCH;
     use crate::store::redis::resp::{cmd, split};
     use crate::store::{Event, EventHandler};
-    use crate::sync::Runtime;
 
     struct Link {
         handle: Handle,

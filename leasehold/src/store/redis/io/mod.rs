@@ -6,6 +6,7 @@
 //!
 //! `session::connection` lists the reasons for which a connection ends.
 
+pub(super) mod alarm;
 pub(super) mod codec;
 pub(super) mod dialect;
 pub(super) mod driver;

@@ -164,6 +164,17 @@ impl<T, R> Queue<T, R> {
         Poll::Pending
     }
 
+    /// Wakes every caller that waits for a reply.
+    pub(super) fn wake_callers(&self) {
+        let mut callers = vec![];
+        for (_, slot) in &mut self.0.lock().slots {
+            if let ReplySlot::Waiting { caller, .. } = slot {
+                callers.extend(caller.take());
+            }
+        }
+        callers.into_iter().for_each(Waker::wake);
+    }
+
     /// Gives up on a reply. Returns `true` if the request will never be written.
     pub(super) fn cancel(&self, ticket: Ticket) -> bool {
         let mut state = self.0.lock();
@@ -268,16 +279,8 @@ impl<T, R> Queue<T, R> {
     ///
     /// Unwritten requests stay in their lanes, so that [`Queue::cancel`] can tell them apart.
     pub(super) fn close(&self, cause: io::Error) {
-        let mut state = self.0.lock();
-        state.closed.get_or_insert_with(|| Arc::new(cause));
-        let mut callers = vec![];
-        for (_, slot) in &mut state.slots {
-            if let ReplySlot::Waiting { caller, .. } = slot {
-                callers.extend(caller.take());
-            }
-        }
-        drop(state);
-        callers.into_iter().for_each(Waker::wake);
+        self.0.lock().closed.get_or_insert_with(|| Arc::new(cause));
+        self.wake_callers();
     }
 }
 

@@ -11,6 +11,7 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::task::{Context, Poll};
 use std::time::Duration;
 
 use crate::error::{Error, Result};
@@ -18,11 +19,13 @@ use crate::model::Timestamp;
 use crate::store::Clock;
 use crate::store::redis::connect::capabilities::Capabilities;
 use crate::store::redis::error;
+use crate::store::redis::io::alarm::Alarm;
 use crate::store::redis::io::codec::Reply;
 use crate::store::redis::io::handle::{Handle, PendingReply};
 use crate::store::redis::io::lanes::Priority;
 use crate::store::redis::io::silence::Unresponsive;
 use crate::store::redis::resp::{Commands, Value};
+use crate::sync::Runtime;
 use crate::telemetry;
 
 /// The next connection ID. IDs are unique in the process, and higher for later connections.
@@ -36,14 +39,17 @@ pub(crate) struct Connection {
     pub(crate) capabilities: Capabilities,
     response_timeout: Duration,
     pub(crate) handle: Handle,
+    alarm: Arc<Alarm>,
 }
 
 impl Connection {
+    /// `runtime` runs the connection's task, and most of its callers.
     pub(crate) fn new(
         server: &str,
         capabilities: Capabilities,
         response_timeout: Duration,
         handle: Handle,
+        runtime: Runtime,
     ) -> Self {
         Self {
             id: NEXT_ID.fetch_add(1, Ordering::Relaxed),
@@ -51,6 +57,7 @@ impl Connection {
             opened_at: Clock::Boot.now(),
             capabilities,
             response_timeout,
+            alarm: handle.new_alarm(runtime),
             handle,
         }
     }
@@ -101,6 +108,21 @@ impl Connection {
         let mut pending = self.handle.submit(commands, priority);
         let reply = self.receive(&mut pending, now, deadline).await?;
         Ok(reply.values.into_vec())
+    }
+
+    /// Waits for a reply without a timer. Returns `None` once the caller must continue with
+    /// [`receive`](Self::receive), because `deadline` is near or the connection has ended.
+    pub(crate) fn poll_reply(
+        &self,
+        pending: &mut PendingReply,
+        deadline: Timestamp,
+        context: &Context<'_>,
+    ) -> Poll<Option<Reply>> {
+        match self.handle.poll_reply(pending, context) {
+            Poll::Ready(reply) => Poll::Ready(reply.ok()),
+            Poll::Pending if self.alarm.wakes_by(deadline) => Poll::Pending,
+            Poll::Pending => Poll::Ready(None),
+        }
     }
 
     /// Waits for a reply until `deadline`, or until the connection ends. After an error, the server

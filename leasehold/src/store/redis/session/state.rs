@@ -113,6 +113,7 @@ impl Session {
             dialled.capabilities,
             endpoint.response_timeout,
             raw.handle,
+            client.clone().into(),
         ));
         if let Some(peer) = dialled.peer {
             context.peers.insert(connection.id, peer);
