@@ -797,6 +797,7 @@ impl ClientBuilder {
             renewal_runtime: self.renewal_thread.then(renewal_runtime).flatten(),
             connection_name: self.connection_name(),
             client_info: Arc::clone(client_info),
+            closed: Arc::default(),
         })
     }
 

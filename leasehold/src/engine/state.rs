@@ -340,7 +340,9 @@ impl Drop for ShutdownDetector {
     fn drop(&mut self) {
         if let Some(shared) = self.shared.upgrade() {
             // The connections outlive the runtime, because their supervisors do not run on it.
-            if shared.shutdown.trigger(ShutdownReason::RuntimeShutDown)
+            if shared
+                .shutdown
+                .trigger(ShutdownReason::RuntimeShutDown, &shared.store)
                 && let Some(watchdog) = self.watchdog.upgrade()
             {
                 drop(disconnect_after_close(&shared, watchdog.holds()));
@@ -353,6 +355,6 @@ impl Drop for ShutdownDetector {
 impl Drop for Engine {
     fn drop(&mut self) {
         let reason = ShutdownReason::LastHandleDropped;
-        self.shared.shutdown.trigger(reason);
+        self.shared.shutdown.trigger(reason, &self.shared.store);
     }
 }

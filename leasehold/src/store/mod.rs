@@ -76,6 +76,16 @@ impl Store {
         Response::new(outcome, O::IDEMPOTENT)
     }
 
+    /// Wakes each caller whose response [relies on that](Response::is_woken_by_close). No request fails,
+    /// because releases and rollbacks still need their connections.
+    pub(crate) fn announce_close(&self) {
+        if let Self::Redis(store) = self
+            && let Ok(store) = store.get()
+        {
+            store.announce_close();
+        }
+    }
+
     /// Returns `true` if `error` is retryable, or rejects credentials that have worked and can
     /// change. Loops, and writes that their caller cannot repeat, outlast such an error.
     pub(crate) fn may_recover_from(&self, error: &Error) -> bool {

@@ -230,6 +230,14 @@ pub(super) enum FirstReply<T> {
     Continued(BoxFuture<'static, Outcome<T>>),
 }
 
+impl<T> Response<T> {
+    /// Returns `true` if [`Store::announce_close`](super::Store::announce_close) will wake the task
+    /// whose poll has just returned `Pending`. The response returns `false` after its next poll then.
+    pub(crate) fn is_woken_by_close(&self) -> bool {
+        matches!(self.state, State::Queued(_))
+    }
+}
+
 impl<T: Send + 'static> Response<T> {
     pub(super) fn new(outcome: BoxFuture<'static, Outcome<T>>, idempotent: bool) -> Self {
         let state = State::Running(outcome);

@@ -33,6 +33,7 @@ use super::owner_call::OwnerCall;
 use super::position::Position;
 use super::sender::Sender;
 use crate::engine::context::reaper::{InFlightGuard, Reaper};
+use crate::engine::context::shutdown::CloseWatch;
 use crate::engine::incident::waits::Wait;
 use crate::engine::send::budget::Budget;
 use crate::engine::send::own_releases::OwnReleases;
@@ -156,7 +157,11 @@ impl<'a> Acquisition<'a> {
         }
     }
 
-    pub(super) async fn run(&mut self, mut now: Timestamp) -> AcquireResult {
+    pub(super) async fn run(
+        &mut self,
+        mut now: Timestamp,
+        close: &CloseWatch<'_>,
+    ) -> AcquireResult {
         let mut phase = self.choose(now);
         loop {
             self.list_if_waiting(&phase);
@@ -164,7 +169,7 @@ impl<'a> Acquisition<'a> {
                 Phase::Ready => self.choose(now),
                 Phase::Queued => Box::pin(self.pass_queue()).await,
                 Phase::Yielding => Box::pin(self.yield_turn()).await,
-                Phase::Sending => match self.send(now).await? {
+                Phase::Sending => match self.send(now, close).await? {
                     ControlFlow::Break(grant) => {
                         self.engine.waits.on_success(self.request, self.wait.take());
                         return Ok(Some(grant));

@@ -2,8 +2,6 @@
 
 use std::sync::Arc;
 
-use futures_util::FutureExt;
-
 use crate::engine::hold::Hold;
 use crate::engine::hold::pending::{PendingHold, Stored};
 use crate::engine::release::background::roll_back;
@@ -18,7 +16,7 @@ use crate::error::{Error, Refusal, Result};
 use crate::model::lease::Tracker;
 use crate::model::{HoldId, Name, Timestamp, Token, WaiterTtl};
 use crate::op::reply::Acquired;
-use crate::store::{Outcome, RequestOptions};
+use crate::store::{Outcome, RequestOptions, Response};
 
 /// The holds that one request acquired.
 pub(crate) struct Grant {
@@ -54,20 +52,18 @@ impl<'a> Attempt<'a> {
         self.pending.spec.options(deadline)
     }
 
-    /// Submits one acquire request before it returns. `options` must come from [`Self::options`].
-    pub(crate) fn send(
+    /// Submits one acquire request. `options` must come from [`Self::options`], and the caller must pass
+    /// the reply to [`Self::on_reply`].
+    pub(crate) fn submit(
         &mut self,
         parent_write_hold: Option<&HoldId>,
         options: RequestOptions,
-    ) -> impl Future<Output = Outcome<Acquired>> {
-        let Engine {
-            shared, heartbeats, ..
-        } = &**self.engine;
-        let response = self
-            .pending
-            .submit(&shared.store, parent_write_hold, options);
-        let on_reply = |reply| self.pending.on_reply(shared, heartbeats, reply);
-        response.map(|outcome| outcome.map(on_reply))
+    ) -> Response<Acquired> {
+        (self.pending).submit(&self.engine.shared.store, parent_write_hold, options)
+    }
+
+    pub(crate) fn on_reply(&mut self, reply: Acquired) -> Acquired {
+        (self.pending).on_reply(&self.engine.shared, &self.engine.heartbeats, reply)
     }
 
     /// Calls [`accept`], and rolls back if that fails.

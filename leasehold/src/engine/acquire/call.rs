@@ -116,10 +116,11 @@ async fn report(
     // The block keeps the result out of this future's state.
     let diagnosis = {
         let result = {
+            let close = engine.shared.shutdown.watch();
             let mut call = Acquisition::new(engine, request, caller, budget);
-            let run = pin!(call.run(now));
+            let run = pin!(call.run(now, &close));
             let run = pin!(in_span(&trace.span, run));
-            engine.shared.shutdown.while_open(run).await
+            close.while_open(run).await
         };
         trace.finish(&result);
         match result {

@@ -10,6 +10,7 @@ use super::mistakes::warn_of_missing_semaphore;
 use super::owner_call::OwnerCall;
 use super::sender::Sender;
 use crate::engine::context::reaper::InFlightGuard;
+use crate::engine::context::shutdown::CloseWatch;
 use crate::engine::send::own_releases::OwnReleases;
 use crate::engine::stall::STALL_TIME;
 use crate::engine::wait::queue::Waiter;
@@ -24,9 +25,10 @@ impl Acquisition<'_> {
     pub(super) async fn send(
         &mut self,
         now: Timestamp,
+        close: &CloseWatch<'_>,
     ) -> Result<ControlFlow<Grant, Phase>, AcquireError> {
         let mut options = self.begin_request(now)?;
-        let next = match self.exchange(now, &mut options).await {
+        let next = match self.exchange(now, &mut options, close).await {
             Ok(Reply::Granted(grant, sent_at)) => {
                 self.position.on_grant(sent_at);
                 if self.position.history.has_paused {
@@ -111,6 +113,7 @@ impl Acquisition<'_> {
         &mut self,
         now: Timestamp,
         options: &mut SendOptions,
+        close: &CloseWatch<'_>,
     ) -> Result<Reply, AcquireError> {
         let engine = self.engine;
         let request = self.request;
@@ -126,7 +129,10 @@ impl Acquisition<'_> {
         let mut for_hold = options.for_hold(&attempt.pending);
         // A downgrade checks afterwards that its write hold has lasted.
         for_hold.claim = request.downgrades.as_ref().map(|_| Claim::Renewal);
-        let outcome = attempt.send(request.downgrades.as_ref(), for_hold).await;
+        let outcome = close
+            .reply(attempt.submit(request.downgrades.as_ref(), for_hold))
+            .await;
+        let outcome = outcome.map(|reply| attempt.on_reply(reply));
         let is_group_rejected = !request.extra_locks.is_empty()
             && outcome.is_rejection()
             && engine.shared.clock.is_before(options.time.deadline);

@@ -95,7 +95,7 @@ pub(crate) async fn examine(engine: &Arc<Engine>) -> Result<Vec<Examined>> {
         live_check::run(engine, &mut reports).await?;
         Ok::<_, Error>(reports)
     });
-    let reports = shared.shutdown.while_open(examine).await?;
+    let reports = shared.shutdown.watch().while_open(examine).await?;
     // The live check would report a concurrent `close` as a failure of the server.
     shared.shutdown.check().map(|()| reports)
 }

@@ -46,7 +46,7 @@ impl Shared {
         &self,
         requests: Pin<&mut impl Future<Output = Result<T>>>,
     ) -> Result<T> {
-        let diagnosis = match self.shutdown.while_open(requests).await {
+        let diagnosis = match self.shutdown.watch().while_open(requests).await {
             Ok(reply) => return Ok(reply),
             Err(error) => self.diagnose(error),
         };

@@ -1,10 +1,15 @@
 //! Whether a client is still open.
 
-use std::pin::Pin;
+use std::future::poll_fn;
+use std::pin::{Pin, pin};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::task::Poll;
 
+use futures_util::FutureExt;
 use tokio::sync::SetOnce;
 
 use crate::error::{Error, Result};
+use crate::store::{Outcome, Response, Store};
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum ShutdownReason {
@@ -29,8 +34,10 @@ pub(crate) struct Shutdown(SetOnce<ShutdownReason>);
 
 impl Shutdown {
     /// Closes the client. Returns `false`, and keeps the first reason, if it was already closed.
-    pub(crate) fn trigger(&self, reason: ShutdownReason) -> bool {
-        self.0.set(reason).is_ok()
+    pub(crate) fn trigger(&self, reason: ShutdownReason, store: &Store) -> bool {
+        let is_first = self.0.set(reason).is_ok();
+        store.announce_close();
+        is_first
     }
 
     /// Returns [`Error::Closed`] if the client is closed.
@@ -43,12 +50,59 @@ impl Shutdown {
         *self.0.wait().await
     }
 
+    pub(crate) fn watch(&self) -> CloseWatch<'_> {
+        CloseWatch {
+            shutdown: self,
+            awaits_reply: AtomicBool::new(false),
+        }
+    }
+}
+
+/// Tells one call that its client is closed.
+///
+/// A listener locks a mutex that all calls of the client share. A call needs none while it waits for a
+/// [`reply`](Self::reply), because the connection listens for all of its callers.
+pub(crate) struct CloseWatch<'a> {
+    shutdown: &'a Shutdown,
+    /// Set from a poll of the call until the poll of [`Self::triggered`] that follows it.
+    awaits_reply: AtomicBool,
+}
+
+impl CloseWatch<'_> {
+    /// Awaits `response`, which must be a part of the call.
+    pub(crate) fn reply<T>(&self, mut response: Response<T>) -> impl Future<Output = Outcome<T>> {
+        poll_fn(move |context| {
+            let outcome = response.poll_unpin(context);
+            let awaits_reply = outcome.is_pending() && response.is_woken_by_close();
+            self.awaits_reply.store(awaits_reply, Ordering::Relaxed);
+            outcome
+        })
+    }
+
+    /// Waits until the client is closed. Poll this after each poll of the call.
+    pub(crate) async fn triggered(&self) -> ShutdownReason {
+        let mut listener = pin!(self.shutdown.0.wait());
+        poll_fn(|context| {
+            if self.awaits_reply.load(Ordering::Relaxed) {
+                self.awaits_reply.store(false, Ordering::Relaxed);
+                return self
+                    .shutdown
+                    .0
+                    .get()
+                    .copied()
+                    .map_or(Poll::Pending, Poll::Ready);
+            }
+            listener.as_mut().poll(context).map(|reason| *reason)
+        })
+        .await
+    }
+
     /// Runs `call`, unless the client is closed before it completes.
     pub(crate) async fn while_open<T, E: From<Error>>(
         &self,
         call: Pin<&mut impl Future<Output = Result<T, E>>>,
     ) -> Result<T, E> {
-        self.check()?;
+        self.shutdown.check()?;
         tokio::select! {
             biased;
             result = call => result,

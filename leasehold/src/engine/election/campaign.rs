@@ -201,7 +201,7 @@ impl Publisher {
         tokio::select! {
             biased;
             () = hold.wait(Until::Ended) => {}
-            is_held = shared.shutdown.while_open(call) => {
+            is_held = async { shared.shutdown.watch().while_open(call).await } => {
                 let is_held = match is_held {
                     Err(error) if is_replaced(shared, &hold.spec, &error).await => false,
                     is_held => is_held?,

@@ -83,7 +83,7 @@ impl Observer {
                 }
             }
         });
-        shared.shutdown.while_open(change).await
+        shared.shutdown.watch().while_open(change).await
     }
 
     /// Reads the leader, and retries for as long as the store is unavailable.

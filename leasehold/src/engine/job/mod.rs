@@ -532,7 +532,7 @@ impl<'a> Job<'a> {
             clock.sleep(delay).await;
             Ok(())
         });
-        shutdown.while_open(sleep).await
+        shutdown.watch().while_open(sleep).await
     }
 }
 

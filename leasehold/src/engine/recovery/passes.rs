@@ -182,7 +182,7 @@ impl Passes {
             }
             result
         });
-        self.shared.shutdown.while_open(pass).await
+        self.shared.shutdown.watch().while_open(pass).await
     }
 
     /// Waits for the delay, and then releases the holds until all are gone or have expired.

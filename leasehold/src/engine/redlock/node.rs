@@ -236,7 +236,8 @@ impl Node {
         loop {
             let mut options = attempt.options(deadline);
             options.optimistic = true;
-            let error = match attempt.send(None, options).await.into_result() {
+            let reply = attempt.submit(None, options).await.into_result();
+            let error = match reply.map(|reply| attempt.on_reply(reply)) {
                 Ok(Acquired::Held(token)) => {
                     let grant = attempt.accept(sent_at, token)?;
                     return grant.ok_or_else(lease_expired).map(Some);

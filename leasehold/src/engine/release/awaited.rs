@@ -7,6 +7,7 @@ use futures_util::FutureExt;
 use super::sequence::Release;
 use crate::engine::context::retry::retry;
 use crate::engine::context::shared::Shared;
+use crate::engine::context::shutdown::CloseWatch;
 use crate::engine::hold::Hold;
 use crate::engine::hold::slot::Releasing;
 use crate::engine::send::replaced::is_replaced;
@@ -33,8 +34,15 @@ pub(super) async fn release(
         Err(loss) => return (Err(loss.into()), false),
     };
     let reply = {
-        let requests = pin!(send(shared, spec, &release, now));
-        shared.call(pin!(in_span(&release.span, requests))).await
+        let close = shared.shutdown.watch();
+        let requests = pin!(send(shared, spec, &release, now, &close));
+        close
+            .while_open(pin!(in_span(&release.span, requests)))
+            .await
+    };
+    let reply = match reply {
+        Err(error) => Err(shared.diagnose(error).await),
+        reply => reply,
     };
     let client = (shared, &*engine.turns);
     let result = reply.and_then(|reply| Ok(release.on_reply(client, spec, in_slot, reply)?));
@@ -47,6 +55,7 @@ async fn send(
     spec: &HoldSpec,
     release: &Release,
     started_at: Timestamp,
+    close: &CloseWatch<'_>,
 ) -> Result<Released> {
     let call_deadline = started_at.after(shared.call_timeout);
     let mut started_at = Some(started_at);
@@ -55,7 +64,7 @@ async fn send(
         let lease_end = release.lease_end(now).unwrap_or(call_deadline);
         let mut options = spec.options(lease_end.min(call_deadline));
         options.is_awaited = true;
-        let response = release.submit(shared, spec, options, true);
+        let response = close.reply(release.submit(shared, spec, options, true));
         response.inspect(move |outcome| release.on_outcome(outcome, now))
     };
     match retry(shared.clock, call_deadline, attempt).await {

@@ -12,7 +12,7 @@ use crate::engine::context::exit::warn_unreleased_lock;
 use crate::engine::context::reaper::{Cleanup, Work};
 use crate::engine::context::retry::{retry, retry_write};
 use crate::engine::context::shared::Shared;
-use crate::engine::context::shutdown::ShutdownReason;
+use crate::engine::context::shutdown::{CloseWatch, ShutdownReason};
 use crate::engine::hold::Hold;
 use crate::engine::hold::reentrancy::{Count, ReentrantHold};
 use crate::engine::hold::slot::Releasing;
@@ -121,11 +121,12 @@ impl BackgroundRelease {
     ) {
         let shared = Arc::clone(&self.shared);
         let has_lease = self.spec.kind.has_lease();
+        let close = shared.shutdown.watch();
         let is_last = tokio::select! {
             biased;
-            is_last = self.send(&mut release, first, started_at) => is_last,
+            is_last = self.send(&mut release, first, started_at, &close) => is_last,
             // Permits without a lease never expire, so their rollback keeps all of its retries.
-            () = close_timeout(&shared), if has_lease => {
+            () = close_timeout(&shared, &close), if has_lease => {
                 warn_unreleased_lock(&self.spec.name, &Error::Timeout(shared.call_timeout));
                 false
             }
@@ -146,13 +147,14 @@ impl BackgroundRelease {
         release: &mut Release,
         first: Option<Response<Released>>,
         started_at: Timestamp,
+        close: &CloseWatch<'_>,
     ) -> bool {
         if let Some(outcome) = &self.after {
             outcome.ended().await;
         }
         let deadline = started_at.after(self.ttl);
         let first = first.unwrap_or_else(|| self.submit(release, deadline, true));
-        let reply = match first.await {
+        let reply = match close.reply(first).await {
             Outcome::Done(reply) => Ok(Some(reply)),
             failed => Box::pin(self.retry(release, failed, started_at)).await,
         };
@@ -332,10 +334,11 @@ pub(super) fn reconcile_in_background(engine: &Engine, reentrant: ReentrantHold)
             }
             reentrant.reconcile(&shared, timeout, Count::Doubted).await
         };
+        let close = shared.shutdown.watch();
         let result = tokio::select! {
             biased;
             result = requests => result,
-            () = close_timeout(&shared) => return,
+            () = close_timeout(&shared, &close) => return,
         };
         if let Err(error) = result {
             log!(
@@ -353,8 +356,8 @@ pub(super) fn reconcile_in_background(engine: &Engine, reentrant: ReentrantHold)
 ///
 /// Never returns for a client that was only dropped: its last handle is often a guard, whose
 /// release must survive an outage like any other.
-async fn close_timeout(shared: &Shared) {
-    if shared.shutdown.triggered().await != ShutdownReason::CloseCalled {
+async fn close_timeout(shared: &Shared, close: &CloseWatch<'_>) {
+    if close.triggered().await != ShutdownReason::CloseCalled {
         return std::future::pending().await;
     }
     shared.clock.sleep_until(shared.close_deadline()).await;

@@ -23,7 +23,9 @@ pub(crate) async fn close(engine: &Engine, live: LiveHolds) -> (ReleaseStats, us
     let deadline = shared.close_deadline();
     // Keeps a concurrent `close` from disconnecting before the releases below are submitted.
     let submitting = engine.shared.reaper.in_flight();
-    let is_first = shared.shutdown.trigger(ShutdownReason::CloseCalled);
+    let is_first = shared
+        .shutdown
+        .trigger(ShutdownReason::CloseCalled, &shared.store);
     let mut holds = engine.watchdog.holds();
     if live == LiveHolds::Release {
         for hold in std::mem::take(&mut holds) {

@@ -44,6 +44,7 @@ use topology::node::Node;
 pub(crate) use connect::settings::Settings;
 use doctor::Doctor;
 pub(crate) use grace::GraceSettings;
+use io::alarm::CloseSignal;
 use session::{epoch, replicas};
 pub(crate) use tls::TlsConfig;
 use topology::discovery::Discovery;
@@ -55,6 +56,7 @@ pub(crate) struct RedisStore {
     replicas: u32,
     doctor: Doctor,
     pub(super) login: Login,
+    closed: CloseSignal,
 }
 
 impl RedisStore {
@@ -66,6 +68,7 @@ impl RedisStore {
         // This also validates the settings of a lazy client.
         let doctor = Doctor::new(url, &settings)?;
         let (replicas, login) = (settings.replicas, settings.login.clone());
+        let closed = Arc::clone(&settings.closed);
         let discovery = if settings.lazy {
             // Only a connection tells whether a listed host is a cluster node.
             let settings = Settings {
@@ -88,6 +91,7 @@ impl RedisStore {
             replicas,
             doctor,
             login,
+            closed,
         })
     }
 
@@ -111,6 +115,10 @@ impl RedisStore {
         options: RequestOptions,
     ) -> Response<O::Reply> {
         request::submit(&self.discovery, self.replicas, op, options)
+    }
+
+    pub(super) fn announce_close(&self) {
+        let _ = self.closed.set(());
     }
 
     pub(super) fn subscribe(&self, channel: &str) {

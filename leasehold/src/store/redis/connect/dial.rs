@@ -402,6 +402,7 @@ mod tests {
             renewal_runtime: None,
             connection_name: "test".to_owned(),
             client_info: Arc::new(SharedClientInfo::new(record)),
+            closed: Arc::default(),
         };
         match Servers::new(&url, &settings)? {
             Servers::Listed(mut endpoints) => Ok(endpoints.remove(0)),

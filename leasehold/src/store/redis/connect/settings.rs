@@ -8,6 +8,7 @@ use tokio::runtime::Handle;
 use crate::store::SharedClientInfo;
 use crate::store::credentials::Login;
 use crate::store::redis::grace::GraceSettings;
+use crate::store::redis::io::alarm::CloseSignal;
 use crate::store::redis::tls::TlsConfig;
 
 #[derive(Clone, Debug)]
@@ -33,9 +34,10 @@ pub(crate) struct Settings {
     /// The name for `CLIENT SETNAME`.
     pub(crate) connection_name: String,
     pub(crate) client_info: Arc<SharedClientInfo>,
+    pub(crate) closed: CloseSignal,
 }
 
-/// Where the tasks of a client's connections run.
+/// Where the tasks of a client's connections run, and what tells their callers of a `close`.
 #[derive(Clone, Debug)]
 pub(crate) struct Runtimes {
     /// For the tasks that callers wait for, which then need no thread switch.
@@ -43,6 +45,7 @@ pub(crate) struct Runtimes {
     /// For the tasks that follow the topology and keep connections open: the renewal thread's, if
     /// the client uses it.
     pub(crate) supervisor: Handle,
+    pub(crate) closed: CloseSignal,
 }
 
 impl Runtimes {
@@ -50,7 +53,11 @@ impl Runtimes {
     pub(crate) fn new(settings: &Settings) -> Self {
         let (client, renewal) = (Handle::current(), settings.renewal_runtime.clone());
         let supervisor = renewal.unwrap_or_else(|| client.clone());
-        Self { client, supervisor }
+        Self {
+            client,
+            supervisor,
+            closed: Arc::clone(&settings.closed),
+        }
     }
 
     pub(crate) fn has_renewal_thread(&self) -> bool {

@@ -4,7 +4,7 @@ use std::future::poll_fn;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
-use super::alarm::Alarm;
+use super::alarm::{Alarm, CloseSignal};
 use super::codec::{Pushes, Queue, Reply, Request};
 use super::dialect::{self, Dialect, Withheld};
 use super::driver::IoDriver;
@@ -109,8 +109,8 @@ impl Handle {
     }
 
     /// Creates the alarm for the callers on `runtime`.
-    pub(crate) fn new_alarm(&self, runtime: Runtime) -> Arc<Alarm> {
-        Alarm::new(Arc::clone(&self.queue), runtime)
+    pub(crate) fn new_alarm(&self, runtime: Runtime, closed: CloseSignal) -> Arc<Alarm> {
+        Alarm::new(Arc::clone(&self.queue), runtime, closed)
     }
 
     /// Sends commands that set up or maintain the connection, and returns the last reply.

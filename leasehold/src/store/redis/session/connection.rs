@@ -25,7 +25,6 @@ use crate::store::redis::io::handle::{Handle, PendingReply};
 use crate::store::redis::io::lanes::Priority;
 use crate::store::redis::io::silence::Unresponsive;
 use crate::store::redis::resp::{Commands, Value};
-use crate::sync::Runtime;
 use crate::telemetry;
 
 /// The next connection ID. IDs are unique in the process, and higher for later connections.
@@ -43,13 +42,12 @@ pub(crate) struct Connection {
 }
 
 impl Connection {
-    /// `runtime` runs the connection's task, and most of its callers.
     pub(crate) fn new(
         server: &str,
         capabilities: Capabilities,
         response_timeout: Duration,
         handle: Handle,
-        runtime: Runtime,
+        alarm: Arc<Alarm>,
     ) -> Self {
         Self {
             id: NEXT_ID.fetch_add(1, Ordering::Relaxed),
@@ -57,8 +55,8 @@ impl Connection {
             opened_at: Clock::Boot.now(),
             capabilities,
             response_timeout,
-            alarm: handle.new_alarm(runtime),
             handle,
+            alarm,
         }
     }
 
@@ -111,7 +109,7 @@ impl Connection {
     }
 
     /// Waits for a reply without a timer. Returns `None` once the caller must continue with
-    /// [`receive`](Self::receive), because `deadline` is near or the connection has ended.
+    /// [`receive`](Self::receive), because the alarm does not serve it or the connection has ended.
     pub(crate) fn poll_reply(
         &self,
         pending: &mut PendingReply,

@@ -106,14 +106,22 @@ pub(crate) struct ActiveSession {
 impl Session {
     pub(crate) fn start(dialled: Dialled, context: &SessionContext) -> ActiveSession {
         let (endpoint, raw) = (dialled.endpoint, dialled.connection);
-        let (Runtimes { client, supervisor }, mut tasks) = (&context.runtimes, raw.tasks);
+        let Runtimes {
+            client,
+            supervisor,
+            closed,
+        } = &context.runtimes;
+        let mut tasks = raw.tasks;
+        let alarm = raw
+            .handle
+            .new_alarm(client.clone().into(), Arc::clone(closed));
         client.spawn(raw.handle.driver.new_owner(client.clone().into()));
         let connection = Arc::new(Connection::new(
             &endpoint.to_string(),
             dialled.capabilities,
             endpoint.response_timeout,
             raw.handle,
-            client.clone().into(),
+            alarm,
         ));
         if let Some(peer) = dialled.peer {
             context.peers.insert(connection.id, peer);
