@@ -35,9 +35,13 @@ impl Name {
         if text.is_empty() {
             return Err(Error::config("the name must not be empty"));
         }
-        match (text.find('{'), text.contains('}')) {
-            (None, false) => Ok(Self(text)),
-            (Some(open), _) if tag_after(&text, open).is_some() => Ok(Self(text)),
+        // Every acquire checks its name. The compiler vectorizes a loop without an early exit.
+        let has_brace = (text.bytes()).fold(false, |has, byte| has | matches!(byte, b'{' | b'}'));
+        if !has_brace {
+            return Ok(Self(text));
+        }
+        match text.find('{') {
+            Some(open) if tag_after(&text, open).is_some() => Ok(Self(text)),
             _ => Err(Error::config(format!(
                 "the name {text:?} has an empty or unbalanced hash tag; remove the braces, or use \
                  one tag as in a{{b}}c; in Rust, pass outside text through `escape_name`"

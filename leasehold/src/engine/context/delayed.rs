@@ -4,6 +4,7 @@
 //! lock, or be sent again after an error, a redirect or a missing script.
 
 use std::collections::BTreeSet;
+use std::hash::BuildHasher;
 use std::sync::Arc;
 
 use tokio::sync::Notify;
@@ -23,14 +24,22 @@ pub(crate) struct DelayedReleases {
 
 #[derive(Debug, Default)]
 struct State {
-    releases: BTreeSet<(Name, ReleaseNumber)>,
+    /// By the hash of the name, which is cheaper to compare. A collision only repeats a request.
+    releases: BTreeSet<(u64, ReleaseNumber)>,
+    hasher: foldhash::quality::RandomState,
     last: ReleaseNumber,
 }
 
 impl State {
     fn has_any(&self, name: &Name, last: ReleaseNumber) -> bool {
-        let range = || (name.clone(), 0)..=(name.clone(), last);
-        !self.releases.is_empty() && self.releases.range(range()).next().is_some()
+        if self.releases.is_empty() {
+            return false;
+        }
+        let hash = self.hasher.hash_one(name);
+        self.releases
+            .range((hash, 0)..=(hash, last))
+            .next()
+            .is_some()
     }
 }
 
@@ -39,8 +48,8 @@ impl DelayedReleases {
     pub(in crate::engine) fn list(self: &Arc<Self>, name: &Name) -> ListedRelease {
         let state = &mut *self.state.lock();
         state.last += 1;
-        let entry = (name.clone(), state.last);
-        state.releases.insert(entry.clone());
+        let entry = (state.hasher.hash_one(name), state.last);
+        state.releases.insert(entry);
         ListedRelease {
             all: Arc::clone(self),
             entry,
@@ -80,7 +89,7 @@ impl DelayedReleases {
 #[derive(Debug)]
 pub(in crate::engine) struct ListedRelease {
     all: Arc<DelayedReleases>,
-    entry: (Name, ReleaseNumber),
+    entry: (u64, ReleaseNumber),
 }
 
 impl Drop for ListedRelease {

@@ -1,11 +1,11 @@
 //! Bounds a map of entries that become stale, without a timer.
 
 use std::collections::HashMap;
-use std::hash::Hash;
+use std::hash::{BuildHasher, Hash};
 
 /// Removes the stale entries if the next insertion would make `map` grow.
 pub(in crate::engine) fn prune_if_full<K: Eq + Hash, V>(
-    map: &mut HashMap<K, V>,
+    map: &mut HashMap<K, V, impl BuildHasher>,
     is_needed: impl Fn(&V) -> bool,
 ) {
     if map.len() == map.capacity() {

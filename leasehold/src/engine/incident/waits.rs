@@ -48,7 +48,7 @@ struct State {
     last_number: u64,
     /// The calls whose duration the metrics report.
     by_label: ByLabel,
-    streaks: HashMap<Lock, Streak>,
+    streaks: HashMap<Lock, Streak, foldhash::fast::RandomState>,
     /// The streaks without a waiting call, by their ends.
     idle: BTreeMap<Key, Lock>,
     checks: BTreeMap<Key, Check>,
@@ -139,7 +139,7 @@ impl Waits {
                 calls: 0,
                 last_number: 0,
                 by_label: ByLabel::new(),
-                streaks: HashMap::new(),
+                streaks: HashMap::default(),
                 idle: BTreeMap::new(),
                 checks: BTreeMap::new(),
                 alarm: Timestamp::NEVER,

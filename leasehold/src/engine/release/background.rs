@@ -1,4 +1,6 @@
 //! The releases that no caller awaits: of dropped guards, canceled acquires and failed releases.
+//!
+//! Every dropped guard allocates a task, so the steps that most releases skip are boxed.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -102,20 +104,21 @@ impl BackgroundRelease {
     }
 
     /// Submits the first request. Until its reply, an acquire that finds the lock busy retries.
-    fn start(mut self, engine: &Engine, release: Release) {
+    fn start(mut self, engine: &Engine, mut release: Release) {
         let shared = &engine.shared;
         let now = shared.clock.now();
         self.set_delayed(self.after.is_some() || !shared.store.executes_at_once());
         let submit = || self.submit(&release, now.after(self.ttl), true);
         let first = self.after.is_none().then(submit);
         let span = release.span.clone();
-        let run = self.run(release, first, now);
+        // An `async fn` that owned its arguments would store each of them twice.
+        let run = async move { self.run(&mut release, first, now).await };
         shared.reaper.spawn(run.instrument(span));
     }
 
     async fn run(
-        mut self,
-        mut release: Release,
+        &mut self,
+        release: &mut Release,
         first: Option<Response<Released>>,
         started_at: Timestamp,
     ) {
@@ -124,7 +127,7 @@ impl BackgroundRelease {
         let close = shared.shutdown.watch();
         let is_last = tokio::select! {
             biased;
-            is_last = self.send(&mut release, first, started_at, &close) => is_last,
+            is_last = self.send(release, first, started_at, &close) => is_last,
             // Permits without a lease never expire, so their rollback keeps all of its retries.
             () = close_timeout(&shared, &close), if has_lease => {
                 warn_unreleased_lock(&self.spec.name, &Error::Timeout(shared.call_timeout));
@@ -150,7 +153,7 @@ impl BackgroundRelease {
         close: &CloseWatch<'_>,
     ) -> bool {
         if let Some(outcome) = &self.after {
-            outcome.ended().await;
+            Box::pin(outcome.ended()).await;
         }
         let deadline = started_at.after(self.ttl);
         let first = first.unwrap_or_else(|| self.submit(release, deadline, true));
@@ -163,7 +166,7 @@ impl BackgroundRelease {
         let reply = reply.map(|reply| reply.unwrap_or(Released::Gone));
         self.on_reply(release, reply.ok());
         if self.spec.in_flight.is_pending() {
-            let reply = self.repeat_for_delayed_acquire(release).await;
+            let reply = Box::pin(self.repeat_for_delayed_acquire(release)).await;
             self.on_reply(release, reply);
         }
         !is_replaced
@@ -360,5 +363,5 @@ async fn close_timeout(shared: &Shared, close: &CloseWatch<'_>) {
     if close.triggered().await != ShutdownReason::CloseCalled {
         return std::future::pending().await;
     }
-    shared.clock.sleep_until(shared.close_deadline()).await;
+    Box::pin(shared.clock.sleep_until(shared.close_deadline())).await;
 }

@@ -1,10 +1,11 @@
 //! A map that is empty without contention, and can then be searched without a lock.
 
-use std::collections::HashMap;
 use std::ops::{Deref, DerefMut};
 use std::sync::atomic::Ordering;
 
 use crate::sync::{AtomicBool, Mutex, MutexGuard};
+
+type HashMap<K, V> = std::collections::HashMap<K, V, foldhash::fast::RandomState>;
 
 #[derive(Debug)]
 pub(super) struct SparseMap<K, V> {

@@ -1,4 +1,6 @@
 //! Encodes commands.
+//!
+//! Most words are constants. Where a method is inlined, it copies those without a function call.
 
 use std::cell::RefCell;
 
@@ -76,16 +78,20 @@ impl Commands {
     }
 
     /// Starts another command with these words.
+    #[inline(always)]
     pub(crate) fn cmd(&mut self, words: &[impl AsRef<[u8]>]) -> &mut Self {
         self.count += 1;
         self.args = words.len();
         self.args_at = self.bytes.len() + 1;
         self.write_length(b'*', words.len());
-        words.iter().for_each(|word| self.write(word.as_ref()));
+        for word in words {
+            self.write(word.as_ref());
+        }
         self
     }
 
     /// Adds an argument to the last command.
+    #[inline(always)]
     pub(crate) fn arg(&mut self, arg: impl AsRef<[u8]>) -> &mut Self {
         self.count_args(1);
         self.write(arg.as_ref());
@@ -93,6 +99,7 @@ impl Commands {
     }
 
     /// Adds one argument that consists of `parts`.
+    #[inline(always)]
     pub(crate) fn joined_arg(&mut self, parts: &[&str]) -> &mut Self {
         self.count_args(1);
         self.write_length(b'$', parts.iter().map(|part| part.len()).sum());
@@ -164,13 +171,14 @@ impl Commands {
         fill_digits(&mut self.bytes[self.args_at..][..digits], self.args);
     }
 
+    #[inline(always)]
     fn write(&mut self, word: &[u8]) {
         self.write_length(b'$', word.len());
         self.bytes.extend_from_slice(word);
         self.bytes.extend_from_slice(b"\r\n");
     }
 
-    #[inline]
+    #[inline(always)]
     fn write_length(&mut self, marker: u8, length: usize) {
         // Copies of a constant size need no function call.
         let digit = |place: usize| DIGITS[length / place % 10];
