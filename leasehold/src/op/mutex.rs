@@ -64,15 +64,12 @@ impl Operation for Acquire {
     }
 
     fn merge(&self, is_hand_off: bool) -> Option<Merge> {
-        if self.count != 1 {
-            None
-        } else if is_hand_off {
-            Some(Merge::TakeOver(Wire::Redisson))
-        } else if self.token_key.is_some() {
-            Some(Merge::AcquireFenced(Wire::Redisson))
-        } else {
-            Some(Merge::AcquireMutex)
-        }
+        (self.count == 1).then_some(match (is_hand_off, &self.token_key) {
+            (true, Some(_)) => Merge::TakeOver(Wire::Redisson),
+            (true, None) => Merge::TakeOverMutex,
+            (false, Some(_)) => Merge::AcquireFenced(Wire::Redisson),
+            (false, None) => Merge::AcquireMutex,
+        })
     }
 
     fn apply(&self, state: &mut Keyspace, now: Now) -> Result<Acquired> {

@@ -89,6 +89,8 @@ pub(crate) enum Merge {
     HandOff(Wire),
     /// Acquires a mutex for the local waiter that a release has woken.
     TakeOver(Wire),
+    /// The same in the usual case: the hash format, and no token.
+    TakeOverMutex,
 }
 
 impl Merge {
@@ -101,9 +103,29 @@ impl Merge {
             Self::AcquireReaders => scripts::ACQUIRE_READERS,
             Self::ReleaseReaders => scripts::RELEASE_READERS,
             Self::HandOff(wire) | Self::TakeOver(wire) => match wire {
-                Wire::Redisson => scripts::HAND_OFF_MUTEX,
+                Wire::Redisson => scripts::HAND_OFF_FENCED_MUTEX,
                 Wire::Plain => scripts::HAND_OFF_PLAIN,
             },
+            Self::TakeOverMutex => scripts::HAND_OFF_MUTEX,
+        }
+    }
+
+    /// Returns the format of the hand-off that this completes.
+    pub(crate) fn takes_over(self) -> Option<Wire> {
+        match self {
+            Self::TakeOver(wire) => Some(wire),
+            Self::TakeOverMutex => Some(Wire::Redisson),
+            _ => None,
+        }
+    }
+
+    /// Returns how many arguments after the hold ID the merged script does without: the hold count,
+    /// and the TTL of a release.
+    pub(crate) fn omitted_args(self) -> usize {
+        match self {
+            Self::AcquireMutex | Self::TakeOverMutex => 1,
+            Self::HandOff(Wire::Redisson) => 2,
+            _ => 0,
         }
     }
 }

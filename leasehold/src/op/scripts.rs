@@ -226,7 +226,8 @@ scripts! {
     RELEASE_READERS = release_readers for rw_release: [
         fragments!(undeclared_keys, rw_hint), own_script!(rw_release)
     ];
-    HAND_OFF_MUTEX = hand_off for mutex_acquire: [
+    HAND_OFF_MUTEX = hand_off_mutex for mutex_acquire: [];
+    HAND_OFF_FENCED_MUTEX = hand_off for mutex_acquire: [
         "local is_plain = false\n", own_script!(mutex_acquire)
     ];
     HAND_OFF_PLAIN = hand_off for plain_acquire: [

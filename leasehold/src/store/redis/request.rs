@@ -484,7 +484,10 @@ impl Request {
         if self.form == Form::First
             && scripts == ScriptSupport::Confirmed
             && self.options.optimistic
-            && !matches!(merge, Some(Merge::HandOff(_) | Merge::TakeOver(_)))
+            && !matches!(
+                merge,
+                Some(Merge::HandOff(_) | Merge::TakeOver(_) | Merge::TakeOverMutex)
+            )
             && let Some(native) = call.native()
         {
             let mode = self.topology.pubsub_mode();

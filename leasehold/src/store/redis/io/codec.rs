@@ -169,13 +169,13 @@ impl Codec {
             (queued.ticket, queued.request.trailer.is_some())
         }));
         for run in batch.chunk_by(|one, next| may_merge && one.request.merges_with(&next.request)) {
-            let first = &run[0].request;
-            let commands = match &first.merge {
+            let last = &run[run.len() - 1].request;
+            let commands = match &last.merge {
                 Some(call) if run.len() > 1 => {
                     let entries = run.iter().filter_map(|queued| queued.request.entry());
                     self.merger.merge(call.script, entries)
                 }
-                _ => &first.commands,
+                _ => &last.commands,
             };
             self.runs.push_back(Run::write(run.len(), commands, output));
         }

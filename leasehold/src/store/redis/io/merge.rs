@@ -1,20 +1,24 @@
 //! Merges adjacent script calls into one, which saves the server the cost of starting each script.
 //!
-//! A merged script takes the keys of the calls that it replaces, and then their arguments. It only
-//! handles the common case. The caller of an entry that it skips sends its own script.
+//! A merged script takes the keys of the calls that it replaces, and then the arguments that it
+//! needs. It only handles the common case. The caller of an entry that it skips sends its own script.
 
 use std::collections::BTreeSet;
+use std::iter::{once, repeat_n};
 use std::time::Duration;
 
 use crate::model::Timestamp;
 use crate::op::{Merge, Raw};
 use crate::store::Clock;
-use crate::store::redis::resp::{Commands, Extent, Value};
+use crate::store::redis::resp::{Commands, Extent, Value, skip_args};
 use crate::store::redis::script;
 
 /// How long nothing is merged after the server has rejected a merged script. Whatever the reason,
 /// such as one denied key, the other callers then lose a round trip only once.
 const PAUSE: Duration = Duration::from_secs(10);
+
+/// The reply of an entry that has acquired its lock without a token.
+const ACQUIRED: i64 = -1;
 
 /// Describes an encoded script call that can be merged. The call ends with its keys and arguments.
 #[derive(Clone, Copy)]
@@ -54,9 +58,9 @@ impl<'a> Entry<'a> {
                 is_same_script && next.lock() == self.lock()
             }
             Merge::HandOff(wire) => {
-                next.call.script == Merge::TakeOver(wire) && next.lock() == self.lock()
+                next.call.script.takes_over() == Some(wire) && next.lock() == self.lock()
             }
-            Merge::TakeOver(_) => false,
+            Merge::TakeOver(_) | Merge::TakeOverMutex => false,
         }
     }
 
@@ -69,8 +73,20 @@ impl<'a> Entry<'a> {
         &self.encoded[end - self.call.keys.bytes..end]
     }
 
-    fn args(self) -> &'a [u8] {
-        &self.encoded[self.encoded.len() - self.call.args.bytes..]
+    fn arg_count(self) -> usize {
+        self.call.args.count - self.call.script.omitted_args()
+    }
+
+    /// Returns the arguments before and after those that the merged script does not need.
+    fn args(self) -> [&'a [u8]; 2] {
+        let all = &self.encoded[self.encoded.len() - self.call.args.bytes..];
+        match self.call.script.omitted_args() {
+            0 => [all, &[]],
+            omitted => {
+                let rest = skip_args(all, 1);
+                [&all[..all.len() - rest.len()], skip_args(rest, omitted)]
+            }
+        }
     }
 }
 
@@ -78,7 +94,7 @@ impl<'a> Entry<'a> {
 pub(crate) fn script_reply(entry: i64) -> Option<Raw> {
     match entry {
         0 => None,
-        -1 => Some(Raw::Nil),
+        ACQUIRED => Some(Raw::Nil),
         reply => Some(Raw::Int(reply)),
     }
 }
@@ -97,7 +113,7 @@ impl Merger {
         Some(now) < self.paused_until
     }
 
-    /// Returns the commands that replace `entries`.
+    /// Returns the commands that replace `entries`, the last of which is of this `kind`.
     pub(super) fn merge<'a>(
         &mut self,
         kind: Merge,
@@ -109,18 +125,24 @@ impl Merger {
             self.merged.append(&source.load());
         }
         let keys: usize = entries.clone().map(|entry| entry.call.keys.count).sum();
-        let args: usize = entries.clone().map(|entry| entry.call.args.count).sum();
+        let args: usize = entries.clone().map(Entry::arg_count).sum();
         self.merged.cmd(&["EVALSHA", source.hash]).number(keys);
         self.merged
             .copy_args(keys, entries.clone().map(Entry::keys));
-        self.merged.copy_args(args, entries.map(Entry::args));
+        self.merged.copy_args(args, entries.flat_map(Entry::args));
         &self.merged
     }
 
     /// Returns the reply for each of `count` entries: its own, or the rejection of them all.
+    ///
+    /// A single number is the reply of the first entry, and says that the others have acquired.
     pub(super) fn split_reply(&mut self, reply: Value, count: usize) -> Vec<Value> {
         let rejection = match reply {
             Value::Array(entries) if entries.len() == count => return entries,
+            first @ Value::Int(..0) => {
+                let others = repeat_n(Value::Int(ACQUIRED), count - 1);
+                return once(first).chain(others).collect();
+            }
             rejection @ Value::ServerError(_) => rejection,
             _ => Value::Nil,
         };

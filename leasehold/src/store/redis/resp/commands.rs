@@ -221,6 +221,14 @@ pub(crate) fn split(mut encoded: &[u8]) -> impl Iterator<Item = Vec<&[u8]>> {
     })
 }
 
+/// Returns what follows the first `count` of the `encoded` arguments.
+pub(crate) fn skip_args(mut encoded: &[u8], count: usize) -> &[u8] {
+    for _ in 0..count {
+        take_word(&mut encoded);
+    }
+    encoded
+}
+
 fn take_word<'a>(encoded: &mut &'a [u8]) -> Option<&'a [u8]> {
     let length = take_length(encoded)?;
     Some(&encoded.split_off(..length + 2)?[..length])
@@ -229,7 +237,8 @@ fn take_word<'a>(encoded: &mut &'a [u8]) -> Option<&'a [u8]> {
 fn take_length(encoded: &mut &[u8]) -> Option<usize> {
     let end = encoded.iter().position(|&byte| byte == b'\r')?;
     let line = encoded.split_off(..end + 2)?;
-    str::from_utf8(&line[1..end]).ok()?.parse().ok()
+    let append = |length, digit: &u8| length * 10 + usize::from(digit - b'0');
+    Some(line[1..end].iter().fold(0, append))
 }
 
 #[cfg(test)]

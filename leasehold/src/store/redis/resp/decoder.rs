@@ -103,7 +103,11 @@ impl Decoder {
         input: &mut Bytes,
         receive: &mut impl FnMut(Value) -> io::Result<()>,
     ) -> io::Result<bool> {
-        if let Some((header, length)) = Header::parse(input) {
+        if let Some((value, length)) = short_value(input) {
+            input.advance(length);
+            self.aggregates.add(value).map_or(Ok(()), receive)?;
+            return Ok(true);
+        } else if let Some((header, length)) = Header::parse(input) {
             input.advance(length);
             self.aggregates.open(header).map_err(invalid)?;
             return Ok(true);
@@ -121,6 +125,21 @@ impl Decoder {
             receive(reply)?;
         }
         Ok(true)
+    }
+}
+
+/// Returns the value at the start of `input` and its length, if an acquire or a release usually gets
+/// it. The general parser would update the buffer's reference count several times.
+fn short_value(input: &[u8]) -> Option<(Value, usize)> {
+    let number = |digit: &u8| i64::from(digit - b'0');
+    match input {
+        [b':', digit @ b'0'..=b'9', b'\r', b'\n', ..] => Some((Value::Int(number(digit)), 4)),
+        [b':', b'-', digit @ b'1'..=b'9', b'\r', b'\n', ..] => {
+            Some((Value::Int(-number(digit)), 5))
+        }
+        [b'+', b'O', b'K', b'\r', b'\n', ..] => Some((Value::Okay, 5)),
+        [b'_', b'\r', b'\n', ..] => Some((Value::Nil, 3)),
+        _ => None,
     }
 }
 
@@ -196,6 +215,21 @@ mod tests {
         let stop = |_| Err(io::ErrorKind::Other.into());
         poll_fn(|context| decoder.poll_read(context, &mut unread, stop)).await;
         assert_eq!(burst.len() - unread.len(), MAX_IDLE_BYTES);
+    }
+
+    #[test]
+    fn a_short_value_is_what_the_general_parser_returns() {
+        let numbers = (-20..20).map(|number| format!(":{number}"));
+        for line in numbers.chain(["+OK", "+OKAY", "_", ":-0", ":-", ":"].map(String::from)) {
+            let whole = Bytes::from(format!("{line}\r\n:1\r\n"));
+            for input in (0..=whole.len()).map(|end| whole.slice(..end)) {
+                if let Some(short) = short_value(&input) {
+                    let (frame, rest) = parse_frame(input.clone()).unwrap();
+                    assert_eq!(short, (value(frame).unwrap(), input.len() - rest.len()));
+                }
+            }
+        }
+        assert_eq!(short_value(b":-4\r\n"), Some((Value::Int(-4), 5)));
     }
 
     #[test]

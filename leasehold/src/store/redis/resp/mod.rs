@@ -5,7 +5,7 @@ mod commands;
 mod decoder;
 mod value;
 
-pub(crate) use commands::{Commands, Extent, cmd, split};
+pub(crate) use commands::{Commands, Extent, cmd, skip_args, split};
 pub(crate) use decoder::Decoder;
 #[cfg(test)]
 pub(crate) use decoder::parse;
