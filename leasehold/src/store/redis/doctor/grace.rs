@@ -5,23 +5,34 @@ use std::time::Duration;
 use crate::model::grace::SLACK;
 use crate::model::{Examined, Finding, Severity, Topic};
 
+/// What protects the client's locks in a failover.
+#[derive(Clone, Copy)]
+pub(super) struct Protection {
+    pub(super) has_grace: bool,
+    pub(super) has_sentinels: bool,
+    pub(super) replicas: u32,
+}
+
+impl Protection {
+    /// Returns how many replicas an era of the failover grace needs.
+    pub(super) fn replicas_per_era(self) -> u32 {
+        self.replicas * u32::from(self.has_grace && !self.has_sentinels)
+    }
+}
+
 /// Describes a grace that works, and that lasts for the `remaining` time.
-pub(super) fn coverage(
-    has_sentinels: bool,
-    has_replicas: bool,
-    remaining: Option<Duration>,
-) -> Finding {
+pub(super) fn coverage(client: Protection, remaining: Option<Duration>) -> Finding {
     let seen = match remaining {
         Some(remaining) => {
             format!("`failover_grace` is set, and the current grace ends in {remaining:.1?}")
         }
         None => "`failover_grace` is set, and no master is in its grace".to_owned(),
     };
-    let failover = if has_sentinels {
+    let failover = if client.has_sentinels {
         "and a failover if every client lists all sentinels, and those keep their configuration \
          files"
             .to_owned()
-    } else if has_replicas {
+    } else if client.replicas > 0 {
         "and a failover in a shard of three nodes if every client also has `replicas`, no replica \
          returns to a replaced master, and no slot migrates"
             .to_owned()
@@ -39,18 +50,13 @@ pub(super) fn coverage(
 }
 
 /// Turns the risks that the client's grace covers into notes, or else offers it as their fix.
-pub(super) fn adapt_findings(
-    reports: &mut [Examined],
-    is_set: bool,
-    has_sentinels: bool,
-    has_replicas: bool,
-) {
+pub(super) fn adapt_findings(reports: &mut [Examined], client: Protection) {
     for report in reports {
         let mut findings = std::mem::take(&mut report.findings);
         for finding in &mut findings {
             let is_coverable = finding.topic == Topic::Persistence
-                || (finding.topic == Topic::Failover && has_sentinels);
-            if is_coverable && is_set {
+                || (finding.topic == Topic::Failover && client.has_sentinels);
+            if is_coverable && client.has_grace {
                 finding.severity = Severity::Note;
                 finding.why = "holders can lose their locks, but `failover_grace` keeps a second \
                                client from acquiring them too early"
@@ -58,7 +64,7 @@ pub(super) fn adapt_findings(
             } else if is_coverable && let Some(fix) = &mut finding.cure {
                 fix.push_str("; or set `failover_grace` in every client");
             } else if finding.topic == Topic::Failover
-                && !(is_set && has_replicas)
+                && client.replicas_per_era() == 0
                 && let Some(fix) = &mut finding.cure
             {
                 fix.push_str(

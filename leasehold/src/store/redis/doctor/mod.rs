@@ -35,6 +35,7 @@ use crate::store::url::StoreUrl;
 
 use acl::{Access, AclProbe};
 use format::{pluralize, unseen};
+use grace::Protection;
 use probe::{Role, ServerInfo, most_relevant_error};
 use replication::Discovery;
 use scripts::Race;
@@ -65,33 +66,27 @@ const MAX_NAME_ATTEMPTS: u32 = 1000;
 pub(super) struct Doctor {
     servers: Arc<Servers>,
     skips_tls_verification: bool,
-    has_failover_grace: bool,
-    replicas: u32,
+    protection: Protection,
 }
 
 impl Doctor {
     pub(super) fn new(url: &StoreUrl, settings: &Settings) -> Result<Self> {
+        let servers = Servers::new(url, settings)?;
         Ok(Self {
-            servers: Arc::new(Servers::new(url, settings)?),
+            protection: Protection {
+                has_grace: settings.failover_grace.is_some(),
+                has_sentinels: matches!(servers, Servers::Sentinel(_)),
+                replicas: settings.replicas,
+            },
+            servers: Arc::new(servers),
             skips_tls_verification: settings.tls.is_insecure(),
-            has_failover_grace: settings.failover_grace.is_some(),
-            replicas: settings.replicas,
         })
-    }
-
-    fn has_sentinels(&self) -> bool {
-        matches!(*self.servers, Servers::Sentinel(_))
-    }
-
-    /// Returns how many replicas an era of the client's failover grace needs.
-    fn replicas_per_era(&self) -> u32 {
-        self.replicas * u32::from(self.has_failover_grace && !self.has_sentinels())
     }
 
     /// Describes the client's failover grace, if it has one.
     pub(super) fn grace_coverage(&self, remaining: Option<Duration>) -> Option<Finding> {
-        let coverage = || grace::coverage(self.has_sentinels(), self.replicas > 0, remaining);
-        self.has_failover_grace.then(coverage)
+        let coverage = || grace::coverage(self.protection, remaining);
+        self.protection.has_grace.then(coverage)
     }
 
     /// Checks every server, for a client whose lock names start with `prefix`.
@@ -100,7 +95,7 @@ impl Doctor {
     pub(super) async fn examine(&self, prefix: &str) -> Result<Vec<Examined>> {
         let mut diagnosis = Diagnosis {
             prefix,
-            replicas_per_era: self.replicas_per_era() as usize,
+            replicas_per_era: self.protection.replicas_per_era() as usize,
             slots: None,
             probed: vec![],
             failed: vec![],
@@ -150,12 +145,7 @@ impl Doctor {
         if let Some(first) = reports.first_mut() {
             first.extend(self.skips_tls_verification.then(unverified_tls));
         }
-        grace::adapt_findings(
-            &mut reports,
-            self.has_failover_grace,
-            self.has_sentinels(),
-            self.replicas > 0,
-        );
+        grace::adapt_findings(&mut reports, self.protection);
         Ok(reports)
     }
 }
