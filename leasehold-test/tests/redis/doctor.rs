@@ -1,5 +1,6 @@
 //! `examine` reports unsafe configurations with a working fix, and nothing on a healthy server.
 
+mod fixes;
 mod front;
 mod live;
 mod services;
@@ -14,7 +15,9 @@ use leasehold_test::server::query;
 use leasehold_test::{Cluster, DURABLE, Group, NO_SYNC_DELAY, Port, Server, WAIT, eventually};
 
 async fn examine(url: &str) -> Vec<Examined> {
-    Client::builder().examine(url).await.unwrap()
+    let all = Client::builder().examine(url).await.unwrap();
+    fixes::assert_priced(&all);
+    all
 }
 
 /// Returns the finding for `topic` on `server`.
@@ -54,10 +57,7 @@ fn assert_fix(finding: &Finding, expected: &str) {
 
 /// Runs the first command of a fix of the form `CONFIG SET name value, …`.
 async fn apply_fix(server: &Server, finding: &Finding) {
-    let cure = finding.cure.as_ref().unwrap();
-    let command: Vec<_> = cure.split(',').next().unwrap().split(' ').collect();
-    assert_eq!(command[..2], ["CONFIG", "SET"], "{cure}");
-    server.query::<()>(&command).await;
+    server.query::<()>(&fixes::commands(finding)[0]).await;
 }
 
 #[tokio::test]
@@ -176,7 +176,9 @@ async fn a_replica_is_examined_through_its_master_and_through_its_own_url() {
     let all = examine(&master.url()).await;
     let finding = find_finding(&all, &master, Topic::Failover).unwrap();
     assert_eq!(finding.severity, Severity::Warning);
-    apply_fix(&master, finding).await;
+    assert_fix(finding, "add a second replica");
+    let set = ["CONFIG", "SET", "min-replicas-to-write", "1"];
+    master.query::<()>(&set).await;
     assert!(all[1].what.starts_with("replica, "), "{all:#?}");
     let all = examine(&master.url()).await;
     assert_eq!(
@@ -274,6 +276,7 @@ async fn each_missing_acl_rule_is_reported() {
             .collect();
         query::<()>(&mut raw, &less).await;
         let all = examine().await;
+        fixes::assert_priced(&all);
         let begin = missing.trim_end_matches(['*', '}']);
         let names = |finding: &&Finding| {
             let cure = finding.cure.as_deref().unwrap_or_default();
@@ -282,9 +285,11 @@ async fn each_missing_acl_rule_is_reported() {
         let finding = all[0].findings.iter().find(names);
         let finding = finding.unwrap_or_else(|| panic!("without {missing}: {all:#?}"));
         // The suggested fix is a valid command.
-        let cure: Vec<_> = finding.cure.as_ref().unwrap().split(' ').collect();
+        let cure = &fixes::commands(finding)[0];
         let cure = [&["ACL", "SETUSER", "locks"], &cure[3..]].concat();
         query::<()>(&mut raw, &cure).await;
+        let after = examine().await;
+        assert!(!after[0].findings.contains(finding), "{finding:?}");
     }
     assert_eq!(server.keys().await, [""; 0]);
 }

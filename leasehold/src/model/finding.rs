@@ -78,7 +78,9 @@ pub enum Topic {
     /// a note. With Sentinel and a [failover grace](crate::ClientBuilder::failover_grace), it is always
     /// a note. A further note says what that setting covers, and how long the current grace lasts.
     ///
-    /// With that setting and `replicas`, and without Sentinel, it is a warning if a shard has too many
+    /// For Sentinel and Cluster, a note gives the least TTL that outlasts a failover.
+    ///
+    /// With a failover grace and `replicas`, and without Sentinel, it is a warning if a shard has too many
     /// nodes, or if a replica follows another replica.
     Failover,
     /// A master has no replica, or a replica is out of sync.
@@ -226,7 +228,7 @@ pub struct Finding {
     /// The impact on locks.
     #[doc(alias = "impact")]
     pub why: String,
-    /// The suggested fix, if there is one.
+    /// The suggested fix, if there is one. If it has a price, that follows the word `cost:`.
     #[doc(alias = "fix", alias = "remediation")]
     pub cure: Option<String>,
     /// The finding infers that locks cannot be acquired, which the live check can disprove.
@@ -257,11 +259,25 @@ impl Finding {
         Self { cure, ..self }
     }
 
+    /// Sets a fix that has a price, above all for the server's other users.
+    pub(crate) fn with_costly_fix(self, cure: &str, cost: &str) -> Self {
+        self.with_fix(priced(cure, cost))
+    }
+
     /// Makes this at most a warning if locks turn out to work.
     pub(crate) fn predicted(mut self) -> Self {
         self.is_prediction = true;
         self
     }
+}
+
+/// The fix for a server at `maxmemory`.
+pub(crate) const MORE_MEMORY_FIX: &str = "delete unused keys, or raise maxmemory; cost: if its host \
+                                          lacks that memory, the server can swap or be killed";
+
+/// Returns a fix, or one of its alternatives, followed by its price.
+pub(crate) fn priced(fix: &str, cost: &str) -> String {
+    format!("{fix}; cost: {cost}")
 }
 
 /// The report on one server, a set of sentinels, or a cluster as a whole.

@@ -72,7 +72,7 @@ async fn without_role_and_config_the_replicas_are_read_from_info() {
     let server = Server::start_with(&DURABLE).await;
     let replica = Server::start_with(&DURABLE).await;
     let entry = format!("ip=127.0.0.1,port={},state=online,lag=0", replica.port());
-    let info = info_with(&format!("slave0:{entry}\r\n"));
+    let info = info_with(&format!("slave0:{entry}\r\nslave1:{entry}\r\n"));
     let front = front::start(&server, move |args| match args {
         ["INFO"] => Some(info.clone()),
         ["ROLE" | "CONFIG", ..] => Some(error("ERR unknown command")),

@@ -3,10 +3,13 @@
 use std::io::{self, ErrorKind};
 
 use crate::error::{Error, Refusal};
+use crate::model::finding::MORE_MEMORY_FIX;
 use crate::store::Store;
 
 const ONE_MASTER_FIX: &str = "make the URL lead to one master that does not evict keys; a proxy or \
-                              load balancer must send all requests for a key to the same server";
+                              load balancer must send all requests for a key to the same server; \
+                              cost: without eviction, a full server rejects the writes of all its \
+                              users";
 const OWN_DIRECTORY_FIX: &str =
     "use a directory on a local file system, in which no other program changes or removes files";
 
@@ -44,7 +47,8 @@ impl Advice {
         match self {
             Self::Server => {
                 "allow the user to publish and subscribe to the lock channels, and check that the \
-                 server and any proxy support pub/sub"
+                 server and any proxy support pub/sub; cost: every program with this user's \
+                 password can then use those channels"
             }
             Self::Directory => "allow the process to create and use Unix sockets in the directory",
         }
@@ -55,12 +59,13 @@ fn server_fix(error: &Error) -> &'static str {
     match error {
         Error::Refused(Refusal::Permission(_)) => {
             "grant the user the missing command or keys, and check that `prefix` matches the \
-             user's key patterns"
+             user's key patterns; cost: every program with this user's password gets those \
+             permissions"
         }
         Error::Refused(Refusal::Auth(_)) => "check the user name and password on every server",
         Error::Refused(Refusal::Tls(_)) => "check the certificate of every server",
         Error::Refused(Refusal::ReadOnly(_)) => "use the URL of the master or primary endpoint",
-        Error::Refused(Refusal::OutOfMemory(_)) => "raise maxmemory, or delete unused keys",
+        Error::Refused(Refusal::OutOfMemory(_)) => MORE_MEMORY_FIX,
         Error::Config(_) => "change the URL or setting as the error describes",
         Error::Lost(_) => ONE_MASTER_FIX,
         _ if error.is_retryable() => {
@@ -69,7 +74,8 @@ fn server_fix(error: &Error) -> &'static str {
         }
         _ => {
             "enable Lua scripts and the rejected command on the server or proxy (managed Redis: in \
-             the provider's console or parameter group), or connect without the proxy"
+             the provider's console or parameter group), or connect without the proxy; cost: the \
+             server's other users can then run scripts too, and a slow one delays all of them"
         }
     }
 }

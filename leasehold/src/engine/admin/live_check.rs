@@ -318,8 +318,9 @@ impl Step {
 fn batch_rejected(error: &Error) -> Finding {
     let seen = format!("renewing several scratch locks in one request failed: {error}");
     let why = "clients renew such locks separately, which takes more requests";
-    Finding::new(Severity::Note, Topic::Locking, seen, why).with_fix(
+    Finding::new(Severity::Note, Topic::Locking, seen, why).with_costly_fix(
         "if a client holds many locks at once on a sharded server, give their names one hash tag",
+        "one shard then has all those locks, and the new names do not exclude the old ones",
     )
 }
 

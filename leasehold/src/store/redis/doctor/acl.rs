@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::probe::{command, error_message};
 use super::scripts::{EMPTY_SCRIPT, TIME_SCRIPT, try_call};
 use crate::error::{Error, Refusal, Result};
+use crate::model::finding::priced;
 use crate::model::hold::RECORD_PREFIX;
 use crate::model::{Finding, Name, Severity, Topic};
 use crate::store::redis::connect::probe::ProbeConnection;
@@ -245,7 +246,9 @@ impl Access {
                    rename-command), or use Redis 6.2 or later, or Valkey";
         // A script may be able to call a command that a client cannot.
         let finding = Finding::new(severity, Topic::Commands, seen, impact).predicted();
-        finding.with_fix(fix)
+        let cost =
+            "either change needs a restart, and other users of the server get these commands too";
+        finding.with_costly_fix(fix, cost)
     }
 
     /// Builds the finding for a user that lacks the ACL `rules`.
@@ -256,10 +259,16 @@ impl Access {
             None => format!("the ACL user lacks {list}"),
         };
         let user = self.user.as_deref().unwrap_or("<username>");
-        let mut fix = format!("ACL SETUSER {user} {list}");
+        let fix = format!("ACL SETUSER {user} {list}, and the same in the server's stored ACL");
+        let mut fix = priced(
+            &fix,
+            "every program with this user's password gets these permissions",
+        );
         // Without a prefix, the probe key is outside the key patterns of any restricted user.
         if rules.iter().any(|rule| rule == "~*") {
-            fix.push_str(", or set `prefix` to a key prefix that the user may access");
+            fix.push_str(
+                ", including all keys; or set `prefix` to a key prefix that the user may access",
+            );
         }
         Finding::new(severity, Topic::Rights, seen, impact).with_fix(fix)
     }

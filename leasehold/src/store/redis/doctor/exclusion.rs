@@ -4,7 +4,8 @@ use super::probe::{Role, ServerInfo};
 use super::scripts::Race;
 use crate::model::{Finding, Severity, Topic};
 
-const GARNET_FIX: &str = "start Garnet with --lua-transaction-mode";
+const GARNET_FIX: &str = "start Garnet with --lua-transaction-mode; cost: a restart, and every \
+                          script of its users then locks its keys";
 
 /// `race` is `None` if the server stores no locks, or if another finding explains why no script can
 /// write to it.
@@ -27,12 +28,14 @@ fn active_active(server: &ServerInfo) -> Option<Finding> {
     let (seen, fix) = if is_keydb {
         (
             "the server is a KeyDB active replica, so several servers accept writes",
-            "keep locks on a server with active-replica and multi-master set to no",
+            "keep locks on another server, with active-replica and multi-master set to no; cost: \
+             all clients then depend on that one master",
         )
     } else if is_crdb {
         (
             "the database is Active-Active (CRDB), so each of its instances accepts writes",
-            "keep locks in a database that is not Active-Active, and connect all clients to it",
+            "keep locks in a database that is not Active-Active, and connect all clients to it; \
+             cost: all clients then depend on that database's region",
         )
     } else {
         return None;
@@ -48,7 +51,7 @@ fn last_writer_wins(server: &ServerInfo) -> Option<Finding> {
     let seen = "the server is Upstash, which resolves conflicting writes by last-writer-wins";
     let why = "during a failover or a network partition, two clients can hold the same lock";
     let fix = "use these locks only to avoid duplicate work, or keep them on a server with a \
-               single master";
+               single master; cost: all clients then depend on that master";
     Some(Finding::new(Severity::Warning, Topic::Exclusion, seen, why).with_fix(fix))
 }
 
@@ -63,7 +66,8 @@ fn atomicity(server: &ServerInfo, race: &Race) -> Option<Finding> {
             if is_garnet {
                 GARNET_FIX
             } else {
-                "make the server run scripts atomically, or keep locks on Redis or Valkey"
+                "keep locks on Redis or Valkey, or make the server run scripts atomically; cost: \
+                 an atomic script delays the requests of the server's other users"
             },
         ),
         Race::Isolated | Race::Failed(_) if is_garnet => (

@@ -2,8 +2,13 @@
 
 use std::time::Duration;
 
+use crate::model::finding::priced;
 use crate::model::grace::SLACK;
 use crate::model::{Examined, Finding, Severity, Topic};
+
+/// The price of the grace.
+const PAUSE: &str =
+    "no lock is granted for longer than the longest lease after each restart or failover";
 
 /// What protects the client's locks in a failover.
 #[derive(Clone, Copy)]
@@ -62,15 +67,16 @@ pub(super) fn adapt_findings(reports: &mut [Examined], client: Protection) {
                                client from acquiring them too early"
                     .to_owned();
             } else if is_coverable && let Some(fix) = &mut finding.cure {
-                fix.push_str("; or set `failover_grace` in every client");
+                fix.push_str(&priced("; or set `failover_grace` in every client", PAUSE));
             } else if finding.topic == Topic::Failover
                 && client.replicas_per_era() == 0
                 && let Some(fix) = &mut finding.cure
             {
-                fix.push_str(
+                fix.push_str(&priced(
                     "; or, if the service supports `failover_grace`, give each master exactly two \
                      replicas, and give every client that setting and `replicas` of 1",
-                );
+                    &format!("each acquire and renewal waits for a replica, and {PAUSE}"),
+                ));
             }
         }
         report.extend(findings);

@@ -422,8 +422,11 @@ fn check_cluster(slots: &Slots, kind: PubSubMode) -> Examined {
         let why = "locks in these slots cannot be acquired; with cluster-require-full-coverage \
                    yes, no lock can";
         let finding = Finding::new(Severity::Error, Topic::Slots, seen, why);
-        let fix = "assign the slots with redis-cli --cluster fix or CLUSTER ADDSLOTS";
-        findings.push(finding.with_fix(fix));
+        findings.push(finding.with_costly_fix(
+            "if their master cannot return, assign the slots with redis-cli --cluster fix or \
+             CLUSTER ADDSLOTS",
+            "the keys and locks that it had in those slots are lost",
+        ));
     }
     let masters = slots.servers().len();
     if masters < MIN_MASTERS {
@@ -433,14 +436,17 @@ fn check_cluster(slots: &Slots, kind: PubSubMode) -> Examined {
         );
         let why = "if a master fails, no majority of masters remains to promote a replica";
         let finding = Finding::new(Severity::Warning, Topic::Slots, seen, why);
-        findings.push(finding.with_fix("distribute the slots over at least three masters"));
+        findings.push(finding.with_costly_fix(
+            "distribute the slots over at least three masters",
+            "more servers, and requests for a slot can be delayed while its keys move",
+        ));
     }
     if kind == PubSubMode::Global {
         let seen = "sharded pub/sub is unavailable: the cluster rejected PUBSUB SHARDNUMSUB";
         let why = "every release notification is broadcast to all nodes of the cluster";
         let finding = Finding::new(Severity::Note, Topic::Announcements, seen, why);
         let fix = "use Redis 7.0 or later, or Valkey, and grant the user +pubsub|shardnumsub";
-        findings.push(finding.with_fix(fix));
+        findings.push(finding.with_costly_fix(fix, "an upgrade restarts every node"));
     }
     let what = format!(
         "{}, {} with slots",

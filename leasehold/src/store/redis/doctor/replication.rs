@@ -2,6 +2,7 @@
 
 use super::format::{pluralize, settings_fix};
 use super::probe::{ClockOffset, Role, ServerInfo, is_online, replica_field};
+use crate::model::finding::priced;
 use crate::model::{Finding, Severity, Topic};
 
 /// The lag at which a replica counts as out of sync.
@@ -127,8 +128,7 @@ fn check_master(
         let seen = "the master has no connected replica";
         let why = "failover is impossible, so its locks are unavailable whenever it is down";
         let finding = Finding::new(Severity::Warning, Topic::Replicas, seen, why);
-        let fix = "add a replica by running REPLICAOF or CLUSTER REPLICATE on another server";
-        return vec![finding.with_fix(fix)];
+        return vec![finding.with_fix(add_replica_fix(server, "a replica"))];
     }
     let min_replicas = min_replicas(server);
     let connected = pluralize(replicas, "replica");
@@ -143,20 +143,22 @@ fn check_master(
     } else {
         ""
     };
-    let wait_for_replicas = format!(
-        "{precondition}set `replicas` to {replicas} if you accept that locks are unavailable while \
-         any replica is down"
+    let wait_for_replicas = format!("{precondition}set `replicas` to {replicas}");
+    let wait_for_replicas = priced(
+        &wait_for_replicas,
+        "each acquire and renewal waits for the replicas, and fails while any of them is down",
     );
     let split_brain = "a master that is partitioned from its replicas keeps granting locks while a \
                        promoted replica grants the same ones; a failover also loses locks not yet \
                        replicated";
     let finding = if scripts_ignore_min_replicas(server) {
         let seen = format!("{seen}; before Redis 6.2.7, scripts ignore min-replicas-to-write");
-        Finding::new(Severity::Warning, Topic::Failover, seen, split_brain)
-            .with_fix(format!("upgrade the server, or {wait_for_replicas}"))
+        Finding::new(Severity::Warning, Topic::Failover, seen, split_brain).with_fix(format!(
+            "upgrade the server, which needs a restart, or {wait_for_replicas}"
+        ))
     } else if min_replicas == Some("0") {
         Finding::new(Severity::Warning, Topic::Failover, seen, split_brain)
-            .with_fix(settings_fix(server, &[("min-replicas-to-write", "1")]))
+            .with_fix(split_brain_fix(server, replicas))
     } else {
         let why = "replication is asynchronous, so a failover can lose recently acquired locks \
                    unless clients wait for every replica";
@@ -166,6 +168,34 @@ fn check_master(
     let entries = server.replica_entries();
     findings.extend(entries.filter_map(|entry| check_lag(entry, lag_secs(server, entry))));
     findings
+}
+
+fn add_replica_fix(master: &ServerInfo, which: &str) -> String {
+    let command = match master.field("cluster_enabled") {
+        Some("1") => "CLUSTER REPLICATE on an empty node of the cluster",
+        _ => "REPLICAOF on an empty server",
+    };
+    priced(
+        &format!("add {which} by running {command}"),
+        "one more server, whose own data is replaced by a copy of the master's",
+    )
+}
+
+/// With one replica, `min-replicas-to-write` would stop all writes whenever either node is down.
+fn split_brain_fix(master: &ServerInfo, replicas: usize) -> String {
+    if replicas == 1 {
+        let fix = add_replica_fix(master, "a second replica");
+        return format!(
+            "{fix}; then check again, but leave min-replicas-to-write at 0 until then, or the \
+             failure of either node stops the writes of all the server's users"
+        );
+    }
+    let fix = settings_fix(master, &[("min-replicas-to-write", "1")]);
+    priced(
+        &format!("{fix}, and the same on each replica"),
+        "a master then rejects the writes of all its users while it has no replica in sync, as \
+         after each failover until another node follows it",
+    )
 }
 
 /// Only the version tells, because a probe would have to disconnect the replicas.
@@ -259,7 +289,10 @@ fn check_clock(server: &ServerInfo, all: &[&ServerInfo]) -> Option<Finding> {
                replica; fencing tokens may decrease after data loss; and Redisson clients use \
                their own clocks for fair locks and permits";
     let finding = Finding::new(Severity::Warning, Topic::Clock, seen, why);
-    Some(finding.with_fix("synchronize all server and client clocks with NTP"))
+    Some(finding.with_costly_fix(
+        "synchronize all server and client clocks with NTP, and let it adjust them gradually",
+        "if a master's clock jumps forward, locks and all other keys expire early",
+    ))
 }
 
 #[cfg(test)]

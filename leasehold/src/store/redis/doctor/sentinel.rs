@@ -7,6 +7,7 @@ use futures_util::future::join_all;
 use super::format::unseen;
 use super::probe::most_relevant_error;
 use crate::error::{Error, Refusal, Result};
+use crate::model::finding::priced;
 use crate::model::{Examined, Finding, Severity, Topic};
 use crate::store::redis::address::Address;
 use crate::store::redis::connect::dial::Endpoint;
@@ -155,10 +156,13 @@ fn findings(reports: &[SentinelReport]) -> Vec<Finding> {
                 masters.join(", ")
             ),
             "clients may acquire the same lock on different masters",
-            "check again in a minute; if they still disagree, restore the links between the \
-             sentinels, or correct the wrong ones with SENTINEL REMOVE and SENTINEL MONITOR; those \
-             reset the epoch, so first restart any former master that was never demoted, or it can \
-             grant locks that are held, even with `failover_grace`",
+            &priced(
+                "check again in a minute; if they still disagree, restore the links between the \
+                 sentinels, or correct the wrong ones with SENTINEL REMOVE and SENTINEL MONITOR",
+                "those commands discard the sentinel's settings for this master and its epoch, so \
+                 first restart any former master that was never demoted, or it can grant locks \
+                 that are held, even with `failover_grace`",
+            ),
         );
     }
     let known = reports.iter().filter_map(|report| report.known).max();
@@ -167,7 +171,10 @@ fn findings(reports: &[SentinelReport]) -> Vec<Finding> {
             Severity::Warning,
             format!("the number of sentinels monitoring the master is {known}"),
             "if one host fails, too few sentinels may remain to authorize a failover",
-            "run at least three sentinels on separate hosts",
+            &priced(
+                "run at least three sentinels on separate hosts",
+                "a process on each of three hosts",
+            ),
         );
     }
     if let Some(message) = reports
@@ -178,8 +185,11 @@ fn findings(reports: &[SentinelReport]) -> Vec<Finding> {
             Severity::Warning,
             format!("SENTINEL CKQUORUM failed: {message}"),
             "failover is impossible, so locks are unavailable whenever the master is down",
-            "start the missing sentinels; if a majority is already running, lower the quorum with \
-             SENTINEL SET",
+            &priced(
+                "start the missing sentinels; if a majority is already running, lower the quorum \
+                 with SENTINEL SET",
+                "with a lower quorum, fewer sentinels with a bad link can start a needless failover",
+            ),
         );
     }
     findings
@@ -226,8 +236,10 @@ fn check_listed(reports: &[SentinelReport], group: &Group) -> Option<Finding> {
         ),
     };
     Some(
-        Finding::new(severity, Topic::Sentinels, seen, why).with_fix(
-            "list every sentinel in the URL; SENTINEL RESET makes a sentinel forget removed ones",
+        Finding::new(severity, Topic::Sentinels, seen, why).with_costly_fix(
+            "list every sentinel in the URL; if one was removed for good, run SENTINEL RESET on \
+             each of the others, 30s apart",
+            "after a reset, a sentinel cannot start a failover until it has found the replicas again",
         ),
     )
 }

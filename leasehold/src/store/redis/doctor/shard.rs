@@ -33,9 +33,10 @@ pub(super) fn missing_node() -> Finding {
     let seen = "the node may be down, and is then missing from the count of replicas";
     let why = "if it has been replaced and returns, the shard can have too many nodes to keep locks \
                exclusive";
-    Finding::new(Severity::Note, Topic::Failover, seen, why).with_fix(
+    Finding::new(Severity::Note, Topic::Failover, seen, why).with_costly_fix(
         "if this node has or will get a replacement, make sure that it cannot return; in a cluster, \
-         run CLUSTER FORGET for it",
+         run CLUSTER FORGET for it on every other node within a minute",
+        "the shard has one node less until the replacement is in sync",
     )
 }
 
@@ -58,17 +59,22 @@ fn check_size(replicas: usize, required: usize, has_chain: bool) -> Finding {
     if replicas > required * 2 {
         let why = "an old master can keep enough replicas while a new one has enough too, so both \
                    can grant the same lock";
-        return finding(Severity::Warning, why).with_fix(format!(
-            "remove replicas until {} remain; in a cluster, run CLUSTER FORGET for each removed \
-             node; the shard then tolerates fewer failures",
-            required * 2
-        ));
+        return finding(Severity::Warning, why).with_costly_fix(
+            &format!(
+                "remove replicas until {} remain; in a cluster, run CLUSTER FORGET for each \
+                 removed node",
+                required * 2
+            ),
+            "the shard tolerates fewer failures, and has fewer replicas to serve reads",
+        );
     }
     if has_chain {
         let why = "a replica that follows another replica acknowledges nothing, so the failure of \
                    one node can stop all locks";
-        return finding(Severity::Warning, why)
-            .with_fix("make every replica follow the master with REPLICAOF");
+        return finding(Severity::Warning, why).with_costly_fix(
+            "make every replica follow the master with REPLICAOF",
+            "the master sends its writes to each replica, and may have to send all its data once",
+        );
     }
     let why = match replicas {
         _ if replicas < required => {
@@ -106,6 +112,7 @@ fn check_migration(server: &ServerInfo, required: usize) -> Option<Finding> {
     let why = "a replica can move to a master that has lost its own; this shard then has no spare \
                replica, and the other one can end up with too many nodes to keep locks exclusive";
     let fix = settings_fix(server, &[("cluster-allow-replica-migration", "no")]);
-    let fix = format!("{fix}; you must then replace lost replicas yourself");
-    may_migrate.then(|| Finding::new(Severity::Warning, Topic::Replicas, seen, why).with_fix(fix))
+    let cost = "a master that has lost its replicas gets no new one until you add it";
+    let finding = Finding::new(Severity::Warning, Topic::Replicas, seen, why);
+    may_migrate.then(|| finding.with_costly_fix(&fix, cost))
 }

@@ -2,10 +2,12 @@
 
 use super::format::settings_fix;
 use super::probe::{Role, ServerInfo};
+use crate::model::finding::{MORE_MEMORY_FIX, priced};
 use crate::model::{Finding, Severity, Topic};
 
 /// The usage, as a percentage of a limit, at which a warning is reported.
 const WARNING_PERCENT: u64 = 90;
+const FSYNC_COST: &str = "every write of the server's users then waits for the disk";
 
 pub(super) fn findings(server: &ServerInfo, write_error: Option<&str>) -> Vec<Finding> {
     let all = [
@@ -44,10 +46,13 @@ fn writes(server: &ServerInfo, write_error: Option<&str>) -> Option<Finding> {
         "no lock can be acquired",
     );
     let fix = match message.split(' ').next() {
-        Some("OOM") => "raise maxmemory, or delete unused keys",
-        Some("MISCONF") => "fix the disk error reported in the server's log",
-        Some("NOREPLICAS") => "reconnect the replicas, or lower min-replicas-to-write",
-        _ => "check the server's log for the cause",
+        Some("OOM") => MORE_MEMORY_FIX.to_owned(),
+        Some("MISCONF") => "fix the disk error reported in the server's log".to_owned(),
+        Some("NOREPLICAS") => priced(
+            "reconnect the replicas, or lower min-replicas-to-write",
+            "with a lower value, a master that is cut off accepts writes that a failover loses",
+        ),
+        _ => "check the server's log for the cause".to_owned(),
     };
     Some(finding.with_fix(fix))
 }
@@ -85,7 +90,11 @@ fn eviction(server: &ServerInfo) -> Option<Finding> {
     };
     let why = "at maxmemory, the server can evict a held lock and grant it to a second client";
     let finding = Finding::new(severity, Topic::Eviction, seen, why);
-    Some(finding.with_fix(settings_fix(server, &[("maxmemory-policy", "noeviction")])))
+    Some(finding.with_costly_fix(
+        &settings_fix(server, &[("maxmemory-policy", "noeviction")]),
+        "at maxmemory, the server then rejects the writes of all its users, so move the locks to \
+         another server instead if this one is a cache",
+    ))
 }
 
 /// Returns the bytes in use and their limit.
@@ -104,7 +113,7 @@ fn memory(server: &ServerInfo) -> Option<Finding> {
     let seen = format!("the server uses {used} bytes, and maxmemory is {limit} bytes");
     let why = "at maxmemory, the server rejects new locks or evicts keys, depending on its policy";
     let finding = Finding::new(Severity::Warning, Topic::Memory, seen, why);
-    Some(finding.with_fix("raise maxmemory, or delete unused keys"))
+    Some(finding.with_fix(MORE_MEMORY_FIX))
 }
 
 fn aof_enabled(server: &ServerInfo) -> Option<bool> {
@@ -119,7 +128,7 @@ fn persistence(server: &ServerInfo) -> Option<Finding> {
     let aof_enabled = aof_enabled(server)?;
     let sync = server.setting("appendfsync");
     let fsync = ("appendfsync", "always");
-    let fsync_fix = settings_fix(server, &[fsync]);
+    let fsync_fix = priced(&settings_fix(server, &[fsync]), FSYNC_COST);
     let (severity, seen, why, fix) = match (aof_enabled, sync, server.setting("save")) {
         (true, None | Some("always"), _) => return None,
         (true, Some("everysec"), _) => (
@@ -142,7 +151,13 @@ fn persistence(server: &ServerInfo) -> Option<Finding> {
                 None => "the append-only file is disabled (appendonly is no)",
             },
             "a restart can lose held locks, which the server then grants to other clients",
-            settings_fix(server, &[("appendonly", "yes"), fsync]),
+            priced(
+                &settings_fix(server, &[("appendonly", "yes"), fsync]),
+                &format!(
+                    "{FSYNC_COST}, and fails if that is full; the server first writes all of its \
+                     data to the file, and a restart before that has finished can lose that data"
+                ),
+            ),
         ),
     };
     let finding = Finding::new(severity, Topic::Persistence, seen, why);
@@ -168,5 +183,8 @@ fn connections(server: &ServerInfo) -> Option<Finding> {
     let seen = format!("{used} clients are connected, and maxclients is {max}");
     let why = "at maxclients, a client that has to reconnect is rejected and can lose its locks";
     let finding = Finding::new(Severity::Warning, Topic::Connections, seen, why);
-    Some(finding.with_fix("raise maxclients, or close unused connections (see CLIENT LIST)"))
+    Some(finding.with_costly_fix(
+        "close unused connections (see CLIENT LIST), or raise maxclients",
+        "each further connection takes memory and a file descriptor on the server",
+    ))
 }

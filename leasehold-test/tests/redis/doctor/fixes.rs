@@ -1,0 +1,120 @@
+//! Follows each fix that is a command, as an operator would, and checks the server's other users.
+
+use leasehold::{Examined, Finding, Severity, Topic};
+use leasehold_test::{Group, Server, eventually};
+
+use super::{examine, find_finding, topics};
+
+/// The commands with which a fix changes a server.
+const CHANGES: [&str; 6] = [
+    "CONFIG SET ",
+    "ACL SETUSER ",
+    "SENTINEL SET",
+    "SENTINEL RE",
+    "REPLICAOF",
+    "CLUSTER ",
+];
+
+fn is_change(text: &str) -> bool {
+    CHANGES.iter().any(|command| text.starts_with(command))
+}
+
+pub(super) fn assert_priced(all: &[Examined]) {
+    let findings = all.iter().flat_map(|report| &report.findings);
+    for fix in findings.filter_map(|finding| finding.cure.as_ref()) {
+        let has_change = CHANGES.iter().any(|command| fix.contains(command));
+        assert!(!has_change || fix.contains("; cost: "), "{fix}");
+    }
+}
+
+/// Returns the words of each command with which the fix starts.
+pub(super) fn commands(finding: &Finding) -> Vec<Vec<&str>> {
+    let parts = finding.cure.iter().flat_map(|fix| fix.split(", "));
+    let commands = parts.take_while(|part| is_change(part));
+    commands.map(|part| part.split(' ').collect()).collect()
+}
+
+/// Runs the commands of every fix on every server.
+async fn follow(all: &[Examined], servers: &[Server]) {
+    let findings = all.iter().flat_map(|report| &report.findings);
+    for command in findings.flat_map(commands) {
+        for server in servers {
+            server.query::<()>(&command).await;
+        }
+    }
+}
+
+async fn accepts_writes(server: &Server) -> bool {
+    let mut connection = server.connection().await;
+    let mut write = redis::cmd("SET");
+    let write = write.arg("application").arg("data");
+    write.exec_async(&mut connection).await.is_ok()
+}
+
+#[tokio::test]
+async fn with_one_replica_the_application_can_write_after_the_loss_of_either_node() {
+    for lost in [0, 1] {
+        let mut group = Group::pair().await;
+        group.servers[0].wait_for_replicas(1).await;
+        follow(&examine(&group.url()).await, &group.servers).await;
+        let remaining = topics(&examine(&group.url()).await);
+        assert_eq!(remaining, [(Severity::Warning, Topic::Failover)]);
+
+        group.servers[lost].kill();
+        let survivor = &group.servers[1 - lost];
+        survivor.query::<()>(&["REPLICAOF", "NO", "ONE"]).await;
+        assert!(accepts_writes(survivor).await);
+    }
+}
+
+#[tokio::test]
+async fn with_two_replicas_the_application_can_write_whenever_the_master_has_one() {
+    for lost in [0, 2] {
+        let mut group = Group::trio().await;
+        group.servers[0].wait_for_replicas(2).await;
+        let all = examine(&group.url()).await;
+        let finding = find_finding(&all, &group.servers[0], Topic::Failover).unwrap();
+        super::assert_fix(finding, "rejects the writes of all its users");
+        follow(&all, &group.servers).await;
+        let remaining = topics(&examine(&group.url()).await);
+        assert_eq!(remaining, [(Severity::Note, Topic::Failover)]);
+
+        group.servers[lost].kill();
+        let master = &group.servers[2 - lost];
+        master.query::<()>(&["REPLICAOF", "NO", "ONE"]).await;
+        let port = master.port().to_string();
+        let follow_master = ["REPLICAOF", "127.0.0.1", &port];
+        group.servers[1].query::<()>(&follow_master).await;
+        eventually("the master accepts writes", async || {
+            accepts_writes(master).await
+        })
+        .await;
+    }
+}
+
+#[tokio::test]
+async fn the_fix_for_eviction_says_that_a_full_cache_then_rejects_writes() {
+    let server = Server::start_with(&["--maxmemory-policy", "allkeys-lru"]).await;
+    let all = examine(&server.url()).await;
+    let finding = find_finding(&all, &server, Topic::Eviction).unwrap();
+    super::assert_fix(finding, "rejects the writes of all its users");
+    follow(&all, std::slice::from_ref(&server)).await;
+    assert_eq!(topics(&examine(&server.url()).await), []);
+    assert!(accepts_writes(&server).await);
+    server
+        .query::<()>(&["CONFIG", "SET", "maxmemory", "1"])
+        .await;
+    assert!(!accepts_writes(&server).await);
+}
+
+#[tokio::test]
+async fn the_settings_of_the_manual_leave_no_finding() {
+    let server = Server::start_with(&["--maxmemory-policy", "allkeys-lru"]).await;
+    let manual = include_str!("../../../../leasehold/src/manual/operations.md");
+    let settings = manual.split("```").nth(1).unwrap().lines().skip(1);
+    for (name, value) in settings.map(|line| line.split_once(' ').unwrap()) {
+        server.query::<()>(&["CONFIG", "SET", name, value]).await;
+    }
+    assert_eq!(topics(&examine(&server.url()).await), []);
+    assert!(accepts_writes(&server).await);
+}
