@@ -90,7 +90,7 @@ pub(super) const ELECT: &str = "Examples:
   leasehold elect lock:scheduler -- ./scheduler
 
   # Publish an address, and fail over within 10 seconds
-  leasehold elect --value 10.0.0.7:8080 --ttl 10s lock:api -- ./server";
+  leasehold elect --value 10.0.0.7:8080 lock:api -- ./server";
 
 pub(super) const LEADER: &str = "Examples:
   # Show the current leader

@@ -21,6 +21,7 @@ mod doctor;
 mod election;
 mod errors;
 mod failover_grace;
+mod failover_ttl;
 mod flock;
 mod full_disk;
 mod help;

@@ -310,7 +310,7 @@ async fn unreachable_sentinels_and_a_lost_quorum_are_reported() {
     let mut group = Group::start_with(&DURABLE, &[]).await;
     let all = examine(&group.url()).await;
     assert_eq!(all.len(), 4, "the sentinels, and three servers: {all:#?}");
-    assert_eq!(all[0].findings, vec![]);
+    assert_eq!(topics(&all[..1]), [(Severity::Note, Topic::Failover)]);
     assert_eq!(
         severity(&all, &group.servers[0], Topic::Failover),
         Some(Severity::Warning)

@@ -1,7 +1,7 @@
 //! Follows each fix that is a command, as an operator would, and checks the server's other users.
 
 use leasehold::{Examined, Finding, Severity, Topic};
-use leasehold_test::{Group, Server, eventually};
+use leasehold_test::{Cluster, Group, Server, eventually};
 
 use super::{examine, find_finding, topics};
 
@@ -117,4 +117,46 @@ async fn the_settings_of_the_manual_leave_no_finding() {
     }
     assert_eq!(topics(&examine(&server.url()).await), []);
     assert!(accepts_writes(&server).await);
+}
+
+/// Checks the note for the default `timeout` of the servers at `url`, and applies its fix to `servers`.
+async fn assert_ttl_advice(url: &str, servers: &[Server], timeout: &[&str], expected: &str) {
+    let note = async || {
+        let mut findings = examine(url).await.remove(0).findings.into_iter();
+        findings.find(|it| it.why.contains("a TTL of")).unwrap()
+    };
+    for server in servers {
+        server.query::<()>(timeout).await;
+    }
+    let before = note().await;
+    assert_eq!(before.severity, Severity::Note);
+    assert!(before.why.contains(expected), "{before:?}");
+    super::assert_fix(&before, "after raising `failover_grace`");
+    for server in servers {
+        server.query::<()>(&commands(&before)[0]).await;
+    }
+    let after = note().await;
+    assert_eq!(after.cure, None, "{after:?}");
+}
+
+#[tokio::test]
+async fn sentinels_get_a_timeout_that_suits_the_default_ttl() {
+    let group = Group::start().await;
+    let timeout = [
+        "SENTINEL",
+        "SET",
+        "locks",
+        "down-after-milliseconds",
+        "30000",
+    ];
+    let expected = "62s for the CLI, or 54s";
+    assert_ttl_advice(&group.url(), &group.sentinels, &timeout, expected).await;
+}
+
+#[tokio::test]
+async fn a_cluster_gets_a_timeout_that_suits_the_default_ttl() {
+    let cluster = Cluster::start_with(1, &[]).await;
+    let timeout = ["CONFIG", "SET", "cluster-node-timeout", "15000"];
+    let expected = "50s for the CLI, or 42s";
+    assert_ttl_advice(&cluster.url(), &cluster.servers, &timeout, expected).await;
 }

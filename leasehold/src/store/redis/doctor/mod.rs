@@ -14,6 +14,7 @@ mod scripts;
 mod sentinel;
 mod shard;
 mod storage;
+mod ttl;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -39,6 +40,7 @@ use grace::Protection;
 use probe::{Role, ServerInfo, most_relevant_error};
 use replication::Discovery;
 use scripts::Race;
+use ttl::FailureTimeout;
 
 /// The severity and impact of a server being unreachable.
 type Impact = (Severity, &'static str);
@@ -100,6 +102,7 @@ impl Doctor {
             probed: vec![],
             failed: vec![],
         };
+        let mut sentinel_timeout = None;
         let (discovery, summary) = match &*self.servers {
             Servers::Listed(servers) => {
                 diagnosis
@@ -108,7 +111,8 @@ impl Doctor {
                 (Discovery::Listed, None)
             }
             Servers::Sentinel(group) => {
-                let (summary, master) = sentinel::check(group).await?;
+                let (summary, master, timeout) = sentinel::check(group).await?;
+                sentinel_timeout = timeout;
                 diagnosis.probe_all(vec![master], CURRENT_MASTER).await?;
                 (Discovery::Reported, Some(summary))
             }
@@ -142,10 +146,13 @@ impl Doctor {
         diagnosis.probe_replicas(discovery).await?;
         let reports = summary.into_iter().chain(diagnosis.reports(discovery));
         let mut reports: Vec<_> = reports.collect();
+        grace::adapt_findings(&mut reports, self.protection);
+        let nodes = Vec::from_iter(diagnosis.infos());
+        let timeout = sentinel_timeout.or_else(|| FailureTimeout::of_cluster(&nodes));
         if let Some(first) = reports.first_mut() {
             first.extend(self.skips_tls_verification.then(unverified_tls));
+            first.extend(timeout.map(|timeout| timeout.finding(self.protection)));
         }
-        grace::adapt_findings(&mut reports, self.protection);
         Ok(reports)
     }
 }

@@ -15,7 +15,7 @@ use crate::store::redis::reply::{info_fields, pair_list, string};
 use crate::store::redis::resp::{Commands, Value, cmd};
 
 /// The parameters to read with `CONFIG GET`.
-const SETTINGS: [&str; 9] = [
+const SETTINGS: [&str; 10] = [
     "maxmemory-policy",
     "maxmemory",
     "appendonly",
@@ -24,6 +24,7 @@ const SETTINGS: [&str; 9] = [
     "min-replicas-to-write",
     "cluster-allow-replica-migration",
     "cluster-migration-barrier",
+    "cluster-node-timeout",
     // Only KeyDB has this one.
     "active-replica",
 ];

@@ -6,6 +6,7 @@ use futures_util::future::join_all;
 
 use super::format::unseen;
 use super::probe::most_relevant_error;
+use super::ttl::FailureTimeout;
 use crate::error::{Error, Refusal, Result};
 use crate::model::finding::priced;
 use crate::model::{Examined, Finding, Severity, Topic};
@@ -29,6 +30,7 @@ struct SentinelReport {
     master: Address,
     run_id: Option<String>,
     epoch: Option<u64>,
+    down_after_millis: Option<u64>,
     /// The number of sentinels that it knows, including itself.
     known: Option<u64>,
     /// Whether the sentinel executed `SENTINEL CKQUORUM`.
@@ -46,8 +48,11 @@ impl SentinelReport {
     }
 }
 
-/// Queries all sentinels. Returns the report, and the master that a new client would choose.
-pub(super) async fn check(group: &Group) -> Result<(Examined, Endpoint)> {
+/// Queries all sentinels. Returns the report, the master that a new client would choose, and the
+/// longest timeout of any sentinel.
+pub(super) async fn check(
+    group: &Group,
+) -> Result<(Examined, Endpoint, Option<FailureTimeout<'_>>)> {
     let mut queries = vec![];
     for logins in &group.sentinels {
         queries.push(connect_and_query(logins, group));
@@ -86,7 +91,10 @@ pub(super) async fn check(group: &Group) -> Result<(Examined, Endpoint)> {
     }));
     let name = format!("the sentinels of {}", group.service);
     let what = format!("{} of {} replied", reports.len(), group.sentinels.len());
-    Ok((Examined::new(name, what, findings), master))
+    let timeouts = reports.iter().filter_map(|report| report.down_after_millis);
+    let timeout =
+        (timeouts.max()).map(|millis| FailureTimeout::of_sentinels(&group.service, millis));
+    Ok((Examined::new(name, what, findings), master, timeout))
 }
 
 async fn connect_and_query(logins: &[Endpoint], group: &Group) -> Result<SentinelReport> {
@@ -129,6 +137,7 @@ async fn query(
         master,
         run_id,
         epoch: number("config-epoch"),
+        down_after_millis: number("down-after-milliseconds"),
         known: number("num-other-sentinels").map(|others| others + 1),
         has_checked_quorum: quorum_error.is_some() || !matches!(quorum, Value::ServerError(_)),
         quorum_error,

@@ -1,0 +1,121 @@
+//! Works out the least TTL that outlasts a failover, by the rule of the manual's page on failovers.
+
+use super::format::settings_fix;
+use super::grace::Protection;
+use super::probe::{Role, ServerInfo};
+use crate::model::finding::priced;
+use crate::model::{Finding, Severity, Topic, Ttl};
+
+/// The seconds from a promotion until a renewal counts, even with the failover grace.
+const RENEWAL_SECS: u64 = 3;
+/// The seconds that the CLI gives its command to exit, unless `--grace` is set.
+const COMMAND_SECS: u64 = 5;
+
+/// The setting that decides when a master counts as failed.
+pub(super) struct FailureTimeout<'a> {
+    millis: u64,
+    detector: Detector<'a>,
+}
+
+enum Detector<'a> {
+    /// The sentinels of this service.
+    Sentinels(&'a str),
+    /// The cluster of this node.
+    Cluster(&'a ServerInfo),
+}
+
+impl Detector<'_> {
+    fn setting(&self) -> &'static str {
+        match self {
+            Self::Sentinels(_) => "down-after-milliseconds",
+            Self::Cluster(_) => "cluster-node-timeout",
+        }
+    }
+
+    /// Returns the seconds that a failover takes with this timeout, if the first election succeeds.
+    fn failover_secs(&self, timeout_millis: u64) -> u64 {
+        let timeout = timeout_millis.div_ceil(1000);
+        match self {
+            // Sentinels ping the master, and ask each other, once a second. The promotion follows.
+            Self::Sentinels(_) => timeout + 3,
+            // Nodes may exchange their views only once in half of the timeout. The election follows.
+            Self::Cluster(_) => timeout + timeout.div_ceil(2) + 2,
+        }
+    }
+
+    fn fix(&self, millis: u64) -> String {
+        let setting = self.setting();
+        match self {
+            Self::Sentinels(service) => {
+                format!("SENTINEL SET {service} {setting} {millis}, on every sentinel")
+            }
+            Self::Cluster(node) => {
+                let fix = settings_fix(node, &[(setting, &millis.to_string())]);
+                format!("{fix}, on every node")
+            }
+        }
+    }
+}
+
+impl<'a> FailureTimeout<'a> {
+    pub(super) fn of_sentinels(service: &'a str, millis: u64) -> Self {
+        let detector = Detector::Sentinels(service);
+        Self { millis, detector }
+    }
+
+    /// Returns the longest timeout of `nodes`, if they are in a cluster that has a replica to promote.
+    pub(super) fn of_cluster(nodes: &[&'a ServerInfo]) -> Option<Self> {
+        let has_replica =
+            |node: &&ServerInfo| matches!(&node.role, Role::Master(Some(all)) if !all.is_empty());
+        let timeouts = nodes.iter().filter_map(|node| {
+            let is_node = node.field("cluster_enabled") == Some("1") && !node.is_envoy;
+            let setting = node.setting("cluster-node-timeout").filter(|_| is_node)?;
+            Some(Self {
+                millis: setting.parse().ok()?,
+                detector: Detector::Cluster(node),
+            })
+        });
+        (timeouts.max_by_key(|timeout| timeout.millis)).filter(|_| nodes.iter().any(has_replica))
+    }
+
+    pub(super) fn finding(&self, client: Protection) -> Finding {
+        let Self { millis, detector } = self;
+        let failover = detector.failover_secs(*millis);
+        let [library, cli] = [0, COMMAND_SECS].map(|stop| least_ttl_secs(failover, stop));
+        let default = Ttl::DEFAULT.as_duration().as_secs();
+        let setting = detector.setting();
+        let seen = format!("{setting} is {millis}, so a failover can take about {failover}s");
+        let mut why = format!(
+            "a holder outlasts a failover with a TTL of at least {cli}s for the CLI, or {library}s \
+             for the library; the default is {default}s"
+        );
+        if client.replicas > 0 {
+            why.push_str("; with `replicas`, add 1.5 times the time that a replica needs to sync");
+        }
+        let finding = Finding::new(Severity::Note, Topic::Failover, seen, why);
+        if cli <= default {
+            return finding;
+        }
+        let suits_default =
+            |millis: &u64| least_ttl_secs(detector.failover_secs(*millis), COMMAND_SECS) <= default;
+        let shorter = (1..default)
+            .rev()
+            .map(|secs| secs * 1000)
+            .find(suits_default);
+        let shorter = shorter.map(|millis| {
+            let cost = "a master that stalls for that long is replaced, which interrupts all its \
+                        users and can lose their last writes; or ";
+            priced(&detector.fix(millis), cost)
+        });
+        let longer = priced(
+            "use that TTL, after raising `failover_grace` to it in every client that has that setting",
+            "a crashed holder keeps its lock for that long, and each grace lasts as long",
+        );
+        finding.with_fix(shorter.unwrap_or_default() + &longer)
+    }
+}
+
+/// Only two thirds of the TTL may be left when the master fails. The work needs `stop_secs` of them.
+fn least_ttl_secs(failover_secs: u64, stop_secs: u64) -> u64 {
+    ((failover_secs + RENEWAL_SECS + stop_secs) * 3).div_ceil(2)
+}
