@@ -8,7 +8,7 @@ use clap::ArgMatches;
 
 use super::redact::redacted;
 use crate::input::warn_if_unclean;
-use crate::output::print_stderr;
+use crate::output::{abbreviated, print_stderr};
 
 /// The most locks that `run` accepts.
 const MAX_LOCKS: usize = 64;
@@ -66,6 +66,21 @@ pub(super) fn warn(subcommand: &str, matches: &ArgMatches) {
                  lock:backup"
             ));
         }
+    }
+}
+
+/// Warns of a line from `consul lock`, whose `-n` takes the number of holders.
+pub(super) fn warn_of_count(args: &[OsString], run: &ArgMatches) {
+    let options = args.split(|arg| arg == "--").next().unwrap_or_default();
+    let follows_flag =
+        |name: &str| (options.windows(2)).any(|pair| pair[0] == "-n" && pair[1] == name);
+    let is_number = |name: &str| !name.is_empty() && name.bytes().all(|byte| byte.is_ascii_digit());
+    if let Some(number) = names(run).find(|name| is_number(name) && follows_flag(name)) {
+        let number = abbreviated(number);
+        print_stderr(&format!(
+            "warning: \"{number}\" is used as a lock name, because -n means --no-wait; write \
+             --permits {number} to allow that many holders, or --no-wait to silence this warning"
+        ));
     }
 }
 

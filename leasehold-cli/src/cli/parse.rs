@@ -35,6 +35,7 @@ impl Cli {
         }
         if let Some(("run", run)) = matches.subcommand() {
             reject_split_values(args, run)?;
+            names::warn_of_count(args, run);
         }
         if let Some((name, subcommand)) = matches.subcommand() {
             names::warn(name, subcommand);

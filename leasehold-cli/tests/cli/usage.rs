@@ -350,3 +350,28 @@ fn a_usage_error_is_one_write() {
     let whole = fixture.exec(&["run", "--unknown"]).stderr;
     assert_eq!(String::from_utf8_lossy(&first[..length]), whole);
 }
+
+#[test]
+fn a_number_after_the_short_no_wait_flag_is_a_lock_name_with_a_warning() {
+    let fixture = Fixture::local();
+    let run = |options: &str| {
+        let line = format!("run --url local: {options} -- printenv LEASEHOLD_NAME");
+        let result = fixture.exec(&Vec::from_iter(line.split(' ')));
+        assert_eq!(result.code, 0, "{result:?}");
+        result
+    };
+    let ported = run("-n 3 locks/workers");
+    assert_eq!(ported.stdout, "3\nlocks/workers\n");
+    assert!(ported.stderr.contains("--permits 3"), "{ported:?}");
+    for options in [
+        "--no-wait 3",
+        "3 -n",
+        "-n job 3",
+        "-n 3a",
+        "-n --permits 3 pool",
+    ] {
+        assert_eq!(run(options).stderr, "", "{options}");
+    }
+    let in_command = fixture.exec(&["run", "--url", "local:", "3", "--", "echo", "-n", "3"]);
+    assert_eq!(in_command.stderr, "");
+}
