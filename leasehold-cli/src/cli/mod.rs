@@ -221,6 +221,34 @@ pub(crate) struct Global {
     )]
     pub(crate) sharded_pubsub: Option<bool>,
 
+    /// Time limit for each attempt to connect [default: 3s]
+    ///
+    /// Covers DNS, TCP, TLS and the login. On a slow link, allow for six round trips.
+    #[arg(
+        long,
+        global = true,
+        value_name = "TIME",
+        env = "LEASEHOLD_CONNECT_TIMEOUT",
+        value_parser = duration,
+        hide_short_help = true
+    )]
+    pub(crate) connect_timeout: Option<Duration>,
+
+    /// Time for which the server may be silent while a reply is due [default: 2s]
+    ///
+    /// leasehold replaces a connection that is silent for twice this time. On a slow link, allow for
+    /// two round trips. A longer time also delays the detection of a dead server, so keep it below a
+    /// sixth of the TTL. A request that does not wait for a lock still fails after 5s.
+    #[arg(
+        long,
+        global = true,
+        value_name = "TIME",
+        env = "LEASEHOLD_RESPONSE_TIMEOUT",
+        value_parser = duration,
+        hide_short_help = true
+    )]
+    pub(crate) response_timeout: Option<Duration>,
+
     /// Maximum TTL that any client of a RedLock uses [default: 30s]
     ///
     /// A server that restarted within this time may have lost locks, so it does not count toward

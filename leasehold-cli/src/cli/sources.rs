@@ -17,6 +17,7 @@ use crate::output::split_quoted;
 /// How library messages name a setting, and the option that the CLI names instead.
 const SETTINGS: &[(&str, &str)] = &[
     ("`ca_certificate`", "cacert"),
+    ("`connect_timeout`", "connect-timeout"),
     ("`failover_grace`", "failover-grace"),
     ("`label`", "label"),
     ("`longest_lease`", "longest-lease"),
@@ -25,6 +26,7 @@ const SETTINGS: &[(&str, &str)] = &[
     ("`prefix`", "prefix"),
     ("`recovery_dir`", "recovery-dir"),
     ("`replicas`", "replicas"),
+    ("`response_timeout`", "response-timeout"),
     ("`tls_insecure`", "insecure"),
     ("`tls_server_name`", "tls-server-name"),
     ("`ttl`", "ttl"),
@@ -45,10 +47,6 @@ const ADVICE: &[(&str, &str)] = &[
     ("`Calendar::started_by_cron`", "--cron"),
     (", or set `start_within`", " against the scheduler's"),
     ("`client_certificate`", "--cert and --key"),
-    (
-        ", or raise `response_timeout` if they lag",
-        " and not lagging",
-    ),
     ("with `ca_certificate`", "with --cacert"),
     ("with `tls_server_name`", "with --tls-server-name"),
 ];

@@ -45,6 +45,8 @@ pub(crate) struct StoreConfig {
     pub(crate) address_map: Vec<(String, String)>,
     /// Whether to use sharded pub/sub in a cluster.
     pub(crate) sharded: Option<bool>,
+    pub(crate) connect_timeout: Option<Duration>,
+    pub(crate) response_timeout: Option<Duration>,
     /// How many replicas must acknowledge a lock.
     #[serde(skip)]
     pub(crate) replicas: Option<u32>,
@@ -130,6 +132,8 @@ impl StoreConfig {
                 tls,
                 address_map: global.map_address,
                 sharded: global.sharded_pubsub,
+                connect_timeout: global.connect_timeout,
+                response_timeout: global.response_timeout,
                 replicas: global.replicas,
                 failover_grace: global.failover_grace,
                 reported_grace: None,
@@ -213,6 +217,8 @@ impl StoreConfig {
             environment.push(("LEASEHOLD_SHARDED_PUBSUB", Some(value.into())));
         }
         for (variable, time) in [
+            ("LEASEHOLD_CONNECT_TIMEOUT", self.connect_timeout),
+            ("LEASEHOLD_RESPONSE_TIMEOUT", self.response_timeout),
             ("LEASEHOLD_LONGEST_LEASE", self.longest_lease),
             ("LEASEHOLD_FAILOVER_GRACE", self.failover_grace),
         ] {
@@ -365,6 +371,8 @@ mod tests {
             insecure: false,
             map_address: vec![],
             sharded_pubsub: None,
+            connect_timeout: None,
+            response_timeout: None,
             replicas: None,
             failover_grace: None,
             longest_lease: None,

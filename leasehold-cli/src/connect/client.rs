@@ -75,7 +75,13 @@ pub(crate) fn dry_run_client(store: &StoreConfig, label: &str) -> Client {
 
 /// Returns a builder with the options that apply to every kind of store.
 fn common_builder(store: &StoreConfig, label: &str) -> ClientBuilder {
-    let builder = Client::builder().prefix(&store.prefix).label(label);
+    let mut builder = Client::builder().prefix(&store.prefix).label(label);
+    if let Some(timeout) = store.connect_timeout {
+        builder = builder.connect_timeout(timeout);
+    }
+    if let Some(timeout) = store.response_timeout {
+        builder = builder.response_timeout(timeout);
+    }
     match store.failover_grace {
         Some(longest_lease) => builder.failover_grace(longest_lease),
         None => builder,

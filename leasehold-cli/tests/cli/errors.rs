@@ -37,6 +37,14 @@ const INVALID: &[(&str, &[&str])] = &[
         "LEASEHOLD_REPLICAS=1 ls --url local:",
         &["LEASEHOLD_REPLICAS"],
     ),
+    (
+        "ls --url local: --connect-timeout 0",
+        &["--connect-timeout"],
+    ),
+    (
+        "LEASEHOLD_RESPONSE_TIMEOUT=2h ls --url local:",
+        &["LEASEHOLD_RESPONSE_TIMEOUT"],
+    ),
     ("LEASEHOLD_REPLICAS= ls", &["LEASEHOLD_REPLICAS"]),
     (
         "LEASEHOLD_REPLICAS=1 ls --replicas x",

@@ -1,7 +1,10 @@
 //! Each server topology, configured by flags and by the environment.
 
+use std::time::Duration;
+
 use crate::support::{Fixture, Process, SHORT_TTL};
-use leasehold_test::{Cluster, Group, Server, TestCa};
+use leasehold_test::proxy::{Direction, Flow};
+use leasehold_test::{Cluster, Group, Proxy, Server, TestCa};
 
 /// Checks `run`, `status`, `ls`, `wait` and `unlock` on `url`. Passes `options` to each.
 fn assert_lock_commands_work(url: &str, options: &[&str]) {
@@ -119,4 +122,22 @@ async fn a_nested_command_inherits_the_address_map_and_the_pubsub_mode() {
     assert!(server.calls("publish").await > 0);
     let result = fixture.exec(&["--map-address", "nowhere", "ls"]);
     assert_eq!(result.code, 64, "{result:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn longer_timeouts_allow_a_round_trip_of_two_seconds() {
+    let server = Server::start().await;
+    let proxy = Proxy::start(server.port()).await;
+    proxy.set_flow(Direction::Replies, Flow::Delayed(Duration::from_secs(2)));
+    let (fixture, url) = (Fixture::local(), proxy.url());
+    let refused = fixture.exec(&["status", "job", "--url", &url]);
+    assert_eq!(refused.code, 69, "{refused:?}");
+    let timeouts = ["--connect-timeout", "12s", "--response-timeout", "4s"];
+    let run = ["run", "-n", "job", "--url", &url, "--", "echo", "ran"];
+    let result = fixture.exec(&[&timeouts[..], &run].concat());
+    assert_eq!(
+        (result.code, &*result.stdout, &*result.stderr),
+        (0, "ran\n", "")
+    );
+    assert!(!server.query::<bool>(&["EXISTS", "job"]).await);
 }

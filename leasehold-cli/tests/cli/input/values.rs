@@ -12,6 +12,8 @@ fn a_variable_may_be_padded_or_quoted() {
         ("LEASEHOLD_MAP_ADDRESS", "a:1=b:2, c = d", "a:1=b:2,c=d\n"),
         ("LEASEHOLD_SHARDED_PUBSUB", "False", "no\n"),
         ("LEASEHOLD_LONGEST_LEASE", "45", "45000ms\n"),
+        ("LEASEHOLD_CONNECT_TIMEOUT", "10s", "10000ms\n"),
+        ("LEASEHOLD_RESPONSE_TIMEOUT", "4", "4000ms\n"),
         ("LEASEHOLD_REPLICAS", "0", "0\n"),
     ] {
         for form in typed_forms(value) {
