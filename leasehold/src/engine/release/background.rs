@@ -2,6 +2,7 @@
 //!
 //! Every dropped guard allocates a task, so the steps that most releases skip are boxed.
 
+use std::ops::Deref;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -35,20 +36,21 @@ use crate::telemetry::{ReleasedBy, log};
 const MAX_SECOND_REPEAT_DELAY: Duration = Duration::from_secs(1);
 
 /// Submits the release of `hold`, and leaves the reply and any retries to the reaper.
-pub(crate) fn release_in_background(engine: &Engine, hold: &Hold) {
+pub(crate) fn release_in_background(engine: &Engine, hold: &Arc<Hold>) {
     release_after(engine, hold, None, None);
 }
 
 /// Like [`release_in_background`], but first waits for the write of a job's `outcome`.
 pub(in crate::engine) fn release_after(
     engine: &Engine,
-    hold: &Hold,
+    hold: &Arc<Hold>,
     outcome: Option<OutcomeWrite>,
     in_slot: Option<Arc<Releasing>>,
 ) {
     // Count the release before the hold ends: a closed client disconnects when its last hold has
     // ended and no release is pending.
-    let mut task = BackgroundRelease::new(engine, hold.spec.clone(), hold.max_ttl(), in_slot);
+    let spec = Spec::Granted(Arc::clone(hold));
+    let mut task = BackgroundRelease::new(engine, spec, hold.max_ttl(), in_slot);
     task.after = outcome;
     let now = engine.shared.clock.now();
     let release = Release::begin(engine, hold, ReleasedBy::Reaper, now);
@@ -68,12 +70,30 @@ pub(in crate::engine) fn roll_back(
 ) {
     let ttl = spec.initial_ttl();
     let release = Release::rollback(&engine.shared, &spec);
+    let spec = Spec::Requested(Box::new(spec));
     BackgroundRelease::new(engine, spec, ttl, in_slot).start(engine, release);
+}
+
+/// What to release. The task of a dropped guard needs no copy of it.
+enum Spec {
+    Granted(Arc<Hold>),
+    Requested(Box<HoldSpec>),
+}
+
+impl Deref for Spec {
+    type Target = HoldSpec;
+
+    fn deref(&self) -> &HoldSpec {
+        match self {
+            Self::Granted(hold) => &hold.spec,
+            Self::Requested(spec) => spec,
+        }
+    }
 }
 
 struct BackgroundRelease {
     shared: Arc<Shared>,
-    spec: HoldSpec,
+    spec: Spec,
     /// How long the store keeps the hold, unless another hold extends its key.
     ttl: Duration,
     watchdog: Arc<Watchdog>,
@@ -86,7 +106,7 @@ struct BackgroundRelease {
 }
 
 impl BackgroundRelease {
-    fn new(engine: &Engine, spec: HoldSpec, ttl: Ttl, in_slot: Option<Arc<Releasing>>) -> Self {
+    fn new(engine: &Engine, spec: Spec, ttl: Ttl, in_slot: Option<Arc<Releasing>>) -> Self {
         let shared = Arc::clone(&engine.shared);
         let cleanup = shared
             .reaper
@@ -276,7 +296,7 @@ impl BackgroundRelease {
 impl Drop for BackgroundRelease {
     fn drop(&mut self) {
         let shared = &self.shared;
-        let spec = &self.spec;
+        let spec = &*self.spec;
         if let Some(cleanup) = self.cleanup.take() {
             let release = release_at_exit(Arc::clone(shared), spec.clone(), self.after.take());
             match shared.finish_at_exit(cleanup, release) {

@@ -6,8 +6,8 @@ use std::cell::RefCell;
 
 /// The size of a reused buffer, which has room for an ordinary acquire or release.
 const SPARE_BYTES: usize = 320;
-/// How many such buffers a thread keeps.
-const MAX_SPARES: usize = 64;
+/// How many such buffers a thread keeps. A task that drops a guard and acquires again needs two.
+const MAX_SPARES: usize = 128;
 const DIGITS: &[u8; 10] = b"0123456789";
 
 thread_local! {
