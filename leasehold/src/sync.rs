@@ -88,26 +88,33 @@ pub(crate) fn call_after(
     timer: impl Future<Output = ()> + Send + 'static,
     call: impl FnOnce() + Send + 'static,
 ) {
-    let hook = Arc::new(TimerHook(Mutex::new(None)));
+    let hook = Arc::new(TimerHook(Mutex::new(Hook::Starting)));
     let waker = Waker::from(Arc::clone(&hook));
     let mut timer = Box::pin(task::coop::unconstrained(timer));
-    // Another thread may fire the timer before it is stored.
-    let mut slot = hook.0.lock();
-    if (timer.as_mut().poll(&mut Context::from_waker(&waker))).is_pending() {
-        *slot = Some((timer, call));
+    // The timer can fire during this poll, even on this thread.
+    let is_pending = (timer.as_mut().poll(&mut Context::from_waker(&waker))).is_pending();
+    let mut state = hook.0.lock();
+    if is_pending && matches!(*state, Hook::Starting) {
+        *state = Hook::Waiting(timer, call);
     } else {
-        drop(slot);
+        drop(state);
         call();
     }
 }
 
 /// Keeps a timer alive, and calls a function when it fires.
-struct TimerHook<T, F>(Mutex<Option<(Pin<Box<T>>, F)>>);
+struct TimerHook<T, F>(Mutex<Hook<T, F>>);
+
+enum Hook<T, F> {
+    Starting,
+    Waiting(Pin<Box<T>>, F),
+    Fired,
+}
 
 impl<T: Send, F: FnOnce() + Send> Wake for TimerHook<T, F> {
     fn wake(self: Arc<Self>) {
-        let hook = self.0.lock().take();
-        if let Some((_timer, call)) = hook {
+        let state = std::mem::replace(&mut *self.0.lock(), Hook::Fired);
+        if let Hook::Waiting(_timer, call) = state {
             call();
         }
     }
@@ -176,5 +183,16 @@ mod tests {
     fn a_new_runtime_does_not_reuse_the_id_of_an_earlier_one() {
         let ids: HashSet<_> = (0..100).map(|_| new_runtime().handle().id()).collect();
         assert_eq!(ids.len(), 100);
+    }
+
+    #[test]
+    fn a_timer_may_fire_while_it_is_first_polled() {
+        let timer = std::future::poll_fn(|context| {
+            context.waker().wake_by_ref();
+            std::task::Poll::Pending
+        });
+        let (sender, calls) = mpsc::channel();
+        call_after(timer, move || sender.send(()).unwrap());
+        assert_eq!(calls.try_recv(), Ok(()));
     }
 }

@@ -15,6 +15,7 @@ mod one_connection;
 mod outages;
 mod overload;
 mod owners;
+mod pending_replies;
 mod red_lock;
 mod replicas;
 mod semaphores;

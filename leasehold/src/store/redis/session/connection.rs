@@ -133,14 +133,8 @@ impl Connection {
         queued_at: Timestamp,
         deadline: Timestamp,
     ) -> Result<Reply> {
-        // `Clock::timeout_at` would enlarge the future that every request allocates.
-        let reply = tokio::select! {
-            biased;
-            reply = self.handle.receive(pending) => reply,
-            () = Clock::Boot.sleep_until(deadline) => {
-                return Err(Error::Timeout(deadline.since(queued_at)));
-            }
-        };
+        let reply = Clock::Boot.timeout_at(deadline, self.handle.receive(pending));
+        let reply = (reply.await).ok_or_else(|| Error::Timeout(deadline.since(queued_at)))?;
         reply.map_err(|cause| {
             // The task may still be ending, and a retry must not find the connection open.
             self.close();
