@@ -65,7 +65,9 @@ impl JobLoop {
         let store = &shared.store;
         let epoch = store.epoch(name, shared.call_deadline()).await;
         let is_same_connection = store.has_reconnected_since(name, sent_at) == Some(false);
-        let server = epoch.server_id.filter(|_| is_same_connection);
+        let server = epoch
+            .server_id
+            .filter(|_| is_same_connection && !epoch.hides_restarts);
         *self.server.lock() = server;
         let mut success = self.success.lock();
         let known = success.take();
