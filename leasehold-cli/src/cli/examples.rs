@@ -89,7 +89,7 @@ pub(super) const ELECT: &str = "Examples:
   # Run a scheduler on one host, while the others stand by
   leasehold elect lock:scheduler -- ./scheduler
 
-  # Publish an address, and fail over within 10 seconds
+  # Publish the leader's address
   leasehold elect --value 10.0.0.7:8080 lock:api -- ./server";
 
 pub(super) const LEADER: &str = "Examples:

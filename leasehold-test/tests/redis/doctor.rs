@@ -186,7 +186,7 @@ async fn a_replica_is_examined_through_its_master_and_through_its_own_url() {
         Some(Severity::Note)
     );
     let finding = find_finding(&all, &master, Topic::Failover).unwrap();
-    assert_fix(finding, "`replicas` to 1");
+    assert_fix(finding, "add a spare replica");
     assert_eq!(
         all[1].findings,
         vec![],

@@ -68,6 +68,28 @@ async fn with_one_replica_the_application_can_write_after_the_loss_of_either_nod
 }
 
 #[tokio::test]
+async fn a_master_that_needs_its_only_replica_is_advised_to_add_another() {
+    let mut group = Group::pair().await;
+    group.servers[0].wait_for_replicas(1).await;
+    let master = &group.servers[0];
+    let set = ["CONFIG", "SET", "min-replicas-to-write", "1"];
+    master.query::<()>(&set).await;
+    let lacks_spare = |all: &[Examined]| format!("{all:?}").contains("failure of any node");
+    let all = examine(&master.url()).await;
+    assert!(lacks_spare(&all), "{all:#?}");
+    let finding = find_finding(&all, master, Topic::Failover).unwrap();
+    assert_eq!(finding.severity, Severity::Note);
+    super::assert_fix(finding, "REPLICAOF on an empty server");
+
+    let (added, port) = (Server::start().await, master.port().to_string());
+    added.query::<()>(&["REPLICAOF", "127.0.0.1", &port]).await;
+    master.wait_for_replicas(2).await;
+    assert!(!lacks_spare(&examine(&master.url()).await));
+    group.servers[1].kill();
+    assert!(accepts_writes(&group.servers[0]).await);
+}
+
+#[tokio::test]
 async fn with_two_replicas_the_application_can_write_whenever_the_master_has_one() {
     for lost in [0, 2] {
         let mut group = Group::trio().await;
@@ -76,8 +98,9 @@ async fn with_two_replicas_the_application_can_write_whenever_the_master_has_one
         let finding = find_finding(&all, &group.servers[0], Topic::Failover).unwrap();
         super::assert_fix(finding, "rejects the writes of all its users");
         follow(&all, &group.servers).await;
-        let remaining = topics(&examine(&group.url()).await);
-        assert_eq!(remaining, [(Severity::Note, Topic::Failover)]);
+        let remaining = examine(&group.url()).await;
+        assert_eq!(topics(&remaining), [(Severity::Note, Topic::Failover)]);
+        super::assert_fix(&remaining[0].findings[0], "`replicas` to 2");
 
         group.servers[lost].kill();
         let master = &group.servers[2 - lost];
@@ -149,7 +172,7 @@ async fn sentinels_get_a_timeout_that_suits_the_default_ttl() {
         "down-after-milliseconds",
         "30000",
     ];
-    let expected = "62s for the CLI, or 54s";
+    let expected = "64s for the CLI, or 56s";
     assert_ttl_advice(&group.url(), &group.sentinels, &timeout, expected).await;
 }
 
@@ -157,6 +180,6 @@ async fn sentinels_get_a_timeout_that_suits_the_default_ttl() {
 async fn a_cluster_gets_a_timeout_that_suits_the_default_ttl() {
     let cluster = Cluster::start_with(1, &[]).await;
     let timeout = ["CONFIG", "SET", "cluster-node-timeout", "15000"];
-    let expected = "50s for the CLI, or 42s";
+    let expected = "52s for the CLI, or 44s";
     assert_ttl_advice(&cluster.url(), &cluster.servers, &timeout, expected).await;
 }

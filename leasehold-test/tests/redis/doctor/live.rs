@@ -185,21 +185,14 @@ async fn a_server_that_refuses_time_only_in_scripts_is_explained() {
 /// The matrix also runs this on a version whose scripts ignore the setting.
 #[tokio::test]
 async fn min_replicas_to_write_is_recommended_only_where_scripts_obey_it() {
-    let master = Server::start_with(&leasehold_test::NO_SYNC_DELAY).await;
-    let port = master.port().to_string();
-    let _replica = Server::start_with(&["--replicaof", "127.0.0.1", &port]).await;
-    let is_online = async || {
-        master
-            .query::<String>(&["INFO"])
-            .await
-            .contains("state=online")
-    };
-    leasehold_test::eventually("the replica", is_online).await;
+    let group = leasehold_test::Group::trio().await;
+    let master = &group.servers[0];
+    master.wait_for_replicas(2).await;
     let client = Client::connect(&master.url()).await.unwrap();
     let report = format!("{:?}", client.examine().await.unwrap());
 
     let () = master
-        .query(&["CONFIG", "SET", "min-replicas-to-write", "2"])
+        .query(&["CONFIG", "SET", "min-replicas-to-write", "3"])
         .await;
     let write = "return redis.pcall('set', 'x', 1)['err'] and 1 or 0";
     let scripts_obey: bool = master.query(&["EVAL", write, "0"]).await;

@@ -159,6 +159,11 @@ fn check_master(
     } else if min_replicas == Some("0") {
         Finding::new(Severity::Warning, Topic::Failover, seen, split_brain)
             .with_fix(split_brain_fix(server, replicas))
+    } else if min_replicas.and_then(|count| count.parse().ok()) >= Some(replicas) {
+        let why = "the failure of any node stops the writes of all the server's users, even after a \
+                   failover, because too few replicas remain";
+        Finding::new(Severity::Note, Topic::Failover, seen, why)
+            .with_fix(add_replica_fix(server, "a spare replica"))
     } else {
         let why = "replication is asynchronous, so a failover can lose recently acquired locks \
                    unless clients wait for every replica";

@@ -246,8 +246,11 @@ fn check_listed(reports: &[SentinelReport], group: &Group) -> Option<Finding> {
     };
     Some(
         Finding::new(severity, Topic::Sentinels, seen, why).with_costly_fix(
-            "list every sentinel in the URL; if one was removed for good, run SENTINEL RESET on \
-             each of the others, 30s apart",
+            &format!(
+                "list every sentinel in the URL; if one was removed for good, run SENTINEL RESET \
+                 {} on each of the others, 30s apart",
+                group.service
+            ),
             "after a reset, a sentinel cannot start a failover until it has found the replicas again",
         ),
     )

@@ -90,7 +90,10 @@ impl<'a> FailureTimeout<'a> {
              for the library; the default is {default}s"
         );
         if client.replicas > 0 {
-            why.push_str("; with `replicas`, add 1.5 times the time that a replica needs to sync");
+            why.push_str(
+                "; with `replicas`, the failover lasts until that many replicas follow the new \
+                 master, so no TTL suffices unless a master has more replicas than that",
+            );
         }
         let finding = Finding::new(Severity::Note, Topic::Failover, seen, why);
         if cli <= default {
@@ -104,18 +107,18 @@ impl<'a> FailureTimeout<'a> {
             .find(suits_default);
         let shorter = shorter.map(|millis| {
             let cost = "a master that stalls for that long is replaced, which interrupts all its \
-                        users and can lose their last writes; or ";
+                        users and can lose their last writes";
             priced(&detector.fix(millis), cost)
         });
         let longer = priced(
             "use that TTL, after raising `failover_grace` to it in every client that has that setting",
             "a crashed holder keeps its lock for that long, and each grace lasts as long",
         );
-        finding.with_fix(shorter.unwrap_or_default() + &longer)
+        finding.with_fix(Vec::from_iter(shorter.into_iter().chain([longer])).join("; or "))
     }
 }
 
-/// Only two thirds of the TTL may be left when the master fails. The work needs `stop_secs` of them.
+/// Only two thirds of the TTL may be left when the master fails, and a holder allows 1% for drift.
 fn least_ttl_secs(failover_secs: u64, stop_secs: u64) -> u64 {
-    ((failover_secs + RENEWAL_SECS + stop_secs) * 3).div_ceil(2)
+    ((failover_secs + RENEWAL_SECS + stop_secs) * 155).div_ceil(100)
 }
