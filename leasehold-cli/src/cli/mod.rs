@@ -164,7 +164,7 @@ pub(crate) struct Global {
     )]
     pub(crate) key: Option<PathBuf>,
 
-    /// Name to send with SNI and to require in the server's certificate
+    /// Name for SNI and in the server's certificate
     ///
     /// Defaults to the host in the URL. Use it to connect through a tunnel or by IP address.
     #[arg(
@@ -234,7 +234,7 @@ pub(crate) struct Global {
     )]
     pub(crate) connect_timeout: Option<Duration>,
 
-    /// Time for which the server may be silent while a reply is due [default: 2s]
+    /// How long the server may take to start its reply [default: 2s]
     ///
     /// leasehold replaces a connection that is silent for twice this time. On a slow link, allow for
     /// two round trips. A longer time also delays the detection of a dead server, so keep it below a
@@ -275,8 +275,9 @@ pub(crate) struct Global {
     )]
     pub(crate) replicas: Option<u32>,
 
-    /// Keep locks exclusive through a restart or Sentinel failover; TIME is the longest lease
+    /// Keep locks exclusive through a restart or Sentinel failover
     ///
+    /// TIME is the longest lease of any client.
     /// A new master, or one that is used for the first time, then grants no lock for TIME plus 2s.
     /// `run`, `elect` and `acquire` wait for the end of that grace, even with --no-wait or --wait,
     /// and `renew` fails. `status`, `wait` and `leader` only warn of it. A longer --ttl or --lease is

@@ -8,7 +8,7 @@ use crate::connect::client::{builder, connect};
 use crate::connect::connect_all;
 use crate::error::CommandError;
 use crate::exit::Exit;
-use crate::locking::red_lock::{self, REPLY_TIMEOUT};
+use crate::locking::red_lock::{self, reply_timeout};
 use crate::locking::snapshot::Snapshot;
 use crate::output::{escaped, json_text, print_line, print_stderr};
 
@@ -78,7 +78,8 @@ fn report_text(server: &Examined) -> String {
 /// Checks whether the servers make a RedLock that tolerates the failure of one.
 async fn check_servers(store: &StoreConfig) -> Result<(), Error> {
     let (clients, _) = connect_all(store, "", WaitLimit::NoWait).await?;
-    let lock = red_lock::handle(&clients, store, PROBE_NAME, false).answer_timeout(REPLY_TIMEOUT);
+    let lock =
+        red_lock::handle(&clients, store, PROBE_NAME, false).answer_timeout(reply_timeout(store));
     let snapshot = Snapshot::read(&lock).await;
     red_lock::close(clients).await;
     for server in snapshot?.servers {

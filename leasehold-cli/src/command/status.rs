@@ -8,7 +8,7 @@ use crate::config::{LockRef, StoreConfig};
 use crate::connect::client::lock_status;
 use crate::error::CommandError;
 use crate::exit::Exit;
-use crate::locking::red_lock::REPLY_TIMEOUT;
+use crate::locking::red_lock::reply_timeout;
 use crate::locking::snapshot::Snapshot;
 use crate::output::{escaped, json_text, notice, print_line};
 use crate::view;
@@ -51,7 +51,7 @@ pub(super) async fn red_lock_status(
     lock: RedLock,
     json: bool,
 ) -> Result<Exit, CommandError> {
-    let lock = lock.answer_timeout(REPLY_TIMEOUT);
+    let lock = lock.answer_timeout(reply_timeout(store));
     let snapshot = Snapshot::read(&lock).await?;
     let exit = if snapshot.is_free() {
         notice::if_pattern(lock.name());

@@ -4,7 +4,7 @@ use leasehold::{Client, Error};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
-use super::red_lock::REPLY_TIMEOUT;
+use super::red_lock::reply_timeout;
 use crate::config::StoreConfig;
 use crate::connect::client::builder;
 use crate::connect::credentials::follow_url_file;
@@ -18,7 +18,7 @@ pub(crate) async fn watch(store: &StoreConfig) -> Vec<Client> {
     let Some(longest_lease) = store.reported_grace else {
         return vec![];
     };
-    let mut attempts = JoinSet::new();
+    let (mut attempts, limit) = (JoinSet::new(), reply_timeout(store));
     for index in 0..store.urls.len() {
         let Ok(builder) = builder(store, "") else {
             break;
@@ -27,11 +27,11 @@ pub(crate) async fn watch(store: &StoreConfig) -> Vec<Client> {
         let builder = builder.failover_grace(longest_lease).renewal_thread(false);
         let (builder, url) = follow_url_file(builder, store, index);
         let url = url.to_owned();
-        attempts.spawn(async move { (index, timeout(REPLY_TIMEOUT, builder.connect(&url)).await) });
+        attempts.spawn(async move { (index, timeout(limit, builder.connect(&url)).await) });
     }
     let mut clients = vec![];
     for (index, result) in attempts.join_all().await {
-        match result.unwrap_or(Err(Error::Timeout(REPLY_TIMEOUT))) {
+        match result.unwrap_or(Err(Error::Timeout(limit))) {
             Ok(client) => clients.push(client),
             Err(error) => {
                 let server = store.address_of(index);

@@ -11,10 +11,15 @@ use crate::config::{Request, StoreConfig};
 use crate::error::CommandError;
 use crate::exit::Exit;
 
-/// How long a server may take to connect and reply, if the subcommand does not retry.
-pub(crate) const REPLY_TIMEOUT: Duration = Duration::from_secs(2);
+/// The default of [`reply_timeout`].
+const REPLY_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long closing may take. These subcommands acquire nothing, so it has nothing to release.
 const CLOSE_TIMEOUT: Duration = Duration::from_millis(200);
+
+/// Returns how long a server may take to connect and reply, if the subcommand does not retry.
+pub(crate) fn reply_timeout(store: &StoreConfig) -> Duration {
+    store.connect_timeout.unwrap_or_default() + store.response_timeout.unwrap_or(REPLY_TIMEOUT)
+}
 
 pub(crate) fn handle(clients: &[Client], store: &StoreConfig, name: &str, plain: bool) -> RedLock {
     let wire = if plain { Wire::Plain } else { Wire::Redisson };

@@ -2,9 +2,12 @@
 
 use std::time::Duration;
 
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::time::Instant;
+
 use crate::support::{Fixture, Process, SHORT_TTL};
-use leasehold_test::proxy::{Direction, Flow};
-use leasehold_test::{Cluster, Group, Proxy, Server, TestCa};
+use leasehold_test::{Cluster, Group, Server, TestCa};
 
 /// Checks `run`, `status`, `ls`, `wait` and `unlock` on `url`. Passes `options` to each.
 fn assert_lock_commands_work(url: &str, options: &[&str]) {
@@ -124,12 +127,39 @@ async fn a_nested_command_inherits_the_address_map_and_the_pubsub_mode() {
     assert_eq!(result.code, 64, "{result:?}");
 }
 
+/// Returns the URL of a link on which each reply takes `delay`, however many are on their way.
+async fn start_slow_link(port: u16, delay: Duration) -> String {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let url = format!("redis://{}", listener.local_addr().unwrap());
+    tokio::spawn(async move {
+        while let Ok((client, _)) = listener.accept().await {
+            let server = TcpStream::connect(("127.0.0.1", port)).await.unwrap();
+            let (mut from_client, mut to_client) = client.into_split();
+            let (mut from_server, mut to_server) = server.into_split();
+            let (sender, mut replies) = tokio::sync::mpsc::unbounded_channel();
+            tokio::spawn(async move { tokio::io::copy(&mut from_client, &mut to_server).await });
+            tokio::spawn(async move {
+                let mut buffer = [0; 4096];
+                while let Ok(length @ 1..) = from_server.read(&mut buffer).await {
+                    let _ = sender.send((Instant::now() + delay, buffer[..length].to_vec()));
+                }
+            });
+            tokio::spawn(async move {
+                while let Some((due, bytes)) = replies.recv().await {
+                    tokio::time::sleep_until(due).await;
+                    let _ = to_client.write_all(&bytes).await;
+                }
+            });
+        }
+    });
+    url
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn longer_timeouts_allow_a_round_trip_of_two_seconds() {
     let server = Server::start().await;
-    let proxy = Proxy::start(server.port()).await;
-    proxy.set_flow(Direction::Replies, Flow::Delayed(Duration::from_secs(2)));
-    let (fixture, url) = (Fixture::local(), proxy.url());
+    let url = start_slow_link(server.port(), Duration::from_secs(2)).await;
+    let fixture = Fixture::local();
     let refused = fixture.exec(&["status", "job", "--url", &url]);
     assert_eq!(refused.code, 69, "{refused:?}");
     let timeouts = ["--connect-timeout", "12s", "--response-timeout", "4s"];
@@ -140,4 +170,10 @@ async fn longer_timeouts_allow_a_round_trip_of_two_seconds() {
         (0, "ran\n", "")
     );
     assert!(!server.query::<bool>(&["EXISTS", "job"]).await);
+    let status = ["status", "job", "--url", &url, "--failover-grace", "1m"];
+    let result = fixture.exec(&[&timeouts[..], &status].concat());
+    assert!(
+        result.code == 1 && !result.stderr.contains("cannot check"),
+        "{result:?}"
+    );
 }

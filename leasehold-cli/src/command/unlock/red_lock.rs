@@ -6,7 +6,7 @@ use crate::command::unlock;
 use crate::config::{LockRef, StoreConfig};
 use crate::error::CommandError;
 use crate::exit::Exit;
-use crate::locking::red_lock::{self, REPLY_TIMEOUT};
+use crate::locking::red_lock::{self, reply_timeout};
 use crate::locking::snapshot::Snapshot;
 use crate::output::print_stderr;
 use crate::view;
@@ -18,7 +18,7 @@ pub(crate) async fn force_unlock(
 ) -> Result<Exit, CommandError> {
     // Read first, so that a repeated server or a missing majority leaves the lock unchanged. This
     // also connects to every server, which `force_unlock` would not wait for.
-    let lock = lock.answer_timeout(REPLY_TIMEOUT);
+    let lock = lock.answer_timeout(reply_timeout(store));
     let snapshot = Snapshot::read(&lock).await?;
     if !snapshot.has_majority_of_replies() {
         return Err(snapshot.no_quorum().into());
@@ -52,8 +52,8 @@ pub(crate) async fn evict(
     target: &LockRef,
     holds: &[String],
 ) -> Result<Exit, CommandError> {
-    let lock =
-        red_lock::handle(clients, store, &target.name, target.plain).answer_timeout(REPLY_TIMEOUT);
+    let lock = red_lock::handle(clients, store, &target.name, target.plain)
+        .answer_timeout(reply_timeout(store));
     let snapshot = Snapshot::read(&lock).await?;
     if !snapshot.has_majority_of_replies() {
         return Err(snapshot.no_quorum().into());
