@@ -376,3 +376,18 @@ async fn a_client_without_the_renewal_thread_starts_no_thread() {
     })
     .await;
 }
+
+#[tokio::test]
+async fn a_reply_that_has_arrived_while_the_caller_blocked_its_runtime_counts() {
+    let (server, timeout) = (Server::start().await, Duration::from_secs(2));
+    let builder = leasehold_test::long_timeouts().call_timeout(timeout);
+    let client = builder.connect(&server.url()).await.unwrap();
+    let guard = client.mutex("x").lock().await.unwrap();
+    server.pause();
+    let mut release = Box::pin(guard.release());
+    let early = tokio::time::timeout(timeout / 20, &mut release).await;
+    assert!(early.is_err());
+    server.resume();
+    std::thread::sleep(timeout);
+    release.await.unwrap();
+}

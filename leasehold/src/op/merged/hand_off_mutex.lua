@@ -10,8 +10,9 @@ if type(old_ttl) ~= 'number' or old_ttl < 0 or try('hdel', lock, ARGV[1]) ~= 1 t
     return {0, 0}
 end
 local grant = 0
--- A damaged hash can have further fields.
-if try('hlen', lock) == 0 and try('hset', lock, hold, '1') == 1 then
+-- A damaged hash can have further fields, and Kvrocks keeps reporting the TTL of an empty one.
+local is_free = try('pttl', lock) == -2 or try('hlen', lock) == 0
+if is_free and try('hset', lock, hold, '1') == 1 then
     if try('pexpire', lock, ttl) == 1 then
         if tonumber(ttl) >= old_ttl then
             return -4

@@ -24,6 +24,7 @@ use super::connect::capabilities::{Capabilities, ScriptSupport};
 use super::connect::probe::discovery_failed;
 use super::error::{self, ErrorClass, Redirect, Subject};
 use super::grace::FailoverGrace;
+use super::io::alarm::Round;
 use super::io::codec::{self, Reply};
 use super::io::handle::PendingReply;
 use super::io::lanes::Priority;
@@ -221,6 +222,7 @@ struct Target {
 struct Sent {
     target: Target,
     reply: PendingReply,
+    round: Round,
     is_native: bool,
 }
 
@@ -260,14 +262,20 @@ impl Request {
         context: &Context<'_>,
     ) -> Poll<Option<Step>> {
         let (deadline, is_patient) = (self.options.reply_deadline(), self.is_patient());
-        let Some(Sent { target, reply, .. }) = self.sent.as_mut().filter(|_| is_patient) else {
+        let Some(Sent {
+            target,
+            reply,
+            round,
+            ..
+        }) = self.sent.as_mut().filter(|_| is_patient)
+        else {
             return Poll::Ready(None);
         };
         let reply = ready!(
             target
                 .session
                 .connection
-                .poll_reply(reply, deadline, context)
+                .poll_reply(reply, deadline, round, context)
         );
         Poll::Ready(reply.map(|reply| self.on_reply(call, Ok(reply))))
     }
@@ -459,6 +467,7 @@ impl Request {
         Ok(Sent {
             target,
             reply,
+            round: Round::default(),
             is_native,
         })
     }

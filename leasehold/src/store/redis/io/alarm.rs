@@ -8,7 +8,7 @@
 //! could run, whatever happens to the other runtimes of the process.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use tokio::sync::SetOnce;
 
@@ -25,8 +25,13 @@ pub(crate) struct Alarm {
     queue: Arc<Queue>,
     runtime: Runtime,
     closed: CloseSignal,
-    is_set: AtomicBool,
+    /// Rises when the timer is set and when it fires, so it is odd while the timer is set.
+    round: AtomicU64,
 }
+
+/// The setting of the timer on which a caller relies, if any.
+#[derive(Default)]
+pub(crate) struct Round(Option<u64>);
 
 impl Alarm {
     pub(super) fn new(queue: Arc<Queue>, runtime: Runtime, closed: CloseSignal) -> Arc<Self> {
@@ -34,21 +39,36 @@ impl Alarm {
             queue,
             runtime,
             closed,
-            is_set: AtomicBool::new(false),
+            round: AtomicU64::new(0),
         })
     }
 
     /// Returns `true` if the alarm will wake the current caller by `deadline`, and when the client is
     /// closed. The queue must already have that caller's waker.
-    pub(crate) fn wakes_by(self: &Arc<Self>, deadline: Timestamp) -> bool {
-        let is_near = || deadline.since(Clock::Boot.now()) < SUSPEND_POLL_INTERVAL;
-        if !self.runtime.is_current() || self.closed.initialized() || is_near() {
+    ///
+    /// A caller looks at the clock only once per round. After a stall, the runtime thus reads the socket
+    /// before the caller finds that its deadline has passed.
+    pub(crate) fn wakes_by(self: &Arc<Self>, deadline: Timestamp, joined: &mut Round) -> bool {
+        if !self.runtime.is_current() || self.closed.initialized() {
             return false;
         }
-        // The queue's mutex orders this after the reset of an alarm that has missed the waker.
-        if !self.is_set.load(Ordering::Relaxed) && !self.is_set.swap(true, Ordering::Relaxed) {
+        // The queue's mutex orders this after the end of a round that has missed the waker.
+        let round = self.round.load(Ordering::Relaxed);
+        if joined.0 == Some(round) {
+            return true;
+        } else if deadline.since(Clock::Boot.now()) < SUSPEND_POLL_INTERVAL {
+            return false;
+        }
+        let (next, order) = (round | 1, Ordering::Relaxed);
+        if round != next
+            && self
+                .round
+                .compare_exchange(round, next, order, order)
+                .is_ok()
+        {
             self.set();
         }
+        joined.0 = Some(next);
         true
     }
 
@@ -62,7 +82,7 @@ impl Alarm {
             }
         };
         call_after(timer, move || {
-            this.is_set.store(false, Ordering::Relaxed);
+            this.round.fetch_add(1, Ordering::Relaxed);
             this.queue.wake_callers();
         });
     }

@@ -19,7 +19,7 @@ use crate::model::Timestamp;
 use crate::store::Clock;
 use crate::store::redis::connect::capabilities::Capabilities;
 use crate::store::redis::error;
-use crate::store::redis::io::alarm::Alarm;
+use crate::store::redis::io::alarm::{Alarm, Round};
 use crate::store::redis::io::codec::Reply;
 use crate::store::redis::io::handle::{Handle, PendingReply};
 use crate::store::redis::io::lanes::Priority;
@@ -114,11 +114,12 @@ impl Connection {
         &self,
         pending: &mut PendingReply,
         deadline: Timestamp,
+        round: &mut Round,
         context: &Context<'_>,
     ) -> Poll<Option<Reply>> {
         match self.handle.poll_reply(pending, context) {
             Poll::Ready(reply) => Poll::Ready(reply.ok()),
-            Poll::Pending if self.alarm.wakes_by(deadline) => Poll::Pending,
+            Poll::Pending if self.alarm.wakes_by(deadline, round) => Poll::Pending,
             Poll::Pending => Poll::Ready(None),
         }
     }
