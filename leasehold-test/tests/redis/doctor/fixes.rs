@@ -160,6 +160,7 @@ async fn assert_ttl_advice(url: &str, servers: &[Server], timeout: &[&str], expe
     }
     let after = note().await;
     assert_eq!(after.cure, None, "{after:?}");
+    assert!(!after.why.contains("full sync"), "{after:?}");
 }
 
 #[tokio::test]
@@ -182,4 +183,8 @@ async fn a_cluster_gets_a_timeout_that_suits_the_default_ttl() {
     let timeout = ["CONFIG", "SET", "cluster-node-timeout", "15000"];
     let expected = "52s for the CLI, or 44s";
     assert_ttl_advice(&cluster.url(), &cluster.servers, &timeout, expected).await;
+    let set = ["CONFIG", "SET", "min-replicas-to-write", "1"];
+    cluster.servers[1].query::<()>(&set).await;
+    let summary = examine(&cluster.url()).await.remove(0);
+    assert!(format!("{summary:?}").contains("full sync"), "{summary:#?}");
 }

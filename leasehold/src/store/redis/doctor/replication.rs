@@ -60,6 +60,9 @@ pub(super) fn unknown_values(server: &ServerInfo, discovery: Discovery) -> Vec<&
     let needs_mode = discovery == Discovery::Listed && !server.is_envoy;
     let lacks_mode = needs_mode && server.field("cluster_enabled").is_none();
     unknown.extend(lacks_mode.then_some("cluster mode"));
+    let is_node = server.field("cluster_enabled") == Some("1") && !server.is_envoy;
+    let lacks_timeout = is_node && server.setting("cluster-node-timeout").is_none();
+    unknown.extend(lacks_timeout.then_some("cluster-node-timeout"));
     unknown.extend(server.clock.is_none().then_some("clock"));
     unknown
 }
@@ -178,7 +181,7 @@ fn check_master(
 fn add_replica_fix(master: &ServerInfo, which: &str) -> String {
     let command = match master.field("cluster_enabled") {
         Some("1") => "CLUSTER REPLICATE on an empty node of the cluster",
-        _ => "REPLICAOF on an empty server",
+        _ => "REPLICAOF on an empty server, and saving that in its configuration",
     };
     priced(
         &format!("add {which} by running {command}"),
@@ -191,15 +194,16 @@ fn split_brain_fix(master: &ServerInfo, replicas: usize) -> String {
     if replicas == 1 {
         let fix = add_replica_fix(master, "a second replica");
         return format!(
-            "{fix}; then check again, but leave min-replicas-to-write at 0 until then, or the \
-             failure of either node stops the writes of all the server's users"
+            "do not set min-replicas-to-write yet, or the failure of either node stops the writes \
+             of all the server's users; first {fix}"
         );
     }
     let fix = settings_fix(master, &[("min-replicas-to-write", "1")]);
     priced(
         &format!("{fix}, and the same on each replica"),
         "a master then rejects the writes of all its users while it has no replica in sync, as \
-         after each failover until another node follows it",
+         after each failover until another node follows it; locks need a TTL that outlasts that \
+         time too",
     )
 }
 
@@ -213,7 +217,7 @@ fn scripts_ignore_min_replicas(server: &ServerInfo) -> bool {
 }
 
 /// Returns the value of `min-replicas-to-write`.
-fn min_replicas(server: &ServerInfo) -> Option<&str> {
+pub(super) fn min_replicas(server: &ServerInfo) -> Option<&str> {
     // `INFO` has this field only while the setting is in effect. Other products lack the
     // setting, and also `second_repl_offset`.
     let is_disabled = server.field("second_repl_offset").is_some()

@@ -7,7 +7,8 @@ use crate::model::{Finding, Severity, Topic};
 
 /// The usage, as a percentage of a limit, at which a warning is reported.
 const WARNING_PERCENT: u64 = 90;
-const FSYNC_COST: &str = "every write of the server's users then waits for the disk";
+const FSYNC_COST: &str = "every write of the server's users then waits for the disk, and the \
+                          server exits if that disk is full";
 
 pub(super) fn findings(server: &ServerInfo, write_error: Option<&str>) -> Vec<Finding> {
     let all = [
@@ -154,8 +155,9 @@ fn persistence(server: &ServerInfo) -> Option<Finding> {
             priced(
                 &settings_fix(server, &[("appendonly", "yes"), fsync]),
                 &format!(
-                    "{FSYNC_COST}, and fails if that is full; the server first writes all of its \
-                     data to the file, and a restart before that has finished can lose that data"
+                    "{FSYNC_COST}; turn appendonly on while the server runs, and let it finish \
+                     writing the file, because a server that is only restarted with that setting \
+                     starts without its data"
                 ),
             ),
         ),

@@ -3,6 +3,7 @@
 use super::format::settings_fix;
 use super::grace::Protection;
 use super::probe::{Role, ServerInfo};
+use super::replication::min_replicas;
 use crate::model::finding::priced;
 use crate::model::{Finding, Severity, Topic, Ttl};
 
@@ -78,7 +79,7 @@ impl<'a> FailureTimeout<'a> {
         (timeouts.max_by_key(|timeout| timeout.millis)).filter(|_| nodes.iter().any(has_replica))
     }
 
-    pub(super) fn finding(&self, client: Protection) -> Finding {
+    pub(super) fn finding(&self, client: Protection, nodes: &[&ServerInfo]) -> Finding {
         let Self { millis, detector } = self;
         let failover = detector.failover_secs(*millis);
         let [library, cli] = [0, COMMAND_SECS].map(|stop| least_ttl_secs(failover, stop));
@@ -89,10 +90,12 @@ impl<'a> FailureTimeout<'a> {
             "a holder outlasts a failover with a TTL of at least {cli}s for the CLI, or {library}s \
              for the library; the default is {default}s"
         );
-        if client.replicas > 0 {
+        let needs_replicas =
+            |node: &&ServerInfo| min_replicas(node).is_some_and(|count| count != "0");
+        if client.replicas > 0 || nodes.iter().any(needs_replicas) {
             why.push_str(
-                "; with `replicas`, the failover lasts until that many replicas follow the new \
-                 master, so no TTL suffices unless a master has more replicas than that",
+                "; with `replicas` or min-replicas-to-write, add 1.55 times the time that a replica \
+                 needs for a full sync, and no TTL suffices unless each master has a spare replica",
             );
         }
         let finding = Finding::new(Severity::Note, Topic::Failover, seen, why);
