@@ -15,7 +15,7 @@ pub(crate) struct Recover {
 
 #[derive(Debug, Args)]
 pub(crate) struct RecoveryArgs {
-    /// Time before the lock of a killed leasehold is released [default: 500ms]
+    /// Delay in releasing the lock of a killed leasehold [default: 500ms]
     ///
     /// On Linux, if leasehold is killed, one of its helper processes terminates CMD and its
     /// descendants, waits for TIME, and releases the lock. A write that CMD has already sent gets
