@@ -246,7 +246,9 @@ impl LiveCheck<'_> {
         let clock = shared.clock;
         let channel = Kind::Mutex.channel(name, None);
         let mut subscription = engine.subscribe(name, channel, Poller::Itself);
-        let deadline = clock.now().after(PUBSUB_TIMEOUT);
+        // A subscription may need a connection of its own.
+        let limit = PUBSUB_TIMEOUT.max(engine.connect_timeout);
+        let deadline = clock.now().after(limit);
         let subscribed = clock.timeout_at(deadline, subscription.active()).await;
         // `OwnedHold::release` would wake this client's subscribers without the server.
         stop_renewal(engine, &hold);
@@ -256,7 +258,7 @@ impl LiveCheck<'_> {
         hold.spec.unregister();
         owned.disarm();
         let problem = if subscribed.is_none() {
-            format!("the store did not confirm a subscription within {PUBSUB_TIMEOUT:?}")
+            format!("the store did not confirm a subscription within {limit:?}")
         } else if released == (Released::Freed { subscribers: None }) {
             "the server refused to publish the release notification".to_owned()
         } else {
