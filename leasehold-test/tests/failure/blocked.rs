@@ -383,11 +383,15 @@ async fn a_reply_that_has_arrived_while_the_caller_blocked_its_runtime_counts() 
     let builder = leasehold_test::long_timeouts().call_timeout(timeout);
     let client = builder.connect(&server.url()).await.unwrap();
     let guard = client.mutex("x").lock().await.unwrap();
-    server.pause();
-    let mut release = Box::pin(guard.release());
-    let early = tokio::time::timeout(timeout / 20, &mut release).await;
-    assert!(early.is_err());
-    server.resume();
-    std::thread::sleep(timeout);
-    release.await.unwrap();
+    // Tokio polls the future of `block_on` before the connection's task, so use a task.
+    let caller = tokio::spawn(async move {
+        server.pause();
+        let mut release = Box::pin(guard.release());
+        let early = tokio::time::timeout(timeout / 20, &mut release).await;
+        assert!(early.is_err());
+        server.resume();
+        std::thread::sleep(timeout);
+        release.await
+    });
+    caller.await.unwrap().unwrap();
 }
