@@ -238,7 +238,8 @@ pub(crate) struct Global {
     ///
     /// leasehold replaces a connection that is silent for twice this time. On a slow link, allow for
     /// two round trips. A longer time also delays the detection of a dead server, so keep it below a
-    /// sixth of the TTL. A request that does not wait for a lock still fails after 5s.
+    /// sixth of the TTL. A request that does not wait for a lock still fails after 5s. With several
+    /// URLs, this is also the RedLock's per-node timeout, which is otherwise at most 1s.
     #[arg(
         long,
         global = true,

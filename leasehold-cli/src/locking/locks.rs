@@ -10,7 +10,7 @@ use leasehold::{
 };
 use tokio::time::{Instant, sleep};
 
-use crate::config::{Kind, LeaseMode, LockRef, LockSpec, WaitLimit};
+use crate::config::{Kind, LeaseMode, LockRef, LockSpec, StoreConfig, WaitLimit};
 use crate::connect::OUTAGE_TIMEOUT;
 
 /// The delay between retries while the store is unavailable.
@@ -89,18 +89,15 @@ impl AnyLock {
         clients: &[Client],
         spec: &LockSpec,
         lease: LeaseMode,
-        longest_lease: Option<Duration>,
+        store: &StoreConfig,
     ) -> Result<Self, Error> {
         let (Kind::Mutex(wire), [name]) = (spec.kind, spec.names.as_slice()) else {
             let message = "RedLock (several URLs) supports only one lock name and --kind mutex";
             return Err(Error::Config(message.to_owned()));
         };
-        let mut lock = RedLock::new(clients, name).wire(wire);
+        let mut lock = super::red_lock::handle(clients, store, name, wire == Wire::Plain);
         if spec.fenced {
             lock = lock.fenced();
-        }
-        if let Some(longest_lease) = longest_lease {
-            lock = lock.longest_lease(longest_lease);
         }
         Ok(Self::RedLock(match lease {
             LeaseMode::Fixed(lease) => lock.fixed_lease(lease),

@@ -18,12 +18,19 @@ const CLOSE_TIMEOUT: Duration = Duration::from_millis(200);
 
 /// Returns how long a server may take to connect and reply, if the subcommand does not retry.
 pub(crate) fn reply_timeout(store: &StoreConfig) -> Duration {
-    store.connect_timeout.unwrap_or_default() + store.response_timeout.unwrap_or(REPLY_TIMEOUT)
+    let reply = store
+        .response_timeout
+        .unwrap_or_default()
+        .max(REPLY_TIMEOUT);
+    store.connect_timeout.unwrap_or_default() + reply
 }
 
 pub(crate) fn handle(clients: &[Client], store: &StoreConfig, name: &str, plain: bool) -> RedLock {
     let wire = if plain { Wire::Plain } else { Wire::Redisson };
-    let lock = RedLock::new(clients, name).wire(wire);
+    let mut lock = RedLock::new(clients, name).wire(wire);
+    if let Some(timeout) = store.response_timeout {
+        lock = lock.answer_timeout(timeout);
+    }
     match store.longest_lease {
         Some(longest_lease) => lock.longest_lease(longest_lease),
         None => lock,

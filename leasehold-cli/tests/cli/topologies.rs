@@ -177,3 +177,18 @@ async fn longer_timeouts_allow_a_round_trip_of_two_seconds() {
         "{result:?}"
     );
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_response_timeout_is_the_per_node_timeout_of_a_red_lock() {
+    let (mut servers, mut urls) = (vec![], vec![]);
+    for _ in 0..3 {
+        let server = Server::start_with(&leasehold_test::DURABLE).await;
+        urls.push(start_slow_link(server.port(), Duration::from_millis(1100)).await);
+        servers.push(server);
+    }
+    let mut args = vec!["--connect-timeout", "12s", "--response-timeout", "4s"];
+    args.extend(urls.iter().flat_map(|url| ["--url", url]));
+    args.extend(["run", "-w", "30s", "job", "--", "echo", "ran"]);
+    let result = Fixture::local().exec(&args);
+    assert_eq!((result.code, &*result.stdout), (0, "ran\n"), "{result:?}");
+}

@@ -13,7 +13,7 @@ use crate::locking::locks::AnyLock;
 pub(super) fn locks(clients: &[Client], store: &StoreConfig, task: &Run) -> Result<AnyLock, Error> {
     match clients {
         [client] => Ok(AnyLock::new(client, &task.locks, task.lease)),
-        several => AnyLock::red_lock(several, &task.locks, task.lease, store.longest_lease),
+        several => AnyLock::red_lock(several, &task.locks, task.lease, store),
     }
 }
 
