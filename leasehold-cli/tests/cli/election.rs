@@ -2,11 +2,12 @@
 
 use std::fs::{self, File};
 use std::io::{Read, Write};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use leasehold_test::time::eventually_within;
 use leasehold_test::{Port, Server};
 use serde_json::{Value, json};
+use tokio::time::Instant;
 
 use crate::support::{Fixture, Process, SHORT_TTL, alive, children, eventually, kill, stopped};
 

@@ -378,6 +378,7 @@ async fn a_client_without_the_renewal_thread_starts_no_thread() {
 }
 
 #[tokio::test]
+#[expect(clippy::disallowed_methods, reason = "the test blocks its runtime")]
 async fn a_reply_that_has_arrived_while_the_caller_blocked_its_runtime_counts() {
     let (server, timeout) = (Server::start().await, Duration::from_secs(2));
     let builder = leasehold_test::long_timeouts().call_timeout(timeout);

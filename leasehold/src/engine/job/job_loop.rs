@@ -82,7 +82,7 @@ impl JobLoop {
             }
             known => {
                 let run = planner.successful_run().cloned();
-                let run = run.or(known.map(|known| known.run));
+                let run = run.or_else(|| known.map(|known| known.run));
                 run.map(|run| Success::new(run, sent_at, server))
             }
         };
