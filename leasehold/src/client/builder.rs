@@ -754,7 +754,6 @@ impl ClientBuilder {
             id,
             client_info: engine::client_info(id, &self.label),
             prefix: self.validate().map(|()| self.prefix.clone()),
-            connect_timeout: self.connect_timeout,
             call_timeout: self.call_timeout,
             min_request_time: self.min_request_time,
             longest_lease: self.failover_grace,

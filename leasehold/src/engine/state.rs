@@ -44,7 +44,6 @@ pub(crate) struct EngineConfig {
     /// The TTL of handles that set no lease of their own.
     pub(crate) default_ttl: Duration,
     pub(crate) default_wire: Wire,
-    pub(crate) connect_timeout: Duration,
     pub(crate) call_timeout: Duration,
     pub(crate) min_request_time: Duration,
     pub(crate) longest_lease: Option<Duration>,
@@ -73,7 +72,6 @@ pub(crate) struct Engine {
     prefix: Result<String>,
     default_ttl: Duration,
     pub(super) default_wire: Wire,
-    pub(super) connect_timeout: Duration,
     next_serial: AtomicU64,
     /// The default kind and fencing mode of mutexes, so that one test suite can cover them all.
     #[cfg(feature = "test-util")]
@@ -154,7 +152,6 @@ impl Engine {
             prefix: config.prefix,
             default_ttl: config.default_ttl,
             default_wire: config.default_wire,
-            connect_timeout: config.connect_timeout,
             next_serial: AtomicU64::new(1),
             #[cfg(feature = "test-util")]
             test_defaults: std::sync::OnceLock::new(),

@@ -21,7 +21,7 @@ use crate::engine::spec::request::{AcquireRequest, WaitLimit};
 use crate::engine::state::Engine;
 use crate::engine::wait::subscriptions::Poller;
 use crate::error::{Error, Result};
-use crate::model::{Examined, Finding, LeaseTerm, Name, Severity, Topic, Ttl};
+use crate::model::{Examined, Finding, LeaseTerm, Name, Severity, Timestamp, Topic, Ttl};
 use crate::op::renew::Renewal;
 use crate::op::reply::Released;
 use crate::store::{RequestOptions, Store};
@@ -88,12 +88,13 @@ impl LiveCheck<'_> {
             return Ok(());
         }
         let names: Result<Vec<_>> = (0..LOCKS).map(|_| self.scratch_name()).collect();
+        let started = self.engine.shared.clock.now();
         let mut holds = self.acquire_all(&names?).await;
         self.check_exclusion(&mut holds).await;
         self.renew_all(&holds).await;
         if let Some(hold) = holds.pop() {
             let name = hold.hold().name().clone();
-            match self.check_wake_up(hold).await {
+            match self.check_wake_up(hold, started).await {
                 Ok(()) => holds.extend(self.acquire_all(&[name]).await),
                 Err(error) => self.fail(Step::Release, &error),
             }
@@ -238,7 +239,9 @@ impl LiveCheck<'_> {
 
     /// Releases `owned`, and checks that a subscriber receives the notification. A waiter would not
     /// show that, because it also polls. Fails if the release does.
-    async fn check_wake_up(&mut self, mut owned: OwnedHold) -> Result<()> {
+    ///
+    /// The earlier steps began at `started`, and their time shows how slow the link is.
+    async fn check_wake_up(&mut self, mut owned: OwnedHold, started: Timestamp) -> Result<()> {
         let engine = self.engine;
         let hold = Arc::clone(owned.hold());
         let shared = &engine.shared;
@@ -246,8 +249,7 @@ impl LiveCheck<'_> {
         let clock = shared.clock;
         let channel = Kind::Mutex.channel(name, None);
         let mut subscription = engine.subscribe(name, channel, Poller::Itself);
-        // A subscription may need a connection of its own.
-        let limit = PUBSUB_TIMEOUT.max(engine.connect_timeout);
+        let limit = PUBSUB_TIMEOUT + clock.now().since(started);
         let deadline = clock.now().after(limit);
         let subscribed = clock.timeout_at(deadline, subscription.active()).await;
         // `OwnedHold::release` would wake this client's subscribers without the server.
@@ -258,7 +260,7 @@ impl LiveCheck<'_> {
         hold.spec.unregister();
         owned.disarm();
         let problem = if subscribed.is_none() {
-            format!("the store did not confirm a subscription within {limit:?}")
+            format!("the store did not confirm a subscription within {limit:.0?}")
         } else if released == (Released::Freed { subscribers: None }) {
             "the server refused to publish the release notification".to_owned()
         } else {
