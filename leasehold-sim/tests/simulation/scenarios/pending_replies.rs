@@ -16,6 +16,8 @@ const RESOLUTION: Duration = millis(5);
 async fn start(call_timeout: Duration) -> (Server, App) {
     let server = Server::start("").await;
     let builder = (Client::builder().response_timeout(secs(60))).call_timeout(call_timeout);
+    // With more time than the call timeout, a call would retry its request.
+    let builder = builder.min_request_time(millis(100));
     (server, App::connect(builder, &server.url()).await)
 }
 
