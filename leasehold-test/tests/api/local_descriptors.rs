@@ -165,8 +165,14 @@ async fn holds_survive_a_thread_that_competes_for_descriptors() {
 
 #[tokio::test]
 async fn waiters_use_no_descriptors() {
+    static RENEWED: Notify = Notify::const_new();
     isolated_async(async {
+        tracing::subscriber::set_global_default(Renewals(&RENEWED)).unwrap();
         let (_store, client, other) = limited_clients().await;
+        // The thread that calls the subscriber has descriptors too, so it must start before the count.
+        let renewed = other.mutex("m").ttl(TTL).lock().await.unwrap();
+        step("the event of a renewal", RENEWED.notified()).await;
+        renewed.release().await.unwrap();
         let writer = other.rw_lock("rw").write().await.unwrap();
         let holder = other.fair_mutex("fair").lock().await.unwrap();
         let free = take_free_descriptors().len();
@@ -180,8 +186,12 @@ async fn waiters_use_no_descriptors() {
             waiters.spawn(async move { lock.lock().await?.release().await });
         }
         eventually("the readers and each fair waiter subscribe", async || {
-            assert_eq!(take_free_descriptors().len(), free);
             leasehold::testing::stats(&client).live == 5
+        })
+        .await;
+        // The renewal thread opens a file for a moment when it checks a hold.
+        eventually("the waiters have no descriptor", async || {
+            take_free_descriptors().len() >= free
         })
         .await;
         writer.release().await.unwrap();
