@@ -41,9 +41,8 @@ use crate::op::Operation;
 use session::state::Session;
 use topology::node::Node;
 
-pub(crate) use connect::settings::Settings;
+pub(crate) use connect::settings::{GraceSettings, Settings};
 use doctor::Doctor;
-pub(crate) use grace::GraceSettings;
 use io::alarm::CloseSignal;
 use session::{epoch, replicas};
 pub(crate) use tls::TlsConfig;

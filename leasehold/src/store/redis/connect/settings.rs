@@ -7,7 +7,6 @@ use tokio::runtime::Handle;
 
 use crate::store::SharedClientInfo;
 use crate::store::credentials::Login;
-use crate::store::redis::grace::GraceSettings;
 use crate::store::redis::io::alarm::CloseSignal;
 use crate::store::redis::tls::TlsConfig;
 
@@ -35,6 +34,15 @@ pub(crate) struct Settings {
     pub(crate) connection_name: String,
     pub(crate) client_info: Arc<SharedClientInfo>,
     pub(crate) closed: CloseSignal,
+}
+
+#[derive(Clone, Debug)]
+pub(crate) struct GraceSettings {
+    pub(crate) longest_lease: Duration,
+    /// The prefix of the client's lock names.
+    pub(crate) prefix: String,
+    /// How many replicas must acknowledge a grant.
+    pub(crate) replicas: u32,
 }
 
 /// Where the tasks of a client's connections run, and what tells their callers of a `close`.

@@ -15,6 +15,7 @@ use tokio::sync::{Notify, watch};
 
 use self::marker::{Era, QueryArgs, Reply, Scope};
 use super::connect::identity::Identity;
+use super::connect::settings::GraceSettings;
 use super::error::Subject;
 use super::io::lanes::Priority;
 use super::reply::string;
@@ -29,15 +30,6 @@ use crate::model::witnesses::{Master, Verdict, Witnesses};
 use crate::store::Clock;
 use crate::sync::Mutex;
 use crate::telemetry;
-
-#[derive(Clone, Debug)]
-pub(crate) struct GraceSettings {
-    pub(crate) longest_lease: Duration,
-    /// The prefix of the client's lock names.
-    pub(crate) prefix: String,
-    /// How many replicas must acknowledge a grant.
-    pub(crate) replicas: u32,
-}
 
 /// The sentinels of a master, as their monitor sees them.
 pub(crate) struct Sentinels {
