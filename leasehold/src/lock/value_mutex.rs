@@ -13,7 +13,7 @@ use super::value_codec::Codec;
 use super::value_computation::{Awaited, Computation, OldValue, any_value, fresh_value};
 use super::value_guard::ValueGuard;
 use crate::engine::shallow;
-use crate::engine::value::{self, Caller, Flight, ValueHold, ValueTables, Written};
+use crate::engine::value::{self, Flight, ValueCall, ValueHold, ValueTables, Written};
 use crate::engine::{AcquireRequest, Engine, Kind, ValueSettings, WaitLimit};
 #[cfg(doc)]
 use crate::error::Error;
@@ -317,7 +317,7 @@ impl<T> ValueMutex<T> {
         let (request, codec) = (self.request()?, self.codec);
         let (outage, shares_failures) = (self.options.outage, self.shares_failures);
         let name = request.name.clone();
-        let mut offers = Caller {
+        let mut offers = ValueCall {
             engine: &self.options.engine,
             tables: &self.tables,
             request,

@@ -10,7 +10,7 @@ mod write;
 
 pub(crate) use hold::ValueHold;
 pub(crate) use read::get;
-pub(crate) use single_flight::{Caller, Flight, Written};
+pub(crate) use single_flight::{Flight, ValueCall, Written};
 pub(crate) use write::store_as;
 
 /// What a client's concurrent callers for one value share.

@@ -40,7 +40,7 @@ pub(crate) enum Written {
 }
 
 /// The settings of one call.
-pub(crate) struct Caller<'a> {
+pub(crate) struct ValueCall<'a> {
     pub(crate) engine: &'a Arc<Engine>,
     pub(crate) tables: &'a Arc<ValueTables>,
     pub(crate) request: AcquireRequest,
@@ -79,7 +79,7 @@ impl CallState<'_> {
     }
 }
 
-impl<'a> Caller<'a> {
+impl<'a> ValueCall<'a> {
     /// Waits for values, until the caller drops the stream, or gets the lock or an error.
     ///
     /// A callback would be simpler, but one that is not `Send` could not be [`shallow`].
