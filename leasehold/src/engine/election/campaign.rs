@@ -16,8 +16,6 @@ use crate::engine::release::owned_hold::OwnedHold;
 use crate::engine::send::budget::Budget;
 use crate::engine::send::replaced::is_replaced;
 use crate::engine::spec::request::{AcquireRequest, WaitLimit};
-use crate::engine::stall::Patience;
-use crate::engine::stall::call::Preemptible;
 use crate::engine::state::Engine;
 use crate::engine::work_loop::WorkLoop;
 use crate::error::{Error, Result};
@@ -74,16 +72,10 @@ pub(crate) async fn campaign(
             WaitLimit::Unbounded { outage } => (outage, true),
             WaitLimit::NoWait { .. } | WaitLimit::Timeout(_) => (engine.shared.call_timeout, false),
         };
-        let elected = Preemptible::new(Patience::INITIAL, |caller| {
-            let unreturned = engine
-                .stalls
-                .watch_holds(&caller, request.term.ttl().as_duration());
-            let (terms, value) = (Arc::clone(terms), value.to_owned());
-            async move {
-                let _unreturned = unreturned;
-                Elected::start(grant.hold, &terms, &value, timeout).await
-            }
-        });
+        let (terms, value) = (Arc::clone(terms), value.to_owned());
+        let start = async move { Elected::start(grant.hold, &terms, &value, timeout).await };
+        let ttl = request.term.ttl().as_duration();
+        let elected = engine.stalls.run_with_holds(ttl, start);
         match elected.await {
             None => {}
             Some(Err(Error::Lost(_))) if may_retry => {}

@@ -5,8 +5,6 @@ use std::sync::{Arc, OnceLock};
 use futures_util::future::{BoxFuture, join_all};
 
 use crate::engine::release::owned_hold::OwnedHold;
-use crate::engine::stall::Patience;
-use crate::engine::stall::call::Preemptible;
 use crate::error::{Error, Result};
 
 /// The most locks in one script, and in one batch of concurrent requests.
@@ -39,8 +37,7 @@ pub(super) async fn release_all(holds: Vec<OwnedHold>) -> Vec<Result<()>> {
     let (engine, ttl) = (Arc::clone(&shortest.engine), shortest.hold().term().ttl());
     let loss = Arc::new(OnceLock::new());
     let found_loss = Arc::clone(&loss);
-    let releases = Preemptible::new(Patience::INITIAL, |caller| async move {
-        let _unreleased = engine.stalls.watch_holds(&caller, ttl.as_duration());
+    let releases = engine.stalls.run_with_holds(ttl.as_duration(), async move {
         release_in_batches(holds, &found_loss).await
     });
     (releases.await).unwrap_or_else(|| {

@@ -1,4 +1,7 @@
 //! Probes the callers that keep others waiting, so that no waiter needs a timer for that.
+//!
+//! Invariant: a call that awaits while it owns a renewed hold is watched, by
+//! [`StallMonitor::watch_holds`] or a method that calls it.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -75,6 +78,22 @@ impl StallMonitor {
         holds
     }
 
+    /// Runs `work`, which owns a renewed hold. If the caller stalls for `limit`, this drops `work` at
+    /// once, and the next poll returns `None`.
+    pub(in crate::engine) fn run_with_holds<T: 'static>(
+        &self,
+        limit: Duration,
+        work: impl Future<Output = T> + Send + 'static,
+    ) -> Preemptible<T> {
+        Preemptible::new(Patience::INITIAL, |caller| {
+            let unreturned = self.watch_holds(&caller, limit);
+            async move {
+                let _unreturned = unreturned;
+                work.await
+            }
+        })
+    }
+
     /// Keeps `hold` until `work` completes. If the caller stalls for `limit` before that, this drops
     /// `hold` at once, and returns `None` at the next poll.
     pub(in crate::engine) async fn keep_during<H: Send + 'static, T>(
@@ -84,13 +103,9 @@ impl StallMonitor {
         work: impl Future<Output = T>,
     ) -> Option<(H, T)> {
         let (is_working, has_worked) = oneshot::channel::<()>();
-        let mut keeper = Preemptible::new(Patience::INITIAL, |caller| {
-            let unreturned = self.watch_holds(&caller, limit);
-            async move {
-                let _ = has_worked.await;
-                drop(unreturned);
-                hold
-            }
+        let mut keeper = self.run_with_holds(limit, async move {
+            let _ = has_worked.await;
+            hold
         });
         let output = tokio::select! {
             biased;
