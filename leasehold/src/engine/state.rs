@@ -27,13 +27,14 @@ use crate::engine::context::shallow::shallow;
 use crate::error::{Error, Result};
 use crate::model::{ClientId, HoldId, LockKind, Name, Owner, Ttl, Wire};
 use crate::op::Operation;
+use crate::op::count::IDEMPOTENCY_TTL;
 use crate::store::recovery::{RecoveryDir, RecoveryFile};
 use crate::store::url::StoreUrl;
 use crate::store::{Purpose, SharedClientInfo, Store};
 use crate::telemetry::{HAS_METRICS, MetricLabel};
 
 /// How long a detached request is retried. Stores keep its idempotency key for twice as long.
-const DETACHED_TIMEOUT: Duration = Duration::from_secs(30);
+const DETACHED_TIMEOUT: Duration = Duration::from_secs(IDEMPOTENCY_TTL.as_secs() / 2);
 
 /// The settings and identity of a client.
 pub(crate) struct EngineConfig {

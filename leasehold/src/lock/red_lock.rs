@@ -19,7 +19,7 @@ use crate::model::lease::LeaseState;
 use crate::model::{ClientId, HoldId, Token, Ttl, Wire, grace, majority};
 
 const MAX_SERVERS: usize = 9;
-const DEFAULT_MAX_TTL: Duration = Duration::from_secs(30);
+const DEFAULT_MAX_TTL: Duration = Ttl::DEFAULT.as_duration();
 
 /// A lock that is held on a majority of independent servers and tolerates failure of the rest.
 ///

@@ -27,7 +27,7 @@ pub(super) const COMPARE_INTERVAL: Duration = Duration::from_secs(1);
 const RECORDED_AGE: Duration = Duration::from_secs(2);
 const MIN_WRITE_INTERVAL: Duration = Duration::from_secs(2);
 /// The delay after a failed write, unless the client reconnects.
-const RETRY_DELAY: Duration = Duration::from_secs(20);
+const RETRY_DELAY: Duration = Duration::from_secs(MIN_TTL.as_secs() / 3);
 /// The maximum number of characters in a host or program name.
 const MAX_NAME_LEN: usize = 64;
 

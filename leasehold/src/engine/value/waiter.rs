@@ -17,7 +17,7 @@ use crate::engine::spec::request::{AcquireRequest, WaitLimit};
 use crate::engine::stall::call::Preemptible;
 use crate::engine::stall::{Pace, Patience};
 use crate::engine::state::Engine;
-use crate::engine::wait::slow_poll::Observation;
+use crate::engine::wait::slow_poll::{MAX_INTERVAL_MS, Observation};
 use crate::engine::wait::subscriptions::{Poller, Subscription, TTL_RESOLUTION};
 use crate::error::Result;
 use crate::model::{Name, Timestamp};
@@ -25,7 +25,7 @@ use crate::op::value::{Current, Found, ReadMode, Stored};
 use crate::telemetry::WakeCause;
 
 /// Exceeds the longest interval of the slow poll.
-const POLL_OVERDUE: Duration = Duration::from_secs(3);
+const POLL_OVERDUE: Duration = Duration::from_millis(MAX_INTERVAL_MS * 3 / 2);
 
 pub(super) struct ValueWaiter<'a> {
     engine: &'a Arc<Engine>,

@@ -11,7 +11,7 @@ use crate::model::{Backoff, Timestamp};
 use crate::sync::Mutex;
 
 const MIN_INTERVAL_MS: u64 = 1_500;
-const MAX_INTERVAL_MS: u64 = 2_000;
+pub(crate) const MAX_INTERVAL_MS: u64 = 2_000;
 /// The interval while no notification can arrive.
 const UNSUBSCRIBED_INTERVAL: Duration = Duration::from_secs(1);
 /// How often a waiter also checks a lock whose holder may not publish its release.

@@ -6,7 +6,7 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use tokio::sync::Notify;
 
-use crate::model::{Backoff, Timestamp};
+use crate::model::{Backoff, Timestamp, Ttl};
 use crate::store::Clock;
 
 /// How long a connection must last to reset the delay. A server that accepts connections and drops
@@ -15,7 +15,7 @@ const STABLE_CONNECTION: Duration = Duration::from_secs(1);
 
 /// How long after its last request a client counts as idle. One with a lock of the default TTL
 /// never does.
-const IDLE_AFTER: Duration = Duration::from_secs(10);
+const IDLE_AFTER: Duration = Ttl::DEFAULT.period();
 const MAX_IDLE_DELAY: Duration = Duration::from_secs(5);
 
 /// Returns the additional delay between attempts that no request has needed since `needed_at`.
