@@ -330,7 +330,8 @@ impl<'a> OwnerCall<'a> {
         }
         // Writers share an ID and its intent. An upgrade has no intent, so it must not withdraw one.
         pending.upgrades != self.request.upgrades
-            // Its preferred writer has left, and another kind of grant would not remove the intent.
+            // A preferred writer has recorded an intent under this ID, and has then left. If a writer
+            // that records none acquired with that ID, the intent would stay and keep readers out.
             || (pending.spec.records_intent && pending.enqueue.or(options.enqueue).is_none())
             // A fenced retry of an unfenced grant would return the previous holder's token.
             || (pending.is_unresolved() && !self.has_settings_of(&pending.spec))

@@ -107,7 +107,8 @@ impl Reporter<'_> {
                 format_delay(lead)
             ));
         }
-        // A caller that seems early may instead be very late.
+        // Cron may have started this caller for the current period, almost a whole period late. The
+        // planner then takes it for an early caller of the next one, and the current one has no run.
         if planner.imminent_period().is_some()
             && planner.progress.claimed_until == planner.period.start
         {

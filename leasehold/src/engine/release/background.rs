@@ -264,7 +264,8 @@ impl BackgroundRelease {
 
     /// Returns `true` if the hold may exist although its TTL has passed.
     fn may_outlast_ttl(&self, error: &Error) -> bool {
-        // A write hold has no expiry of its own, and a read hold renews the same key.
+        // A write hold expires only with the lock's key. After a downgrade whose release has failed,
+        // this client's read hold renews that key, and so keeps the write hold in the store.
         let is_renewed =
             self.spec.kind == Kind::Write && self.watchdog.has_hold_of(&self.spec.name);
         // An acquire may arrive only when the outage ends, and would exclude its own owner.

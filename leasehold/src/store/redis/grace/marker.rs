@@ -38,7 +38,8 @@ pub(super) fn key_in_cluster(prefix: &str, nodes: &str) -> Option<String> {
     if slots.is_empty() {
         return None;
     }
-    // Seven times as many numbers as slots reach every slot.
+    // Several tags hash to the same slot, so the search needs more tags than there are slots. Every
+    // slot has at least one of the numbers below `SLOTS * 7`.
     let mut keys = (0..u32::from(SLOTS) * 7).map(|tag| format!("{untagged}{{{tag}}}"));
     keys.find(|key| slots.contains(&slot_of(key)))
 }
