@@ -5,10 +5,15 @@
 //! stored without its end was not reset either. Only Redis has connections, so the loop restores
 //! nothing on another store.
 
+use std::pin::pin;
+
+use futures_util::FutureExt;
+
 use super::recorder::Recorder;
 use crate::engine::context::shared::Shared;
 use crate::engine::state::Engine;
 use crate::engine::work_loop::WorkLoop;
+use crate::error::Error;
 use crate::model::job_plan::Planner;
 use crate::model::job_status::JobRun;
 use crate::model::{Name, Timestamp};
@@ -63,7 +68,10 @@ impl JobLoop {
         sent_at: Timestamp,
     ) {
         let store = &shared.store;
-        let epoch = store.epoch(name, shared.call_deadline()).await;
+        let query = pin!(store.epoch(name, shared.call_deadline()).map(Ok));
+        let Ok::<_, Error>(epoch) = shared.shutdown.watch().while_open(query).await else {
+            return;
+        };
         let is_same_connection = store.has_reconnected_since(name, sent_at) == Some(false);
         let server = epoch
             .server_id
