@@ -16,6 +16,7 @@ mod engine;
 mod fork;
 mod full_disk;
 mod full_disk_random;
+mod lazy;
 mod local_batches;
 mod local_cleaner;
 mod local_descriptors;

@@ -482,7 +482,8 @@ impl ClientBuilder {
     /// [`RedLock`](crate::RedLock), which needs only a majority of its servers.
     ///
     /// A wrong address or password is then reported by later calls instead of by `connect`.
-    /// [`Client::check_health`] tells whether the client is connected.
+    /// [`Client::check_health`] tells whether the client is connected. To create such a client
+    /// without awaiting, use [`connect_lazy`](Self::connect_lazy).
     ///
     /// # Examples
     ///
@@ -496,7 +497,6 @@ impl ClientBuilder {
     /// # Ok(())
     /// # }
     /// ```
-    #[doc(alias = "connect_lazy")]
     #[doc(alias = "lazyInitialization")]
     #[must_use]
     pub fn lazy(mut self) -> Self {
@@ -615,6 +615,40 @@ impl ClientBuilder {
         shallow(self.open(url.clone())).await
     }
 
+    /// Creates a client that connects to the store at `url` in the background.
+    ///
+    /// This equals `.lazy().connect(url).await`, but is not async, so a constructor can call it. See
+    /// [`lazy`](Self::lazy) for how such a client reports a failure to connect.
+    ///
+    /// # Errors
+    ///
+    /// Returns [`Error::Config`] if it is called outside a tokio runtime, or if the URL or a setting is
+    /// invalid. The local store also fails if its directory is unusable.
+    ///
+    /// # Examples
+    ///
+    /// ```
+    /// struct Orders {
+    ///     locks: leasehold::Client,
+    /// }
+    ///
+    /// impl Orders {
+    ///     fn new(url: &str) -> leasehold::Result<Self> {
+    ///         let locks = leasehold::Client::builder().connect_lazy(url)?;
+    ///         Ok(Self { locks })
+    ///     }
+    /// }
+    /// ```
+    pub fn connect_lazy(self, url: &str) -> Result<Client> {
+        let (builder, url) = (self.lazy(), url.parse()?);
+        builder.prepare(&url)?;
+        let (subscriptions, config) = (Arc::<Subscriptions>::default(), builder.config_for(&url)?);
+        let events = Arc::clone(&subscriptions) as Arc<dyn EventHandler>;
+        let store = builder.open_store(&url, &config, events)?;
+        let engine = Engine::start(store, subscriptions, config);
+        Ok(Client::with_engine(engine))
+    }
+
     /// Checks what every connection needs, and logs the URL's warnings.
     pub(super) fn prepare(&self, url: &StoreUrl) -> Result<()> {
         self.validate()?;
@@ -631,8 +665,27 @@ impl ClientBuilder {
     }
 
     pub(super) async fn open(self, url: StoreUrl) -> Result<Client> {
-        let (subscriptions, config) = (Arc::<Subscriptions>::default(), self.engine_config());
+        let (subscriptions, config) = (Arc::<Subscriptions>::default(), self.config_for(&url)?);
         let events = Arc::clone(&subscriptions) as Arc<dyn EventHandler>;
+        let store = if self.lazy || url.is_local() || url.is_memory() {
+            self.open_store(&url, &config, events)?
+        } else {
+            let settings = self.redis_settings(&url, &config.client_info)?;
+            let store = RedisStore::connect(&url, settings, events).await?;
+            Store::Redis(Closable::new(store))
+        };
+        let engine = Engine::start(store, subscriptions, config);
+        // A restarted process may try its predecessor's lock only once, and then exit.
+        if let Some(recovery) = &engine.recovery
+            && !self.lazy
+        {
+            recovery.pass_within(self.connect_timeout).await;
+        }
+        Ok(Client::with_engine(engine))
+    }
+
+    /// Warns of the settings that `url` has no use for, and opens the recovery directory.
+    fn config_for(&self, url: &StoreUrl) -> Result<EngineConfig> {
         if (url.is_local() || url.is_memory()) && !self.login.is_empty() {
             telemetry::config_warning("ignoring the credentials: the store has no servers");
         }
@@ -641,8 +694,22 @@ impl ClientBuilder {
                 "ignoring the sentinel credentials: the URL has no sentinels",
             );
         }
-        let recovery = self.open_recovery_dir(&url, config.id)?;
-        let store = match &url.target {
+        let config = self.engine_config();
+        Ok(EngineConfig {
+            url: Some(url.clone()),
+            recovery: self.open_recovery_dir(url, config.id)?,
+            ..config
+        })
+    }
+
+    /// Opens the store without waiting for a server.
+    fn open_store(
+        &self,
+        url: &StoreUrl,
+        config: &EngineConfig,
+        events: Arc<dyn EventHandler>,
+    ) -> Result<Store> {
+        Ok(match &url.target {
             Target::Memory(name) => {
                 self.check_memory_settings()?;
                 let store = MemoryStore::new(&Memory::named(name), events);
@@ -660,29 +727,15 @@ impl ClientBuilder {
                 let reason = "the local store does not use TLS; remove it or use a rediss:// URL";
                 self.tls.reject_if_set(reason)?;
                 let store = Arc::new(LocalStore::open(path.as_deref(), events)?);
-                store.write_client_info(&config.client_info).await;
+                store.write_client_info(&config.client_info);
                 Store::Local(store)
             }
             _ => {
-                let settings = self.redis_settings(&url, &config.client_info)?;
-                let store = RedisStore::connect(&url, settings, events).await?;
+                let settings = self.redis_settings(url, &config.client_info)?;
+                let store = RedisStore::connect_lazy(url, settings, events)?;
                 Store::Redis(Closable::new(store))
             }
-        };
-        let url = Some(url);
-        let config = EngineConfig {
-            url,
-            recovery,
-            ..config
-        };
-        let engine = Engine::start(store, subscriptions, config);
-        // A restarted process may try its predecessor's lock only once, and then exit.
-        if let Some(recovery) = &engine.recovery
-            && !self.lazy
-        {
-            recovery.pass_within(self.connect_timeout).await;
-        }
-        Ok(Client::with_engine(engine))
+        })
     }
 
     pub(super) fn open_recovery_dir(

@@ -52,7 +52,7 @@ impl LocalStore {
         match *self {}
     }
 
-    pub(crate) async fn write_client_info(&self, _: &SharedClientInfo) {
+    pub(crate) fn write_client_info(&self, _: &SharedClientInfo) {
         match *self {}
     }
 

@@ -358,7 +358,12 @@ pub(crate) fn foreign_types(code: &str, foreign: &BTreeSet<String>) -> Vec<Strin
 }
 
 /// Methods without an equivalent in `blocking`, each with its reason.
-pub(crate) const ASYNC_ONLY: [(&str, &str, &str); 5] = [
+pub(crate) const ASYNC_ONLY: [(&str, &str, &str); 6] = [
+    (
+        "ClientBuilder",
+        "connect_lazy",
+        "the blocking `connect` is not async either",
+    ),
     (
         "LeaderGuard",
         "while_held",

@@ -41,7 +41,7 @@ use tokio::task::AbortHandle;
 
 use self::batch::{Batches, CONNECTION_ID, Request};
 use self::call::{AnyReply, Call};
-use self::file::{CommitError, LockedFile};
+use self::file::{CommitError, LockAttempt, LockedFile};
 use self::results::RequestResults;
 use self::shared::{FILE_LOCK_TIMEOUT, LocalState};
 use self::sweep::Sweeper;
@@ -207,22 +207,34 @@ impl LocalStore {
         self.shared.restore_directory()
     }
 
-    /// Writes the client record. Failures are only logged.
-    pub(crate) async fn write_client_info(self: &Arc<Self>, client_info: &SharedClientInfo) {
+    /// Writes the client record. Failures are only logged: the watchdog writes a missing record.
+    pub(crate) fn write_client_info(&self, client_info: &SharedClientInfo) {
         let Some(record) = client_info.record() else {
             return;
         };
-        let deadline = Clock::Boot.now().after(FILE_LOCK_TIMEOUT);
-        match self.submit(record, RequestOptions::new(deadline)).await {
-            Outcome::Done(since) => client_info.written(since),
-            Outcome::NotExecuted(error) | Outcome::Unknown(error) => {
-                log!(
-                    debug,
-                    client_record_failed,
-                    "failed to write the client record",
-                    error
-                );
-            }
+        match self.try_execute(Arc::new(record)) {
+            Ok(since) => client_info.written(call::downcast(since)),
+            Err(error) => log!(
+                debug,
+                client_record_failed,
+                "failed to write the client record",
+                error
+            ),
+        }
+    }
+
+    /// Executes `call` at once, or fails if its file is locked.
+    fn try_execute(&self, call: Arc<dyn Call>) -> Result<AnyReply> {
+        let path = self.shared.lock_file_path(&call.keys())?;
+        let batch = Batches::default();
+        let (_queued, mut outcome) = batch.push(&path, call, &Arc::default());
+        if let LockAttempt::Locked(locked) = LockedFile::try_lock(&path, true)? {
+            self.execute(locked, batch.take(&path));
+        }
+        match outcome.try_recv() {
+            Ok(Outcome::Done(reply)) => Ok(reply),
+            Ok(Outcome::NotExecuted(error) | Outcome::Unknown(error)) => Err(error),
+            Err(_) => Err(Error::unavailable(format!("{path:?} is locked"))),
         }
     }
 
@@ -393,12 +405,8 @@ mod tests {
             let record = WriteRecord::new(ClientId::random(), info, Ttl::fixed(ttl).unwrap());
             SharedClientInfo::new(record)
         };
-        store
-            .write_client_info(&record(Duration::from_millis(10)))
-            .await;
-        store
-            .write_client_info(&record(Duration::from_secs(60)))
-            .await;
+        store.write_client_info(&record(Duration::from_millis(10)));
+        store.write_client_info(&record(Duration::from_secs(60)));
         assert_eq!(store.shared.lock_files().unwrap().len(), 2);
         tokio::time::sleep(Duration::from_millis(20)).await;
         drop(open());

@@ -64,34 +64,41 @@ impl RedisStore {
         settings: Settings,
         events: Arc<dyn EventHandler>,
     ) -> Result<Self> {
-        // This also validates the settings of a lazy client.
         let doctor = Doctor::new(url, &settings)?;
-        let (replicas, login) = (settings.replicas, settings.login.clone());
-        let closed = Arc::clone(&settings.closed);
-        let discovery = if settings.lazy {
-            // Only a connection tells whether a listed host is a cluster node.
-            let settings = Settings {
-                lazy: !matches!(url.target, Target::Hosts(_)),
-                ..settings
-            };
-            Discovery::start(url.clone(), settings, events)
-        } else {
-            let topology = Topology::connect(url, &settings, events).await?;
-            if replicas > 0 {
-                for session in topology.open_sessions() {
-                    replicas::probe(&session.connection).await?;
-                }
+        let topology = Topology::connect(url, &settings, events).await?;
+        if settings.replicas > 0 {
+            for session in topology.open_sessions() {
+                replicas::probe(&session.connection).await?;
             }
-            probe_grace(&topology).await?;
-            Discovery::ready(topology)
+        }
+        probe_grace(&topology).await?;
+        Ok(Self::new(Discovery::ready(topology), doctor, settings))
+    }
+
+    /// Validates the settings, and connects in a task.
+    pub(crate) fn connect_lazy(
+        url: &StoreUrl,
+        settings: Settings,
+        events: Arc<dyn EventHandler>,
+    ) -> Result<Self> {
+        let doctor = Doctor::new(url, &settings)?;
+        // Only a connection tells whether a listed host is a cluster node.
+        let of_task = Settings {
+            lazy: !matches!(url.target, Target::Hosts(_)),
+            ..settings.clone()
         };
-        Ok(Self {
+        let discovery = Discovery::start(url.clone(), of_task, events);
+        Ok(Self::new(discovery, doctor, settings))
+    }
+
+    fn new(discovery: Discovery, doctor: Doctor, settings: Settings) -> Self {
+        Self {
             discovery,
-            replicas,
+            replicas: settings.replicas,
             doctor,
-            login,
-            closed,
-        })
+            login: settings.login,
+            closed: settings.closed,
+        }
     }
 
     /// Checks whether the servers at `url` are safe for locks whose names start with `prefix`. This
