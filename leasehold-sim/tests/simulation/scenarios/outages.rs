@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 use futures_util::future::{join_all, try_join_all};
+use leasehold_sim::MultiLock;
 use leasehold_sim::sim::Suspension;
 use leasehold_sim::sim::time::{advance_to, now, sleep, timeout};
 use tokio::task::JoinHandle;
@@ -17,6 +18,7 @@ use crate::world::server::Server;
 
 const OUTAGE: Duration = secs(4);
 const DEFAULT_OUTAGE: Duration = secs(30);
+const CALL_TIMEOUT: Duration = secs(5);
 /// The default time of a request whose caller has no time left.
 const MIN_REQUEST_TIME: Duration = secs(1);
 
@@ -213,6 +215,34 @@ fn a_multi_lock_that_becomes_the_head_during_an_outage_keeps_its_limit() {
         let call = async move { multi.lock().await.map(|_| None) };
         let time = time_to_fail(&process, vec![call.boxed()], OUTAGE).await;
         assert!(time < OUTAGE + MIN_REQUEST_TIME, "{time:?}");
+    });
+}
+
+#[test]
+fn a_multi_lock_keeps_its_limit_if_the_server_stops_at_any_point_of_a_round() {
+    simulate(async {
+        let (process, rival) = Process::pair().await;
+        let client = process.client();
+        for (round_trips, is_busy) in (0..12).flat_map(|count| [(count, false), (count, true)]) {
+            let name = |member| format!("{round_trips}:{is_busy}:{member}");
+            // Each member needs a request of its own.
+            let members = ["a", "b", "c", "d"].map(|member| client.fair_mutex(&name(member)));
+            let multi = MultiLock::of(members).outage(OUTAGE);
+            let mut _held = None;
+            if is_busy {
+                _held = Some(rival.acquire(Kind::Mutex, &name("c"), secs(1)).await);
+            }
+            let call = async move { multi.lock().await.map(|_| now()).unwrap_or_else(|_| now()) };
+            let call = process.apps[0].host.spawn(call);
+            sleep(ROUND_TRIP * round_trips / 2).await;
+            let stopped = now();
+            process.servers[0].set_paused(true);
+            let time = call.await.unwrap().saturating_sub(stopped);
+            let bound = CALL_TIMEOUT + MIN_REQUEST_TIME * 3;
+            assert!(time < bound, "{round_trips}, {is_busy}: {time:?}");
+            process.servers[0].set_paused(false);
+            sleep(secs(10)).await;
+        }
     });
 }
 

@@ -99,11 +99,16 @@ fn due(wait: &Wait, since: Duration, plan: &Plan, journal: &Journal) -> Duration
         }
     }
     gap += plan.stutter;
+    let outage = if wait.lock.starts_with(&locks::name(Lock::Multi)) {
+        plan.multi_outage
+    } else {
+        OUTAGE_LIMIT
+    };
     let limit = match wait.method {
         Method::Try => start.max(since) + CALL_TIMEOUT,
         Method::TryFor(time) => (start + time).max(since),
-        Method::Wait if start < since => since + SLOW_POLL + gap + OUTAGE_LIMIT,
-        Method::Wait => start + OUTAGE_LIMIT,
+        Method::Wait if start < since => since + SLOW_POLL + gap + outage,
+        Method::Wait => start + outage,
     };
     limit + CALL_TIMEOUT + gap * 2 + takeovers.min(MAX_TAKEOVERS) + behind_others
 }

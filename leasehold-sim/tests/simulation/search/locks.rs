@@ -9,12 +9,13 @@ use leasehold_sim::guard::{Guard, Side};
 use leasehold_sim::sim::Host;
 use leasehold_sim::sim::time::{now, sleep, timeout};
 use leasehold_sim::testing::deadline;
-use leasehold_sim::{Error, HoldId, Lease, LeaseState, Loss, RedLock, Result};
+use leasehold_sim::{Error, HoldId, Lease, LeaseState, Loss, MultiLock, RedLock, Result};
 use leasehold_test::history::EventKind;
 use leasehold_test::history::event::{ANY, nanos};
 
 use super::draw::{any_scale, one_in, some_of};
 use super::journal::{AnomalyKind, Call, report};
+use super::limits::OUTAGE_LIMIT;
 use super::losses;
 use super::plan::{Lock, Plan, Rhythm};
 use super::stalls::{Caller, Role};
@@ -166,7 +167,14 @@ async fn acquire_any(caller: &Caller<'_>, lock: Lock) -> Result<Option<Held>> {
             )
         }
         Lock::Multi => {
-            let guard = acquire!(caller, client.multi_lock(&call.locks));
+            let outage = worker.plan().multi_outage;
+            let multi = if outage < OUTAGE_LIMIT {
+                // Each fenced member needs a request of its own.
+                MultiLock::of(call.locks.iter().map(|name| client.mutex(name).fenced()))
+            } else {
+                client.multi_lock(&call.locks)
+            };
+            let guard = acquire!(caller, multi.outage(outage));
             Held::exclusive(guard.lease(), guard.release())
         }
         Lock::Value => return increment_value(caller).await,

@@ -353,8 +353,13 @@ async fn refuse_writes(servers: &[Server], length: Duration) {
 /// Makes all servers refuse writes, drop all packets of clients, or refuse connections.
 async fn black_out(shared: &Shared) {
     let (plan, servers) = (&shared.plan, shared.deployment.servers());
+    let interrupts_round = plan.multi_outage < OUTAGE_LIMIT;
+    if interrupts_round {
+        wait_for_later_member(shared).await;
+    }
     let (start, length) = (now(), MAX_BLACKOUT - up_to(OUTAGE_LIMIT));
-    match fastrand::u8(..3) {
+    // Only on a silent link does every request of that round take its whole time.
+    match fastrand::u8(if interrupts_round { 2..3 } else { 0..3 }) {
         0 => refuse_writes(&servers, length).await,
         1 if plan.is_durable => {
             servers.iter().for_each(|server| server.kill());
@@ -371,6 +376,18 @@ async fn black_out(shared: &Shared) {
     if plan.topology == Topology::RedLock {
         // A server that has restarted does not count toward the quorum until then.
         sleep(plan.longest_ttl()).await;
+    }
+}
+
+/// Returns when a host sends a request for a member that a MultiLock acquires after others. An outage at
+/// a random time would hardly ever begin within a round.
+async fn wait_for_later_member(shared: &Shared) {
+    let scope = Scope::Host(one_of(&shared.hosts.borrow()));
+    let member = locks::name(Lock::Multi) + one_of(&[":d", ":e", ":f"]);
+    let mut trap = Trap::new(scope, vec![member], Point::BeforeExecution);
+    trap.skip = fastrand::usize(..8);
+    if let Some(connection) = timeout(OUTAGE_LIMIT, wire::set(trap)).await {
+        wire::resume(connection);
     }
 }
 

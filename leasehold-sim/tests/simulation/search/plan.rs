@@ -8,6 +8,7 @@ use std::time::Duration;
 use leasehold_sim::{Client, ClientBuilder, Wire};
 
 use super::draw::{one_in, one_of, some_of};
+use super::limits::OUTAGE_LIMIT;
 use crate::world::deployment::Topology;
 use crate::world::marker::GRACE_SLACK;
 use crate::world::split::OldMaster;
@@ -49,6 +50,8 @@ pub(super) struct Plan {
     pub(super) rhythm: Rhythm,
     /// Every call is canceled after this time, as in a request handler.
     pub(super) patience: Option<Duration>,
+    /// The outage limit of [`Lock::Multi`].
+    pub(super) multi_outage: Duration,
     /// The number of further locks that the first host holds throughout.
     pub(super) crowd: u32,
     pub(super) crowd_reads: bool,
@@ -456,6 +459,7 @@ impl Plan {
                 Rhythm::Random
             },
             patience: one_in(3).then(|| Duration::from_millis(one_of(&[50, 1000, 1000, 3000]))),
+            multi_outage: OUTAGE_LIMIT,
             // Many short leases would take most of the search's time.
             crowd: crowd.min(u32::try_from(ttl.as_secs().pow(2)).unwrap() * 30),
             crowd_reads: one_in(3),

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::draw::{one_in, one_of, some_of};
-use super::plan::{ClientFault, Plan, ServerFault, WORK, Work};
+use super::plan::{ClientFault, Lock, Plan, ServerFault, WORK, Work};
 use crate::world::deployment::Topology;
 
 pub(super) fn new(seed: u64) -> Plan {
@@ -12,6 +12,7 @@ pub(super) fn new(seed: u64) -> Plan {
     plan.hosts = plan.hosts.min(2);
     // Five is no factor of the number of topologies.
     match seed % 5 {
+        0 if seed % 20 < 10 && plan.topology != Topology::RedLock => interrupt_rounds(&mut plan),
         0 | 2 => outlast_limits(&mut plan),
         1 => delete_unnoticed(&mut plan),
         _ if plan.topology == Topology::RedLock => delete_unnoticed(&mut plan),
@@ -38,6 +39,16 @@ fn outlast_limits(plan: &mut Plan) {
         plan.stutter = Duration::from_millis(one_of(&[150, 400, 400, 2000, 7000]));
         plan.is_sustained = true;
     }
+}
+
+/// Begins outages in the middle of a MultiLock's round, with a limit that one request exceeds.
+fn interrupt_rounds(plan: &mut Plan) {
+    outlast_limits(plan);
+    plan.work = vec![Work::Lock(Lock::Multi)];
+    plan.multi_outage = Duration::from_secs(one_of(&[1, 2, 4]));
+    (plan.tasks, plan.stalling_tasks) = (one_of(&[1, 2]), 0);
+    plan.stutter = Duration::ZERO;
+    plan.client_faults.clear();
 }
 
 /// Combines deleted keys with holders that find out only by a renewal or by their release.

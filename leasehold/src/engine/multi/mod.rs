@@ -353,6 +353,10 @@ impl MultiAcquisition {
                 return Ok(Some(RoundFailure::Busy(index)));
             }
             self.release_from(index).await;
+            // Another try would take its whole time, whatever is left of the outage limit.
+            if !self.failing_since.is_empty() {
+                return Ok(Some(RoundFailure::Busy(index)));
+            }
             (next, size, retries) = (index, 1, retries.saturating_sub(1));
         }
         if self.failed_rounds > 0 {
@@ -463,11 +467,16 @@ impl MultiAcquisition {
     }
 
     /// Releases the steps from `index` on, in reverse order, so that a waiter for the first lock finds
-    /// the others free. At the deadline, the releases continue in the background.
+    /// the others free. At the end of the wait, or of an outage's limit, the releases continue in the
+    /// background.
     async fn release_from(&mut self, index: usize) {
         let holds = Vec::from_iter(self.held.split_off(&index).into_values().flatten().rev());
         let sent_at = self.clock.now();
-        let deadline = self.budget.rollback_deadline(sent_at);
+        let mut deadline = self.budget.rollback_deadline(sent_at);
+        if let Some(since) = self.failing_since.values().min() {
+            let outage_end = self.budget.outage_end(*since);
+            deadline = deadline.min(outage_end.max(sent_at.after(MIN_ROLLBACK_TIME)));
+        }
         let clients = Vec::from_iter(holds.iter().map(|held| id_of(&held.engine)));
         let results = self.clock.timeout_at(deadline, release_all(holds)).await;
         for (client, result) in clients.into_iter().zip(results.into_iter().flatten()) {
