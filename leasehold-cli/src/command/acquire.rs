@@ -24,7 +24,7 @@ pub(super) async fn acquire(store: &StoreConfig, mut task: Acquire) -> Result<Ex
         number = signals.interrupted() => return Ok(Exit::Signal(number)),
     };
     let mut cleanup = Cleanup::new();
-    let exit = acquire_and_print(&client, &task, &mut signals, &mut cleanup).await;
+    let exit = acquire_and_print(&client, store, &task, &mut signals, &mut cleanup).await;
     let expected = Expected::Lock(task.locks.kind);
     let exit = hints::add_hints(&client, &task.locks.names, expected, exit).await;
     let close = async { client.close().await.unreleased == 0 };
@@ -51,6 +51,7 @@ fn locks(client: &Client, task: &Acquire) -> AnyLock {
 
 async fn acquire_and_print(
     client: &Client,
+    store: &StoreConfig,
     task: &Acquire,
     signals: &mut Signals,
     cleanup: &mut Cleanup,
@@ -61,6 +62,7 @@ async fn acquire_and_print(
         locks: &locks(client, task),
         wait_limit: task.wait_limit,
         busy: task.busy,
+        response_timeout: store.response_timeout,
     };
     let attempt = async {
         let guard =

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use leasehold::{Client, Error, LockKind, RedLock, Status};
-use tokio::time::{Instant, sleep_until};
+use tokio::time::{Instant, sleep_until, timeout_at};
 
 use crate::config::{LockRef, Wait, WaitLimit};
 use crate::connect::OUTAGE_TIMEOUT;
@@ -41,9 +41,15 @@ pub(super) async fn wait(
 /// Waits until the lock is free on a majority of the servers that count toward the quorum.
 pub(super) async fn wait_for_red_lock(lock: &RedLock, task: &Wait) -> Result<Exit, CommandError> {
     let (mut outage, mut holders) = (None, None);
-    // The per-node timeout limits each poll.
-    let is_free = async |_: Option<Instant>| {
-        let snapshot = Snapshot::read(lock).await?;
+    let is_free = async |deadline: Option<Instant>| {
+        // The final poll follows the deadline, and only the per-node timeout limits it.
+        let snapshot = match deadline.filter(|deadline| Instant::now() < *deadline) {
+            Some(deadline) => match timeout_at(deadline, Snapshot::read(lock)).await {
+                Ok(snapshot) => snapshot?,
+                Err(_) => return Ok(false),
+            },
+            None => Snapshot::read(lock).await?,
+        };
         if !snapshot.has_majority_of_replies() {
             return Err(snapshot.no_quorum());
         }

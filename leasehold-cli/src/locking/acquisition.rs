@@ -15,7 +15,7 @@ use crate::exit::Exit;
 use crate::output::{notice, quoted};
 use crate::signals::Signals;
 
-/// How long the search for the holders may delay a busy message.
+/// How long the search for the holders may delay a busy message, beyond `--response-timeout`.
 const HOLDERS_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The guard of an acquired lock, or a message that says why the lock is busy.
@@ -39,6 +39,8 @@ pub(crate) struct Acquisition<'a> {
     pub(crate) wait_limit: WaitLimit,
     /// The exit status if another client holds the lock.
     pub(crate) busy: Exit,
+    /// The value of `--response-timeout`.
+    pub(crate) response_timeout: Option<Duration>,
 }
 
 impl Acquisition<'_> {
@@ -85,17 +87,15 @@ impl Acquisition<'_> {
         if let [client] = self.clients {
             busy::confirm(client, &self.spec.names, self.wait_limit).await?;
         }
-        let holders = timeout(HOLDERS_TIMEOUT, self.holders())
-            .await
-            .ok()
-            .flatten();
+        let limit = HOLDERS_TIMEOUT.saturating_add(self.response_timeout.unwrap_or_default());
+        let holders = timeout(limit, self.holders()).await.ok().flatten();
         Ok(Err(busy::with_holders(message, holders)))
     }
 
     async fn holders(&self) -> Option<String> {
         match self.locks {
             _ if notice::is_quiet() => None,
-            AnyLock::RedLock(lock) => busy::red_lock_holders(lock).await,
+            AnyLock::RedLock(lock) => busy::red_lock_holders(lock, self.response_timeout).await,
             _ => busy::holders(&self.clients[0], &self.spec.refs()).await,
         }
     }

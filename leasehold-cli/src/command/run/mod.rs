@@ -125,6 +125,7 @@ async fn run_under_lock(
         locks: &locks(clients, store, task)?,
         wait_limit: task.wait_limit,
         busy: task.busy,
+        response_timeout: store.response_timeout,
     };
     let mut has_led = false;
     loop {
