@@ -3,6 +3,7 @@
 mod fixes;
 mod front;
 mod live;
+mod repairs;
 mod services;
 mod tls;
 mod unknown;

@@ -44,7 +44,7 @@ async fn follow(all: &[Examined], servers: &[Server]) {
     }
 }
 
-async fn accepts_writes(server: &Server) -> bool {
+pub(super) async fn accepts_writes(server: &Server) -> bool {
     let mut connection = server.connection().await;
     let mut write = redis::cmd("SET");
     let write = write.arg("application").arg("data");
