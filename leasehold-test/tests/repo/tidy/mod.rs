@@ -4,6 +4,7 @@
 //! trigger a rule. Each rule in `rules` maps a text to its violations, and has a test in `proof`
 //! that shows that it detects one.
 
+mod cycles;
 mod links;
 mod mutants;
 mod proof;
