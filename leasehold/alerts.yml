@@ -39,8 +39,8 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has held a lock for {{ $value | humanizeDuration }}, and may hang."
           description: >
-            `leasehold ls --sort age` lists the oldest holds and their processes. The waiting
-            clients log the lock and its holder as `long_wait`.
+            `leasehold ls --sort age` lists the oldest holds and their processes. A client that has
+            waited for the lock for a minute logs it and its holder as `long_wait`.
 
       - alert: LeaseholdLongWait
         expr: leasehold_longest_wait_seconds > 5

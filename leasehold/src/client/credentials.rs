@@ -57,7 +57,7 @@ impl ClientBuilder {
     /// A waiting job, an election's `run` and `run_until`, and a leader observer outlast a
     /// rejection if a server has accepted this client before and the cause can change: credentials
     /// from a provider, or a TLS certificate. They log a warning and keep retrying. A rejected
-    /// fixed password ends them.
+    /// fixed password ends a leader observer at once, and a loop [after 30 s](crate::manual::jobs#when-a-loop-ends).
     ///
     /// # Examples
     ///

@@ -154,7 +154,7 @@ impl Client {
     /// | Read, renew, release or force-unlock; delete a counter, semaphore or latch; reset a job | Works |
     /// | Acquire a lock that has a value, and delete the value or store one that is no larger | Works, also in a new process: `leasehold run NAME -- leasehold value NAME delete` |
     /// | Store a larger value | Refused unless its file has room. The old value stays |
-    /// | Acquire another lock, join a fair queue, or create a name | Refused, unless it needs no hold file and its lock file has room |
+    /// | Acquire another lock, join a fair queue, or create a name | Refused, unless it needs no new file, and the lock's existing file has room |
     ///
     /// A refused request changes nothing. The client retries it as in any outage, and then returns
     /// `Error::Unavailable` with the file and the cause. A refused `commit` still releases the
