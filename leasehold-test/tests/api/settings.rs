@@ -1,4 +1,4 @@
-//! Tries every pair of settings and checks the rejected pairs against the manual.
+//! Tries every pair of settings and checks the rejected pairs against the design page.
 
 use std::time::Duration;
 

@@ -311,7 +311,7 @@ async fn a_rejected_request_is_rejected_again_on_retry() {
     }
 }
 
-/// The manual documents this limit on deduplication during a long outage.
+/// `docs/limits.md` documents this limit on deduplication during a long outage.
 #[tokio::test(start_paused = true)]
 async fn an_idempotency_key_expires_after_a_minute() {
     let client = Client::memory();

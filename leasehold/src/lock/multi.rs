@@ -43,7 +43,8 @@ use crate::model::{HoldId, Token};
 /// Up to 1,000 mutexes on one client are acquired in one atomic request if they use the hash format,
 /// have the same lease and wait settings, and have neither fencing nor an owner. On Redis Cluster
 /// they must also be in the same hash slot. They must share a hash tag on the local store, and if
-/// the client [cannot rule out a proxy](crate::manual::services).
+/// the replies to `HELLO`, `ROLE` and `CLIENT INFO` do not rule out a
+/// [proxy](crate::manual::services#proxies).
 ///
 /// Otherwise, the `MultiLock` waits for one lock while holding none, then tries the rest in
 /// growing batches of up to 1,000. If one stays busy, it releases the locks it has acquired and starts over. It therefore cannot

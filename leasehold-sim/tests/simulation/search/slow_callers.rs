@@ -15,7 +15,7 @@ use super::locks::Method;
 use super::worker::{Worker, attempt_for};
 
 pub(super) const PREFIX: &str = "lock:Slow";
-/// The manual promises the lock to a caller that is polled this often, and three times per TTL.
+/// `docs/limits.md` promises the lock to a caller polled this often, and three times per TTL.
 const MAX_GAP: Duration = Duration::from_secs(5);
 /// Joining the queue twice, sending, loading the script, reading the grant, and waiting for a replica.
 const MAX_GAPS: u32 = 6;
