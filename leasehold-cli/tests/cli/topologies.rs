@@ -202,27 +202,25 @@ async fn a_frozen_server_of_a_red_lock_delays_the_end_of_a_wait_by_one_poll() {
     let mut servers = vec![];
     for _ in 0..3 {
         let server = Server::start_with(&leasehold_test::DURABLE).await;
-        server.query::<()>(&["HSET", "job", "other:1", "1"]).await;
+        let hold = ["SET", "job", "other", "PX", "600000"];
+        server.query::<()>(&hold).await;
         servers.push(server);
     }
     servers[2].pause();
     let urls = Vec::from_iter(servers.iter().map(Server::url));
-    let mut args = vec!["--response-timeout", "10s", "wait", "-w", "3s", "job"];
+    let mut args = vec![
+        "--response-timeout",
+        "10s",
+        "wait",
+        "--plain",
+        "-w",
+        "3s",
+        "job",
+    ];
     args.extend(urls.iter().flat_map(|url| ["--url", url]));
     let started = Instant::now();
     let result = Fixture::local().exec(&args);
     assert!(result.stderr.contains("is still held"), "{result:?}");
     let elapsed = started.elapsed();
     assert!(elapsed < Duration::from_secs(20), "{elapsed:?}");
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn doctor_receives_its_notification_on_a_slow_link() {
-    let server = Server::start_with(&leasehold_test::DURABLE).await;
-    // Opening a subscription takes several round trips.
-    let url = start_slow_link(server.port(), Duration::from_millis(700)).await;
-    let timeouts = ["--connect-timeout", "12s", "--response-timeout", "4s"];
-    let result = Fixture::local().exec(&[&timeouts[..], &["doctor", "--url", &url]].concat());
-    assert_eq!(result.code, 0, "{result:?}");
-    assert!(!result.stdout.contains("warning"), "{result:?}");
 }

@@ -40,7 +40,8 @@ async fn it_returns_while_the_server_is_silent() {
     server.pause();
     let client = Client::builder().connect_lazy(&server.url()).unwrap();
     server.resume();
-    step("the lock", client.mutex("x").lock()).await.unwrap();
+    let guard = step("the lock", client.mutex("x").lock()).await.unwrap();
+    guard.release().await.unwrap();
 }
 
 #[tokio::test]

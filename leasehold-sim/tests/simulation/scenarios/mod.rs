@@ -5,6 +5,7 @@ mod client_record;
 mod dead_connections;
 mod denied_wait;
 mod deployments;
+mod doctor;
 mod fault_points;
 mod grace;
 mod loops;

@@ -36,7 +36,7 @@ async fn wait_for_writes(server: &Server) {
 
 #[tokio::test]
 async fn addslots_restores_the_writes_to_an_unassigned_slot() {
-    let cluster = Cluster::without_replicas(1, &[]).await;
+    let cluster = Cluster::start_with(1, &[]).await;
     let master = &cluster.servers[0];
     let slot: u16 = master.query(&["CLUSTER", "KEYSLOT", "application"]).await;
     let slot = slot.to_string();
@@ -119,7 +119,7 @@ async fn remove_and_monitor_correct_a_sentinel_that_reports_another_master() {
 
 #[tokio::test]
 async fn a_lower_quorum_lets_a_majority_of_the_sentinels_fail_over() {
-    let group = Group::start_with(&[], &[("quorum", "4")]).await;
+    let mut group = Group::start_with(&[], &[("quorum", "4")]).await;
     let repair = async {
         for sentinel in &group.sentinels {
             let set = ["SENTINEL", "SET", "locks", "quorum", "2"];
@@ -128,6 +128,7 @@ async fn a_lower_quorum_lets_a_majority_of_the_sentinels_fail_over() {
     };
     assert_repairs(Client::builder(), &group.url(), "lower the quorum", repair).await;
     assert!(accepts_writes(&group.servers[0]).await);
+    group.servers[0].kill();
     group.replace_master(0).await;
     wait_for_writes(&group.servers[group.master().await]).await;
 }
