@@ -135,7 +135,7 @@ fn add_target(report: &mut Report, results: &[Vec<Contention>]) {
     let best = rates.iter().max_by(|a, b| median(a).total_cmp(&median(b)));
     report.target(
         "One contended lock: ops/s / the best other library",
-        Target::AtLeast(1.0),
+        Target::AtLeast(1.1),
         &best.map_or(vec![], |best| ratios(&ours, best)),
     );
 }

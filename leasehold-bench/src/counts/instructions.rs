@@ -16,12 +16,14 @@ use crate::server::{self, Server};
 const CLUSTER_TIMEOUT: Duration = Duration::from_secs(30);
 
 const MANY_TASKS: Workload = Workload::many_tasks(Lock::Hash);
+const DROPPED: Workload = Workload::many_tasks(Lock::Dropped);
 const ONE_TASK: Workload = Workload::one_task(Lock::Hash);
 
 /// Upper bounds, relative to rslock.
-const TARGETS: [(Workload, Metric, f64); 4] = [
-    (MANY_TASKS, Metric::ClientInstructions, 0.7),
-    (MANY_TASKS, Metric::Atomics, 0.9),
+const TARGETS: [(Workload, Metric, f64); 5] = [
+    (MANY_TASKS, Metric::ClientInstructions, 0.58),
+    (MANY_TASKS, Metric::Atomics, 0.8),
+    (DROPPED, Metric::ClientInstructions, 0.67),
     (MANY_TASKS, Metric::ServerInstructions, 1.0),
     (ONE_TASK, Metric::ServerInstructions, 1.4),
 ];
