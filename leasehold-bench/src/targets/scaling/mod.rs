@@ -91,7 +91,7 @@ pub(crate) async fn measure(run: &Run, report: &mut Report, filter: &str) -> Res
         }
     }
 
-    add_table(report, &cases);
+    report.terminal_only(|report| add_table(report, &cases));
     let median = |case: &&Case| Spread::of(&case.ratios()).map_or(f64::INFINITY, |all| all.median);
     let linear = cases.iter().filter(|case| !case.is_known_limit());
     if let Some(worst) = linear.max_by(|a, b| median(a).total_cmp(&median(b))) {
