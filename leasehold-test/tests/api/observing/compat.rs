@@ -7,7 +7,7 @@ use leasehold_test::{Backend, Kind, isolated_async};
 use super::{Capture, trigger_all_telemetry};
 
 /// Name, type, and `label=value` pairs.
-const RELEASED: [(&str, &str, &str); 20] = [
+const RELEASED: [(&str, &str, &str); 21] = [
     (
         "leasehold_wait_seconds",
         "histogram",
@@ -74,6 +74,11 @@ const RELEASED: [(&str, &str, &str); 20] = [
     ("leasehold_failover_grace", "gauge", ""),
     ("leasehold_longest_wait_seconds", "gauge", "store=redis"),
     ("leasehold_oldest_hold_seconds", "gauge", "store=redis"),
+    (
+        "leasehold_loop_failures_total",
+        "counter",
+        "store=redis reason=error reason=panic",
+    ),
 ];
 
 #[tokio::test]

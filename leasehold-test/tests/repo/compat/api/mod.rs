@@ -29,6 +29,7 @@ mod v0_1_3;
 mod v0_1_3_blocking;
 mod v0_1_4;
 mod v0_1_4_blocking;
+mod v0_1_5;
 mod values;
 
 /// Requires that a future can still be spawned on a multi-threaded runtime.
