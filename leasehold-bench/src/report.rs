@@ -120,7 +120,6 @@ impl Report {
     }
 
     /// Keeps the tables that `add` adds off the page.
-    #[cfg(feature = "rivals")]
     pub(crate) fn terminal_only(&mut self, add: impl FnOnce(&mut Self)) {
         let start = self.tables.len();
         add(self);
