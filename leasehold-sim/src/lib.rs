@@ -45,6 +45,7 @@ pub use lock::{
     FairMutex, Job, JobOutcome, Leadership, Lease, Member, MultiLock, Mutex, MutexGuard, OldValue,
     ReadGuard, RedLock, RwLock, WriteGuard, guard,
 };
+pub use model::finding::Topic;
 pub use model::hold::HoldId;
 pub use model::job_status::RunOutcome;
 pub use model::lease::LeaseState;
