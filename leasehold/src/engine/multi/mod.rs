@@ -164,6 +164,14 @@ async fn acquire_all(mut acquisition: MultiAcquisition) -> Result<Option<Vec<Own
 /// The holds of each granted step, by its index.
 type Held = BTreeMap<usize, Vec<OwnedHold>>;
 
+/// A request of a round that has failed for a transient reason.
+#[derive(Clone, Copy)]
+struct Outage {
+    /// The index of its step.
+    step: usize,
+    sent_at: Timestamp,
+}
+
 struct MultiAcquisition {
     /// Each distinct lock, in name order.
     members: Vec<Member>,
@@ -176,9 +184,9 @@ struct MultiAcquisition {
     /// A series of rounds in which a lease expires counts as an outage.
     budget: Budget,
     failed_rounds: u32,
-    /// For each client, when the first try or release was sent that has failed since the last reply
-    /// to a try. The next round's wait continues that outage.
-    failing_since: HashMap<ClientId, Timestamp>,
+    /// For each client, the first request that has failed since the last reply to a try. The next
+    /// round's wait continues that outage.
+    outages: HashMap<ClientId, Outage>,
     held: Held,
 }
 
@@ -234,7 +242,7 @@ impl MultiAcquisition {
             members,
             steps,
             failed_rounds: 0,
-            failing_since: HashMap::new(),
+            outages: HashMap::new(),
             held: Held::new(),
         })
     }
@@ -265,8 +273,8 @@ impl MultiAcquisition {
                 let label = first.request.settings.metric_label;
                 _wait = Some(first.engine.waits.measure(label, waited));
             }
-            let since = std::mem::take(&mut self.failing_since).remove(&id_of(&first.engine));
-            let failing_for = since.map(|since| self.clock.now().since(since));
+            let outage = std::mem::take(&mut self.outages).remove(&id_of(&first.engine));
+            let failing_for = outage.map(|outage| self.clock.now().since(outage.sent_at));
             let (limit, failing_for) = match first.limit {
                 WaitLimit::Timeout(wait) => (self.wait_limit(wait), None),
                 limit => (limit, failing_for),
@@ -297,7 +305,7 @@ impl MultiAcquisition {
             let (blocked_on, result) = match failure? {
                 RoundFailure::Busy(index) => {
                     self.budget.end_outage();
-                    (index, Ok(false))
+                    (self.failing_step().unwrap_or(index), Ok(false))
                 }
                 // The next round waits for this lock first, and finds out whether its store is
                 // down.
@@ -310,7 +318,7 @@ impl MultiAcquisition {
                     if now >= self.budget.begin_outage(now) {
                         return Err(error.into());
                     }
-                    (self.blocked_on, Err(error))
+                    (self.failing_step().unwrap_or(self.blocked_on), Err(error))
                 }
             };
             if self.may_wait() {
@@ -347,14 +355,14 @@ impl MultiAcquisition {
                 Some(RoundFailure::Busy(index)) => index,
                 failure => return Ok(failure),
             };
-            self.check_not_held_here(&self.steps[index]).await?;
+            self.check_not_held_here(index).await?;
             let goes_on = self.may_hold_and_wait(index) || (retries > 0 && index > self.blocked_on);
             if waits || !goes_on {
                 return Ok(Some(RoundFailure::Busy(index)));
             }
             self.release_from(index).await;
             // Another try would take its whole time, whatever is left of the outage limit.
-            if !self.failing_since.is_empty() {
+            if !self.outages.is_empty() {
                 return Ok(Some(RoundFailure::Busy(index)));
             }
             (next, size, retries) = (index, 1, retries.saturating_sub(1));
@@ -425,27 +433,63 @@ impl MultiAcquisition {
             // The store of a later step may be down. Dropping its try rolls it back.
             deadline = deadline.min(self.clock.now().after(MIN_ROLLBACK_TIME));
         }
+        drop(results);
         if let Some(Ok(RoundFailure::Unavailable(index, error))) = &first_failure
             && error.grace_remaining().is_none()
         {
-            let client = id_of(&self.steps[*index].engine);
-            self.failing_since.entry(client).or_insert(sent_at);
+            self.on_failure(*index, sent_at);
         } else {
-            self.failing_since.clear();
+            self.outages.clear();
         }
         first_failure.transpose()
     }
 
-    /// Fails if `busy` is held by this very call, through another client of the same store. Further
-    /// rounds could then never succeed.
-    async fn check_not_held_here(&self, busy: &Member) -> Result<()> {
+    fn on_failure(&mut self, step: usize, sent_at: Timestamp) {
+        let client = id_of(&self.steps[step].engine);
+        let outage = Outage { step, sent_at };
+        self.outages.entry(client).or_insert(outage);
+    }
+
+    /// Returns when `outage` ends the call.
+    fn end_of(&self, outage: Outage) -> Timestamp {
+        let step = &self.steps[outage.step];
+        outage.sent_at.after(match step.limit {
+            WaitLimit::NoWait { .. } => step.engine.shared.call_timeout,
+            limit => limit.outage(),
+        })
+    }
+
+    /// Returns the outage that ends the call first. None does if the call has a timeout.
+    fn first_outage(&self) -> Option<Outage> {
+        let outages = self.outages.values().copied();
+        let first = outages.min_by_key(|outage| (self.end_of(*outage), outage.step));
+        first.filter(|_| !matches!(self.budget.limit, WaitLimit::Timeout(_)))
+    }
+
+    /// Returns the step of that outage. If the next round waited for another, the outage would restart.
+    fn failing_step(&self) -> Option<usize> {
+        Some(self.first_outage()?.step)
+    }
+
+    /// Fails if the busy step `index` is held by this very call, through another client of the same
+    /// store. Further rounds could then never succeed.
+    async fn check_not_held_here(&mut self, index: usize) -> Result<()> {
+        let busy = &self.steps[index];
         let shared = &busy.engine.shared;
         let names = HashSet::<&Name>::from_iter(busy.request.names());
         let same_names = Vec::from_iter(self.holds().filter(|it| names.contains(it.hold().name())));
         for held in same_names {
             let spec = &held.hold().spec;
-            let options = RequestOptions::new(shared.call_deadline());
+            let (sent_at, options) = (
+                self.clock.now(),
+                RequestOptions::new(shared.call_deadline()),
+            );
             let stored = dispatch::inspect_hold(&shared.store, spec, options).await;
+            if matches!(&stored, Outcome::NotExecuted(it) | Outcome::Unknown(it) if it.is_retryable())
+            {
+                self.on_failure(index, sent_at);
+                break;
+            }
             if matches!(stored, Outcome::Done(stored) if stored.count > 0) {
                 return Err(Error::config(format!(
                     "lock {:?} is listed for two clients of the same store; list each lock once",
@@ -458,30 +502,44 @@ impl MultiAcquisition {
 
     /// Restores the time that the fixed leases lost while the round waited for other locks. A
     /// failure shows in the state of the lease.
-    async fn extend_fixed_leases(&self) {
-        let extension = |held: &OwnedHold| match held.hold().term() {
-            LeaseTerm::Fixed(lease) => Some(extend(held, lease.as_duration())),
-            LeaseTerm::Renewed { .. } => None,
-        };
-        in_batches(Vec::from_iter(self.holds().filter_map(extension))).await;
+    async fn extend_fixed_leases(&mut self) {
+        let (mut steps, mut extensions) = (vec![], vec![]);
+        for (step, holds) in &self.held {
+            for held in holds {
+                if let LeaseTerm::Fixed(lease) = held.hold().term() {
+                    steps.push(*step);
+                    extensions.push(extend(held, lease.as_duration()));
+                }
+            }
+        }
+        let sent_at = self.clock.now();
+        let results = in_batches(extensions).await;
+        self.on_results(steps, results, sent_at);
     }
 
     /// Releases the steps from `index` on, in reverse order, so that a waiter for the first lock finds
     /// the others free. At the end of the wait, or of an outage's limit, the releases continue in the
     /// background.
     async fn release_from(&mut self, index: usize) {
-        let holds = Vec::from_iter(self.held.split_off(&index).into_values().flatten().rev());
-        let sent_at = self.clock.now();
-        let mut deadline = self.budget.rollback_deadline(sent_at);
-        if let Some(since) = self.failing_since.values().min() {
-            let outage_end = self.budget.outage_end(*since);
-            deadline = deadline.min(outage_end.max(sent_at.after(MIN_ROLLBACK_TIME)));
+        let (mut steps, mut holds) = (vec![], vec![]);
+        for (step, of_step) in self.held.split_off(&index).into_iter().rev() {
+            steps.extend(std::iter::repeat_n(step, of_step.len()));
+            holds.extend(of_step.into_iter().rev());
         }
-        let clients = Vec::from_iter(holds.iter().map(|held| id_of(&held.engine)));
+        let sent_at = self.clock.now();
+        let deadline = match self.first_outage() {
+            Some(outage) => self.end_of(outage).max(sent_at.after(MIN_ROLLBACK_TIME)),
+            None => self.budget.rollback_deadline(sent_at),
+        };
         let results = self.clock.timeout_at(deadline, release_all(holds)).await;
-        for (client, result) in clients.into_iter().zip(results.into_iter().flatten()) {
+        self.on_results(steps, results.unwrap_or_default(), sent_at);
+    }
+
+    /// Records the failures among the `results` of one request for each of `steps`.
+    fn on_results(&mut self, steps: Vec<usize>, results: Vec<Result<()>>, sent_at: Timestamp) {
+        for (step, result) in steps.into_iter().zip(results) {
             if result.is_err_and(|error| error.is_retryable()) {
-                self.failing_since.entry(client).or_insert(sent_at);
+                self.on_failure(step, sent_at);
             }
         }
     }
