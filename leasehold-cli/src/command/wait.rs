@@ -42,14 +42,10 @@ pub(super) async fn wait(
 pub(super) async fn wait_for_red_lock(lock: &RedLock, task: &Wait) -> Result<Exit, CommandError> {
     let (mut outage, mut holders) = (None, None);
     let is_free = async |deadline: Option<Instant>| {
-        // The final poll follows the deadline, and only the per-node timeout limits it.
-        let snapshot = match deadline.filter(|deadline| Instant::now() < *deadline) {
-            Some(deadline) => match timeout_at(deadline, Snapshot::read(lock)).await {
-                Ok(snapshot) => snapshot?,
-                Err(_) => return Ok(false),
-            },
-            None => Snapshot::read(lock).await?,
+        let Some(snapshot) = until_deadline(deadline, Snapshot::read(lock)).await else {
+            return Ok(false);
         };
+        let snapshot = snapshot?;
         if !snapshot.has_majority_of_replies() {
             return Err(snapshot.no_quorum());
         }
@@ -65,6 +61,14 @@ pub(super) async fn wait_for_red_lock(lock: &RedLock, task: &Wait) -> Result<Exi
     match outage {
         Some(error) if !free => Err(error.into()),
         _ => Ok(finish(task, free, holders)),
+    }
+}
+
+/// Abandons an earlier `poll` at `deadline`, so that only the final one runs past it.
+async fn until_deadline<T>(deadline: Option<Instant>, poll: impl Future<Output = T>) -> Option<T> {
+    match deadline.filter(|deadline| Instant::now() < *deadline) {
+        Some(deadline) => timeout_at(deadline, poll).await.ok(),
+        None => Some(poll.await),
     }
 }
 
@@ -160,5 +164,23 @@ fn check_free(task: &Wait, semaphore: &mut bool, status: Option<Status>) -> Resu
             task.lock.name
         ))),
         _ => Ok(status.is_free()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn only_the_final_poll_runs_past_the_deadline() {
+        let (limit, poll_time) = (Duration::from_secs(3), Duration::from_secs(5));
+        let is_free = async |deadline| {
+            let reply = until_deadline(deadline, tokio::time::sleep(poll_time)).await;
+            Ok(reply.is_some())
+        };
+        let started = Instant::now();
+        let free = poll_until_free(WaitLimit::Timeout(limit), is_free).await;
+        assert!(free.unwrap());
+        assert_eq!(started.elapsed(), limit + poll_time);
     }
 }

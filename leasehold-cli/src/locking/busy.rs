@@ -12,7 +12,7 @@ use crate::config::{LockRef, WaitLimit};
 use crate::connect::client::lock_status;
 use crate::view;
 
-/// How long an unresponsive server of a RedLock may delay the message by default.
+/// How long an unresponsive server of a RedLock may delay the message, unless the user allows more.
 const REPLY_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Fails if a busy result follows a wait, and the store cannot serve `names` now.
@@ -86,7 +86,7 @@ async fn read_holders(client: &Client, lock: &LockRef) -> Result<Option<Status>,
 pub(crate) async fn red_lock_holders(lock: &RedLock, timeout: Option<Duration>) -> Option<String> {
     let lock = lock
         .clone()
-        .answer_timeout(timeout.unwrap_or(REPLY_TIMEOUT));
+        .answer_timeout(timeout.unwrap_or_default().max(REPLY_TIMEOUT));
     Snapshot::read(&lock).await.ok()?.holders()
 }
 

@@ -196,31 +196,3 @@ async fn the_response_timeout_is_the_per_node_timeout_of_a_red_lock() {
     let busy = fixture.exec(&[&args[..], &["run", "-n", "job", "--", "true"]].concat());
     assert!(busy.stderr.contains("; holder: "), "{busy:?}");
 }
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_frozen_server_of_a_red_lock_delays_the_end_of_a_wait_by_one_poll() {
-    let mut servers = vec![];
-    for _ in 0..3 {
-        let server = Server::start_with(&leasehold_test::DURABLE).await;
-        let hold = ["SET", "job", "other", "PX", "600000"];
-        server.query::<()>(&hold).await;
-        servers.push(server);
-    }
-    servers[2].pause();
-    let urls = Vec::from_iter(servers.iter().map(Server::url));
-    let mut args = vec![
-        "--response-timeout",
-        "10s",
-        "wait",
-        "--plain",
-        "-w",
-        "3s",
-        "job",
-    ];
-    args.extend(urls.iter().flat_map(|url| ["--url", url]));
-    let started = Instant::now();
-    let result = Fixture::local().exec(&args);
-    assert!(result.stderr.contains("is still held"), "{result:?}");
-    let elapsed = started.elapsed();
-    assert!(elapsed < Duration::from_secs(20), "{elapsed:?}");
-}
