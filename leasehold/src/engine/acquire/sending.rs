@@ -61,9 +61,9 @@ impl Acquisition<'_> {
             self.may_need_rollback = None;
             self.unreturned = None;
         } else if self.sender.owner().is_some_and(OwnerCall::has_entry) {
-            // This re-entry has failed with an unknown outcome, so it still counts as an entry of the
-            // owner's hold. If its caller stalled now, and the owner then dropped its last guard, the
-            // watchdog would renew that hold forever.
+            // This re-entry has failed, but still counts as an entry of the owner's hold. If its caller
+            // stalled now, and the owner then dropped its last guard, the watchdog would renew that
+            // hold forever.
             self.preempt_after(self.request.term.ttl().as_duration());
         }
         Ok(ControlFlow::Continue(next))

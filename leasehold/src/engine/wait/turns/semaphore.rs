@@ -53,8 +53,8 @@ impl PermitUse {
         let elapsed = now.since(yielded.started);
         let uncounted = (round_trip * UNCOUNTED_ROUND_TRIPS).div_duration_f64(elapsed);
         let releases = f64::from(yielded.releases) * (1.0 + uncounted);
-        // A client with shorter holds than ours makes the expected releases early. The yield lasts for
-        // at least one turn, so that such a client gets as much time as this one had.
+        // A client with shorter holds than ours makes the expected releases early. If any client waits,
+        // releases therefore end the yield only after one turn, which is the time that this one had.
         waiting == 0 || (elapsed >= TURN && releases >= expected.into())
     }
 }
