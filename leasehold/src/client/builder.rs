@@ -642,14 +642,9 @@ impl ClientBuilder {
     pub fn connect_lazy(self, url: &str) -> Result<Client> {
         let (builder, url) = (self.lazy(), url.parse()?);
         builder.prepare(&url)?;
-        let (subscriptions, config) = (Arc::<Subscriptions>::default(), builder.config_for(&url)?);
-        let events = Arc::clone(&subscriptions) as Arc<dyn EventHandler>;
-        let store = builder.open_store(&url, &config, events)?;
-        let engine = Engine::start(store, subscriptions, config);
-        Ok(Client::with_engine(engine))
+        builder.open_now(&url)
     }
 
-    /// Checks what every connection needs, and logs the URL's warnings.
     pub(super) fn prepare(&self, url: &StoreUrl) -> Result<()> {
         self.validate()?;
         tokio::runtime::Handle::try_current().map_err(|_| {
@@ -665,20 +660,16 @@ impl ClientBuilder {
     }
 
     pub(super) async fn open(self, url: StoreUrl) -> Result<Client> {
+        if self.lazy || url.is_local() || url.is_memory() {
+            return self.open_now(&url);
+        }
         let (subscriptions, config) = (Arc::<Subscriptions>::default(), self.config_for(&url)?);
         let events = Arc::clone(&subscriptions) as Arc<dyn EventHandler>;
-        let store = if self.lazy || url.is_local() || url.is_memory() {
-            self.open_store(&url, &config, events)?
-        } else {
-            let settings = self.redis_settings(&url, &config.client_info)?;
-            let store = RedisStore::connect(&url, settings, events).await?;
-            Store::Redis(Closable::new(store))
-        };
-        let engine = Engine::start(store, subscriptions, config);
+        let settings = self.redis_settings(&url, &config.client_info)?;
+        let store = RedisStore::connect(&url, settings, events).await?;
+        let engine = Engine::start(Store::Redis(Closable::new(store)), subscriptions, config);
         // A restarted process may try its predecessor's lock only once, and then exit.
-        if let Some(recovery) = &engine.recovery
-            && !self.lazy
-        {
+        if let Some(recovery) = &engine.recovery {
             recovery.pass_within(self.connect_timeout).await;
         }
         Ok(Client::with_engine(engine))
@@ -702,14 +693,11 @@ impl ClientBuilder {
         })
     }
 
-    /// Opens the store without waiting for a server.
-    fn open_store(
-        &self,
-        url: &StoreUrl,
-        config: &EngineConfig,
-        events: Arc<dyn EventHandler>,
-    ) -> Result<Store> {
-        Ok(match &url.target {
+    /// Creates the client without waiting for a server.
+    fn open_now(&self, url: &StoreUrl) -> Result<Client> {
+        let (subscriptions, config) = (Arc::<Subscriptions>::default(), self.config_for(url)?);
+        let events = Arc::clone(&subscriptions) as Arc<dyn EventHandler>;
+        let store = match &url.target {
             Target::Memory(name) => {
                 self.check_memory_settings()?;
                 let store = MemoryStore::new(&Memory::named(name), events);
@@ -735,7 +723,9 @@ impl ClientBuilder {
                 let store = RedisStore::connect_lazy(url, settings, events)?;
                 Store::Redis(Closable::new(store))
             }
-        })
+        };
+        let engine = Engine::start(store, subscriptions, config);
+        Ok(Client::with_engine(engine))
     }
 
     pub(super) fn open_recovery_dir(

@@ -21,7 +21,7 @@ use crate::platform::files::{FILE_MODE, check_file_size_limit, is_at, is_full};
 use crate::store::Clock;
 
 /// The number of retries before sleeping. A file is usually locked for only microseconds.
-const MAX_IMMEDIATE_RETRIES: u32 = 8;
+pub(super) const MAX_IMMEDIATE_RETRIES: u32 = 8;
 /// The delay between later retries, which is the resolution of tokio's timer.
 const RETRY_INTERVAL: Duration = Duration::from_millis(1);
 /// The maximum number of characters of a hash tag that appear in its file name.

@@ -41,7 +41,7 @@ use tokio::task::AbortHandle;
 
 use self::batch::{Batches, CONNECTION_ID, Request};
 use self::call::{AnyReply, Call};
-use self::file::{CommitError, LockAttempt, LockedFile};
+use self::file::{CommitError, LockAttempt, LockedFile, MAX_IMMEDIATE_RETRIES};
 use self::results::RequestResults;
 use self::shared::{FILE_LOCK_TIMEOUT, LocalState};
 use self::sweep::Sweeper;
@@ -223,13 +223,18 @@ impl LocalStore {
         }
     }
 
-    /// Executes `call` at once, or fails if its file is locked.
+    /// Executes `call` at once, or fails if its file stays locked.
     fn try_execute(&self, call: Arc<dyn Call>) -> Result<AnyReply> {
         let path = self.shared.lock_file_path(&call.keys())?;
         let batch = Batches::default();
         let (_queued, mut outcome) = batch.push(&path, call, &Arc::default());
-        if let LockAttempt::Locked(locked) = LockedFile::try_lock(&path, true)? {
-            self.execute(locked, batch.take(&path));
+        // A sweep or a listing can lock even a new file for a moment.
+        for _ in 0..=MAX_IMMEDIATE_RETRIES {
+            if let LockAttempt::Locked(locked) = LockedFile::try_lock(&path, true)? {
+                self.execute(locked, batch.take(&path));
+                break;
+            }
+            std::thread::yield_now();
         }
         match outcome.try_recv() {
             Ok(Outcome::Done(reply)) => Ok(reply),
