@@ -11,6 +11,7 @@ mod grace;
 mod loops;
 mod master;
 mod memory;
+mod multi_lock_outages;
 mod multi_locks;
 mod one_connection;
 mod outages;

@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 use futures_util::future::{join_all, try_join_all};
-use leasehold_sim::MultiLock;
 use leasehold_sim::sim::Suspension;
 use leasehold_sim::sim::time::{advance_to, now, sleep, timeout};
 use tokio::task::JoinHandle;
@@ -18,7 +17,6 @@ use crate::world::server::Server;
 
 const OUTAGE: Duration = secs(4);
 const DEFAULT_OUTAGE: Duration = secs(30);
-const CALL_TIMEOUT: Duration = secs(5);
 /// The default time of a request whose caller has no time left.
 const MIN_REQUEST_TIME: Duration = secs(1);
 
@@ -215,76 +213,6 @@ fn a_multi_lock_that_becomes_the_head_during_an_outage_keeps_its_limit() {
         let call = async move { multi.lock().await.map(|_| None) };
         let time = time_to_fail(&process, vec![call.boxed()], OUTAGE).await;
         assert!(time < OUTAGE + MIN_REQUEST_TIME, "{time:?}");
-    });
-}
-
-/// How a multi-lock is called when a server stops.
-#[derive(Clone, Copy, Debug)]
-struct Round {
-    /// The server stops after this many half round trips.
-    progress: u32,
-    /// Another client holds the third member, until the server has been stopped for a while.
-    is_busy: bool,
-    /// That member is on a server that keeps running.
-    has_two_servers: bool,
-    waits: bool,
-}
-
-/// Returns for how long the call goes on after its first server has stopped.
-async fn time_after_stop(round: Round, stopping: &Process, healthy: &Process) -> Duration {
-    let name = |member| format!("{round:?}:{member}").replace(['{', '}'], "");
-    let of_third = if round.has_two_servers {
-        healthy
-    } else {
-        stopping
-    };
-    // Each member needs a request of its own.
-    let members = [
-        ("a", stopping),
-        ("b", stopping),
-        ("c", of_third),
-        ("d", stopping),
-    ];
-    let members = members.map(|(member, process)| process.client().fair_mutex(&name(member)));
-    let multi = MultiLock::of(members).outage(OUTAGE);
-    let mut held = None;
-    if round.is_busy {
-        held = Some(of_third.acquire(Kind::Mutex, &name("c"), secs(1)).await);
-    }
-    let call = stopping.apps[0].host.spawn(async move {
-        let _result = if round.waits {
-            multi.lock().await.map(Some)
-        } else {
-            multi.try_lock().await
-        };
-        now()
-    });
-    sleep(ROUND_TRIP * round.progress / 2).await;
-    let stopped = now();
-    stopping.servers[0].set_paused(true);
-    sleep(millis(500)).await;
-    drop(held);
-    let end = call.await.unwrap();
-    stopping.servers[0].set_paused(false);
-    sleep(secs(10)).await;
-    end.saturating_sub(stopped)
-}
-
-#[test]
-fn a_multi_lock_keeps_its_limit_if_a_server_stops_at_any_point_of_a_round() {
-    simulate(async {
-        let ((stopping, _), (healthy, _)) = (Process::pair().await, Process::pair().await);
-        for (progress, case) in (0..12).flat_map(|at| (0..8).map(move |case| (at, case))) {
-            let round = Round {
-                progress,
-                is_busy: case & 1 > 0,
-                has_two_servers: case & 2 > 0,
-                waits: case & 4 > 0,
-            };
-            let time = time_after_stop(round, &stopping, &healthy).await;
-            let bound = CALL_TIMEOUT + MIN_REQUEST_TIME * 3;
-            assert!(time < bound, "{round:?}: {time:?}");
-        }
     });
 }
 

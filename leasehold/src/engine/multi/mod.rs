@@ -184,8 +184,8 @@ struct MultiAcquisition {
     /// A series of rounds in which a lease expires counts as an outage.
     budget: Budget,
     failed_rounds: u32,
-    /// For each client, the first request that has failed since the last reply to a try. The next
-    /// round's wait continues that outage.
+    /// For each client, the outage that ends first, among the requests that have failed since the last
+    /// reply to a try. The next round's wait continues it.
     outages: HashMap<ClientId, Outage>,
     held: Held,
 }
@@ -305,7 +305,7 @@ impl MultiAcquisition {
             let (blocked_on, result) = match failure? {
                 RoundFailure::Busy(index) => {
                     self.budget.end_outage();
-                    (self.failing_step().unwrap_or(index), Ok(false))
+                    (index, Ok(false))
                 }
                 // The next round waits for this lock first, and finds out whether its store is
                 // down.
@@ -318,7 +318,7 @@ impl MultiAcquisition {
                     if now >= self.budget.begin_outage(now) {
                         return Err(error.into());
                     }
-                    (self.failing_step().unwrap_or(self.blocked_on), Err(error))
+                    (self.blocked_on, Err(error))
                 }
             };
             if self.may_wait() {
@@ -329,7 +329,8 @@ impl MultiAcquisition {
             if !self.may_wait() {
                 return Ok(result?);
             }
-            let step = &self.steps[blocked_on];
+            // An outage would restart if the next round waited for another step first.
+            let step = &self.steps[self.first_outage().map_or(blocked_on, |outage| outage.step)];
             let index = self.members.iter().position(|lock| lock.is_same_lock(step));
             self.ungroup(index.unwrap_or(0));
             self.failed_rounds = self.failed_rounds.saturating_add(1);
@@ -447,7 +448,10 @@ impl MultiAcquisition {
     fn on_failure(&mut self, step: usize, sent_at: Timestamp) {
         let client = id_of(&self.steps[step].engine);
         let outage = Outage { step, sent_at };
-        self.outages.entry(client).or_insert(outage);
+        let ends_later = |known: &Outage| self.end_of(*known) > self.end_of(outage);
+        if self.outages.get(&client).is_none_or(ends_later) {
+            self.outages.insert(client, outage);
+        }
     }
 
     /// Returns when `outage` ends the call.
@@ -464,11 +468,6 @@ impl MultiAcquisition {
         let outages = self.outages.values().copied();
         let first = outages.min_by_key(|outage| (self.end_of(*outage), outage.step));
         first.filter(|_| !matches!(self.budget.limit, WaitLimit::Timeout(_)))
-    }
-
-    /// Returns the step of that outage. If the next round waited for another, the outage would restart.
-    fn failing_step(&self) -> Option<usize> {
-        Some(self.first_outage()?.step)
     }
 
     /// Fails if the busy step `index` is held by this very call, through another client of the same
@@ -514,7 +513,12 @@ impl MultiAcquisition {
         }
         let sent_at = self.clock.now();
         let results = in_batches(extensions).await;
-        self.on_results(steps, results, sent_at);
+        // An extension that times out at the end of its lease reports a loss, so every error counts.
+        for (step, result) in steps.into_iter().zip(results) {
+            if result.is_err() {
+                self.on_failure(step, sent_at);
+            }
+        }
     }
 
     /// Releases the steps from `index` on, in reverse order, so that a waiter for the first lock finds
@@ -532,12 +536,7 @@ impl MultiAcquisition {
             None => self.budget.rollback_deadline(sent_at),
         };
         let results = self.clock.timeout_at(deadline, release_all(holds)).await;
-        self.on_results(steps, results.unwrap_or_default(), sent_at);
-    }
-
-    /// Records the failures among the `results` of one request for each of `steps`.
-    fn on_results(&mut self, steps: Vec<usize>, results: Vec<Result<()>>, sent_at: Timestamp) {
-        for (step, result) in steps.into_iter().zip(results) {
+        for (step, result) in steps.into_iter().zip(results.unwrap_or_default()) {
             if result.is_err_and(|error| error.is_retryable()) {
                 self.on_failure(step, sent_at);
             }
