@@ -645,6 +645,7 @@ impl ClientBuilder {
         builder.open_now(&url)
     }
 
+    /// Checks what every connection needs, and logs the URL's warnings.
     pub(super) fn prepare(&self, url: &StoreUrl) -> Result<()> {
         self.validate()?;
         tokio::runtime::Handle::try_current().map_err(|_| {
