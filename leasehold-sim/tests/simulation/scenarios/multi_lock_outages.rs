@@ -7,11 +7,12 @@ use leasehold_sim::sim::time::{now, sleep};
 
 use super::calls::{Kind, Process, ROUND_TRIP};
 use super::support::{millis, secs};
+use crate::world::link::Effect;
 use crate::world::runner::simulate;
 
 const OUTAGE: Duration = secs(4);
 /// One call timeout, and the time for a release and a final request.
-const BOUND: Duration = secs(7);
+const BOUND: Duration = secs(8);
 
 /// A call for the members `a` to `d`.
 #[derive(Clone, Copy, Debug, Default)]
@@ -110,4 +111,45 @@ fn a_member_with_a_long_limit_does_not_extend_that_of_the_others() {
     };
     // The outage of `a` begins with its release, after the try of `b` has failed.
     assert_ends_within(BOUND + secs(5), Duration::ZERO, vec![case]);
+}
+
+#[test]
+fn the_time_of_a_wait_for_a_later_member_does_not_count_toward_an_outage() {
+    simulate(async {
+        let ((first, _), (second, _)) = (Process::pair().await, Process::pair().await);
+        let hold =
+            async |process: &Process, name| process.acquire(Kind::Mutex, name, secs(9)).await;
+        let members = [first.client().mutex("a"), second.client().mutex("b")];
+        let multi = MultiLock::of(members).outage(OUTAGE);
+        let mut held = hold(&first, "a").await;
+        let call = first.apps[0].host.spawn(async move { multi.lock().await });
+        // Each failed round lengthens the wait for `b` during which the call holds `a`.
+        for _ in 0..5 {
+            for (process, name) in [(&second, "b"), (&first, "a")] {
+                sleep(secs(3)).await;
+                held = hold(process, name).await;
+            }
+        }
+        let b = hold(&second, "b").await;
+        sleep(secs(1)).await;
+        drop(held);
+        sleep(secs(1)).await;
+        second.servers[0].kill();
+        drop(b);
+        sleep(millis(3200)).await;
+        second.servers[0].launch(&[]);
+        drop(call.await.unwrap().unwrap());
+    });
+}
+
+#[test]
+fn a_try_that_fails_has_released_its_members_on_a_distant_server() {
+    simulate(async {
+        let ((distant, observer), (stopped, _)) = (Process::pair().await, Process::pair().await);
+        let _slow = distant.apps[0].impair(Effect::Delay(millis(800)));
+        stopped.servers[0].set_paused(true);
+        let multi = MultiLock::of([distant.client().mutex("a"), stopped.client().mutex("b")]);
+        assert!(multi.try_lock().await.is_err());
+        assert!(!observer.client().mutex("a").is_locked().await.unwrap());
+    });
 }

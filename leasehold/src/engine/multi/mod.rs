@@ -438,7 +438,9 @@ impl MultiAcquisition {
         if let Some(Ok(RoundFailure::Unavailable(index, error))) = &first_failure
             && error.grace_remaining().is_none()
         {
-            self.on_failure(*index, sent_at);
+            // A wait may have had replies until just before it failed.
+            let since = if waits { self.clock.now() } else { sent_at };
+            self.on_failure(*index, since);
         } else {
             self.outages.clear();
         }
@@ -532,7 +534,11 @@ impl MultiAcquisition {
         }
         let sent_at = self.clock.now();
         let deadline = match self.first_outage() {
-            Some(outage) => self.end_of(outage).max(sent_at.after(MIN_ROLLBACK_TIME)),
+            Some(outage) => {
+                // The other stores get the time for a reply.
+                let minimum = self.steps[outage.step].engine.shared.min_request_time;
+                self.end_of(outage).max(sent_at.after(minimum))
+            }
             None => self.budget.rollback_deadline(sent_at),
         };
         let results = self.clock.timeout_at(deadline, release_all(holds)).await;
