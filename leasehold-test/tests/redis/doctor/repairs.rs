@@ -40,7 +40,9 @@ async fn addslots_restores_the_writes_to_an_unassigned_slot() {
     let master = &cluster.servers[0];
     let slot: u16 = master.query(&["CLUSTER", "KEYSLOT", "application"]).await;
     let slot = slot.to_string();
-    master.query::<()>(&["CLUSTER", "DELSLOTS", &slot]).await;
+    for node in &cluster.servers {
+        node.query::<()>(&["CLUSTER", "DELSLOTS", &slot]).await;
+    }
     assert!(!accepts_writes(master).await);
     let add = ["CLUSTER", "ADDSLOTS", &slot];
     let repair = master.query::<()>(&add);
