@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use leasehold_sim::MultiLock;
 use leasehold_sim::sim::time::{now, sleep};
+use leasehold_sim::{Client, MultiLock};
 
 use super::calls::{Kind, Process, ROUND_TRIP};
-use super::support::{millis, secs};
+use super::support::{App, millis, secs};
 use crate::world::link::Effect;
 use crate::world::runner::simulate;
 
@@ -146,9 +146,12 @@ fn the_time_of_a_wait_for_a_later_member_does_not_count_toward_an_outage() {
 fn a_try_that_fails_has_released_its_members_on_a_distant_server() {
     simulate(async {
         let ((distant, observer), (stopped, _)) = (Process::pair().await, Process::pair().await);
-        let _slow = distant.apps[0].impair(Effect::Delay(millis(800)));
+        let builder = Client::builder().min_request_time(secs(4));
+        let distant =
+            App::connect(builder.response_timeout(secs(4)), &distant.servers[0].url()).await;
+        let _slow = distant.impair(Effect::Delay(millis(2600)));
         stopped.servers[0].set_paused(true);
-        let multi = MultiLock::of([distant.client().mutex("a"), stopped.client().mutex("b")]);
+        let multi = MultiLock::of([distant.client.mutex("a"), stopped.client().mutex("b")]);
         assert!(multi.try_lock().await.is_err());
         assert!(!observer.client().mutex("a").is_locked().await.unwrap());
     });

@@ -536,7 +536,8 @@ impl MultiAcquisition {
         let deadline = match self.first_outage() {
             Some(outage) => {
                 // The other stores get the time for a reply.
-                let minimum = self.steps[outage.step].engine.shared.min_request_time;
+                let times = holds.iter().map(|held| held.engine.shared.min_request_time);
+                let minimum = times.max().unwrap_or_default();
                 self.end_of(outage).max(sent_at.after(minimum))
             }
             None => self.budget.rollback_deadline(sent_at),
