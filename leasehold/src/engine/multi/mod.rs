@@ -169,7 +169,8 @@ type Held = BTreeMap<usize, Vec<OwnedHold>>;
 struct Outage {
     /// The index of its step.
     step: usize,
-    sent_at: Timestamp,
+    /// When the request was sent, or when it failed if it was a wait.
+    since: Timestamp,
 }
 
 struct MultiAcquisition {
@@ -274,7 +275,7 @@ impl MultiAcquisition {
                 _wait = Some(first.engine.waits.measure(label, waited));
             }
             let outage = std::mem::take(&mut self.outages).remove(&id_of(&first.engine));
-            let failing_for = outage.map(|outage| self.clock.now().since(outage.sent_at));
+            let failing_for = outage.map(|outage| self.clock.now().since(outage.since));
             let (limit, failing_for) = match first.limit {
                 WaitLimit::Timeout(wait) => (self.wait_limit(wait), None),
                 limit => (limit, failing_for),
@@ -447,9 +448,9 @@ impl MultiAcquisition {
         first_failure.transpose()
     }
 
-    fn on_failure(&mut self, step: usize, sent_at: Timestamp) {
+    fn on_failure(&mut self, step: usize, since: Timestamp) {
         let client = id_of(&self.steps[step].engine);
-        let outage = Outage { step, sent_at };
+        let outage = Outage { step, since };
         let ends_later = |known: &Outage| self.end_of(*known) > self.end_of(outage);
         if self.outages.get(&client).is_none_or(ends_later) {
             self.outages.insert(client, outage);
@@ -459,7 +460,7 @@ impl MultiAcquisition {
     /// Returns when `outage` ends the call.
     fn end_of(&self, outage: Outage) -> Timestamp {
         let step = &self.steps[outage.step];
-        outage.sent_at.after(match step.limit {
+        outage.since.after(match step.limit {
             WaitLimit::NoWait { .. } => step.engine.shared.call_timeout,
             limit => limit.outage(),
         })
