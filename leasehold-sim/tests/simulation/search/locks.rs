@@ -15,7 +15,6 @@ use leasehold_test::history::event::{ANY, nanos};
 
 use super::draw::{any_scale, one_in, some_of};
 use super::journal::{AnomalyKind, Call, report};
-use super::limits::OUTAGE_LIMIT;
 use super::losses;
 use super::plan::{Lock, Plan, Rhythm};
 use super::stalls::{Caller, Role};
@@ -168,7 +167,7 @@ async fn acquire_any(caller: &Caller<'_>, lock: Lock) -> Result<Option<Held>> {
         }
         Lock::Multi => {
             let outage = worker.plan().multi_outage;
-            let multi = if outage < OUTAGE_LIMIT {
+            let multi = if worker.plan().interrupts_rounds() {
                 // Each fenced member needs a request of its own.
                 MultiLock::of(call.locks.iter().map(|name| client.mutex(name).fenced()))
             } else {

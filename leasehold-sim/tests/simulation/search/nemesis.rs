@@ -353,7 +353,7 @@ async fn refuse_writes(servers: &[Server], length: Duration) {
 /// Makes all servers refuse writes, drop all packets of clients, or refuse connections.
 async fn black_out(shared: &Shared) {
     let (plan, servers) = (&shared.plan, shared.deployment.servers());
-    let interrupts_round = plan.multi_outage < OUTAGE_LIMIT;
+    let interrupts_round = plan.interrupts_rounds();
     if interrupts_round {
         wait_for_later_member(shared).await;
     }

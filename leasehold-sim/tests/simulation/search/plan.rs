@@ -410,6 +410,11 @@ impl Plan {
         !self.client_faults.is_empty() || !self.server_faults.is_empty()
     }
 
+    /// Returns `true` if outages begin in the middle of a round of [`Lock::Multi`].
+    pub(super) fn interrupts_rounds(&self) -> bool {
+        self.multi_outage < OUTAGE_LIMIT
+    }
+
     /// Returns `true` if two faults of clients can be active at once.
     pub(super) fn overlaps_faults(&self) -> bool {
         self.client_faults.len() > 1
