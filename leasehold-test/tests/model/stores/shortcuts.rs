@@ -130,6 +130,33 @@ async fn shortcuts_of_plain_locks_match_single_operations() {
     assert_merged(redis, &["plain_acquire"]).await;
 }
 
+/// Passes one lock between two holds. In [`mutex_step`], the hold that hands off rarely has the lock.
+fn hand_off_step(random: &mut Random, names: &Names, wire: Wire) -> Step {
+    let first = inputs::index(random, 2);
+    let [old, new] = [first, 1 - first].map(|index| HOLDS[index].parse().unwrap());
+    let fenced = *random.one_of(&[false, true]);
+    let acquire = mutex_acquire(random, wire, fenced, names.lock.clone(), new);
+    Step::HandOff([mutex_release(wire, names.lock.clone(), old), acquire])
+}
+
+#[tokio::test]
+async fn hand_offs_of_mutexes_match_single_operations() {
+    let scenario = Scenario {
+        inspected: only_the_lock,
+        step: |random, names| hand_off_step(random, names, Wire::Redisson),
+    };
+    assert_matches_memory("hand-offs of mutexes", scenario).await;
+}
+
+#[tokio::test]
+async fn hand_offs_of_plain_locks_match_single_operations() {
+    let scenario = Scenario {
+        inspected: only_the_lock,
+        step: |random, names| hand_off_step(random, names, Wire::Plain),
+    };
+    assert_matches_memory("hand-offs of plain locks", scenario).await;
+}
+
 fn reader_step(random: &mut Random, names: &Names) -> Step {
     // A merged script has only readers of one Leasehold client.
     let own_client = &HOLDS[3][..36];
