@@ -248,10 +248,11 @@ fn check_listed(reports: &[SentinelReport], group: &Group) -> Option<Finding> {
         Finding::new(severity, Topic::Sentinels, seen, why).with_costly_fix(
             &format!(
                 "list every sentinel in the URL; if one was removed for good, run SENTINEL RESET \
-                 {} on each of the others, 30s apart",
+                 {} on each of the others, 30s apart, and only while the master is up",
                 group.service
             ),
-            "after a reset, a sentinel cannot start a failover until it has found the replicas again",
+            "after a reset, a sentinel cannot start a failover until the master has listed its \
+             replicas again",
         ),
     )
 }
