@@ -23,7 +23,7 @@ pub(super) fn adapt_findings(
             findings.retain(|finding| finding.topic != Topic::Failover);
         }
         let has_chain = count_replicas([server]) < replicas;
-        findings.push(check_size(replicas, required, has_chain));
+        findings.push(check_size(server, replicas, required, has_chain));
     }
     findings.extend(check_migration(server, required));
 }
@@ -35,8 +35,10 @@ pub(super) fn missing_node() -> Finding {
                exclusive";
     Finding::new(Severity::Note, Topic::Failover, seen, why).with_costly_fix(
         "if this node has or will get a replacement, make sure that it cannot return; in a cluster, \
-         run CLUSTER FORGET for it on every other node within a minute",
-        "the shard has one node less until the replacement is in sync",
+         wait until it has no slots or replicas, and then run CLUSTER FORGET for it on every other \
+         node within a minute",
+        "the shard has one node less until the replacement is in sync, and a master that is \
+         forgotten too early gets no failover",
     )
 }
 
@@ -50,7 +52,7 @@ fn count_replicas<'a>(servers: impl IntoIterator<Item = &'a ServerInfo>) -> usiz
 }
 
 /// Checks a master with this many `replicas`. With `has_chain`, one of them follows another.
-fn check_size(replicas: usize, required: usize, has_chain: bool) -> Finding {
+fn check_size(master: &ServerInfo, replicas: usize, required: usize, has_chain: bool) -> Finding {
     let seen = format!(
         "the master has {}, and clients with `failover_grace` wait for {required}",
         pluralize(replicas, "replica")
@@ -61,8 +63,8 @@ fn check_size(replicas: usize, required: usize, has_chain: bool) -> Finding {
                    can grant the same lock";
         return finding(Severity::Warning, why).with_costly_fix(
             &format!(
-                "remove replicas until {} remain; in a cluster, run CLUSTER FORGET for each \
-                 removed node",
+                "shut down replicas for good until {} remain; in a cluster, then run CLUSTER FORGET \
+                 for each of them on every other node within a minute",
                 required * 2
             ),
             "the shard tolerates fewer failures, and has fewer replicas to serve reads",
@@ -71,8 +73,12 @@ fn check_size(replicas: usize, required: usize, has_chain: bool) -> Finding {
     if has_chain {
         let why = "a replica that follows another replica acknowledges nothing, so the failure of \
                    one node can stop all locks";
+        let command = match master.field("cluster_enabled") {
+            Some("1") => "CLUSTER REPLICATE",
+            _ => "REPLICAOF, and save that in its configuration",
+        };
         return finding(Severity::Warning, why).with_costly_fix(
-            "make every replica follow the master with REPLICAOF",
+            &format!("make every replica follow the master with {command}"),
             "the master sends its writes to each replica, and may have to send all its data once",
         );
     }
