@@ -39,6 +39,15 @@ impl Cluster {
         Self::launch(masters, 0, args, false).await
     }
 
+    /// Starts `masters` masters that get the `replicas` in turn, passing `args` to every server.
+    ///
+    /// # Panics
+    ///
+    /// See [`Cluster::start_with`].
+    pub async fn with_replicas(masters: usize, replicas: usize, args: &[&str]) -> Self {
+        Self::launch(masters, replicas, args, false).await
+    }
+
     /// Starts one master with two replicas, passing `args` to every server.
     ///
     /// # Panics

@@ -12,7 +12,7 @@ pub(crate) const SHORT_DOWN_AFTER: &str = "500";
 /// The failure detection timeout at all other times, which tolerates a busy machine.
 pub(crate) const LONG_DOWN_AFTER: &str = "60000";
 /// The hang guard for a failover. A sentinel that stalls for 2 s enters TILT mode for 30 s.
-pub(crate) const FAILOVER_TIMEOUT: Duration = Duration::from_secs(90);
+pub const FAILOVER_TIMEOUT: Duration = Duration::from_secs(90);
 
 /// A replication group. The first server is the initial master.
 #[derive(Debug)]
@@ -57,22 +57,28 @@ impl Group {
             sentinels.push(sentinel);
         }
         let group = Self { servers, sentinels };
-        eventually("all nodes have discovered each other", async || {
-            for sentinel in &group.sentinels {
-                let master: Vec<String> = sentinel.query(&["SENTINEL", "MASTER", SERVICE]).await;
-                let has = |name: &str, count: &str| {
-                    master
-                        .chunks(2)
-                        .any(|pair| pair[0] == name && pair[1] == count)
-                };
-                if !has("num-slaves", "2") || !has("num-other-sentinels", "2") {
-                    return false;
-                }
-            }
-            true
+        group.wait_for_discovery().await;
+        group
+    }
+
+    /// Waits until each sentinel knows all replicas and all other sentinels.
+    pub async fn wait_for_discovery(&self) {
+        for sentinel in &self.sentinels {
+            self.wait_for_discovery_by(sentinel).await;
+        }
+    }
+
+    /// Waits until `sentinel` knows all replicas and all other sentinels.
+    pub async fn wait_for_discovery_by(&self, sentinel: &Server) {
+        eventually("the sentinel has discovered all nodes", async || {
+            let master: Vec<String> = sentinel.query(&["SENTINEL", "MASTER", SERVICE]).await;
+            let has = |name: &str, nodes: &[Server]| {
+                let others = (nodes.len() - 1).to_string();
+                master.chunks(2).any(|pair| pair == [name, &others])
+            };
+            has("num-slaves", &self.servers) && has("num-other-sentinels", &self.sentinels)
         })
         .await;
-        group
     }
 
     /// Starts a master and a replica without sentinels, so that failover is manual.
