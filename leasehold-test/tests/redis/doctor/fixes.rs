@@ -1,9 +1,15 @@
 //! Follows each fix that is a command, as an operator would, and checks the server's other users.
 
+use futures_util::future::join_all;
 use leasehold::{Examined, Finding, Severity, Topic};
+use leasehold_test::group::FAILOVER_TIMEOUT;
+use leasehold_test::time::eventually_within;
 use leasehold_test::{Cluster, Group, Server, eventually};
 
 use super::{examine, find_finding, topics};
+
+/// The key that the application writes. In a cluster of three masters, the first has its slot.
+pub(super) const KEY: &str = "application:{b}";
 
 /// The commands with which a fix changes a server.
 const CHANGES: [&str; 6] = [
@@ -47,8 +53,32 @@ async fn follow(all: &[Examined], servers: &[Server]) {
 pub(super) async fn accepts_writes(server: &Server) -> bool {
     let mut connection = server.connection().await;
     let mut write = redis::cmd("SET");
-    let write = write.arg("application").arg("data");
+    let write = write.arg(KEY).arg("data");
     write.exec_async(&mut connection).await.is_ok()
+}
+
+/// Waits until one of `servers` accepts the application's writes.
+pub(super) async fn wait_for_writes(servers: &[Server]) {
+    // A sentinel closes the connections to a server that it reconfigures, even during a handshake.
+    let write = async |server: &Server| {
+        let client = redis::Client::open(server.url())?;
+        let mut connection = client.get_multiplexed_async_connection().await?;
+        redis::Cmd::set(KEY, "data")
+            .exec_async(&mut connection)
+            .await
+    };
+    eventually_within(FAILOVER_TIMEOUT, "a server accepts writes", async || {
+        let results = join_all(servers.iter().map(write)).await;
+        results.iter().any(Result::is_ok)
+    })
+    .await;
+}
+
+/// Kills `master` once it has accepted a write, and its `replicas` have received that.
+pub(super) async fn write_and_kill(master: &mut Server, replicas: usize) {
+    wait_for_writes(std::slice::from_ref(master)).await;
+    master.wait_for_replicas(replicas).await;
+    master.kill();
 }
 
 #[tokio::test]
@@ -56,6 +86,10 @@ async fn with_one_replica_the_application_can_write_after_the_loss_of_either_nod
     for lost in [0, 1] {
         let mut group = Group::pair().await;
         group.servers[0].wait_for_replicas(1).await;
+        for server in &group.servers {
+            let evict = ["CONFIG", "SET", "maxmemory-policy", "allkeys-lru"];
+            server.query::<()>(&evict).await;
+        }
         follow(&examine(&group.url()).await, &group.servers).await;
         let remaining = topics(&examine(&group.url()).await);
         assert_eq!(remaining, [(Severity::Warning, Topic::Failover)]);
@@ -131,6 +165,26 @@ async fn the_fix_for_eviction_says_that_a_full_cache_then_rejects_writes() {
 }
 
 #[tokio::test]
+async fn setuser_grants_a_permission_that_outlasts_the_master() {
+    let mut group = Group::pair().await;
+    group.servers[0].wait_for_replicas(1).await;
+    for server in &group.servers {
+        let deny = ["ACL", "SETUSER", "default", "-hset"];
+        server.query::<()>(&deny).await;
+    }
+    let all = examine(&group.url()).await;
+    for server in &group.servers {
+        super::apply_fix(server, find_finding(&all, server, Topic::Rights).unwrap()).await;
+    }
+    let is_denied = |all: &[Examined]| topics(all).iter().any(|it| it.1 == Topic::Rights);
+    assert!(!is_denied(&examine(&group.url()).await));
+    write_and_kill(&mut group.servers[0], 1).await;
+    group.replace_master(0).await;
+    assert!(accepts_writes(&group.servers[1]).await);
+    assert!(!is_denied(&examine(&group.servers[1].url()).await));
+}
+
+#[tokio::test]
 async fn the_settings_of_the_manual_leave_no_finding() {
     let server = Server::start_with(&["--maxmemory-policy", "allkeys-lru"]).await;
     let manual = include_str!("../../../../leasehold/src/manual/operations.md");
@@ -165,7 +219,7 @@ async fn assert_ttl_advice(url: &str, servers: &[Server], timeout: &[&str], expe
 
 #[tokio::test]
 async fn sentinels_get_a_timeout_that_suits_the_default_ttl() {
-    let group = Group::start().await;
+    let mut group = Group::start().await;
     let timeout = [
         "SENTINEL",
         "SET",
@@ -175,11 +229,13 @@ async fn sentinels_get_a_timeout_that_suits_the_default_ttl() {
     ];
     let expected = "64s for the CLI, or 56s";
     assert_ttl_advice(&group.url(), &group.sentinels, &timeout, expected).await;
+    write_and_kill(&mut group.servers[0], 2).await;
+    wait_for_writes(&group.servers[1..]).await;
 }
 
 #[tokio::test]
 async fn a_cluster_gets_a_timeout_that_suits_the_default_ttl() {
-    let cluster = Cluster::start_with(1, &[]).await;
+    let mut cluster = Cluster::start().await;
     let timeout = ["CONFIG", "SET", "cluster-node-timeout", "15000"];
     let expected = "52s for the CLI, or 44s";
     assert_ttl_advice(&cluster.url(), &cluster.servers, &timeout, expected).await;
@@ -187,4 +243,6 @@ async fn a_cluster_gets_a_timeout_that_suits_the_default_ttl() {
     cluster.servers[1].query::<()>(&set).await;
     let summary = examine(&cluster.url()).await.remove(0);
     assert!(format!("{summary:?}").contains("full sync"), "{summary:#?}");
+    write_and_kill(&mut cluster.servers[0], 1).await;
+    wait_for_writes(&cluster.servers[1..]).await;
 }

@@ -1,9 +1,19 @@
 //! Follows the fixes that change the members of a cluster or of a group of sentinels.
 
-use leasehold::{Client, ClientBuilder, Finding};
-use leasehold_test::{Cluster, Group, NO_SYNC_DELAY, Server, TTL, eventually};
+use std::path::Path;
 
-use super::fixes::{accepts_writes, assert_priced};
+use leasehold::{Client, ClientBuilder, Finding};
+use leasehold_test::group::FAILOVER_TIMEOUT;
+use leasehold_test::time::eventually_within;
+use leasehold_test::{Cluster, Group, NO_SYNC_DELAY, Server, TTL, eventually, step};
+use tokio::process::Command;
+
+use super::fixes::{KEY, accepts_writes, assert_priced, wait_for_writes, write_and_kill};
+
+/// Returns the settings with which `examine` checks the size of each shard.
+fn protected() -> ClientBuilder {
+    Client::builder().replicas(1).ttl(TTL).failover_grace(TTL)
+}
 
 async fn has_fix(builder: &ClientBuilder, url: &str, command: &str) -> bool {
     let all = builder.clone().examine(url).await.unwrap();
@@ -29,86 +39,282 @@ async fn id_of(node: &Server) -> String {
     node.query(&["CLUSTER", "MYID"]).await
 }
 
-async fn wait_for_writes(server: &Server) {
-    let condition = async || accepts_writes(server).await;
-    eventually("the server accepts writes", condition).await;
+/// Waits until each of `nodes` has a line for the node `id` that `is_expected` accepts.
+async fn wait_for_gossip(nodes: &[Server], id: &str, is_expected: impl Fn(&str) -> bool) {
+    for node in nodes {
+        // Two nodes may exchange their views only once in half of the node timeout.
+        eventually_within(
+            FAILOVER_TIMEOUT,
+            "the node knows of the change",
+            async || {
+                let view: String = node.query(&["CLUSTER", "NODES"]).await;
+                view.lines()
+                    .any(|line| line.starts_with(id) && is_expected(line))
+            },
+        )
+        .await;
+    }
 }
 
-#[tokio::test]
-async fn addslots_restores_the_writes_to_an_unassigned_slot() {
-    let cluster = Cluster::start_with(1, &[]).await;
-    let master = &cluster.servers[0];
-    let slot: u16 = master.query(&["CLUSTER", "KEYSLOT", "application"]).await;
+/// Checks that the application can write before and after the loss of the first master.
+async fn assert_cluster_fails_over(mut cluster: Cluster, replicas: usize) {
+    write_and_kill(&mut cluster.servers[0], replicas).await;
+    cluster.wait_for_failover(0, KEY).await;
+    wait_for_writes(&cluster.servers[1..]).await;
+}
+
+/// Checks that the application can write before and after the loss of the master.
+async fn assert_group_fails_over(mut group: Group) {
+    group.wait_for_discovery().await;
+    let replicas = group.servers.len() - 1;
+    write_and_kill(&mut group.servers[0], replicas).await;
+    group.replace_master(0).await;
+    wait_for_writes(&group.servers[1..]).await;
+}
+
+/// Makes every node forget the owner of the application's slot, and returns that slot.
+async fn unassign_slot(cluster: &Cluster) -> String {
+    let slot: u16 = cluster.servers[0].query(&["CLUSTER", "KEYSLOT", KEY]).await;
     let slot = slot.to_string();
     for node in &cluster.servers {
         node.query::<()>(&["CLUSTER", "DELSLOTS", &slot]).await;
     }
-    assert!(!accepts_writes(master).await);
-    let add = ["CLUSTER", "ADDSLOTS", &slot];
-    let repair = master.query::<()>(&add);
+    assert!(!accepts_writes(&cluster.servers[0]).await);
+    slot
+}
+
+/// Waits until every node knows that the first master has one range of slots again.
+async fn wait_for_slot(cluster: &Cluster) {
+    let id = id_of(&cluster.servers[0]).await;
+    wait_for_gossip(&cluster.servers, &id, |line| line.ends_with(" 0-5460")).await;
+}
+
+#[tokio::test]
+async fn addslots_restores_the_writes_to_an_unassigned_slot() {
+    let cluster = Cluster::with_replicas(3, 1, &[]).await;
+    let slot = unassign_slot(&cluster).await;
+    let repair = async {
+        let add = ["CLUSTER", "ADDSLOTS", &slot];
+        cluster.servers[0].query::<()>(&add).await;
+        wait_for_slot(&cluster).await;
+    };
     assert_repairs(Client::builder(), &cluster.url(), "ADDSLOTS", repair).await;
-    wait_for_writes(master).await;
+    assert_cluster_fails_over(cluster, 1).await;
+}
+
+#[tokio::test]
+async fn redis_cli_restores_the_writes_to_an_unassigned_slot() {
+    let cluster = Cluster::with_replicas(3, 1, &[]).await;
+    // The tool assigns a slot without keys to a random master.
+    assert!(accepts_writes(&cluster.servers[0]).await);
+    unassign_slot(&cluster).await;
+    let repair = async {
+        let server = std::env::var("LEASEHOLD_REDIS_SERVER").unwrap_or_default();
+        let mut fix = Command::new("sh");
+        // The tool ignores `--cluster-yes` for this question.
+        fix.args(["-c", r#"echo yes | "$0" --cluster fix "127.0.0.1:$1""#]);
+        fix.arg(Path::new(&server).with_file_name("redis-cli"));
+        fix.arg(cluster.servers[0].port().to_string());
+        let output = step("redis-cli", fix.output()).await.unwrap();
+        assert!(output.status.success(), "{output:?}");
+        wait_for_slot(&cluster).await;
+    };
+    let fix = "redis-cli --cluster fix";
+    assert_repairs(Client::builder(), &cluster.url(), fix, repair).await;
+    assert_cluster_fails_over(cluster, 1).await;
+}
+
+/// Turns a replica into an empty node of the cluster.
+async fn detach(cluster: &Cluster, replica: usize) {
+    let node = &cluster.servers[replica];
+    node.query::<()>(&["CLUSTER", "RESET", "SOFT"]).await;
+    for other in cluster.servers.iter().filter(|it| it.port() != node.port()) {
+        let meet = ["CLUSTER", "MEET", "127.0.0.1", &other.port().to_string()];
+        node.query::<()>(&meet).await;
+        wait_for_gossip(&cluster.servers, &id_of(other).await, |_| true).await;
+    }
+    let is_master = |line: &str| line.contains("master");
+    wait_for_gossip(&cluster.servers, &id_of(node).await, is_master).await;
+}
+
+async fn replicate(cluster: &Cluster, replica: usize, master: usize) {
+    let (node, id) = (
+        &cluster.servers[replica],
+        id_of(&cluster.servers[master]).await,
+    );
+    node.query::<()>(&["CLUSTER", "REPLICATE", &id]).await;
+    let follows = |line: &str| line.contains(&id);
+    wait_for_gossip(&cluster.servers, &id_of(node).await, follows).await;
+}
+
+#[tokio::test]
+async fn replicate_gives_a_master_a_replica_that_can_replace_it() {
+    let cluster = Cluster::start().await;
+    detach(&cluster, 3).await;
+    let (fix, repair) = (
+        "add a replica by running CLUSTER REPLICATE",
+        replicate(&cluster, 3, 0),
+    );
+    assert_repairs(Client::builder(), &cluster.url(), fix, repair).await;
+    assert_cluster_fails_over(cluster, 1).await;
 }
 
 #[tokio::test]
 async fn replicate_gives_a_master_the_spare_replica_that_it_needs() {
-    let mut cluster = Cluster::trio(&NO_SYNC_DELAY).await;
-    let (master, spare) = (&cluster.servers[0], &cluster.servers[2]);
+    let mut cluster = Cluster::trio(&[]).await;
     let set = ["CONFIG", "SET", "min-replicas-to-write", "1"];
-    master.query::<()>(&set).await;
-    // That leaves an empty node, which the others still know.
-    spare.query::<()>(&["CLUSTER", "RESET", "SOFT"]).await;
-    let repair = async {
-        let (id, port) = (id_of(master).await, master.port().to_string());
-        let meet = ["CLUSTER", "MEET", "127.0.0.1", &port];
-        spare.query::<()>(&meet).await;
-        eventually("the node knows the master", async || {
-            let nodes: String = spare.query(&["CLUSTER", "NODES"]).await;
-            nodes.contains(&id)
-        })
-        .await;
-        spare.query::<()>(&["CLUSTER", "REPLICATE", &id]).await;
-        master.wait_for_replicas(2).await;
-    };
-    let url = format!("redis-cluster://127.0.0.1:{}", master.port());
+    cluster.servers[0].query::<()>(&set).await;
+    detach(&cluster, 2).await;
+    let (url, repair) = (cluster.url(), replicate(&cluster, 2, 0));
     assert_repairs(Client::builder(), &url, "CLUSTER REPLICATE", repair).await;
+    cluster.servers[0].wait_for_replicas(2).await;
     cluster.servers[1].kill();
-    wait_for_writes(&cluster.servers[0]).await;
+    wait_for_writes(&cluster.servers[..1]).await;
 }
 
 #[tokio::test]
-async fn forget_removes_a_node_that_will_not_return() {
+async fn replicate_ends_a_chain_of_replicas() {
     let mut cluster = Cluster::trio(&[]).await;
-    let id = id_of(&cluster.servers[2]).await;
-    cluster.servers[2].kill();
+    detach(&cluster, 1).await;
+    replicate(&cluster, 2, 1).await;
+    replicate(&cluster, 1, 0).await;
+    let fix = "follow the master with CLUSTER REPLICATE";
+    let is_advised = async || has_fix(&protected(), &cluster.url(), fix).await;
+    eventually("the fix is advised", async || {
+        // Newer servers end the chain themselves.
+        is_advised().await || cluster.replicas_of(0).await.len() == 2
+    })
+    .await;
+    replicate(&cluster, 2, 0).await;
+    cluster.servers[0].wait_for_replicas(2).await;
+    assert!(!is_advised().await);
+    cluster.servers[1].kill();
+    assert!(accepts_writes(&cluster.servers[0]).await);
+    cluster.servers[0].wait_for_replicas(1).await;
+}
+
+async fn replica_of(replica: &Server, master: &Server) {
+    let command = ["REPLICAOF", "127.0.0.1", &master.port().to_string()];
+    replica.query::<()>(&command).await;
+}
+
+#[tokio::test]
+async fn replicaof_ends_a_chain_of_replicas() {
+    let group = Group::trio().await;
+    replica_of(&group.servers[2], &group.servers[1]).await;
+    let repair = replica_of(&group.servers[2], &group.servers[0]);
+    let fix = "follow the master with REPLICAOF";
+    assert_repairs(protected(), &group.url(), fix, repair).await;
+    assert_group_fails_over(group).await;
+}
+
+#[tokio::test]
+async fn replicaof_gives_a_master_a_second_replica() {
+    let mut group = Group::pair().await;
+    let added = Server::start_with(&NO_SYNC_DELAY).await;
+    let repair = replica_of(&added, &group.servers[0]);
+    let fix = "add a second replica by running REPLICAOF";
+    assert_repairs(Client::builder(), &group.url(), fix, repair).await;
+    // The group promotes its second server.
+    group.servers.insert(1, added);
+    assert_group_fails_over(group).await;
+}
+
+#[tokio::test]
+async fn a_cluster_without_replica_migration_still_fails_over() {
+    let cluster = Cluster::with_replicas(3, 1, &[]).await;
+    let fix = "CONFIG SET cluster-allow-replica-migration no";
     let repair = async {
-        for node in &cluster.servers[..2] {
-            node.query::<()>(&["CLUSTER", "FORGET", &id]).await;
+        for node in &cluster.servers {
+            node.query::<()>(&Vec::from_iter(fix.split(' '))).await;
         }
     };
-    let builder = Client::builder().replicas(1).ttl(TTL).failover_grace(TTL);
-    assert_repairs(builder, &cluster.url(), "CLUSTER FORGET", repair).await;
-    assert!(accepts_writes(&cluster.servers[0]).await);
+    assert_repairs(protected(), &cluster.url(), fix, repair).await;
+    assert_cluster_fails_over(cluster, 1).await;
+}
+
+async fn forget(cluster: &Cluster, id: &str) {
+    for node in &cluster.servers {
+        node.query::<()>(&["CLUSTER", "FORGET", id]).await;
+    }
+}
+
+#[tokio::test]
+async fn forget_removes_a_replica_that_will_not_return() {
+    let mut cluster = Cluster::with_replicas(3, 4, &[]).await;
+    let mut removed = cluster.servers.pop().unwrap();
+    let id = id_of(&removed).await;
+    removed.kill();
+    let repair = forget(&cluster, &id);
+    assert_repairs(protected(), &cluster.url(), "CLUSTER FORGET", repair).await;
+    assert_cluster_fails_over(cluster, 1).await;
+}
+
+#[tokio::test]
+async fn forget_removes_a_master_once_it_has_been_replaced() {
+    let mut cluster = Cluster::with_replicas(3, 4, &[]).await;
+    let (url, id) = (cluster.url(), id_of(&cluster.servers[0]).await);
+    write_and_kill(&mut cluster.servers[0], 2).await;
+    let _removed = cluster.servers.remove(0);
+    let repair = async {
+        for node in &cluster.servers {
+            let set = ["CONFIG", "SET", "cluster-node-timeout", "2000"];
+            node.query::<()>(&set).await;
+        }
+        for node in &cluster.servers {
+            let has_left = |line: &str| !line.contains(&id);
+            wait_for_gossip(&cluster.servers, &id_of(node).await, has_left).await;
+        }
+        let has_no_slots = |line: &str| line.ends_with("connected");
+        wait_for_gossip(&cluster.servers, &id, has_no_slots).await;
+        forget(&cluster, &id).await;
+    };
+    let fix = "wait until it has no slots or replicas, and then run CLUSTER FORGET";
+    assert_repairs(protected(), &url, fix, repair).await;
+    let promoted = cluster.master_of(KEY, None).await;
+    cluster.servers.swap(0, promoted);
+    assert_cluster_fails_over(cluster, 1).await;
+}
+
+#[tokio::test]
+async fn forget_removes_the_fourth_node_of_a_shard() {
+    let mut cluster = Cluster::with_replicas(3, 7, &[]).await;
+    let mut removed = cluster.servers.pop().unwrap();
+    let repair = async {
+        let id = id_of(&removed).await;
+        removed.kill();
+        forget(&cluster, &id).await;
+    };
+    let fix = "shut down replicas for good until 2 remain; in a cluster, then run CLUSTER FORGET";
+    assert_repairs(protected(), &cluster.url(), fix, repair).await;
+    assert!(!has_fix(&protected(), &cluster.url(), "CLUSTER FORGET").await);
+    assert_cluster_fails_over(cluster, 2).await;
 }
 
 #[tokio::test]
 async fn reset_makes_the_sentinels_forget_one_that_was_removed() {
     let mut group = Group::start().await;
-    group.sentinels.pop();
+    let mut removed = group.sentinels.pop().unwrap();
+    removed.kill();
     let repair = async {
         for sentinel in &group.sentinels {
             sentinel.query::<()>(&["SENTINEL", "RESET", "locks"]).await;
+            // The fix allows 30 s for this.
+            group.wait_for_discovery_by(sentinel).await;
         }
     };
-    assert_repairs(Client::builder(), &group.url(), "SENTINEL RESET", repair).await;
-    assert!(accepts_writes(&group.servers[0]).await);
+    let fix = "RESET locks on each of the others, 30s apart, and only while the master is up";
+    assert_repairs(Client::builder(), &group.url(), fix, repair).await;
+    assert_group_fails_over(group).await;
 }
 
 #[tokio::test]
 async fn remove_and_monitor_correct_a_sentinel_that_reports_another_master() {
-    let (group, other) = (Group::start().await, Server::start().await);
+    // With this quorum, only the corrected sentinel can start a failover.
+    let group = Group::start_with(&[], &[("quorum", "4")]).await;
+    let (sentinel, other) = (&group.sentinels[2], Server::start().await);
     let monitor = async |master: &Server| {
-        let (sentinel, port) = (&group.sentinels[2], master.port().to_string());
+        let port = master.port().to_string();
         sentinel.query::<()>(&["SENTINEL", "REMOVE", "locks"]).await;
         let monitor = ["SENTINEL", "MONITOR", "locks", "127.0.0.1", &port, "2"];
         sentinel.query::<()>(&monitor).await;
@@ -116,12 +322,15 @@ async fn remove_and_monitor_correct_a_sentinel_that_reports_another_master() {
     monitor(&other).await;
     let repair = monitor(&group.servers[0]);
     assert_repairs(Client::builder(), &group.url(), "SENTINEL REMOVE", repair).await;
-    assert!(accepts_writes(&group.servers[0]).await);
+    // The fix says that the sentinel loses its settings.
+    let restore = ["SENTINEL", "SET", "locks", "failover-timeout", "3000"];
+    sentinel.query::<()>(&restore).await;
+    assert_group_fails_over(group).await;
 }
 
 #[tokio::test]
 async fn a_lower_quorum_lets_a_majority_of_the_sentinels_fail_over() {
-    let mut group = Group::start_with(&[], &[("quorum", "4")]).await;
+    let group = Group::start_with(&[], &[("quorum", "4")]).await;
     let repair = async {
         for sentinel in &group.sentinels {
             let set = ["SENTINEL", "SET", "locks", "quorum", "2"];
@@ -129,8 +338,5 @@ async fn a_lower_quorum_lets_a_majority_of_the_sentinels_fail_over() {
         }
     };
     assert_repairs(Client::builder(), &group.url(), "lower the quorum", repair).await;
-    assert!(accepts_writes(&group.servers[0]).await);
-    group.servers[0].kill();
-    group.replace_master(0).await;
-    wait_for_writes(&group.servers[group.master().await]).await;
+    assert_group_fails_over(group).await;
 }
