@@ -37,11 +37,11 @@ impl Source<'_> {
     pub(crate) fn call(self, mode: ScriptMode, keys: &[&str], commands: &mut Commands) {
         let mut digits = itoa::Buffer::new();
         let count = digits.format(keys.len());
-        let start = match mode {
-            ScriptMode::Hash => ["EVALSHA", self.hash, count],
-            ScriptMode::Text => ["EVAL", self.text, count],
+        match mode {
+            ScriptMode::Hash => commands.cmd(&["EVALSHA", self.hash, count]),
+            ScriptMode::Text => commands.cmd(&["EVAL", self.text, count]),
         };
-        commands.cmd(&start).args(keys);
+        commands.args(keys);
     }
 }
 

@@ -235,6 +235,7 @@ impl Codec {
         Ok(())
     }
 
+    #[inline(always)]
     fn answer(&mut self, reply: Reply) {
         match self.tickets.pop_front() {
             Some((ticket, false)) => self.complete.push((ticket, reply)),

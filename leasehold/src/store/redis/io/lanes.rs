@@ -131,6 +131,7 @@ impl<T> Lane<T> {
         self.entries.front().map_or(u64::MAX, |(number, _)| *number)
     }
 
+    #[inline(always)]
     fn pop_oldest(&mut self) -> Option<T> {
         let (_, request) = self.entries.pop_front()?;
         self.on_removed();

@@ -117,7 +117,7 @@ impl Connection {
         round: &mut Round,
         context: &Context<'_>,
     ) -> Poll<Option<Reply>> {
-        match self.handle.poll_reply(pending, context) {
+        match pending.poll(context) {
             Poll::Ready(reply) => Poll::Ready(reply.ok()),
             Poll::Pending if self.alarm.wakes_by(deadline, round) => Poll::Pending,
             Poll::Pending => Poll::Ready(None),
