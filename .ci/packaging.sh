@@ -46,7 +46,7 @@ part_tokio() (
     CARGO_RESOLVER_INCOMPATIBLE_RUST_VERSIONS=allow cargo update tokio
     echo "check: testing with $(cargo pkgid tokio)"
     cargo_test --target-dir="$dir/target" --lib -- sync::tests:: platform::socket:: io::handle::
-    cargo_test --target-dir="$dir/target" --test failure -- exit::
+    cargo_test --target-dir="$dir/target" --test api --test failure -- exit:: has_spent_its_budget
 )
 
 # Checks that the CLI installed under ROOT holds its lock while a job runs.

@@ -7,6 +7,7 @@ use std::time::Duration;
 use leasehold::testing::{self, stats};
 use leasehold::{Backoff, Client, Error, LeaseState, Member, Memory, MultiLock, RedLock, Wait};
 use leasehold_test::{Port, TaskSet, spawn};
+use tokio::task::coop::{consume_budget, has_budget_remaining};
 use tokio::time::{Instant, advance, sleep};
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -15,6 +16,15 @@ fn two_clients() -> (Client, Client) {
     let memory = Memory::new();
     let client = || Client::builder().memory(&memory);
     (client(), client())
+}
+
+#[tokio::test]
+async fn a_call_yields_once_its_task_has_spent_its_budget() {
+    let mutex = Client::memory().mutex("m");
+    let mut context = Context::from_waker(Waker::noop());
+    while pin!(consume_budget()).poll(&mut context).is_ready() {}
+    let _guard = mutex.lock().await.unwrap();
+    assert!(has_budget_remaining());
 }
 
 /// Redisson: `RedissonLockExpirationRenewalTest` (`testLockReentrantRenew`).
