@@ -18,7 +18,7 @@ use std::sync::Arc;
 
 use futures_util::future::try_join_all;
 
-use super::attempt::{accept, prepare, register};
+use super::attempt::{Grant, prepare, register};
 use super::exchange::{Reply, SendOptions};
 use crate::engine::hold::pending::{PendingHold, Stored};
 use crate::engine::hold::send_queue::{Interrupted, SendPermit};
@@ -38,7 +38,7 @@ use crate::engine::stall::{Pace, Patience};
 use crate::engine::state::Engine;
 use crate::error::{Error, Result};
 use crate::model::grace::Claim;
-use crate::model::{HoldId, Name, Owner, Timestamp};
+use crate::model::{HoldId, Name, Owner, Timestamp, Token};
 use crate::op::reply::Acquired;
 use crate::store::{RequestOptions, Response};
 
@@ -426,7 +426,7 @@ impl<'a> OwnerCall<'a> {
                 }
                 return Ok(Reply::Refused(busy));
             }
-            Acquired::Held(token) => match accept(engine, &mut acquiring.pending, sent_at, token) {
+            Acquired::Held(token) => match self.accept(&mut acquiring.pending, sent_at, token) {
                 Ok(Some(mut grant)) => {
                     ids.grant(grant.hold.hold());
                     grant.hold = grant.hold.into_entry(&self.slot);
@@ -440,6 +440,21 @@ impl<'a> OwnerCall<'a> {
         };
         self.give_up(ids, self.request.kind);
         refusal
+    }
+
+    /// Turns a grant into a hold, unless its lease has expired. The slot keeps its copy of the ID.
+    fn accept(
+        &self,
+        pending: &mut PendingHold,
+        sent_at: Timestamp,
+        token: Option<Token>,
+    ) -> Result<Option<Grant>> {
+        let now = self.engine.shared.clock.now();
+        let Some(lease) = pending.accept(sent_at, now) else {
+            return Ok(None);
+        };
+        let (spec, extra) = (pending.spec.clone(), pending.extra.clone());
+        Grant::new(self.engine, spec, extra, &lease, token, now).map(Some)
     }
 
     /// Rolls back whatever `reply` has granted.

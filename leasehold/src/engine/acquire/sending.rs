@@ -128,7 +128,7 @@ impl Acquisition<'_> {
         let first = self.position.blocked_on;
         let attempt =
             current.get_or_insert_with(|| Attempt::new(engine, request, first, options.enqueue));
-        let mut for_hold = options.for_hold(&attempt.pending);
+        let mut for_hold = options.for_hold(attempt.pending());
         // A downgrade checks afterwards that its write hold has lasted.
         for_hold.claim = request.downgrades.as_ref().map(|_| Claim::Renewal);
         let outcome = close

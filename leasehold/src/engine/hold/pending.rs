@@ -8,7 +8,8 @@ use crate::engine::context::shared::Shared;
 use crate::engine::send::dispatch::{self, AcquireArgs};
 use crate::engine::spec::hold::HoldSpec;
 use crate::engine::wait::heartbeat::{Heartbeats, QueueEntry, QueueHealth};
-use crate::model::{HoldId, WaiterTtl};
+use crate::model::lease::Tracker;
+use crate::model::{HoldId, Timestamp, WaiterTtl};
 use crate::op::fair::NOT_FIRST_WAIT;
 use crate::op::reply::Acquired;
 use crate::store::{RequestOptions, Response, Store};
@@ -132,6 +133,25 @@ impl PendingHold {
             _ => {}
         }
         reply
+    }
+
+    /// Returns the lease that a request from `sent_at` was granted, unless that has expired by `now`.
+    /// The caller must then create the holds, because nothing rolls them back any more.
+    pub(in crate::engine) fn accept(
+        &mut self,
+        sent_at: Timestamp,
+        now: Timestamp,
+    ) -> Option<Tracker> {
+        debug_assert!(matches!(self.stored, Stored::Hold), "there is no grant");
+        let mut lease = Tracker::granted(self.spec.term, sent_at);
+        if lease.end(now).is_some() {
+            return None;
+        }
+        self.share_in_flight();
+        self.stored = Stored::Accepted;
+        // The grant has removed the intent.
+        self.spec.records_intent = false;
+        Some(lease)
     }
 
     /// Marks a pending multi-lock request as in flight for each of its locks.
