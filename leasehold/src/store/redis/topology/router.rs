@@ -191,6 +191,14 @@ impl Topology {
         }
     }
 
+    /// Returns `true` if any master has an open connection.
+    pub(crate) fn is_connected(&self) -> bool {
+        match self {
+            Self::Single { node, .. } => node.try_session().is_some(),
+            Self::Cluster(cluster) => !cluster.open_sessions().is_empty(),
+        }
+    }
+
     /// Makes a cluster client refresh its slot map, because a master may have failed.
     pub(crate) fn mark_stale(&self) {
         if let Self::Cluster(cluster) = self {
