@@ -93,6 +93,11 @@ impl Kind {
         }
     }
 
+    /// Returns `true` if the [`channel`](Self::channel) depends on the hold ID.
+    pub(in crate::engine) fn has_channel_per_hold(self) -> bool {
+        self == Self::Fair
+    }
+
     /// Returns the channel on which the waiter with the ID `hold` is notified of a release.
     pub(in crate::engine) fn channel(self, name: &Name, hold: Option<&HoldId>) -> String {
         match (self, hold) {
