@@ -46,7 +46,12 @@ impl Echo {
     pub(crate) async fn task(self, last: usize) {
         loop {
             let mut batch = vec![];
-            if self.queue.gather(MAX_BATCH, MAX_IN_FLIGHT).await > 0 {
+            if self
+                .queue
+                .gather(MAX_BATCH..=MAX_BATCH, MAX_IN_FLIGHT)
+                .await
+                > 0
+            {
                 self.queue.take(MAX_IN_FLIGHT, &mut batch);
             }
             self.written
