@@ -13,6 +13,8 @@ use crate::server::Server;
 
 const FORMATS: [(&str, Wire); 2] = [("hash", Wire::Redisson), ("plain", Wire::Plain)];
 pub(super) const TASKS: usize = 64;
+/// These fit into one batch, so the client and the server do not work in parallel.
+const FEW_TASKS: usize = 16;
 const REDLOCK_SERVERS: usize = 5;
 
 pub(super) const SHARED_CORES: &str =
@@ -107,10 +109,12 @@ pub(crate) async fn measure(run: &Run, report: &mut Report) -> Result<(), BoxErr
     let shared = compare_mutexes(run, &run.server, TASKS).await?;
     let separate =
         cores::separate(async |server| compare_mutexes(run, server, TASKS).await).await?;
+    let few = cores::separate(async |server| compare_few_tasks(run, server).await).await?;
     let one = cores::separate(async |server| compare_mutexes(run, server, 1).await).await?;
     let redlock = compare_redlock(run).await?;
 
     separate.add_table(report, "Throughput on separate cores", SEPARATE_CORES);
+    few.add_table(report, "Throughput of few tasks", SEPARATE_CORES);
     redlock.add_table(report, "RedLock throughput", SHARED_CORES);
     // The page has these two comparisons from `beside`.
     report.terminal_only(|report| {
@@ -123,6 +127,20 @@ pub(crate) async fn measure(run: &Run, report: &mut Report) -> Result<(), BoxErr
 async fn compare_mutexes(run: &Run, server: &Server, tasks: usize) -> Result<Comparison, BoxError> {
     let client = Client::connect(server.url()).await?;
     let mut variants = mutexes(run, server, &client, tasks).await?;
+    let comparison = Comparison::measure(run, std::slice::from_ref(server), &mut variants).await;
+    client.close().await;
+    comparison
+}
+
+async fn compare_few_tasks(run: &Run, server: &Server) -> Result<Comparison, BoxError> {
+    let client = Client::connect(server.url()).await?;
+    let manager = LockManager::new(vec![server.url()]);
+    let mutex = |name: String| Contender::mutex(&client, &name);
+    let rslock = |name| Contender::Rslock(manager.clone(), name);
+    let mut variants = [
+        Variant::new(run, "`Mutex`", FEW_TASKS, mutex),
+        Variant::new(run, "rslock", FEW_TASKS, rslock),
+    ];
     let comparison = Comparison::measure(run, std::slice::from_ref(server), &mut variants).await;
     client.close().await;
     comparison
