@@ -269,10 +269,25 @@ async fn forget_removes_a_master_once_it_has_been_replaced() {
         wait_for_gossip(&cluster.servers, &id, has_no_slots).await;
         forget(&cluster, &id).await;
     };
-    let fix = "wait until it has no slots or replicas, and then run CLUSTER FORGET";
+    let fix = "wait until the node has no slots or replicas, and then run CLUSTER FORGET";
     assert_repairs(protected(), &url, fix, repair).await;
     let promoted = cluster.master_of(KEY, None).await;
     cluster.servers.swap(0, promoted);
+    assert_cluster_fails_over(cluster, 1).await;
+}
+
+#[tokio::test]
+async fn a_restart_restores_a_master_that_no_node_can_replace() {
+    let mut cluster = Cluster::with_replicas(3, 1, &[]).await;
+    let url = cluster.url();
+    cluster.servers[3].kill();
+    cluster.servers[0].kill();
+    let repair = async {
+        cluster.servers[0].restart().await;
+        wait_for_writes(&cluster.servers[..1]).await;
+        cluster.servers[3].restart().await;
+    };
+    assert_repairs(protected(), &url, "is left, restart it", repair).await;
     assert_cluster_fails_over(cluster, 1).await;
 }
 

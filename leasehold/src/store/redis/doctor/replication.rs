@@ -180,7 +180,7 @@ fn check_master(
 
 fn add_replica_fix(master: &ServerInfo, which: &str) -> String {
     let command = match master.field("cluster_enabled") {
-        Some("1") => "CLUSTER REPLICATE on an empty node of the cluster",
+        Some("1") => "CLUSTER REPLICATE with the master's node ID on an empty node of the cluster",
         _ => "REPLICAOF on an empty server, and saving that in its configuration",
     };
     priced(

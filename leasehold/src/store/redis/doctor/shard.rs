@@ -34,11 +34,13 @@ pub(super) fn missing_node() -> Finding {
     let why = "if it has been replaced and returns, the shard can have too many nodes to keep locks \
                exclusive";
     Finding::new(Severity::Note, Topic::Failover, seen, why).with_costly_fix(
-        "if this node has or will get a replacement, make sure that it cannot return; in a cluster, \
-         wait until it has no slots or replicas, and then run CLUSTER FORGET for it on every other \
-         node within a minute",
-        "the shard has one node less until the replacement is in sync, and a master that is \
-         forgotten too early gets no failover",
+        "if this node is a master and none of its replicas is left, restart it; otherwise, if it \
+         has or will get a replacement, make sure that it cannot return, and promote a replica if \
+         the shard stays without a master; in a cluster, wait until the node has no slots or \
+         replicas, and then run CLUSTER FORGET with its ID on every other node within a minute",
+        "the shard has one node less until the replacement is in sync; a master that is forgotten \
+         too early gets no failover, and one that restarts without its data empties any replica \
+         that returns",
     )
 }
 
@@ -64,17 +66,17 @@ fn check_size(master: &ServerInfo, replicas: usize, required: usize, has_chain: 
         return finding(Severity::Warning, why).with_costly_fix(
             &format!(
                 "shut down replicas for good until {} remain; in a cluster, then run CLUSTER FORGET \
-                 for each of them on every other node within a minute",
+                 with the ID of each on every other node within a minute",
                 required * 2
             ),
             "the shard tolerates fewer failures, and has fewer replicas to serve reads",
         );
     }
     if has_chain {
-        let why = "a replica that follows another replica acknowledges nothing, so the failure of \
-                   one node can stop all locks";
+        let why = "a replica follows another replica and acknowledges nothing, so the failure of \
+                   one node can stop all locks; ROLE shows which node a replica follows";
         let command = match master.field("cluster_enabled") {
-            Some("1") => "CLUSTER REPLICATE",
+            Some("1") => "CLUSTER REPLICATE and the master's node ID",
             _ => "REPLICAOF, and save that in its configuration",
         };
         return finding(Severity::Warning, why).with_costly_fix(
