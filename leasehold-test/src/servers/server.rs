@@ -137,6 +137,12 @@ impl Server {
         self.signal(Signal::SIGCONT);
     }
 
+    /// Returns the `redis-cli` that came with the server's program.
+    #[must_use]
+    pub fn cli() -> PathBuf {
+        Path::new(&program()).with_file_name("redis-cli")
+    }
+
     /// Kills the process with SIGKILL.
     pub fn kill(&mut self) {
         let _ = self.child.kill();
@@ -463,8 +469,12 @@ fn directory() -> TempDir {
     dir.expect("failed to create a temp directory")
 }
 
+fn program() -> String {
+    std::env::var("LEASEHOLD_REDIS_SERVER").unwrap_or_else(|_| "redis-server".into())
+}
+
 fn spawn(port: u16, args: &[String], dir: &Path) -> Child {
-    let binary = std::env::var("LEASEHOLD_REDIS_SERVER").unwrap_or_else(|_| "redis-server".into());
+    let binary = program();
     let port = port.to_string();
     let mut command = Command::new(&binary);
     if args.iter().any(|arg| arg == SENTINEL) {

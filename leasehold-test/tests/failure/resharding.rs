@@ -1,12 +1,11 @@
 //! Contention for locks of every kind while `redis-cli --cluster reshard` moves their slot.
 
-use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering::SeqCst};
 use std::time::Duration;
 
 use leasehold::{Client, Wire};
-use leasehold_test::{Cluster, Random, TaskSet, eventually, long_timeouts, within};
+use leasehold_test::{Cluster, Random, Server, TaskSet, eventually, long_timeouts, within};
 use tokio::process::Command;
 
 /// A hash tag of slot 0. `redis-cli` moves the lowest slot of the source first.
@@ -95,13 +94,12 @@ impl Resource {
 
 /// Moves slot 0 to the other master, with the `redis-cli` that came with the server.
 async fn reshard(cluster: &Cluster, from: usize) {
-    let server = std::env::var("LEASEHOLD_REDIS_SERVER").unwrap_or_default();
     let id = async |node: usize| {
         cluster.servers[node]
             .query::<String>(&["CLUSTER", "MYID"])
             .await
     };
-    let output = Command::new(Path::new(&server).with_file_name("redis-cli"))
+    let output = Command::new(Server::cli())
         .args([
             "--cluster",
             "reshard",

@@ -50,11 +50,16 @@ async fn follow(all: &[Examined], servers: &[Server]) {
     }
 }
 
+fn application_write() -> redis::Cmd {
+    redis::Cmd::set(KEY, "data")
+}
+
 pub(super) async fn accepts_writes(server: &Server) -> bool {
     let mut connection = server.connection().await;
-    let mut write = redis::cmd("SET");
-    let write = write.arg(KEY).arg("data");
-    write.exec_async(&mut connection).await.is_ok()
+    application_write()
+        .exec_async(&mut connection)
+        .await
+        .is_ok()
 }
 
 /// Waits until one of `servers` accepts the application's writes.
@@ -63,9 +68,7 @@ pub(super) async fn wait_for_writes(servers: &[Server]) {
     let write = async |server: &Server| {
         let client = redis::Client::open(server.url())?;
         let mut connection = client.get_multiplexed_async_connection().await?;
-        redis::Cmd::set(KEY, "data")
-            .exec_async(&mut connection)
-            .await
+        application_write().exec_async(&mut connection).await
     };
     eventually_within(FAILOVER_TIMEOUT, "a server accepts writes", async || {
         let results = join_all(servers.iter().map(write)).await;
@@ -239,10 +242,12 @@ async fn a_cluster_gets_a_timeout_that_suits_the_default_ttl() {
     let timeout = ["CONFIG", "SET", "cluster-node-timeout", "15000"];
     let expected = "52s for the CLI, or 44s";
     assert_ttl_advice(&cluster.url(), &cluster.servers, &timeout, expected).await;
-    let set = ["CONFIG", "SET", "min-replicas-to-write", "1"];
-    cluster.servers[1].query::<()>(&set).await;
+    let replica = &cluster.servers[3];
+    let require = |count| ["CONFIG", "SET", "min-replicas-to-write", count];
+    replica.query::<()>(&require("1")).await;
     let summary = examine(&cluster.url()).await.remove(0);
     assert!(format!("{summary:?}").contains("full sync"), "{summary:#?}");
+    replica.query::<()>(&require("0")).await;
     write_and_kill(&mut cluster.servers[0], 1).await;
     wait_for_writes(&cluster.servers[1..]).await;
 }

@@ -1,7 +1,5 @@
 //! Follows the fixes that change the members of a cluster or of a group of sentinels.
 
-use std::path::Path;
-
 use leasehold::{Client, ClientBuilder, Finding};
 use leasehold_test::group::FAILOVER_TIMEOUT;
 use leasehold_test::time::eventually_within;
@@ -109,11 +107,10 @@ async fn redis_cli_restores_the_writes_to_an_unassigned_slot() {
     assert!(accepts_writes(&cluster.servers[0]).await);
     unassign_slot(&cluster).await;
     let repair = async {
-        let server = std::env::var("LEASEHOLD_REDIS_SERVER").unwrap_or_default();
         let mut fix = Command::new("sh");
         // The tool ignores `--cluster-yes` for this question.
         fix.args(["-c", r#"echo yes | "$0" --cluster fix "127.0.0.1:$1""#]);
-        fix.arg(Path::new(&server).with_file_name("redis-cli"));
+        fix.arg(Server::cli());
         fix.arg(cluster.servers[0].port().to_string());
         let output = step("redis-cli", fix.output()).await.unwrap();
         assert!(output.status.success(), "{output:?}");
