@@ -13,6 +13,7 @@ use super::plan::{Lock, Plan};
 use super::progress::{MAX_TAKEOVERS, Progress};
 use super::stalls::WAITER_TTL;
 use super::{grace, limits, locks, losses};
+use crate::world::pipe::LATENCY;
 
 /// Of two calls that start within this time, either may reach the server first.
 const CONCURRENT: Duration = Duration::from_millis(20);
@@ -171,9 +172,10 @@ impl Oracles<'_> {
                     || (injected.fault == Fault::Failover && !self.plan.has_grace()))
                     && (injected.start..=injected.end).contains(&granted_at)
             };
-            // One master would have granted the second hold only after the first had ended.
+            // One master would have granted the second hold only after the first one's release had
+            // reached it.
             if let Some((since, until)) = valid_spans.insert(token, entry.valid_span())
-                && entry.since <= until
+                && granted_at <= Duration::from_nanos(until) + LATENCY
                 && granted_at <= Duration::from_nanos(since) + CONCURRENT
                 && self.journal.faults.iter().any(has_two_masters)
             {

@@ -8,7 +8,7 @@ pub(crate) mod link;
 pub(crate) mod logins;
 pub(crate) mod marker;
 mod network;
-mod pipe;
+pub(crate) mod pipe;
 mod process;
 pub(crate) mod runner;
 pub(crate) mod server;

@@ -11,7 +11,7 @@ use tokio::sync::oneshot;
 use super::link::{Condition, Effect};
 
 /// The one-way delay without any fault.
-const LATENCY: Duration = Duration::from_micros(100);
+pub(crate) const LATENCY: Duration = Duration::from_micros(100);
 /// The most that a connection with a limited rate sends at once.
 const SEGMENT: usize = 1460;
 
