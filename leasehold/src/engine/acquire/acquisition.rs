@@ -82,7 +82,7 @@ pub(super) struct Acquisition<'a> {
     /// Exists while the call may have something that would not expire if it stalled.
     pub(super) unreturned: Option<Arc<UnreturnedHolds>>,
     pub(super) position: Position<'a>,
-    pub(super) budget: Budget,
+    pub(super) budget: &'a mut Budget,
     pub(super) own_releases: OwnReleases,
     pub(super) seen: Seen,
     /// `None` until the call has to wait.
@@ -139,7 +139,7 @@ impl<'a> Acquisition<'a> {
         engine: &'a Arc<Engine>,
         request: &'a AcquireRequest,
         caller: &'a Caller,
-        budget: Budget,
+        budget: &'a mut Budget,
     ) -> Self {
         Self {
             engine,

@@ -83,7 +83,7 @@ impl Acquisition<'_> {
             self.position.waiter = None;
         }
         if let Some(waiter) = &self.position.waiter {
-            waiter.share_outage_with(&mut self.budget);
+            waiter.share_outage_with(self.budget);
         }
         self.may_need_rollback = Some(InFlightGuard::new(&shared.reaper));
         shared.shutdown.check()?;

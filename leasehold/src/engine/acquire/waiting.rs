@@ -24,7 +24,7 @@ impl Acquisition<'_> {
         check_self_deadlock(self.engine, self.request, name);
         let label = self.request.settings.metric_label;
         let is_admitted = {
-            let admitted = pin!(waiter.admitted(shared.clock, &self.budget));
+            let admitted = pin!(waiter.admitted(shared.clock, self.budget));
             tokio::select! {
                 biased;
                 () = self.sender.woken_by_sibling() => return Phase::Sending,
@@ -37,14 +37,15 @@ impl Acquisition<'_> {
         match is_admitted {
             Ok(true) => Phase::Ready,
             Ok(false) => self.on_timeout(),
-            Err(error) => match waiter.check_outage(shared, &self.budget).await {
+            // Boxed, because every queued call would otherwise need room for it.
+            Err(error) => match Box::pin(waiter.check_outage(shared, self.budget)).await {
                 // The head has no error to share while it waits for a connection. If connecting has
                 // already failed, `connect_error` returns without waiting.
                 OutageCheck::Confirmed => {
                     self.on_outage(shared.connect_error(name).now_or_never().unwrap_or(error))
                 }
                 OutageCheck::Stale => {
-                    waiter.share_outage_with(&mut self.budget);
+                    waiter.share_outage_with(self.budget);
                     self.budget.mark_stale();
                     Phase::Sending
                 }
