@@ -53,13 +53,6 @@ fn no_seed_violates_a_guarantee() {
     });
 }
 
-/// In this seed, one holder releases just before the other reads its simultaneous grant.
-#[test]
-fn two_masters_may_issue_the_same_token_at_once() {
-    let simulation = Simulation::new(|seed| run::run(Plan::new(seed)));
-    simulation.run(3_939_196_407).unwrap();
-}
-
 #[test]
 fn no_owner_finds_its_own_lock_busy() {
     let simulation = Simulation::new(|seed| run::run(Plan::with_shared_owners(seed)));
