@@ -11,10 +11,11 @@ use tokio::time::sleep;
 
 use crate::figures::median_cell;
 use crate::process;
-use crate::report::Report;
+use crate::report::{Report, Target};
 use crate::run::{BoxError, Run};
 
 const WAITERS: usize = 10_000;
+const MAX_BYTES_PER_WAITER: f64 = 4_000.0;
 /// The maximum number of rounds, because the tasks of earlier rounds stay alive.
 const ROUNDS: u32 = 5;
 /// Long enough for the first waiter to finish its requests and go idle.
@@ -52,6 +53,8 @@ pub(crate) async fn measure(run: &Run, report: &mut Report) -> Result<(), BoxErr
     for ((store, _), costs) in clients.iter().zip(&all) {
         let cells = [&costs.bytes, &costs.woken].map(|rounds| median_cell(rounds.iter().copied()));
         report.row(&format!("`Mutex`, {store}"), &cells);
+        let metric = format!("`Mutex`, {store}: bytes per waiter");
+        report.target(&metric, Target::AtMost(MAX_BYTES_PER_WAITER), &costs.bytes);
     }
     // Close the clients last: reusing freed memory would hide the growth in RSS.
     for (_, client) in clients {

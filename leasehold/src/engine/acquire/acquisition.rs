@@ -82,6 +82,7 @@ pub(super) struct Acquisition<'a> {
     /// Exists while the call may have something that would not expire if it stalled.
     pub(super) unreturned: Option<Arc<UnreturnedHolds>>,
     pub(super) position: Position<'a>,
+    /// Borrowed, because each enclosing future would otherwise keep a copy.
     pub(super) budget: &'a mut Budget,
     pub(super) own_releases: OwnReleases,
     pub(super) seen: Seen,
