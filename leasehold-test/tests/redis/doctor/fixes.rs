@@ -77,7 +77,7 @@ pub(super) async fn wait_for_writes(servers: &[Server]) {
     .await;
 }
 
-/// Kills `master` once it has accepted a write, and its `replicas` have received that.
+/// Kills `master` once it has accepted a write, and its `replicas` are online.
 pub(super) async fn write_and_kill(master: &mut Server, replicas: usize) {
     wait_for_writes(std::slice::from_ref(master)).await;
     master.wait_for_replicas(replicas).await;

@@ -67,6 +67,11 @@ async fn assert_group_fails_over(mut group: Group) {
     let replicas = group.servers.len() - 1;
     write_and_kill(&mut group.servers[0], replicas).await;
     group.replace_master(0).await;
+    if group.sentinels.is_empty() {
+        for other in &group.servers[2..] {
+            replica_of(other, &group.servers[1]).await;
+        }
+    }
     wait_for_writes(&group.servers[1..]).await;
 }
 
@@ -175,7 +180,7 @@ async fn replicate_ends_a_chain_of_replicas() {
     detach(&cluster, 1).await;
     replicate(&cluster, 2, 1).await;
     replicate(&cluster, 1, 0).await;
-    let fix = "follow the master with CLUSTER REPLICATE";
+    let fix = "follow the master by running CLUSTER REPLICATE";
     let is_advised = async || has_fix(&protected(), &cluster.url(), fix).await;
     eventually("the fix is advised", async || {
         // Newer servers end the chain themselves.
@@ -200,7 +205,7 @@ async fn replicaof_ends_a_chain_of_replicas() {
     let group = Group::trio().await;
     replica_of(&group.servers[2], &group.servers[1]).await;
     let repair = replica_of(&group.servers[2], &group.servers[0]);
-    let fix = "follow the master with REPLICAOF";
+    let fix = "follow the master by running REPLICAOF";
     assert_repairs(protected(), &group.url(), fix, repair).await;
     assert_group_fails_over(group).await;
 }
@@ -236,6 +241,13 @@ async fn forget(cluster: &Cluster, id: &str) {
     }
 }
 
+async fn set_node_timeout(cluster: &Cluster, millis: &str) {
+    for node in &cluster.servers {
+        let set = ["CONFIG", "SET", "cluster-node-timeout", millis];
+        node.query::<()>(&set).await;
+    }
+}
+
 #[tokio::test]
 async fn forget_removes_a_replica_that_will_not_return() {
     let mut cluster = Cluster::with_replicas(3, 4, &[]).await;
@@ -253,11 +265,10 @@ async fn forget_removes_a_master_once_it_has_been_replaced() {
     let (url, id) = (cluster.url(), id_of(&cluster.servers[0]).await);
     write_and_kill(&mut cluster.servers[0], 2).await;
     let _removed = cluster.servers.remove(0);
+    let get = ["CONFIG", "GET", "cluster-node-timeout"];
+    let timeout: Vec<String> = cluster.servers[0].query(&get).await;
     let repair = async {
-        for node in &cluster.servers {
-            let set = ["CONFIG", "SET", "cluster-node-timeout", "2000"];
-            node.query::<()>(&set).await;
-        }
+        set_node_timeout(&cluster, "2000").await;
         for node in &cluster.servers {
             let has_left = |line: &str| !line.contains(&id);
             wait_for_gossip(&cluster.servers, &id_of(node).await, has_left).await;
@@ -265,8 +276,9 @@ async fn forget_removes_a_master_once_it_has_been_replaced() {
         let has_no_slots = |line: &str| line.ends_with("connected");
         wait_for_gossip(&cluster.servers, &id, has_no_slots).await;
         forget(&cluster, &id).await;
+        set_node_timeout(&cluster, &timeout[1]).await;
     };
-    let fix = "wait until the node has no slots or replicas, and then run CLUSTER FORGET";
+    let fix = "wait until it has no slots or replicas, and then run CLUSTER FORGET";
     assert_repairs(protected(), &url, fix, repair).await;
     let promoted = cluster.master_of(KEY, None).await;
     cluster.servers.swap(0, promoted);
@@ -284,7 +296,7 @@ async fn a_restart_restores_a_master_that_no_node_can_replace() {
         wait_for_writes(&cluster.servers[..1]).await;
         cluster.servers[3].restart().await;
     };
-    assert_repairs(protected(), &url, "is left, restart it", repair).await;
+    assert_repairs(protected(), &url, "restart its latest master", repair).await;
     assert_cluster_fails_over(cluster, 1).await;
 }
 
@@ -301,6 +313,43 @@ async fn forget_removes_the_fourth_node_of_a_shard() {
     assert_repairs(protected(), &cluster.url(), fix, repair).await;
     assert!(!has_fix(&protected(), &cluster.url(), "CLUSTER FORGET").await);
     assert_cluster_fails_over(cluster, 2).await;
+}
+
+/// Makes the writes need this many replicas, and applies the fix that lowers that number.
+async fn assert_lowers_min_replicas(group: &Group, count: usize) {
+    group.servers[0].wait_for_replicas(count).await;
+    let count = count.to_string();
+    for server in &group.servers {
+        let set = ["CONFIG", "SET", "min-replicas-to-write", &count];
+        server.query::<()>(&set).await;
+    }
+    let fix = "CONFIG SET min-replicas-to-write 1";
+    let repair = async {
+        for server in &group.servers {
+            server.query::<()>(&Vec::from_iter(fix.split(' '))).await;
+        }
+    };
+    assert_repairs(protected(), &group.url(), fix, repair).await;
+}
+
+#[tokio::test]
+async fn three_nodes_get_a_setting_with_which_writes_outlast_one_of_them() {
+    let group = Group::trio().await;
+    assert_lowers_min_replicas(&group, 2).await;
+    assert_group_fails_over(group).await;
+}
+
+#[tokio::test]
+async fn a_shard_stops_needing_its_fourth_node_before_that_is_removed() {
+    let mut group = Group::trio().await;
+    let fourth = Server::start_with(&NO_SYNC_DELAY).await;
+    replica_of(&fourth, &group.servers[0]).await;
+    group.servers.push(fourth);
+    assert_lowers_min_replicas(&group, 3).await;
+    let mut fourth = group.servers.pop().unwrap();
+    let repair = async { fourth.kill() };
+    assert_repairs(protected(), &group.url(), "shut down replicas", repair).await;
+    assert_group_fails_over(group).await;
 }
 
 #[tokio::test]

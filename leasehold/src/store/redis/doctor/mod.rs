@@ -430,8 +430,8 @@ fn check_cluster(slots: &Slots, kind: PubSubMode) -> Examined {
                    yes, no lock can";
         let finding = Finding::new(Severity::Error, Topic::Slots, seen, why);
         findings.push(finding.with_costly_fix(
-            "if their master cannot return, assign the slots with redis-cli --cluster fix or \
-             CLUSTER ADDSLOTS",
+            "if their master cannot return, assign the slots with redis-cli --cluster fix, or \
+             run CLUSTER ADDSLOTS on the master that should serve them",
             "the keys and locks that it had in those slots are lost",
         ));
     }

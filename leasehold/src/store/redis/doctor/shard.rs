@@ -4,7 +4,18 @@ use std::collections::BTreeSet;
 
 use super::format::{pluralize, settings_fix, unseen};
 use super::probe::{Role, ServerInfo, replica_field};
+use super::replication::min_replicas;
 use crate::model::{Finding, Severity, Topic};
+
+/// The replicas that a shard has, and those that its users need.
+#[derive(Clone, Copy)]
+struct Size {
+    replicas: usize,
+    /// Clients wait for this many.
+    required: usize,
+    /// The highest `min-replicas-to-write` of any node.
+    to_write: usize,
+}
 
 /// Adapts the `findings` of `server`, one of `all`, to clients that have the grace, no sentinels, and
 /// wait for `required` replicas.
@@ -17,13 +28,19 @@ pub(super) fn adapt_findings(
     if matches!(server.role, Role::Master(Some(_))) {
         let id = server.field("master_replid");
         let shard = (all.iter().copied()).filter(|node| node.field("master_replid") == id);
-        let replicas = count_replicas(shard);
+        let replicas = count_replicas(shard.clone());
+        // A failover can make any node the master.
+        let to_write = shard.filter_map(|node| min_replicas(node)?.parse().ok());
+        let size = Size {
+            replicas,
+            required,
+            to_write: to_write.max().unwrap_or(0),
+        };
         if required == 1 && (1..=2).contains(&replicas) {
             // The other protections of a failover would add nothing.
             findings.retain(|finding| finding.topic != Topic::Failover);
         }
-        let has_chain = count_replicas([server]) < replicas;
-        findings.push(check_size(server, replicas, required, has_chain));
+        findings.push(check_size(server, size));
     }
     findings.extend(check_migration(server, required));
 }
@@ -34,10 +51,10 @@ pub(super) fn missing_node() -> Finding {
     let why = "if it has been replaced and returns, the shard can have too many nodes to keep locks \
                exclusive";
     Finding::new(Severity::Note, Topic::Failover, seen, why).with_costly_fix(
-        "if this node is a master and none of its replicas is left, restart it; otherwise, if it \
-         has or will get a replacement, make sure that it cannot return, and promote a replica if \
-         the shard stays without a master; in a cluster, wait until the node has no slots or \
-         replicas, and then run CLUSTER FORGET with its ID on every other node within a minute",
+        "if the node's whole shard is down, first restart its latest master; if the node has or \
+         will get a replacement, make sure that it cannot return; in a cluster, also wait until it \
+         has no slots or replicas, and then run CLUSTER FORGET with its ID on every other node \
+         within a minute",
         "the shard has one node less until the replacement is in sync; a master that is forgotten \
          too early gets no failover, and one that restarts without its data empties any replica \
          that returns",
@@ -53,36 +70,57 @@ fn count_replicas<'a>(servers: impl IntoIterator<Item = &'a ServerInfo>) -> usiz
     BTreeSet::from_iter(addresses).len()
 }
 
-/// Checks a master with this many `replicas`. With `has_chain`, one of them follows another.
-fn check_size(master: &ServerInfo, replicas: usize, required: usize, has_chain: bool) -> Finding {
+fn check_size(master: &ServerInfo, size: Size) -> Finding {
+    let Size {
+        replicas,
+        required,
+        to_write,
+    } = size;
+    let most_replicas = required * 2;
+    // With this setting, a shard of the right size needs every node for its writes.
+    let lower_setting = (to_write >= most_replicas).then(|| {
+        let fix = settings_fix(master, &[("min-replicas-to-write", &required.to_string())]);
+        format!("{fix}, and the same on each replica")
+    });
+    let lower_cost = "a master then keeps accepting writes with fewer replicas in sync";
     let seen = format!(
         "the master has {}, and clients with `failover_grace` wait for {required}",
         pluralize(replicas, "replica")
     );
     let finding = |severity, why: &str| Finding::new(severity, Topic::Failover, &seen, why);
-    if replicas > required * 2 {
+    if replicas > most_replicas {
         let why = "an old master can keep enough replicas while a new one has enough too, so both \
                    can grant the same lock";
-        return finding(Severity::Warning, why).with_costly_fix(
-            &format!(
-                "shut down replicas for good until {} remain; in a cluster, then run CLUSTER FORGET \
-                 with the ID of each on every other node within a minute",
-                required * 2
-            ),
-            "the shard tolerates fewer failures, and has fewer replicas to serve reads",
+        let mut fix = format!(
+            "shut down replicas for good until {most_replicas} remain; in a cluster, then run \
+             CLUSTER FORGET with the ID of each on every other node within a minute"
         );
+        let mut cost =
+            "the shard tolerates fewer failures, has fewer replicas to serve reads, and \
+                        rejects all writes while it has fewer than min-replicas-to-write"
+                .to_owned();
+        if let Some(lower_setting) = lower_setting {
+            fix = format!("{lower_setting}; only then {fix}");
+            cost = format!("{lower_cost}; {cost}");
+        }
+        return finding(Severity::Warning, why).with_costly_fix(&fix, &cost);
     }
-    if has_chain {
+    if count_replicas([master]) < replicas {
         let why = "a replica follows another replica and acknowledges nothing, so the failure of \
                    one node can stop all locks; ROLE shows which node a replica follows";
         let command = match master.field("cluster_enabled") {
-            Some("1") => "CLUSTER REPLICATE and the master's node ID",
-            _ => "REPLICAOF, and save that in its configuration",
+            Some("1") => "CLUSTER REPLICATE on it with the master's node ID",
+            _ => "REPLICAOF on it, and saving that in its configuration",
         };
         return finding(Severity::Warning, why).with_costly_fix(
-            &format!("make every replica follow the master with {command}"),
+            &format!("make each replica follow the master by running {command}"),
             "the master sends its writes to each replica, and may have to send all its data once",
         );
+    }
+    if let Some(fix) = lower_setting.filter(|_| replicas == most_replicas) {
+        let why = "the failure of any node stops the writes of all the server's users, because \
+                   fewer replicas remain than min-replicas-to-write";
+        return finding(Severity::Note, why).with_costly_fix(&fix, lower_cost);
     }
     let why = match replicas {
         _ if replicas < required => {
