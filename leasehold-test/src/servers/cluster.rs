@@ -163,7 +163,7 @@ impl Cluster {
     }
 
     /// Sets `cluster-node-timeout` on every server except the unresponsive one.
-    pub(crate) async fn set_node_timeout(&self, millis: &str, unresponsive: Option<usize>) {
+    pub async fn set_node_timeout(&self, millis: &str, unresponsive: Option<usize>) {
         let set = ["CONFIG", "SET", "cluster-node-timeout", millis];
         for (index, server) in self.servers.iter().enumerate() {
             if Some(index) != unresponsive {

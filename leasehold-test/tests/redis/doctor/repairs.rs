@@ -241,13 +241,6 @@ async fn forget(cluster: &Cluster, id: &str) {
     }
 }
 
-async fn set_node_timeout(cluster: &Cluster, millis: &str) {
-    for node in &cluster.servers {
-        let set = ["CONFIG", "SET", "cluster-node-timeout", millis];
-        node.query::<()>(&set).await;
-    }
-}
-
 #[tokio::test]
 async fn forget_removes_a_replica_that_will_not_return() {
     let mut cluster = Cluster::with_replicas(3, 4, &[]).await;
@@ -268,7 +261,7 @@ async fn forget_removes_a_master_once_it_has_been_replaced() {
     let get = ["CONFIG", "GET", "cluster-node-timeout"];
     let timeout: Vec<String> = cluster.servers[0].query(&get).await;
     let repair = async {
-        set_node_timeout(&cluster, "2000").await;
+        cluster.set_node_timeout("2000", None).await;
         for node in &cluster.servers {
             let has_left = |line: &str| !line.contains(&id);
             wait_for_gossip(&cluster.servers, &id_of(node).await, has_left).await;
@@ -276,7 +269,7 @@ async fn forget_removes_a_master_once_it_has_been_replaced() {
         let has_no_slots = |line: &str| line.ends_with("connected");
         wait_for_gossip(&cluster.servers, &id, has_no_slots).await;
         forget(&cluster, &id).await;
-        set_node_timeout(&cluster, &timeout[1]).await;
+        cluster.set_node_timeout(&timeout[1], None).await;
     };
     let fix = "wait until it has no slots or replicas, and then run CLUSTER FORGET";
     assert_repairs(protected(), &url, fix, repair).await;
@@ -296,8 +289,24 @@ async fn a_restart_restores_a_master_that_no_node_can_replace() {
         wait_for_writes(&cluster.servers[..1]).await;
         cluster.servers[3].restart().await;
     };
-    assert_repairs(protected(), &url, "restart its latest master", repair).await;
+    assert_repairs(
+        protected(),
+        &url,
+        "restart the node that was its master last",
+        repair,
+    )
+    .await;
     assert_cluster_fails_over(cluster, 1).await;
+}
+
+#[tokio::test]
+async fn a_node_that_rejects_the_login_is_not_taken_for_missing() {
+    let group = Group::trio().await;
+    group.servers[0].wait_for_replicas(2).await;
+    let protect = ["CONFIG", "SET", "requirepass", "another"];
+    group.servers[2].query::<()>(&protect).await;
+    assert!(has_fix(&protected(), &group.url(), "user and password").await);
+    assert!(!has_fix(&protected(), &group.url(), "CLUSTER FORGET").await);
 }
 
 #[tokio::test]
@@ -316,13 +325,15 @@ async fn forget_removes_the_fourth_node_of_a_shard() {
 }
 
 /// Makes the writes need this many replicas, and applies the fix that lowers that number.
-async fn assert_lowers_min_replicas(group: &Group, count: usize) {
+async fn assert_lowers_min_replicas(group: &Group, count: usize, advice: &str) {
     group.servers[0].wait_for_replicas(count).await;
     let count = count.to_string();
     for server in &group.servers {
         let set = ["CONFIG", "SET", "min-replicas-to-write", &count];
         server.query::<()>(&set).await;
     }
+    assert!(has_fix(&protected(), &group.url(), advice).await);
+    assert!(!has_fix(&protected(), &group.url(), "REPLICAOF").await);
     let fix = "CONFIG SET min-replicas-to-write 1";
     let repair = async {
         for server in &group.servers {
@@ -335,7 +346,7 @@ async fn assert_lowers_min_replicas(group: &Group, count: usize) {
 #[tokio::test]
 async fn three_nodes_get_a_setting_with_which_writes_outlast_one_of_them() {
     let group = Group::trio().await;
-    assert_lowers_min_replicas(&group, 2).await;
+    assert_lowers_min_replicas(&group, 2, "whose min-replicas-to-write exceeds 1").await;
     assert_group_fails_over(group).await;
 }
 
@@ -345,11 +356,26 @@ async fn a_shard_stops_needing_its_fourth_node_before_that_is_removed() {
     let fourth = Server::start_with(&NO_SYNC_DELAY).await;
     replica_of(&fourth, &group.servers[0]).await;
     group.servers.push(fourth);
-    assert_lowers_min_replicas(&group, 3).await;
+    assert_lowers_min_replicas(&group, 3, "; only then shut down replicas").await;
     let mut fourth = group.servers.pop().unwrap();
     let repair = async { fourth.kill() };
     assert_repairs(protected(), &group.url(), "shut down replicas", repair).await;
     assert_group_fails_over(group).await;
+}
+
+#[tokio::test]
+async fn a_shard_with_enough_replicas_in_a_chain_is_not_advised_to_add_one() {
+    let mut group = Group::trio().await;
+    replica_of(&group.servers[2], &group.servers[1]).await;
+    let fourth = Server::start_with(&NO_SYNC_DELAY).await;
+    replica_of(&fourth, &group.servers[1]).await;
+    group.servers.push(fourth);
+    let advises = async |fix| has_fix(&protected(), &group.url(), fix).await;
+    eventually("doctor has found the chain", async || {
+        advises("shut down replicas").await && advises("add no replica").await
+    })
+    .await;
+    assert!(!advises("add a second replica").await);
 }
 
 #[tokio::test]

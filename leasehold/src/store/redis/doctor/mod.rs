@@ -329,7 +329,9 @@ impl Diagnosis<'_> {
         let failed = self.failed.iter().map(|(server, error, (severity, why))| {
             let finding = Finding::new(*severity, Topic::Reach, error.to_string(), *why);
             let mut findings = vec![finding.with_fix(connection_fix(error))];
-            findings.extend((self.replicas_per_era > 0).then(shard::missing_node));
+            if self.replicas_per_era > 0 && !matches!(error, Error::Refused(_)) {
+                findings.push(shard::missing_node());
+            }
             Examined::new(server.to_string(), "not checked", findings)
         });
         probed.chain(failed)

@@ -5,6 +5,7 @@ use super::probe::{ClockOffset, Role, ServerInfo, is_online, replica_field};
 use crate::model::finding::priced;
 use crate::model::{Finding, Severity, Topic};
 
+const REPLICA_COST: &str = "one more server, whose own data is replaced by a copy of the master's";
 /// The lag at which a replica counts as out of sync.
 const MAX_LAG_SECS: u64 = 10;
 /// The largest clock skew that is not reported.
@@ -183,10 +184,11 @@ fn add_replica_fix(master: &ServerInfo, which: &str) -> String {
         Some("1") => "CLUSTER REPLICATE with the master's node ID on an empty node of the cluster",
         _ => "REPLICAOF on an empty server, and saving that in its configuration",
     };
-    priced(
-        &format!("add {which} by running {command}"),
-        "one more server, whose own data is replaced by a copy of the master's",
-    )
+    priced(&format!("add {which} by running {command}"), REPLICA_COST)
+}
+
+pub(super) fn advises_another_replica(finding: &Finding) -> bool {
+    (finding.cure.as_ref()).is_some_and(|fix| fix.contains(REPLICA_COST))
 }
 
 /// With one replica, `min-replicas-to-write` would stop all writes whenever either node is down.

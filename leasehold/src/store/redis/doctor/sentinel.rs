@@ -167,12 +167,14 @@ fn findings(reports: &[SentinelReport]) -> Vec<Finding> {
             "clients may acquire the same lock on different masters",
             &priced(
                 "check again in a minute; if they still disagree, restore the links between the \
-                 sentinels, or correct the wrong ones with SENTINEL REMOVE and SENTINEL MONITOR, \
-                 but only while the master is up",
-                "the sentinel forgets its settings for this master, and cannot start a failover \
-                 until the master has listed its replicas again; it also forgets the master's \
-                 epoch, so first restart any former master that was never demoted, or that can \
-                 grant locks that are held, even with `failover_grace`",
+                 sentinels; if that does not help, restart any former master that was never \
+                 demoted, and then correct the wrong sentinels with SENTINEL REMOVE and SENTINEL \
+                 MONITOR while the correct master is up",
+                "a restart disconnects the server's clients, and it and its replicas lose any \
+                 unsaved data; a corrected sentinel forgets its settings for this master, and \
+                 cannot start a failover until the master has listed its replicas again; it also \
+                 forgets the epoch, so a former master that was not restarted can grant locks \
+                 that are held, even with `failover_grace`",
             ),
         );
     }

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use super::format::{pluralize, settings_fix, unseen};
 use super::probe::{Role, ServerInfo, replica_field};
-use super::replication::min_replicas;
+use super::replication::{advises_another_replica, min_replicas};
 use crate::model::{Finding, Severity, Topic};
 
 /// The replicas that a shard has, and those that its users need.
@@ -40,6 +40,14 @@ pub(super) fn adapt_findings(
             // The other protections of a failover would add nothing.
             findings.retain(|finding| finding.topic != Topic::Failover);
         }
+        if replicas >= required * 2 {
+            // Those checks count only the online replicas that follow the master itself.
+            for finding in findings.iter_mut().filter(|it| advises_another_replica(it)) {
+                let fix = "add no replica, because the shard has enough; follow the other fixes \
+                           for this master, and wait until its replicas are in sync";
+                finding.cure = Some(fix.to_owned());
+            }
+        }
         findings.push(check_size(server, size));
     }
     findings.extend(check_migration(server, required));
@@ -51,10 +59,10 @@ pub(super) fn missing_node() -> Finding {
     let why = "if it has been replaced and returns, the shard can have too many nodes to keep locks \
                exclusive";
     Finding::new(Severity::Note, Topic::Failover, seen, why).with_costly_fix(
-        "if the node's whole shard is down, first restart its latest master; if the node has or \
-         will get a replacement, make sure that it cannot return; in a cluster, also wait until it \
-         has no slots or replicas, and then run CLUSTER FORGET with its ID on every other node \
-         within a minute",
+        "if the node's whole shard is down, first restart the node that was its master last; if \
+         you replace this node, make sure that it cannot return; to remove a replaced node from a \
+         cluster, wait until it has no slots or replicas, and then run CLUSTER FORGET with its ID \
+         on every other node within a minute",
         "the shard has one node less until the replacement is in sync; a master that is forgotten \
          too early gets no failover, and one that restarts without its data empties any replica \
          that returns",
@@ -80,9 +88,9 @@ fn check_size(master: &ServerInfo, size: Size) -> Finding {
     // With this setting, a shard of the right size needs every node for its writes.
     let lower_setting = (to_write >= most_replicas).then(|| {
         let fix = settings_fix(master, &[("min-replicas-to-write", &required.to_string())]);
-        format!("{fix}, and the same on each replica")
+        format!("on each node whose min-replicas-to-write exceeds {required}: {fix}")
     });
-    let lower_cost = "a master then keeps accepting writes with fewer replicas in sync";
+    let lower_cost = "those nodes then keep accepting writes with fewer replicas in sync";
     let seen = format!(
         "the master has {}, and clients with `failover_grace` wait for {required}",
         pluralize(replicas, "replica")
@@ -118,9 +126,11 @@ fn check_size(master: &ServerInfo, size: Size) -> Finding {
         );
     }
     if let Some(fix) = lower_setting.filter(|_| replicas == most_replicas) {
-        let why = "the failure of any node stops the writes of all the server's users, because \
-                   fewer replicas remain than min-replicas-to-write";
-        return finding(Severity::Note, why).with_costly_fix(&fix, lower_cost);
+        let why = format!(
+            "min-replicas-to-write is {to_write} on at least one node; as the master, such a node \
+             rejects the writes of all its users while any other node is down"
+        );
+        return finding(Severity::Note, &why).with_costly_fix(&fix, lower_cost);
     }
     let why = match replicas {
         _ if replicas < required => {
