@@ -13,7 +13,7 @@ use std::time::Duration;
 use crate::model::Timestamp;
 
 /// Timers have no finer resolution.
-const MIN_TRIP: Duration = Duration::from_millis(1);
+pub(crate) const MIN_TRIP: Duration = Duration::from_millis(1);
 const MAX_ALLOWANCE: Duration = Duration::from_millis(128);
 /// A fixed limit would make all clients that reach it vote together.
 const MAX_PAUSE_MS: Range<u64> = 1_000..2_000;
@@ -82,8 +82,9 @@ impl Rotation {
         self.trip
     }
 
-    pub(crate) fn set_trip(&mut self, trip: Duration) {
-        self.trip = trip.max(MIN_TRIP);
+    /// A caller may read its replies late, so one sample raises the trip only gradually.
+    pub(crate) fn update_trip(&mut self, sample: Duration) {
+        self.trip = sample.clamp(MIN_TRIP, self.trip * 2 + MAX_ALLOWANCE);
     }
 
     pub(crate) fn pause_end(&self) -> Timestamp {
@@ -134,7 +135,7 @@ impl Rotation {
 
     pub(crate) fn on_release_confirmed(&mut self, others: u32, sent_at: Timestamp, now: Timestamp) {
         self.others = others;
-        self.set_trip(now.since(sent_at));
+        self.update_trip(now.since(sent_at));
         self.start_pause(now);
     }
 }
