@@ -9,7 +9,7 @@ use futures_util::FutureExt;
 use futures_util::future::{join_all, try_join_all};
 use leasehold_sim::sim::time::{now, sleep, timeout};
 
-use super::calls::{Call, Kind, Process, ROUND_TRIP, TTL, poll_once};
+use super::calls::{Call, Kind, Process, ROUND_TRIP, TTL, poll_once, poll_slowly};
 use super::support::{millis, secs};
 use crate::world::link::Effect;
 use crate::world::runner::simulate;
@@ -352,6 +352,76 @@ fn a_stalled_attempt_to_compute_a_value_does_not_block_the_other_callers() {
             assert!(timeout(time, &mut stalled).await.is_none());
             assert!(timeout(secs(1), compute(name)).await.is_some(), "{time:?}");
             assert_eq!(stalled.await, b"value");
+        }
+    });
+}
+
+#[test]
+fn red_lock_calls_that_read_their_votes_late_do_not_delay_a_waiter() {
+    simulate(async {
+        let (process, other) = Process::pair().await;
+        // A waiter's pauses are random.
+        for run in 0..10 {
+            let name = &format!("lock:{run}");
+            let held = other.acquire(Kind::RedLock, name, secs(1)).await;
+            let late_calls = async {
+                for _ in 0..5 {
+                    let call = process.call(Kind::RedLock, name, Duration::ZERO);
+                    assert!(poll_slowly(call, secs(1), secs(3)).await.unwrap().is_none());
+                }
+                drop(held);
+                now()
+            };
+            let waiter = process.acquire(Kind::RedLock, name, secs(3600));
+            let (_guard, released_at) = tokio::join!(waiter, late_calls);
+            let unused = now() - released_at;
+            assert!(unused < ROUND_TRIP * 10, "{unused:?}");
+        }
+    });
+}
+
+#[test]
+fn a_red_lock_waiter_that_has_read_its_votes_late_pauses_only_briefly() {
+    simulate(async {
+        let (process, other) = Process::pair().await;
+        for run in 0..10 {
+            let name = &format!("lock:{run}");
+            let held = other.acquire(Kind::RedLock, name, secs(1)).await;
+            let waiter = process.stall(Kind::RedLock, name, ROUND_TRIP / 2).await;
+            sleep(secs(3)).await;
+            let holder = async {
+                sleep(secs(1)).await;
+                drop(held);
+                now()
+            };
+            let (guard, released_at) = tokio::join!(waiter, holder);
+            let unused = now() - released_at;
+            assert!(guard.unwrap().is_some());
+            assert!(unused < millis(250), "{unused:?}");
+        }
+    });
+}
+
+#[test]
+fn a_stalled_fair_waiter_delays_the_next_one_for_the_waiter_ttl_and_one_heartbeat() {
+    simulate(async {
+        let (process, other) = Process::pair().await;
+        // The heartbeats of the two clients are this far apart.
+        for offset in (100..1700).step_by(200) {
+            let name = &format!("lock:{offset}");
+            let [first, second] = [&process, &other].map(|it| it.client().fair_mutex(name));
+            let held = second.lock().await.unwrap();
+            let mut stalled = Box::pin(first.lock());
+            assert!(timeout(millis(offset), &mut stalled).await.is_none());
+            let holder = async {
+                sleep(millis(1700 - offset)).await;
+                drop(held);
+                now()
+            };
+            let (guard, released_at) = tokio::join!(second.lock(), holder);
+            let unused = now() - released_at;
+            drop(guard.unwrap());
+            assert!(unused < millis(6700) + ROUND_TRIP * 2, "{unused:?}");
         }
     });
 }
