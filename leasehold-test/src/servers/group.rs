@@ -176,13 +176,19 @@ impl Group {
         self.set_down_after(LONG_DOWN_AFTER).await;
     }
 
-    /// Replaces a failed master: promotes the replica, or waits for the sentinels to do so.
+    /// Replaces a failed master: promotes the first other server and makes the rest follow it, or
+    /// waits for the sentinels to fail over.
     ///
     /// Returns once there is a new master.
     pub async fn replace_master(&self, old: usize) {
         if self.sentinels.is_empty() {
-            let other = &self.servers[1 - old];
-            other.query::<()>(&["REPLICAOF", "NO", "ONE"]).await;
+            let mut others = Vec::from_iter(&self.servers);
+            others.remove(old);
+            let port = others[0].port().to_string();
+            others[0].query::<()>(&["REPLICAOF", "NO", "ONE"]).await;
+            for other in &others[1..] {
+                other.query::<()>(&["REPLICAOF", "127.0.0.1", &port]).await;
+            }
             return;
         }
         self.wait_for_failover(old).await;

@@ -84,6 +84,18 @@ pub(super) async fn write_and_kill(master: &mut Server, replicas: usize) {
     master.kill();
 }
 
+/// Makes `servers` ignore a `min-replicas-to-write` of 2.
+pub(super) async fn disable_min_replicas(servers: &[Server]) {
+    for server in servers {
+        for (name, value) in [
+            ("min-replicas-max-lag", "0"),
+            ("min-replicas-to-write", "2"),
+        ] {
+            server.query::<()>(&["CONFIG", "SET", name, value]).await;
+        }
+    }
+}
+
 #[tokio::test]
 async fn with_one_replica_the_application_can_write_after_the_loss_of_either_node() {
     for lost in [0, 1] {
@@ -150,6 +162,26 @@ async fn with_two_replicas_the_application_can_write_whenever_the_master_has_one
         })
         .await;
     }
+}
+
+#[tokio::test]
+async fn the_fix_for_a_split_brain_enables_a_disabled_setting() {
+    let mut group = Group::trio().await;
+    group.servers[0].wait_for_replicas(2).await;
+    disable_min_replicas(&group.servers).await;
+    let all = examine(&group.url()).await;
+    assert!(topics(&all).contains(&(Severity::Warning, Topic::Failover)));
+    follow(&all, &group.servers).await;
+    let remaining = examine(&group.url()).await;
+    assert_eq!(topics(&remaining), [(Severity::Note, Topic::Failover)]);
+
+    group.servers[2].kill();
+    assert!(accepts_writes(&group.servers[0]).await);
+    group.servers[1].kill();
+    eventually("the master rejects writes", async || {
+        !accepts_writes(&group.servers[0]).await
+    })
+    .await;
 }
 
 #[tokio::test]

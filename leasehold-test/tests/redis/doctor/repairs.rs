@@ -6,7 +6,9 @@ use leasehold_test::time::eventually_within;
 use leasehold_test::{Cluster, Group, NO_SYNC_DELAY, Server, TTL, eventually, step};
 use tokio::process::Command;
 
-use super::fixes::{KEY, accepts_writes, assert_priced, wait_for_writes, write_and_kill};
+use super::fixes::{
+    KEY, accepts_writes, assert_priced, disable_min_replicas, wait_for_writes, write_and_kill,
+};
 
 /// Returns the settings with which `examine` checks the size of each shard.
 fn protected() -> ClientBuilder {
@@ -67,11 +69,6 @@ async fn assert_group_fails_over(mut group: Group) {
     let replicas = group.servers.len() - 1;
     write_and_kill(&mut group.servers[0], replicas).await;
     group.replace_master(0).await;
-    if group.sentinels.is_empty() {
-        for other in &group.servers[2..] {
-            replica_of(other, &group.servers[1]).await;
-        }
-    }
     wait_for_writes(&group.servers[1..]).await;
 }
 
@@ -347,6 +344,28 @@ async fn assert_lowers_min_replicas(group: &Group, count: usize, advice: &str) {
 async fn three_nodes_get_a_setting_with_which_writes_outlast_one_of_them() {
     let group = Group::trio().await;
     assert_lowers_min_replicas(&group, 2, "whose min-replicas-to-write exceeds 1").await;
+    assert_group_fails_over(group).await;
+}
+
+#[tokio::test]
+async fn a_replica_that_would_need_every_node_gets_a_lower_setting() {
+    let group = Group::trio().await;
+    group.servers[0].wait_for_replicas(2).await;
+    let set = |count| ["CONFIG", "SET", "min-replicas-to-write", count];
+    // The group promotes its second server.
+    let replica = &group.servers[1];
+    replica.query::<()>(&set("2")).await;
+    let repair = async { replica.query(&set("1")).await };
+    assert_repairs(protected(), &group.url(), &set("1").join(" "), repair).await;
+    assert_group_fails_over(group).await;
+}
+
+#[tokio::test]
+async fn a_disabled_setting_need_not_be_lowered() {
+    let group = Group::trio().await;
+    group.servers[0].wait_for_replicas(2).await;
+    disable_min_replicas(&group.servers).await;
+    assert!(!has_fix(&protected(), &group.url(), "min-replicas-to-write").await);
     assert_group_fails_over(group).await;
 }
 

@@ -15,13 +15,14 @@ use crate::store::redis::reply::{info_fields, pair_list, string};
 use crate::store::redis::resp::{Commands, Value, cmd};
 
 /// The parameters to read with `CONFIG GET`.
-const SETTINGS: [&str; 10] = [
+const SETTINGS: [&str; 11] = [
     "maxmemory-policy",
     "maxmemory",
     "appendonly",
     "appendfsync",
     "save",
     "min-replicas-to-write",
+    "min-replicas-max-lag",
     "cluster-allow-replica-migration",
     "cluster-migration-barrier",
     "cluster-node-timeout",

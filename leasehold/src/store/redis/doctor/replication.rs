@@ -5,7 +5,6 @@ use super::probe::{ClockOffset, Role, ServerInfo, is_online, replica_field};
 use crate::model::finding::priced;
 use crate::model::{Finding, Severity, Topic};
 
-const REPLICA_COST: &str = "one more server, whose own data is replaced by a copy of the master's";
 /// The lag at which a replica counts as out of sync.
 const MAX_LAG_SECS: u64 = 10;
 /// The largest clock skew that is not reported.
@@ -20,15 +19,17 @@ pub(super) enum Discovery {
     Reported,
 }
 
+/// `is_full` says that the server's shard must not get another replica.
 pub(super) fn findings(
     server: &ServerInfo,
     all: &[&ServerInfo],
     discovery: Discovery,
     has_no_slots: bool,
+    is_full: bool,
 ) -> Vec<Finding> {
     let mut findings = match &server.role {
         Role::Master(Some(replicas)) => {
-            check_master(server, replicas.len(), discovery, has_no_slots)
+            check_master(server, replicas.len(), discovery, has_no_slots, is_full)
         }
         Role::Replica(_) => check_replica(server),
         Role::Master(None) | Role::ActiveReplica | Role::Unknown => vec![],
@@ -124,6 +125,7 @@ fn check_master(
     replicas: usize,
     discovery: Discovery,
     has_no_slots: bool,
+    is_full: bool,
 ) -> Vec<Finding> {
     if replicas == 0 {
         if discovery == Discovery::Listed || has_no_slots {
@@ -132,11 +134,15 @@ fn check_master(
         let seen = "the master has no connected replica";
         let why = "failover is impossible, so its locks are unavailable whenever it is down";
         let finding = Finding::new(Severity::Warning, Topic::Replicas, seen, why);
-        return vec![finding.with_fix(add_replica_fix(server, "a replica"))];
+        return vec![finding.with_fix(add_replica_fix(server, "a replica", is_full))];
     }
     let min_replicas = min_replicas(server);
     let connected = pluralize(replicas, "replica");
     let seen = match min_replicas {
+        _ if is_max_lag_zero(server) => format!(
+            "the master has {connected}, and min-replicas-max-lag is 0, which disables \
+             min-replicas-to-write"
+        ),
         Some(min_replicas) => {
             format!("the master has {connected}, and min-replicas-to-write is {min_replicas}")
         }
@@ -162,12 +168,15 @@ fn check_master(
         ))
     } else if min_replicas == Some("0") {
         Finding::new(Severity::Warning, Topic::Failover, seen, split_brain)
-            .with_fix(split_brain_fix(server, replicas))
+            .with_fix(split_brain_fix(server, replicas, is_full))
     } else if min_replicas.and_then(|count| count.parse().ok()) >= Some(replicas) {
         let why = "the failure of any node stops the writes of all the server's users, even after a \
                    failover, because too few replicas remain";
-        Finding::new(Severity::Note, Topic::Failover, seen, why)
-            .with_fix(add_replica_fix(server, "a spare replica"))
+        Finding::new(Severity::Note, Topic::Failover, seen, why).with_fix(add_replica_fix(
+            server,
+            "a spare replica",
+            is_full,
+        ))
     } else {
         let why = "replication is asynchronous, so a failover can lose recently acquired locks \
                    unless clients wait for every replica";
@@ -179,28 +188,37 @@ fn check_master(
     findings
 }
 
-fn add_replica_fix(master: &ServerInfo, which: &str) -> String {
+fn add_replica_fix(master: &ServerInfo, which: &str, is_full: bool) -> String {
+    if is_full {
+        // These checks count only the online replicas that follow the master itself.
+        return "add no replica, because the shard has enough; follow the other fixes for this \
+                master, and wait until its replicas are in sync"
+            .to_owned();
+    }
     let command = match master.field("cluster_enabled") {
         Some("1") => "CLUSTER REPLICATE with the master's node ID on an empty node of the cluster",
         _ => "REPLICAOF on an empty server, and saving that in its configuration",
     };
-    priced(&format!("add {which} by running {command}"), REPLICA_COST)
-}
-
-pub(super) fn advises_another_replica(finding: &Finding) -> bool {
-    (finding.cure.as_ref()).is_some_and(|fix| fix.contains(REPLICA_COST))
+    priced(
+        &format!("add {which} by running {command}"),
+        "one more server, whose own data is replaced by a copy of the master's",
+    )
 }
 
 /// With one replica, `min-replicas-to-write` would stop all writes whenever either node is down.
-fn split_brain_fix(master: &ServerInfo, replicas: usize) -> String {
+fn split_brain_fix(master: &ServerInfo, replicas: usize, is_full: bool) -> String {
     if replicas == 1 {
-        let fix = add_replica_fix(master, "a second replica");
+        let fix = add_replica_fix(master, "a second replica", is_full);
         return format!(
-            "do not set min-replicas-to-write yet, or the failure of either node stops the writes \
-             of all the server's users; first {fix}"
+            "do not enable min-replicas-to-write while the master has one replica, or the failure \
+             of either node stops the writes of all the server's users; {fix}"
         );
     }
-    let fix = settings_fix(master, &[("min-replicas-to-write", "1")]);
+    let max_lag = MAX_LAG_SECS.to_string();
+    // In the other order, a higher `min-replicas-to-write` would take effect for a moment.
+    let mut settings = vec![("min-replicas-to-write", "1")];
+    settings.extend(is_max_lag_zero(master).then_some(("min-replicas-max-lag", &*max_lag)));
+    let fix = settings_fix(master, &settings);
     priced(
         &format!("{fix}, and the same on each replica"),
         "a master then rejects the writes of all its users while it has no replica in sync, as \
@@ -218,8 +236,15 @@ fn scripts_ignore_min_replicas(server: &ServerInfo) -> bool {
     numbers.is_ok_and(|numbers| numbers < vec![6, 2, 7])
 }
 
-/// Returns the value of `min-replicas-to-write`.
+fn is_max_lag_zero(server: &ServerInfo) -> bool {
+    server.setting("min-replicas-max-lag") == Some("0")
+}
+
+/// Returns the value of `min-replicas-to-write`, or zero if that setting is disabled.
 pub(super) fn min_replicas(server: &ServerInfo) -> Option<&str> {
+    if is_max_lag_zero(server) {
+        return Some("0");
+    }
     // `INFO` has this field only while the setting is in effect. Other products lack the
     // setting, and also `second_repl_offset`.
     let is_disabled = server.field("second_repl_offset").is_some()

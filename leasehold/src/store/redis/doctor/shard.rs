@@ -4,8 +4,11 @@ use std::collections::BTreeSet;
 
 use super::format::{pluralize, settings_fix, unseen};
 use super::probe::{Role, ServerInfo, replica_field};
-use super::replication::{advises_another_replica, min_replicas};
+use super::replication::min_replicas;
 use crate::model::{Finding, Severity, Topic};
+
+const LOWER_SETTING_COST: &str =
+    "those nodes then keep accepting writes with fewer replicas in sync";
 
 /// The replicas that a shard has, and those that its users need.
 #[derive(Clone, Copy)]
@@ -17,6 +20,33 @@ struct Size {
     to_write: usize,
 }
 
+impl Size {
+    /// Measures the shard of `master`, which is one of `all`.
+    fn of(master: &ServerInfo, all: &[&ServerInfo], required: usize) -> Self {
+        let id = master.field("master_replid");
+        let nodes = (all.iter().copied()).filter(|node| node.field("master_replid") == id);
+        let replicas = count_replicas(nodes.clone());
+        // A failover can make any node the master.
+        let to_write = nodes.filter_map(|node| min_replicas(node)?.parse().ok());
+        Self {
+            replicas,
+            required,
+            to_write: to_write.max().unwrap_or(0),
+        }
+    }
+}
+
+/// With more replicas, an old master and a new one could both have the `required` number.
+fn most_replicas(required: usize) -> usize {
+    required * 2
+}
+
+/// Returns `true` if another replica would make the shard of `master` too large for clients that
+/// wait for `required` replicas.
+pub(super) fn is_full(master: &ServerInfo, all: &[&ServerInfo], required: usize) -> bool {
+    Size::of(master, all, required).replicas >= most_replicas(required)
+}
+
 /// Adapts the `findings` of `server`, one of `all`, to clients that have the grace, no sentinels, and
 /// wait for `required` replicas.
 pub(super) fn adapt_findings(
@@ -26,27 +56,10 @@ pub(super) fn adapt_findings(
     required: usize,
 ) {
     if matches!(server.role, Role::Master(Some(_))) {
-        let id = server.field("master_replid");
-        let shard = (all.iter().copied()).filter(|node| node.field("master_replid") == id);
-        let replicas = count_replicas(shard.clone());
-        // A failover can make any node the master.
-        let to_write = shard.filter_map(|node| min_replicas(node)?.parse().ok());
-        let size = Size {
-            replicas,
-            required,
-            to_write: to_write.max().unwrap_or(0),
-        };
-        if required == 1 && (1..=2).contains(&replicas) {
+        let size = Size::of(server, all, required);
+        if required == 1 && (1..=2).contains(&size.replicas) {
             // The other protections of a failover would add nothing.
             findings.retain(|finding| finding.topic != Topic::Failover);
-        }
-        if replicas >= required * 2 {
-            // Those checks count only the online replicas that follow the master itself.
-            for finding in findings.iter_mut().filter(|it| advises_another_replica(it)) {
-                let fix = "add no replica, because the shard has enough; follow the other fixes \
-                           for this master, and wait until its replicas are in sync";
-                finding.cure = Some(fix.to_owned());
-            }
         }
         findings.push(check_size(server, size));
     }
@@ -79,60 +92,82 @@ fn count_replicas<'a>(servers: impl IntoIterator<Item = &'a ServerInfo>) -> usiz
 }
 
 fn check_size(master: &ServerInfo, size: Size) -> Finding {
-    let Size {
-        replicas,
-        required,
-        to_write,
-    } = size;
-    let most_replicas = required * 2;
-    // With this setting, a shard of the right size needs every node for its writes.
-    let lower_setting = (to_write >= most_replicas).then(|| {
+    let most = most_replicas(size.required);
+    if size.replicas > most {
+        too_many_replicas(master, size)
+    } else if count_replicas([master]) < size.replicas {
+        chain_of_replicas(master, size)
+    } else if size.replicas == most
+        && let Some(fix) = lower_setting_fix(master, size)
+    {
+        let why = format!(
+            "min-replicas-to-write is {} on at least one node; as the master, such a node rejects \
+             the writes of all its users while any other node is down",
+            size.to_write
+        );
+        size_finding(size, Severity::Note, &why).with_costly_fix(&fix, LOWER_SETTING_COST)
+    } else {
+        size_finding(size, Severity::Note, coverage(size))
+    }
+}
+
+fn size_finding(size: Size, severity: Severity, why: &str) -> Finding {
+    let seen = format!(
+        "the master has {}, and clients with `failover_grace` wait for {}",
+        pluralize(size.replicas, "replica"),
+        size.required
+    );
+    Finding::new(severity, Topic::Failover, seen, why)
+}
+
+/// Returns a fix if a shard of the right size would need every node for its writes.
+fn lower_setting_fix(master: &ServerInfo, size: Size) -> Option<String> {
+    let required = size.required;
+    (size.to_write >= most_replicas(required)).then(|| {
         let fix = settings_fix(master, &[("min-replicas-to-write", &required.to_string())]);
         format!("on each node whose min-replicas-to-write exceeds {required}: {fix}")
-    });
-    let lower_cost = "those nodes then keep accepting writes with fewer replicas in sync";
-    let seen = format!(
-        "the master has {}, and clients with `failover_grace` wait for {required}",
-        pluralize(replicas, "replica")
+    })
+}
+
+fn too_many_replicas(master: &ServerInfo, size: Size) -> Finding {
+    let why = "an old master can keep enough replicas while a new one has enough too, so both can \
+               grant the same lock";
+    let fix = format!(
+        "shut down replicas for good until {} remain; in a cluster, then run CLUSTER FORGET with \
+         the ID of each on every other node within a minute",
+        most_replicas(size.required)
     );
-    let finding = |severity, why: &str| Finding::new(severity, Topic::Failover, &seen, why);
-    if replicas > most_replicas {
-        let why = "an old master can keep enough replicas while a new one has enough too, so both \
-                   can grant the same lock";
-        let mut fix = format!(
-            "shut down replicas for good until {most_replicas} remain; in a cluster, then run \
-             CLUSTER FORGET with the ID of each on every other node within a minute"
-        );
-        let mut cost =
-            "the shard tolerates fewer failures, has fewer replicas to serve reads, and \
-                        rejects all writes while it has fewer than min-replicas-to-write"
-                .to_owned();
-        if let Some(lower_setting) = lower_setting {
-            fix = format!("{lower_setting}; only then {fix}");
-            cost = format!("{lower_cost}; {cost}");
-        }
-        return finding(Severity::Warning, why).with_costly_fix(&fix, &cost);
+    let cost = "the shard tolerates fewer failures, has fewer replicas to serve reads, and rejects \
+                all writes while it has fewer than min-replicas-to-write";
+    let finding = size_finding(size, Severity::Warning, why);
+    match lower_setting_fix(master, size) {
+        Some(first) => finding.with_costly_fix(
+            &format!("{first}; only then {fix}"),
+            &format!("{LOWER_SETTING_COST}; {cost}"),
+        ),
+        None => finding.with_costly_fix(&fix, cost),
     }
-    if count_replicas([master]) < replicas {
-        let why = "a replica follows another replica and acknowledges nothing, so the failure of \
-                   one node can stop all locks; ROLE shows which node a replica follows";
-        let command = match master.field("cluster_enabled") {
-            Some("1") => "CLUSTER REPLICATE on it with the master's node ID",
-            _ => "REPLICAOF on it, and saving that in its configuration",
-        };
-        return finding(Severity::Warning, why).with_costly_fix(
-            &format!("make each replica follow the master by running {command}"),
-            "the master sends its writes to each replica, and may have to send all its data once",
-        );
-    }
-    if let Some(fix) = lower_setting.filter(|_| replicas == most_replicas) {
-        let why = format!(
-            "min-replicas-to-write is {to_write} on at least one node; as the master, such a node \
-             rejects the writes of all its users while any other node is down"
-        );
-        return finding(Severity::Note, &why).with_costly_fix(&fix, lower_cost);
-    }
-    let why = match replicas {
+}
+
+fn chain_of_replicas(master: &ServerInfo, size: Size) -> Finding {
+    let why = "a replica follows another replica and acknowledges nothing, so the failure of one \
+               node can stop all locks; ROLE shows which node a replica follows";
+    let command = match master.field("cluster_enabled") {
+        Some("1") => "CLUSTER REPLICATE on it with the master's node ID",
+        _ => "REPLICAOF on it, and saving that in its configuration",
+    };
+    size_finding(size, Severity::Warning, why).with_costly_fix(
+        &format!("make each replica follow the master by running {command}"),
+        "the master sends its writes to each replica, and may have to send all its data once",
+    )
+}
+
+/// Says what a shard that is not too large provides.
+fn coverage(size: Size) -> &'static str {
+    let Size {
+        replicas, required, ..
+    } = size;
+    match replicas {
         _ if replicas < required => {
             "no lock is granted until enough replicas that announce a port are online"
         }
@@ -148,8 +183,7 @@ fn check_size(master: &ServerInfo, size: Size) -> Finding {
             "the protection against an old master that keeps running is verified only for three \
              nodes, with `replicas` set to 1"
         }
-    };
-    finding(Severity::Note, why)
+    }
 }
 
 /// A replica decides by its own settings whether it migrates, and any node can become a replica.
@@ -163,7 +197,7 @@ fn check_migration(server: &ServerInfo, required: usize) -> Option<Finding> {
         let fix = "confirm with the provider that no replica moves to another shard";
         return Some(unseen("whether replicas can migrate is unknown".to_owned()).with_fix(fix));
     };
-    let may_migrate = barrier < required * 2;
+    let may_migrate = barrier < most_replicas(required);
     let seen = format!("replica migration is allowed, and cluster-migration-barrier is {barrier}");
     let why = "a replica can move to a master that has lost its own; this shard then has no spare \
                replica, and the other one can end up with too many nodes to keep locks exclusive";
