@@ -25,7 +25,7 @@ use crate::world::server::DURABLE;
 use crate::world::timeline::note;
 
 /// How long a lock may be free while a call waits for it. The slow poll takes longer.
-const SLACK: Duration = Duration::from_millis(1200);
+pub(super) const SLACK: Duration = Duration::from_millis(1200);
 /// The same for one mutex on a healthy link. Even a waiter without a subscription polls less often.
 const ROUND_SLACK: Duration = Duration::from_millis(500);
 /// The number of violations of each kind that a failure prints.

@@ -28,8 +28,6 @@ use crate::world::timeline::note;
 pub(super) const SAMPLE_INTERVAL: Duration = Duration::from_millis(200);
 /// The library's default.
 pub(super) const WAITER_TTL: Duration = Duration::from_secs(5);
-/// A fair lock's waiters learn of an expiry from their next heartbeat.
-const HEARTBEAT_INTERVAL: Duration = WAITER_TTL.checked_div(3).unwrap();
 /// How long the intent of a writer can outlast its last request.
 const MAX_INTENT: Duration = Duration::from_secs(10);
 /// How long the client may take beyond one TTL to free the locks of a call that has not returned.
@@ -244,7 +242,7 @@ impl<'a> Caller<'a> {
             turn.take_if(|(place, _)| Some(&*place) != first.as_ref());
             if let Some(first) = first {
                 let (place, since) = turn.get_or_insert_with(|| (first, now()));
-                if now() < *since + WAITER_TTL + HEARTBEAT_INTERVAL {
+                if now() < *since + WAITER_TTL {
                     stall.sight(Obstacle::Place, place);
                 }
             }
