@@ -406,8 +406,9 @@ fn a_red_lock_waiter_that_has_read_its_votes_late_pauses_only_briefly() {
 fn a_stalled_fair_waiter_delays_the_next_one_for_the_waiter_ttl_and_one_heartbeat() {
     simulate(async {
         let (process, other) = Process::pair().await;
+        let mut longest = Duration::ZERO;
         // The heartbeats of the two clients are this far apart.
-        for offset in (100..1700).step_by(200) {
+        for offset in (100..1700).step_by(100) {
             let name = &format!("lock:{offset}");
             let [first, second] = [&process, &other].map(|it| it.client().fair_mutex(name));
             let held = second.lock().await.unwrap();
@@ -419,9 +420,35 @@ fn a_stalled_fair_waiter_delays_the_next_one_for_the_waiter_ttl_and_one_heartbea
                 now()
             };
             let (guard, released_at) = tokio::join!(second.lock(), holder);
-            let unused = now() - released_at;
+            longest = longest.max(now() - released_at);
             drop(guard.unwrap());
-            assert!(unused < millis(6700) + ROUND_TRIP * 2, "{unused:?}");
+        }
+        assert!((secs(6)..millis(6750)).contains(&longest), "{longest:?}");
+    });
+}
+
+#[test]
+fn a_fair_waiter_notices_within_one_heartbeat_that_an_unread_grant_has_expired() {
+    simulate(async {
+        let (process, other) = Process::pair().await;
+        for ttl in (2000..3700).step_by(200).map(millis) {
+            let name = &format!("lock:{ttl:?}");
+            let [first, second] =
+                [&process, &other].map(|it| it.client().fair_mutex(name).ttl(ttl));
+            let held = second.lock().await.unwrap();
+            let mut stalled = Box::pin(first.lock());
+            assert!(timeout(millis(100), &mut stalled).await.is_none());
+            let holder = async {
+                sleep(millis(100)).await;
+                held.release().await.unwrap();
+                sleep(ROUND_TRIP).await;
+                // This sends the request that is granted.
+                poll_once(&mut stalled).await;
+                now() + ttl
+            };
+            let (guard, expired_at) = tokio::join!(second.lock(), holder);
+            drop(guard.unwrap());
+            assert!((expired_at..expired_at + millis(1750)).contains(&now()));
         }
     });
 }

@@ -13,7 +13,7 @@ use super::journal::Journal;
 use super::locks::{self, PERMITS};
 use super::plan::Lock;
 use super::run::SLACK;
-use super::stalls::{Obstacle, Role, SAMPLE_INTERVAL, Sighting, Stall, WAITER_TTL};
+use super::stalls::{Obstacle, Role, SAMPLE_INTERVAL, Sighting, Stall};
 
 /// How long a client may take to preempt one stalled call.
 pub(super) const TAKEOVER: Duration = Duration::from_millis(1200);
@@ -149,7 +149,8 @@ impl Progress<'_> {
                 continue;
             }
             let end = (sighting.at + SAMPLE_INTERVAL).min(self.journal.stalls[sighting.stall].end);
-            let end = end + self.time_to_notice().saturating_sub(SLACK);
+            // The checker adds its slack to this time.
+            let end = end.max(sighting.noticed_by.saturating_sub(SLACK));
             let until = nanos(end);
             let acquired = EventKind::Acquired {
                 hold: format!("obstacle {op}"),
@@ -161,16 +162,6 @@ impl Progress<'_> {
             events.push(self.event("stall", op, end, EventKind::Releasing { until }));
         }
         events
-    }
-
-    /// Returns how long a waiter may take to notice that an obstacle has expired. That of a fair lock
-    /// may have no timer for it, and then depends on its next heartbeat.
-    fn time_to_notice(&self) -> Duration {
-        if self.is(Lock::Fair) {
-            WAITER_TTL / 3
-        } else {
-            Duration::ZERO
-        }
     }
 
     fn may_block(&self, sighting: &Sighting, group: &Group) -> bool {

@@ -18,7 +18,7 @@ use redis::FromRedisValue;
 use super::draw::{any_scale, one_in, one_of};
 use super::journal::{self, Call, Fault};
 use super::limits::ActiveWait;
-use super::locks::Method;
+use super::locks::{self, Method};
 use super::plan::{Lock, Plan};
 use super::worker::Worker;
 use crate::world::server::Server;
@@ -28,6 +28,7 @@ use crate::world::timeline::note;
 pub(super) const SAMPLE_INTERVAL: Duration = Duration::from_millis(200);
 /// The library's default.
 pub(super) const WAITER_TTL: Duration = Duration::from_secs(5);
+const HEARTBEAT_INTERVAL: Duration = WAITER_TTL.checked_div(3).unwrap();
 /// How long the intent of a writer can outlast its last request.
 const MAX_INTENT: Duration = Duration::from_secs(10);
 /// How long the client may take beyond one TTL to free the locks of a call that has not returned.
@@ -91,6 +92,9 @@ pub(super) struct Sighting {
     pub(super) obstacle: Obstacle,
     pub(super) entry: Entry,
     pub(super) at: Duration,
+    /// If this entry of a fair lock expires before the next sample, the latest time at which a
+    /// heartbeat tells the next waiter. Otherwise zero.
+    pub(super) noticed_by: Duration,
 }
 
 /// A hold ID under one key of one server.
@@ -281,11 +285,13 @@ impl ActiveStall {
     }
 
     fn sight(&self, obstacle: Obstacle, entry: &Entry) {
+        let expiry = fair_expiry(obstacle, entry).filter(|at| *at <= now() + SAMPLE_INTERVAL);
         let sighting = Sighting {
             stall: self.0,
             obstacle,
             entry: entry.clone(),
             at: now(),
+            noticed_by: expiry.map_or(Duration::ZERO, |at| at + HEARTBEAT_INTERVAL),
         };
         journal::write(|journal| journal.sightings.push(sighting));
     }
@@ -377,6 +383,23 @@ pub(super) fn holders(lock: Lock, server: Server, name: &str) -> Vec<Entry> {
 fn fair_queue(server: Server, name: &str) -> Vec<Entry> {
     let key = format!("redisson_lock_queue:{{{name}}}");
     entries(server, &["LRANGE", &key, "0", "-1"])
+}
+
+/// Returns when `entry` expires, if it belongs to a fair lock.
+fn fair_expiry(obstacle: Obstacle, entry: &Entry) -> Option<Duration> {
+    let Entry { server, key, id } = entry;
+    match obstacle {
+        Obstacle::Place => {
+            let heartbeats = key.replace("redisson_lock_queue", "leasehold_waiting");
+            let millis = read(*server, &["ZSCORE", &heartbeats, str::from_utf8(id).ok()?])?;
+            Duration::from_millis(millis).checked_sub(START)
+        }
+        Obstacle::Grant if key.starts_with(&locks::name(Lock::Fair)) => {
+            let millis: i64 = read(*server, &["PTTL", key])?;
+            Some(now() + Duration::from_millis(millis.try_into().ok()?))
+        }
+        Obstacle::Grant | Obstacle::Intent => None,
+    }
 }
 
 /// Removes the `places` that have left the queue of the fair lock `name`. If that lock is free,

@@ -10,10 +10,11 @@
 use std::ops::Range;
 use std::time::Duration;
 
+use crate::engine::stall::STALL_TIME;
 use crate::model::Timestamp;
 
 /// Timers have no finer resolution.
-pub(crate) const MIN_TRIP: Duration = Duration::from_millis(1);
+const MIN_TRIP: Duration = Duration::from_millis(1);
 const MAX_ALLOWANCE: Duration = Duration::from_millis(128);
 /// A fixed limit would make all clients that reach it vote together.
 const MAX_PAUSE_MS: Range<u64> = 1_000..2_000;
@@ -31,6 +32,9 @@ pub(crate) struct Rotation {
     losses: u32,
     /// The round trip to a majority that can grant the lock.
     trip: Duration,
+    /// The unit of a pause. It follows the trip, but rises only gradually, because a caller that
+    /// reads its replies late measures too long a trip.
+    slot: Duration,
     /// Lengthens a pause by the last hold, so that distant clients can use their places.
     allowance: Duration,
     pause_end: Timestamp,
@@ -50,6 +54,7 @@ impl Rotation {
             passed: 0,
             losses: 0,
             trip: MIN_TRIP,
+            slot: MIN_TRIP,
             allowance: Duration::ZERO,
             pause_end: now,
             usage: Usage::LastUsed(now),
@@ -70,6 +75,7 @@ impl Rotation {
     pub(crate) fn forget_place(&mut self, now: Timestamp) {
         *self = Self {
             trip: self.trip,
+            slot: self.slot,
             ..Self::new(now)
         };
     }
@@ -82,9 +88,14 @@ impl Rotation {
         self.trip
     }
 
-    /// A caller may read its replies late, so one sample raises the trip only gradually.
-    pub(crate) fn update_trip(&mut self, sample: Duration) {
-        self.trip = sample.clamp(MIN_TRIP, self.trip * 2 + MAX_ALLOWANCE);
+    pub(crate) fn set_trip(&mut self, trip: Duration) {
+        self.trip = trip.max(MIN_TRIP);
+        self.slot = self.trip.min(self.slot * 2 + STALL_TIME);
+    }
+
+    /// Keeps the slot, because any number of calls that do not wait can be polled late.
+    pub(crate) fn raise_trip(&mut self, trip: Duration) {
+        self.trip = self.trip.max(trip);
     }
 
     pub(crate) fn pause_end(&self) -> Timestamp {
@@ -95,9 +106,9 @@ impl Rotation {
     pub(crate) fn draw_pause(&self) -> Duration {
         let place = self.others.saturating_sub(self.passed);
         let random = fastrand::u32(..self.losses.saturating_mul(2).max(1));
-        let trips = self.trip.saturating_mul(place.saturating_add(random));
+        let slots = self.slot.saturating_mul(place.saturating_add(random));
         let allowance = self.allowance * u32::from(place > 0);
-        trips
+        slots
             .saturating_add(allowance)
             .min(Duration::from_millis(fastrand::u64(MAX_PAUSE_MS)))
     }
@@ -135,7 +146,7 @@ impl Rotation {
 
     pub(crate) fn on_release_confirmed(&mut self, others: u32, sent_at: Timestamp, now: Timestamp) {
         self.others = others;
-        self.update_trip(now.since(sent_at));
+        self.set_trip(now.since(sent_at));
         self.start_pause(now);
     }
 }

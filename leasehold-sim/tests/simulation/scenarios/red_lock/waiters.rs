@@ -61,16 +61,14 @@ fn a_caller_remembers_that_its_majority_needs_a_slow_server() {
     simulate(async {
         let servers = start_servers(3).await;
         let caller = Caller::connect(&servers).await;
-        let _link = caller.delay(servers[1], millis(150));
         set_stale_keys(&servers, &[0]).await;
-        for limit in [400, 160, 160] {
-            drop(
-                timeout(millis(limit), caller.lock.lock())
-                    .await
-                    .unwrap()
-                    .unwrap(),
-            );
-            sleep(secs(5)).await;
+        for (round_trip, first_limit) in [(150, 400), (800, 2000)] {
+            let _link = caller.delay(servers[1], millis(round_trip));
+            for limit in [first_limit, round_trip + 10, round_trip + 10] {
+                let guard = timeout(millis(limit), caller.lock.lock()).await;
+                drop(guard.unwrap().unwrap());
+                sleep(secs(5)).await;
+            }
         }
     });
 }

@@ -269,15 +269,10 @@ impl Call {
     }
 
     fn vote(&mut self, cause: Cause, step: &mut Step<'_>) -> Phase {
-        self.vote_expecting(step.rotation.trip(), cause, step)
-    }
-
-    fn vote_expecting(&mut self, trip: Duration, cause: Cause, step: &mut Step<'_>) -> Phase {
         let deadline = self.round_deadline(step.now);
         self.notifications.discard();
         step.actions.push(Action::CancelReads);
-        let round = Round::start(self.servers.len(), trip, deadline, step);
-        Phase::Voting(round, cause)
+        Phase::Voting(Round::start(self.servers.len(), deadline, step), cause)
     }
 
     fn wait(&self, check_at: Timestamp, step: &mut Step<'_>) -> Phase {
@@ -298,7 +293,6 @@ impl Call {
     ) -> Phase {
         match outcome {
             Outcome::Won(voters, token) => {
-                step.rotation.update_trip(round.trip);
                 step.actions.push(Action::Accept(voters, token));
                 return Phase::Won;
             }
@@ -309,11 +303,10 @@ impl Call {
         if !self.budget.may_wait(step.now) {
             return end(Action::GiveUp, step);
         }
-        step.rotation.update_trip(match cause {
+        if cause == Cause::Uncontended {
             // The previous trip may be old, and must not lengthen the pauses.
-            Cause::Uncontended => round.ballots.longest_round_trip(),
-            Cause::Poll | Cause::Other => round.trip,
-        });
+            step.rotation.set_trip(round.ballots.longest_round_trip());
+        }
         // A caller that has polled and got nothing was only late. More delay would starve it.
         if cause != Cause::Poll || round.ballots.grants() > 0 {
             step.rotation.on_loss();
@@ -361,7 +354,10 @@ impl Call {
             Verdict::Busy(sent_at) => self.on_busy(sent_at, step),
             // The client has released the lock since the read began.
             _ if now < step.rotation.pause_end() => return Some(self.wait(now, step)),
-            Verdict::Free(trip) => return Some(self.vote_expecting(trip, Cause::Poll, step)),
+            Verdict::Free(trip) => {
+                step.rotation.set_trip(trip);
+                return Some(self.vote(Cause::Poll, step));
+            }
             // A round reports the cause, and may need fewer permissions.
             Verdict::Failed => {
                 let round = self.vote(Cause::Other, step);

@@ -16,7 +16,6 @@ use super::protocol::{Action, Link};
 use super::tie::Tie;
 use super::{Call, LastVote, PATIENCE, Step};
 use crate::engine::spec::request::MIN_REQUEST_TIME;
-use crate::engine::wait::rotation::MIN_TRIP;
 use crate::error::Error;
 use crate::model::{Timestamp, Token};
 
@@ -26,8 +25,6 @@ const MIN_EXPLAINING_TIME: Duration = Duration::from_millis(100);
 pub(super) struct Round {
     pub(super) ballots: Ballots,
     pub(super) started: Timestamp,
-    /// The expected round trip, or the time that the first majority took if that is longer.
-    pub(super) trip: Duration,
     deadline: Timestamp,
     stage: Stage,
     /// The highest token of the first majority.
@@ -60,16 +57,10 @@ pub(super) enum Outcome {
 }
 
 impl Round {
-    pub(super) fn start(
-        servers: usize,
-        trip: Duration,
-        deadline: Timestamp,
-        step: &mut Step<'_>,
-    ) -> Self {
+    pub(super) fn start(servers: usize, deadline: Timestamp, step: &mut Step<'_>) -> Self {
         Self {
             ballots: Ballots::request(servers, step),
             started: step.now,
-            trip: trip.max(MIN_TRIP),
             deadline,
             stage: Stage::Open,
             first_token: None,
@@ -87,8 +78,9 @@ impl Round {
     pub(super) fn advance(&mut self, call: &mut Call, step: &mut Step<'_>) -> Option<Outcome> {
         self.ballots.replace_outdated(&call.servers, step);
         if matches!(self.stage, Stage::Open) && self.ballots.has_definite_majority() {
-            self.trip = self.trip.max(step.now.since(self.started));
-            let patience = self.trip * PATIENCE * u32::from(call.may_leave_split(step.now));
+            step.rotation.raise_trip(step.now.since(self.started));
+            let trip = step.rotation.trip();
+            let patience = trip * PATIENCE * u32::from(call.may_leave_split(step.now));
             self.stage = Stage::Split {
                 until: self.started.after(patience),
             };
@@ -140,7 +132,8 @@ impl Round {
         let first = *self.first_token.get_or_insert_with(|| {
             self.deadline = now.after(call.settings.node_timeout);
             self.stage = Stage::Storing {
-                until: now.after((self.trip * PATIENCE).min(call.settings.node_timeout / 2)),
+                until: now
+                    .after((step.rotation.trip() * PATIENCE).min(call.settings.node_timeout / 2)),
             };
             highest
         });
