@@ -408,7 +408,7 @@ fn a_stalled_fair_waiter_delays_the_next_one_for_the_waiter_ttl_and_one_heartbea
         let (process, other) = Process::pair().await;
         let mut longest = Duration::ZERO;
         // The heartbeats of the two clients are this far apart.
-        for offset in (100..1700).step_by(100) {
+        for offset in (100..1700).step_by(50) {
             let name = &format!("lock:{offset}");
             let [first, second] = [&process, &other].map(|it| it.client().fair_mutex(name));
             let held = second.lock().await.unwrap();
@@ -448,7 +448,8 @@ fn a_fair_waiter_notices_within_one_heartbeat_that_an_unread_grant_has_expired()
             };
             let (guard, expired_at) = tokio::join!(second.lock(), holder);
             drop(guard.unwrap());
-            assert!((expired_at..expired_at + millis(1750)).contains(&now()));
+            let unused = now() - expired_at;
+            assert!(unused < millis(1750), "{name}: {unused:?}");
         }
     });
 }

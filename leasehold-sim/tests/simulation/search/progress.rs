@@ -19,6 +19,8 @@ use super::stalls::{Obstacle, Role, SAMPLE_INTERVAL, Sighting, Stall};
 pub(super) const TAKEOVER: Duration = Duration::from_millis(1200);
 /// How long a lock may be free while a call waits behind up to ten stalled ones.
 pub(super) const MAX_TAKEOVERS: Duration = Duration::from_secs(5);
+/// How long a fair lock's waiter may take to learn of an expiry from its heartbeat, and to acquire.
+const NEXT_HEARTBEAT: Duration = Duration::from_millis(1750);
 
 /// Waiters for which the same stalls excuse the same delay.
 #[derive(PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -149,8 +151,9 @@ impl Progress<'_> {
                 continue;
             }
             let end = (sighting.at + SAMPLE_INTERVAL).min(self.journal.stalls[sighting.stall].end);
+            let expired_at = sighting.expires_at.filter(|at| *at <= end);
             // The checker adds its slack to this time.
-            let end = end.max(sighting.noticed_by.saturating_sub(SLACK));
+            let end = expired_at.map_or(end, |at| end.max(at + NEXT_HEARTBEAT - SLACK));
             let until = nanos(end);
             let acquired = EventKind::Acquired {
                 hold: format!("obstacle {op}"),

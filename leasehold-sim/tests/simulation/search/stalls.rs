@@ -28,7 +28,6 @@ use crate::world::timeline::note;
 pub(super) const SAMPLE_INTERVAL: Duration = Duration::from_millis(200);
 /// The library's default.
 pub(super) const WAITER_TTL: Duration = Duration::from_secs(5);
-const HEARTBEAT_INTERVAL: Duration = WAITER_TTL.checked_div(3).unwrap();
 /// How long the intent of a writer can outlast its last request.
 const MAX_INTENT: Duration = Duration::from_secs(10);
 /// How long the client may take beyond one TTL to free the locks of a call that has not returned.
@@ -92,9 +91,8 @@ pub(super) struct Sighting {
     pub(super) obstacle: Obstacle,
     pub(super) entry: Entry,
     pub(super) at: Duration,
-    /// If this entry of a fair lock expires before the next sample, the latest time at which a
-    /// heartbeat tells the next waiter. Otherwise zero.
-    pub(super) noticed_by: Duration,
+    /// Known only for a fair lock.
+    pub(super) expires_at: Option<Duration>,
 }
 
 /// A hold ID under one key of one server.
@@ -285,13 +283,12 @@ impl ActiveStall {
     }
 
     fn sight(&self, obstacle: Obstacle, entry: &Entry) {
-        let expiry = fair_expiry(obstacle, entry).filter(|at| *at <= now() + SAMPLE_INTERVAL);
         let sighting = Sighting {
             stall: self.0,
             obstacle,
             entry: entry.clone(),
             at: now(),
-            noticed_by: expiry.map_or(Duration::ZERO, |at| at + HEARTBEAT_INTERVAL),
+            expires_at: fair_expiry(obstacle, entry),
         };
         journal::write(|journal| journal.sightings.push(sighting));
     }

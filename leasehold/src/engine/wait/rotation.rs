@@ -93,7 +93,8 @@ impl Rotation {
         self.slot = self.trip.min(self.slot * 2 + STALL_TIME);
     }
 
-    /// Keeps the slot, because any number of calls that do not wait can be polled late.
+    /// Raises the trip, but not the slot. Calls that do not wait also run rounds, and several late
+    /// ones would raise the slot step by step.
     pub(crate) fn raise_trip(&mut self, trip: Duration) {
         self.trip = self.trip.max(trip);
     }
