@@ -186,7 +186,7 @@ async fn a_replica_is_examined_through_its_master_and_through_its_own_url() {
         severity(&all, &master, Topic::Failover),
         Some(Severity::Note)
     );
-    let finding = find_finding(&all, &master, Topic::Failover).unwrap();
+    let finding = find_finding(&all, &master, Topic::Replicas).unwrap();
     assert_fix(finding, "add a spare replica");
     assert_eq!(
         all[1].findings,

@@ -126,7 +126,7 @@ async fn a_master_that_needs_its_only_replica_is_advised_to_add_another() {
     let lacks_spare = |all: &[Examined]| format!("{all:?}").contains("failure of any node");
     let all = examine(&master.url()).await;
     assert!(lacks_spare(&all), "{all:#?}");
-    let finding = find_finding(&all, master, Topic::Failover).unwrap();
+    let finding = find_finding(&all, master, Topic::Replicas).unwrap();
     assert_eq!(finding.severity, Severity::Note);
     super::assert_fix(finding, "REPLICAOF on an empty server");
 
@@ -182,6 +182,41 @@ async fn the_fix_for_a_split_brain_enables_a_disabled_setting() {
         !accepts_writes(&group.servers[0]).await
     })
     .await;
+}
+
+#[tokio::test]
+async fn the_fix_for_a_split_brain_names_a_maximum_lag_that_may_be_zero_on_any_node() {
+    let group = Group::trio().await;
+    let master = &group.servers[0];
+    master.wait_for_replicas(2).await;
+    let fix = async || {
+        let all = examine(&group.url()).await;
+        let finding = find_finding(&all, master, Topic::Failover).unwrap();
+        finding.cure.clone().unwrap()
+    };
+    assert!(!fix().await.contains("min-replicas-max-lag"));
+    disable_min_replicas(&group.servers[2..]).await;
+    assert!(fix().await.contains("CONFIG SET min-replicas-max-lag 10"));
+    for server in &group.servers {
+        let deny = ["ACL", "SETUSER", "default", "-config"];
+        server.query::<()>(&deny).await;
+    }
+    assert!(fix().await.contains("and min-replicas-max-lag to 10"));
+}
+
+#[tokio::test]
+async fn the_fix_for_a_split_brain_keeps_the_replicas_of_a_cluster_in_their_shard() {
+    let mut cluster = Cluster::with_replicas(3, 6, &[]).await;
+    cluster.servers[0].wait_for_replicas(2).await;
+    let all = examine(&cluster.url()).await;
+    let finding = find_finding(&all, &cluster.servers[0], Topic::Failover).unwrap();
+    super::assert_fix(finding, "CONFIG SET cluster-allow-replica-migration no");
+    follow(&all, &cluster.servers).await;
+    let remaining = topics(&examine(&cluster.url()).await);
+    assert!(!remaining.contains(&(Severity::Warning, Topic::Failover)));
+    write_and_kill(&mut cluster.servers[0], 2).await;
+    cluster.wait_for_failover(0, KEY).await;
+    wait_for_writes(&cluster.servers[1..]).await;
 }
 
 #[tokio::test]

@@ -1,5 +1,7 @@
 //! Follows the fixes that change the members of a cluster or of a group of sentinels.
 
+use std::process::Stdio;
+
 use leasehold::{Client, ClientBuilder, Finding};
 use leasehold_test::group::FAILOVER_TIMEOUT;
 use leasehold_test::time::eventually_within;
@@ -315,7 +317,7 @@ async fn forget_removes_the_fourth_node_of_a_shard() {
         removed.kill();
         forget(&cluster, &id).await;
     };
-    let fix = "shut down replicas for good until 2 remain; in a cluster, then run CLUSTER FORGET";
+    let fix = "2 remain, and remove them from the URL; in a cluster, then run CLUSTER FORGET";
     assert_repairs(protected(), &cluster.url(), fix, repair).await;
     assert!(!has_fix(&protected(), &cluster.url(), "CLUSTER FORGET").await);
     assert_cluster_fails_over(cluster, 2).await;
@@ -356,8 +358,35 @@ async fn a_replica_that_would_need_every_node_gets_a_lower_setting() {
     let replica = &group.servers[1];
     replica.query::<()>(&set("2")).await;
     let repair = async { replica.query(&set("1")).await };
-    assert_repairs(protected(), &group.url(), &set("1").join(" "), repair).await;
+    assert_repairs(
+        Client::builder(),
+        &group.url(),
+        "exceeds 1: CONFIG SET",
+        repair,
+    )
+    .await;
     assert_group_fails_over(group).await;
+}
+
+#[tokio::test]
+async fn the_grace_does_not_hide_that_the_writes_need_every_node() {
+    let group = Group::start().await;
+    group.servers[0].wait_for_replicas(2).await;
+    assert_lowers_min_replicas(&group, 2, "whose min-replicas-to-write exceeds 1").await;
+    assert_group_fails_over(group).await;
+}
+
+#[tokio::test]
+async fn a_tool_that_replicates_is_no_second_replica() {
+    let group = Group::pair().await;
+    let mut tool = Command::new(Server::cli());
+    tool.args(["-p", &group.servers[0].port().to_string(), "--replica"]);
+    let tool = tool.stdout(Stdio::null()).stderr(Stdio::null());
+    let _tool = tool.kill_on_drop(true).spawn().unwrap();
+    group.servers[0].wait_for_replicas(2).await;
+    let advises = async |fix| has_fix(&Client::builder(), &group.url(), fix).await;
+    assert!(advises("add a second replica").await);
+    assert!(!advises("CONFIG SET min-replicas-to-write").await);
 }
 
 #[tokio::test]

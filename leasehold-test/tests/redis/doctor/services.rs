@@ -82,7 +82,10 @@ async fn without_role_and_config_the_replicas_are_read_from_info() {
     assert!(all[1].name.ends_with(&replica.port().to_string()));
     let finding = only(&all, Topic::Failover);
     assert_eq!(finding.severity, Severity::Warning);
-    assert_fix(finding, "min-replicas-to-write to 1 in the provider's");
+    assert_fix(
+        finding,
+        "to 1 and min-replicas-max-lag to 10 in the provider's",
+    );
 }
 
 #[tokio::test]

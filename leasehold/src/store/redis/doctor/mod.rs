@@ -8,6 +8,7 @@ mod acl;
 mod exclusion;
 mod format;
 mod grace;
+mod nodes;
 mod probe;
 mod replication;
 mod scripts;
@@ -15,6 +16,7 @@ mod sentinel;
 mod shard;
 mod storage;
 mod ttl;
+mod write_limit;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -196,20 +198,14 @@ impl ProbedServer {
     }
 
     /// Returns the findings for this server, which is one of `all`.
-    fn findings(&self, all: &[&ServerInfo], discovery: Discovery, is_full: bool) -> Vec<Finding> {
+    fn findings(&self, all: &[&ServerInfo], discovery: Discovery) -> Vec<Finding> {
         let (info, has_no_slots) = (&self.info, self.probe.has_no_slots);
         if info.is_sentinel() {
             return vec![sentinel_as_server()];
         }
         let mut findings = exclusion::findings(info, self.race.as_ref());
         findings.extend(storage::findings(info, self.access.write_error.as_deref()));
-        findings.extend(replication::findings(
-            info,
-            all,
-            discovery,
-            has_no_slots,
-            is_full,
-        ));
+        findings.extend(replication::findings(info, all, discovery, has_no_slots));
         findings.extend(self.access.findings(&self.probe));
         findings.extend(skipped_checks(info, &self.access, discovery));
         findings
@@ -323,12 +319,9 @@ impl Diagnosis<'_> {
     fn reports(&self, discovery: Discovery) -> impl Iterator<Item = Examined> {
         let all: Vec<_> = self.infos().collect();
         let probed = self.probed.iter().map(move |probed| {
-            let (info, required) = (&probed.info, self.replicas_per_era);
-            let checks_shard = required > 0 && !(info.is_master() && probed.probe.has_no_slots);
-            let is_full = checks_shard && shard::is_full(info, &all, required);
-            let mut findings = probed.findings(&all, discovery, is_full);
-            if checks_shard {
-                shard::adapt_findings(&mut findings, info, &all, required);
+            let (info, mut findings) = (&probed.info, probed.findings(&all, discovery));
+            if self.replicas_per_era > 0 && !(info.is_master() && probed.probe.has_no_slots) {
+                shard::adapt_findings(&mut findings, info, &all, self.replicas_per_era);
             }
             Examined {
                 is_replica: matches!(info.role, Role::Replica(_)),

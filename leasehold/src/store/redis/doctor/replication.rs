@@ -1,12 +1,12 @@
 //! Checks roles, replication and clock skew.
 
-use super::format::{pluralize, settings_fix};
+use super::format::pluralize;
+use super::nodes::{Shard, is_server};
 use super::probe::{ClockOffset, Role, ServerInfo, is_online, replica_field};
+use super::write_limit::{self, MAX_LAG_SECS, min_replicas};
 use crate::model::finding::priced;
 use crate::model::{Finding, Severity, Topic};
 
-/// The lag at which a replica counts as out of sync.
-const MAX_LAG_SECS: u64 = 10;
 /// The largest clock skew that is not reported.
 const MAX_SKEW_MILLIS: i64 = 500;
 
@@ -19,18 +19,19 @@ pub(super) enum Discovery {
     Reported,
 }
 
-/// `is_full` says that the server's shard must not get another replica.
 pub(super) fn findings(
     server: &ServerInfo,
     all: &[&ServerInfo],
     discovery: Discovery,
     has_no_slots: bool,
-    is_full: bool,
 ) -> Vec<Finding> {
     let mut findings = match &server.role {
-        Role::Master(Some(replicas)) => {
-            check_master(server, replicas.len(), discovery, has_no_slots, is_full)
-        }
+        Role::Master(Some(replicas)) => check_master(
+            &Shard::of(server, all),
+            replicas.len(),
+            discovery,
+            has_no_slots,
+        ),
         Role::Replica(_) => check_replica(server),
         Role::Master(None) | Role::ActiveReplica | Role::Unknown => vec![],
     };
@@ -48,8 +49,7 @@ pub(super) fn unknown_values(server: &ServerInfo, discovery: Discovery) -> Vec<&
         Role::Master(Some(replicas)) if !replicas.is_empty() => {
             let setting = min_replicas(server);
             unknown.extend(setting.is_none().then_some("min-replicas-to-write"));
-            let entries = server.replica_entries();
-            let online = entries.filter(|it| replica_field(it, "state").is_some_and(is_online));
+            let online = online_entries(server);
             let known = online.filter_map(|entry| lag_secs(server, entry)).count();
             unknown.extend((known < replicas.len()).then_some("replication lag"));
         }
@@ -121,12 +121,12 @@ fn check_role(server: &ServerInfo, all: &[&ServerInfo], discovery: Discovery) ->
 }
 
 fn check_master(
-    server: &ServerInfo,
+    shard: &Shard<'_>,
     replicas: usize,
     discovery: Discovery,
     has_no_slots: bool,
-    is_full: bool,
 ) -> Vec<Finding> {
+    let server = shard.master;
     if replicas == 0 {
         if discovery == Discovery::Listed || has_no_slots {
             return vec![];
@@ -134,18 +134,12 @@ fn check_master(
         let seen = "the master has no connected replica";
         let why = "failover is impossible, so its locks are unavailable whenever it is down";
         let finding = Finding::new(Severity::Warning, Topic::Replicas, seen, why);
-        return vec![finding.with_fix(add_replica_fix(server, "a replica", is_full))];
+        return vec![finding.with_fix(shard.add_replica_fix(1, "a replica"))];
     }
-    let min_replicas = min_replicas(server);
+    let in_sync = count_in_sync(server, replicas);
     let connected = pluralize(replicas, "replica");
-    let seen = match min_replicas {
-        _ if is_max_lag_zero(server) => format!(
-            "the master has {connected}, and min-replicas-max-lag is 0, which disables \
-             min-replicas-to-write"
-        ),
-        Some(min_replicas) => {
-            format!("the master has {connected}, and min-replicas-to-write is {min_replicas}")
-        }
+    let seen = match write_limit::describe(server) {
+        Some(setting) => format!("the master has {connected}, and {setting}"),
         None => format!("the master has {connected}"),
     };
     let precondition = if server.is_envoy {
@@ -161,96 +155,36 @@ fn check_master(
     let split_brain = "a master that is partitioned from its replicas keeps granting locks while a \
                        promoted replica grants the same ones; a failover also loses locks not yet \
                        replicated";
-    let finding = if scripts_ignore_min_replicas(server) {
+    let finding = if write_limit::scripts_ignore_it(server) {
         let seen = format!("{seen}; before Redis 6.2.7, scripts ignore min-replicas-to-write");
         Finding::new(Severity::Warning, Topic::Failover, seen, split_brain).with_fix(format!(
             "upgrade the server, which needs a restart, or {wait_for_replicas}"
         ))
-    } else if min_replicas == Some("0") {
+    } else if min_replicas(server) == Some("0") {
         Finding::new(Severity::Warning, Topic::Failover, seen, split_brain)
-            .with_fix(split_brain_fix(server, replicas, is_full))
-    } else if min_replicas.and_then(|count| count.parse().ok()) >= Some(replicas) {
-        let why = "the failure of any node stops the writes of all the server's users, even after a \
-                   failover, because too few replicas remain";
-        Finding::new(Severity::Note, Topic::Failover, seen, why).with_fix(add_replica_fix(
-            server,
-            "a spare replica",
-            is_full,
-        ))
+            .with_fix(write_limit::enabling_fix(shard, in_sync))
     } else {
         let why = "replication is asynchronous, so a failover can lose recently acquired locks \
                    unless clients wait for every replica";
         Finding::new(Severity::Note, Topic::Failover, seen, why).with_fix(wait_for_replicas)
     };
     let mut findings = vec![finding];
+    findings.extend(write_limit::check_spare(shard, in_sync));
     let entries = server.replica_entries();
     findings.extend(entries.filter_map(|entry| check_lag(entry, lag_secs(server, entry))));
     findings
 }
 
-fn add_replica_fix(master: &ServerInfo, which: &str, is_full: bool) -> String {
-    if is_full {
-        // These checks count only the online replicas that follow the master itself.
-        return "add no replica, because the shard has enough; follow the other fixes for this \
-                master, and wait until its replicas are in sync"
-            .to_owned();
-    }
-    let command = match master.field("cluster_enabled") {
-        Some("1") => "CLUSTER REPLICATE with the master's node ID on an empty node of the cluster",
-        _ => "REPLICAOF on an empty server, and saving that in its configuration",
-    };
-    priced(
-        &format!("add {which} by running {command}"),
-        "one more server, whose own data is replaced by a copy of the master's",
-    )
+/// Counts the `online` replicas of `master` that could replace it without losing many writes.
+fn count_in_sync(master: &ServerInfo, online: usize) -> usize {
+    let is_lagging = |entry| lag_secs(master, entry) >= Some(MAX_LAG_SECS);
+    let unfit = online_entries(master).filter(|entry| !is_server(entry) || is_lagging(entry));
+    online.saturating_sub(unfit.count())
 }
 
-/// With one replica, `min-replicas-to-write` would stop all writes whenever either node is down.
-fn split_brain_fix(master: &ServerInfo, replicas: usize, is_full: bool) -> String {
-    if replicas == 1 {
-        let fix = add_replica_fix(master, "a second replica", is_full);
-        return format!(
-            "do not enable min-replicas-to-write while the master has one replica, or the failure \
-             of either node stops the writes of all the server's users; {fix}"
-        );
-    }
-    let max_lag = MAX_LAG_SECS.to_string();
-    // In the other order, a higher `min-replicas-to-write` would take effect for a moment.
-    let mut settings = vec![("min-replicas-to-write", "1")];
-    settings.extend(is_max_lag_zero(master).then_some(("min-replicas-max-lag", &*max_lag)));
-    let fix = settings_fix(master, &settings);
-    priced(
-        &format!("{fix}, and the same on each replica"),
-        "a master then rejects the writes of all its users while it has no replica in sync, as \
-         after each failover until another node follows it; locks need a TTL that outlasts that \
-         time too",
-    )
-}
-
-/// Only the version tells, because a probe would have to disconnect the replicas.
-fn scripts_ignore_min_replicas(server: &ServerInfo) -> bool {
-    let Some(("Redis", version)) = server.product() else {
-        return false;
-    };
-    let numbers: Result<Vec<u32>, _> = version.split('.').map(str::parse).collect();
-    numbers.is_ok_and(|numbers| numbers < vec![6, 2, 7])
-}
-
-fn is_max_lag_zero(server: &ServerInfo) -> bool {
-    server.setting("min-replicas-max-lag") == Some("0")
-}
-
-/// Returns the value of `min-replicas-to-write`, or zero if that setting is disabled.
-pub(super) fn min_replicas(server: &ServerInfo) -> Option<&str> {
-    if is_max_lag_zero(server) {
-        return Some("0");
-    }
-    // `INFO` has this field only while the setting is in effect. Other products lack the
-    // setting, and also `second_repl_offset`.
-    let is_disabled = server.field("second_repl_offset").is_some()
-        && server.field("min_slaves_good_slaves").is_none();
-    let setting = server.setting("min-replicas-to-write");
-    setting.or_else(|| is_disabled.then_some("0"))
+fn online_entries(master: &ServerInfo) -> impl Iterator<Item = &str> {
+    let entries = master.replica_entries();
+    entries.filter(|entry| replica_field(entry, "state").is_some_and(is_online))
 }
 
 /// Returns the lag in a replica's entry in the `INFO` of `master`.

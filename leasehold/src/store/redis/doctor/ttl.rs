@@ -3,7 +3,7 @@
 use super::format::settings_fix;
 use super::grace::Protection;
 use super::probe::{Role, ServerInfo};
-use super::replication::min_replicas;
+use super::write_limit::min_replicas;
 use crate::model::finding::priced;
 use crate::model::{Finding, Severity, Topic, Ttl};
 

@@ -1,0 +1,76 @@
+//! The nodes of one shard, and how to add one.
+
+use std::collections::BTreeSet;
+
+use super::probe::{ServerInfo, replica_field};
+use crate::model::finding::priced;
+
+pub(super) struct Shard<'a> {
+    pub(super) master: &'a ServerInfo,
+    /// The master, and the replicas that were checked. A failover can make any of them the master.
+    pub(super) nodes: Vec<&'a ServerInfo>,
+}
+
+impl<'a> Shard<'a> {
+    /// Returns the shard of `master`, which is one of `all`.
+    pub(super) fn of(master: &'a ServerInfo, all: &[&'a ServerInfo]) -> Self {
+        let id = master.field("master_replid");
+        let nodes = (all.iter().copied()).filter(|node| node.field("master_replid") == id);
+        Self {
+            master,
+            nodes: nodes.collect(),
+        }
+    }
+
+    /// Counts the nodes that follow any other one, even if they are still syncing.
+    pub(super) fn replicas(&self) -> usize {
+        count_replicas(&self.nodes)
+    }
+
+    /// Counts those of them that follow the master itself.
+    pub(super) fn direct_replicas(&self) -> usize {
+        count_replicas(&[self.master])
+    }
+
+    /// Returns the fix for a master that needs `count` replicas in sync. `which` names the last one.
+    pub(super) fn add_replica_fix(&self, count: usize, which: &str) -> String {
+        if self.replicas() >= count {
+            return "add no replica, because the shard has enough; make each follow the master \
+                    itself, and wait until they are in sync"
+                .to_owned();
+        }
+        let command = match self.master.field("cluster_enabled") {
+            Some("1") => {
+                "CLUSTER REPLICATE with the master's node ID on an empty node of the cluster"
+            }
+            _ => "REPLICAOF on an empty server, and saving that in its configuration",
+        };
+        priced(
+            &format!("restart any replica that is down, or add {which} by running {command}"),
+            "one more server, whose own data is replaced by a copy of the master's",
+        )
+    }
+}
+
+/// Returns `false` for the entry of a tool such as `redis-cli --replica`, which has no port.
+pub(super) fn is_server(entry: &str) -> bool {
+    replica_field(entry, "port") != Some("0")
+}
+
+fn count_replicas(servers: &[&ServerInfo]) -> usize {
+    let entries = servers.iter().flat_map(|server| server.replica_entries());
+    let address = |entry| Some((replica_field(entry, "ip")?, replica_field(entry, "port")?));
+    let addresses = entries.filter(|entry| is_server(entry)).filter_map(address);
+    BTreeSet::from_iter(addresses).len()
+}
+
+/// Returns whether `node`, as a replica, may move to another shard although that leaves its master
+/// fewer than `needed` replicas. Returns `None` if its settings are unknown.
+pub(super) fn may_migrate(node: &ServerInfo, needed: usize) -> Option<bool> {
+    let is_forbidden = node.setting("cluster-allow-replica-migration") == Some("no");
+    if node.field("cluster_enabled") != Some("1") || is_forbidden {
+        return Some(false);
+    }
+    let barrier: usize = node.setting("cluster-migration-barrier")?.parse().ok()?;
+    Some(barrier < needed)
+}
