@@ -206,7 +206,7 @@ async fn the_fix_for_a_split_brain_names_a_maximum_lag_that_may_be_zero_on_any_n
 
 #[tokio::test]
 async fn the_fix_for_a_split_brain_keeps_the_replicas_of_a_cluster_in_their_shard() {
-    let mut cluster = Cluster::with_replicas(3, 6, &[]).await;
+    let mut cluster = Cluster::with_replicas(3, 6, &["--cluster-migration-barrier", "2"]).await;
     cluster.servers[0].wait_for_replicas(2).await;
     let all = examine(&cluster.url()).await;
     let finding = find_finding(&all, &cluster.servers[0], Topic::Failover).unwrap();

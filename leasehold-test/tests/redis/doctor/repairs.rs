@@ -387,6 +387,9 @@ async fn a_tool_that_replicates_is_no_second_replica() {
     let advises = async |fix| has_fix(&Client::builder(), &group.url(), fix).await;
     assert!(advises("add a second replica").await);
     assert!(!advises("CONFIG SET min-replicas-to-write").await);
+    let set = ["CONFIG", "SET", "min-replicas-to-write", "1"];
+    group.servers[0].query::<()>(&set).await;
+    assert!(advises("set `replicas` to 1").await);
 }
 
 #[tokio::test]
@@ -409,6 +412,22 @@ async fn a_shard_stops_needing_its_fourth_node_before_that_is_removed() {
     let repair = async { fourth.kill() };
     assert_repairs(protected(), &group.url(), "shut down replicas", repair).await;
     assert_group_fails_over(group).await;
+}
+
+#[tokio::test]
+async fn a_setting_that_cannot_be_read_is_lowered_before_a_node_is_removed() {
+    let mut group = Group::trio().await;
+    let fourth = Server::start_with(&NO_SYNC_DELAY).await;
+    replica_of(&fourth, &group.servers[0]).await;
+    group.servers.push(fourth);
+    group.servers[0].wait_for_replicas(3).await;
+    for server in &group.servers {
+        let set = ["CONFIG", "SET", "min-replicas-to-write", "2"];
+        server.query::<()>(&set).await;
+        let deny = ["ACL", "SETUSER", "default", "-config"];
+        server.query::<()>(&deny).await;
+    }
+    assert!(has_fix(&protected(), &group.url(), "; only then shut down replicas").await);
 }
 
 #[tokio::test]

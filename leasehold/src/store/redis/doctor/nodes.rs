@@ -35,8 +35,8 @@ impl<'a> Shard<'a> {
     /// Returns the fix for a master that needs `count` replicas in sync. `which` names the last one.
     pub(super) fn add_replica_fix(&self, count: usize, which: &str) -> String {
         if self.replicas() >= count {
-            return "add no replica, because the shard has enough; make each follow the master \
-                    itself, and wait until they are in sync"
+            return "add no replica, because the shard has enough; make sure that each follows the \
+                    master itself, and wait until they are in sync"
                 .to_owned();
         }
         let command = match self.master.field("cluster_enabled") {
@@ -46,31 +46,23 @@ impl<'a> Shard<'a> {
             _ => "REPLICAOF on an empty server, and saving that in its configuration",
         };
         priced(
-            &format!("restart any replica that is down, or add {which} by running {command}"),
+            &format!(
+                "restart any replica that is down, or add {which} by running {command}; give it \
+                 the master's settings"
+            ),
             "one more server, whose own data is replaced by a copy of the master's",
         )
     }
 }
 
-/// Returns `false` for the entry of a tool such as `redis-cli --replica`, which has no port.
-pub(super) fn is_server(entry: &str) -> bool {
-    replica_field(entry, "port") != Some("0")
-}
-
 fn count_replicas(servers: &[&ServerInfo]) -> usize {
     let entries = servers.iter().flat_map(|server| server.replica_entries());
     let address = |entry| Some((replica_field(entry, "ip")?, replica_field(entry, "port")?));
-    let addresses = entries.filter(|entry| is_server(entry)).filter_map(address);
-    BTreeSet::from_iter(addresses).len()
+    BTreeSet::from_iter(entries.filter_map(address)).len()
 }
 
-/// Returns whether `node`, as a replica, may move to another shard although that leaves its master
-/// fewer than `needed` replicas. Returns `None` if its settings are unknown.
-pub(super) fn may_migrate(node: &ServerInfo, needed: usize) -> Option<bool> {
-    let is_forbidden = node.setting("cluster-allow-replica-migration") == Some("no");
-    if node.field("cluster_enabled") != Some("1") || is_forbidden {
-        return Some(false);
-    }
-    let barrier: usize = node.setting("cluster-migration-barrier")?.parse().ok()?;
-    Some(barrier < needed)
+/// Returns `false` if `node`, as a replica, is known to stay in its shard.
+pub(super) fn allows_migration(node: &ServerInfo) -> bool {
+    node.field("cluster_enabled") == Some("1")
+        && node.setting("cluster-allow-replica-migration") != Some("no")
 }

@@ -201,7 +201,8 @@ fn parse_role(reply: Option<&Value>, info: &BTreeMap<String, String>) -> Role {
                 Value::Array(fields) => address(fields.first()?, fields.get(1)?),
                 _ => None,
             });
-            Role::Master(Some(replicas.collect()))
+            // Like `replica_entries`, this omits tools.
+            Role::Master(Some(replicas.filter(|it| it.port != 0).collect()))
         }
         // Dragonfly has no offsets. It lists every replica with its state instead.
         ("master", [_, Value::Array(replicas)]) => {
@@ -247,8 +248,10 @@ fn parse_address(host: Option<&str>, port: Option<&str>) -> Option<Address> {
     Some(Address { host, port })
 }
 
+/// Omits tools such as `redis-cli --replica`, which have no port and cannot replace the master.
 fn replica_entries(info: &BTreeMap<String, String>) -> impl Iterator<Item = &str> {
-    (0..u32::MAX).map_while(|index| info.get(&format!("slave{index}")).map(String::as_str))
+    let entries = (0..u32::MAX).map_while(|index| info.get(&format!("slave{index}")));
+    (entries.map(String::as_str)).filter(|entry| replica_field(entry, "port") != Some("0"))
 }
 
 /// Returns `true` if a replica in this state has completed its sync. Dragonfly uses either name.

@@ -1,7 +1,7 @@
 //! Checks roles, replication and clock skew.
 
 use super::format::pluralize;
-use super::nodes::{Shard, is_server};
+use super::nodes::Shard;
 use super::probe::{ClockOffset, Role, ServerInfo, is_online, replica_field};
 use super::write_limit::{self, MAX_LAG_SECS, min_replicas};
 use crate::model::finding::priced;
@@ -175,11 +175,10 @@ fn check_master(
     findings
 }
 
-/// Counts the `online` replicas of `master` that could replace it without losing many writes.
+/// Counts the `online` replicas of `master` that do not lag.
 fn count_in_sync(master: &ServerInfo, online: usize) -> usize {
-    let is_lagging = |entry| lag_secs(master, entry) >= Some(MAX_LAG_SECS);
-    let unfit = online_entries(master).filter(|entry| !is_server(entry) || is_lagging(entry));
-    online.saturating_sub(unfit.count())
+    let lags = online_entries(master).filter_map(|entry| lag_secs(master, entry));
+    online.saturating_sub(lags.filter(|lag| *lag >= MAX_LAG_SECS).count())
 }
 
 fn online_entries(master: &ServerInfo) -> impl Iterator<Item = &str> {

@@ -1,9 +1,9 @@
 //! Checks that a shard has the nodes with which `replicas` and the failover grace cover a failover.
 
 use super::format::{pluralize, settings_fix, unseen};
-use super::nodes::{Shard, may_migrate};
+use super::nodes::{Shard, allows_migration};
 use super::probe::{Role, ServerInfo};
-use super::write_limit::{self, LOWERING_COST};
+use super::write_limit::{self, LOWERING_COST, min_replicas};
 use crate::model::{Finding, Severity, Topic};
 
 /// With more replicas, an old master and a new one could both have the `required` number.
@@ -77,10 +77,11 @@ fn too_many_replicas(shard: &Shard<'_>, required: usize, seen: String) -> Findin
     let cost = "the shard tolerates fewer failures, has fewer replicas to serve reads, and rejects \
                 all writes while it has fewer than min-replicas-to-write";
     let finding = Finding::new(Severity::Warning, Topic::Failover, seen, why);
-    if write_limit::highest(shard) < most {
+    let is_known = shard.nodes.iter().all(|node| min_replicas(node).is_some());
+    if is_known && write_limit::highest(shard) < most {
         return finding.with_costly_fix(&fix, cost);
     }
-    // The smaller shard would need every node for its writes.
+    // The smaller shard could need every node for its writes.
     let first = write_limit::lowering_fix(shard.master, required);
     finding.with_costly_fix(
         &format!("{first}; only then {fix}"),
@@ -124,11 +125,15 @@ fn coverage(replicas: usize, required: usize) -> &'static str {
 
 /// A replica decides by its own settings whether it migrates, and any node can become a replica.
 fn check_migration(server: &ServerInfo, required: usize) -> Option<Finding> {
-    let Some(may_migrate) = may_migrate(server, most_replicas(required)) else {
+    if !allows_migration(server) {
+        return None;
+    }
+    let barrier = server.setting("cluster-migration-barrier");
+    let Some(barrier) = barrier.and_then(|barrier| barrier.parse::<usize>().ok()) else {
         let fix = "confirm with the provider that no replica moves to another shard";
         return Some(unseen("whether replicas can migrate is unknown".to_owned()).with_fix(fix));
     };
-    let barrier = server.setting("cluster-migration-barrier")?;
+    let may_migrate = barrier < most_replicas(required);
     let seen = format!("replica migration is allowed, and cluster-migration-barrier is {barrier}");
     let why = "a replica can move to a master that has lost its own; this shard then has no spare \
                replica, and the other one can end up with too many nodes to keep locks exclusive";

@@ -1,7 +1,7 @@
 //! Checks `min-replicas-to-write`, with which a master that lacks replicas rejects all writes.
 
 use super::format::{pluralize, settings_fix};
-use super::nodes::{Shard, may_migrate};
+use super::nodes::{Shard, allows_migration};
 use super::probe::ServerInfo;
 use crate::model::finding::priced;
 use crate::model::{Finding, Severity, Topic};
@@ -73,8 +73,8 @@ pub(super) fn enabling_fix(shard: &Shard<'_>, in_sync: usize) -> String {
         // This comes second, or a higher `min-replicas-to-write` would take effect for a moment.
         settings.push((MAX_LAG, &max_lag));
     }
-    if nodes.any(|node| may_migrate(node, 2) != Some(false)) {
-        // A replica would take the setting along, and leave this shard without a spare.
+    if nodes.any(|node| allows_migration(node)) {
+        // A replica would take the setting to a shard that has no spare replica.
         settings.push(("cluster-allow-replica-migration", "no"));
         cost.push_str("; these replicas no longer move to a master that has lost its own");
     }
