@@ -47,8 +47,8 @@ impl<'a> Shard<'a> {
         };
         priced(
             &format!(
-                "restart any replica that is down, or add {which} by running {command}; give it \
-                 the master's settings"
+                "restart any replica that is down, or add {which} by running {command}; give the \
+                 new node the master's settings for eviction, persistence and min-replicas-to-write"
             ),
             "one more server, whose own data is replaced by a copy of the master's",
         )
@@ -61,8 +61,9 @@ fn count_replicas(servers: &[&ServerInfo]) -> usize {
     BTreeSet::from_iter(entries.filter_map(address)).len()
 }
 
-/// Returns `false` if `node`, as a replica, is known to stay in its shard.
+/// Returns `true` for a cluster node that is not known to forbid replica migration.
 pub(super) fn allows_migration(node: &ServerInfo) -> bool {
     node.field("cluster_enabled") == Some("1")
+        && !node.is_envoy
         && node.setting("cluster-allow-replica-migration") != Some("no")
 }

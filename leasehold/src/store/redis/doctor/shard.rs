@@ -77,8 +77,9 @@ fn too_many_replicas(shard: &Shard<'_>, required: usize, seen: String) -> Findin
     let cost = "the shard tolerates fewer failures, has fewer replicas to serve reads, and rejects \
                 all writes while it has fewer than min-replicas-to-write";
     let finding = Finding::new(Severity::Warning, Topic::Failover, seen, why);
-    let is_known = shard.nodes.iter().all(|node| min_replicas(node).is_some());
-    if is_known && write_limit::highest(shard) < most {
+    let known = shard.nodes.iter().filter_map(|node| min_replicas(node));
+    let are_all_known = known.count() > shard.replicas();
+    if are_all_known && write_limit::highest(shard) < most {
         return finding.with_costly_fix(&fix, cost);
     }
     // The smaller shard could need every node for its writes.
