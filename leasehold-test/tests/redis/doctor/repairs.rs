@@ -379,16 +379,23 @@ async fn the_grace_does_not_hide_that_the_writes_need_every_node() {
 #[tokio::test]
 async fn a_tool_that_replicates_is_no_second_replica() {
     let group = Group::pair().await;
+    let master = &group.servers[0];
+    master.wait_for_replicas(1).await;
     let mut tool = Command::new(Server::cli());
-    tool.args(["-p", &group.servers[0].port().to_string(), "--replica"]);
+    tool.args(["-p", &master.port().to_string(), "--replica"]);
     let tool = tool.stdout(Stdio::null()).stderr(Stdio::null());
     let _tool = tool.kill_on_drop(true).spawn().unwrap();
-    group.servers[0].wait_for_replicas(2).await;
+    // The tool acknowledges no write, so `WAIT` does not count it.
+    eventually("the tool is online", async || {
+        let info: String = master.query(&["INFO", "replication"]).await;
+        info.contains(",port=0,state=online,")
+    })
+    .await;
     let advises = async |fix| has_fix(&Client::builder(), &group.url(), fix).await;
     assert!(advises("add a second replica").await);
     assert!(!advises("CONFIG SET min-replicas-to-write").await);
     let set = ["CONFIG", "SET", "min-replicas-to-write", "1"];
-    group.servers[0].query::<()>(&set).await;
+    master.query::<()>(&set).await;
     assert!(advises("set `replicas` to 1").await);
 }
 
