@@ -323,29 +323,26 @@ async fn forget_removes_the_fourth_node_of_a_shard() {
     assert_cluster_fails_over(cluster, 2).await;
 }
 
-/// Makes the writes need this many replicas, and applies the fix that lowers that number.
-async fn assert_lowers_min_replicas(group: &Group, count: usize, advice: &str) {
-    group.servers[0].wait_for_replicas(count).await;
-    let count = count.to_string();
+async fn set_min_replicas(group: &Group, count: &str) {
     for server in &group.servers {
-        let set = ["CONFIG", "SET", "min-replicas-to-write", &count];
+        let set = ["CONFIG", "SET", "min-replicas-to-write", count];
         server.query::<()>(&set).await;
     }
-    assert!(has_fix(&protected(), &group.url(), advice).await);
+}
+
+/// Makes the writes need both replicas, and applies the fix that lowers that number.
+async fn assert_lowers_min_replicas(group: &Group) {
+    group.servers[0].wait_for_replicas(2).await;
+    set_min_replicas(group, "2").await;
     assert!(!has_fix(&protected(), &group.url(), "REPLICAOF").await);
-    let fix = "CONFIG SET min-replicas-to-write 1";
-    let repair = async {
-        for server in &group.servers {
-            server.query::<()>(&Vec::from_iter(fix.split(' '))).await;
-        }
-    };
-    assert_repairs(protected(), &group.url(), fix, repair).await;
+    let fix = "whose min-replicas-to-write exceeds 1: CONFIG SET min-replicas-to-write 1";
+    assert_repairs(protected(), &group.url(), fix, set_min_replicas(group, "1")).await;
 }
 
 #[tokio::test]
 async fn three_nodes_get_a_setting_with_which_writes_outlast_one_of_them() {
     let group = Group::trio().await;
-    assert_lowers_min_replicas(&group, 2, "whose min-replicas-to-write exceeds 1").await;
+    assert_lowers_min_replicas(&group).await;
     assert_group_fails_over(group).await;
 }
 
@@ -371,8 +368,7 @@ async fn a_replica_that_would_need_every_node_gets_a_lower_setting() {
 #[tokio::test]
 async fn the_grace_does_not_hide_that_the_writes_need_every_node() {
     let group = Group::start().await;
-    group.servers[0].wait_for_replicas(2).await;
-    assert_lowers_min_replicas(&group, 2, "whose min-replicas-to-write exceeds 1").await;
+    assert_lowers_min_replicas(&group).await;
     assert_group_fails_over(group).await;
 }
 
@@ -414,10 +410,17 @@ async fn a_shard_stops_needing_its_fourth_node_before_that_is_removed() {
     let fourth = Server::start_with(&NO_SYNC_DELAY).await;
     replica_of(&fourth, &group.servers[0]).await;
     group.servers.push(fourth);
-    assert_lowers_min_replicas(&group, 3, "; only then shut down replicas").await;
+    group.servers[0].wait_for_replicas(3).await;
+    set_min_replicas(&group, "3").await;
+    let lowering = "CONFIG SET min-replicas-to-write 1";
+    assert!(has_fix(&protected(), &group.url(), lowering).await);
+    assert!(!has_fix(&protected(), &group.url(), "REPLICAOF").await);
+    set_min_replicas(&group, "1").await;
     let mut fourth = group.servers.pop().unwrap();
     let repair = async { fourth.kill() };
-    assert_repairs(protected(), &group.url(), "shut down replicas", repair).await;
+    let removal = "; only then shut down replicas";
+    assert_repairs(protected(), &group.url(), removal, repair).await;
+    assert!(!has_fix(&protected(), &group.url(), lowering).await);
     assert_group_fails_over(group).await;
 }
 
@@ -428,11 +431,30 @@ async fn a_setting_that_cannot_be_read_is_lowered_before_a_node_is_removed() {
     replica_of(&fourth, &group.servers[0]).await;
     group.servers.push(fourth);
     group.servers[0].wait_for_replicas(3).await;
+    set_min_replicas(&group, "2").await;
     for server in &group.servers {
-        let set = ["CONFIG", "SET", "min-replicas-to-write", "2"];
-        server.query::<()>(&set).await;
         let deny = ["ACL", "SETUSER", "default", "-config"];
         server.query::<()>(&deny).await;
+    }
+    assert!(has_fix(&protected(), &group.url(), "; only then shut down replicas").await);
+}
+
+#[tokio::test]
+async fn the_setting_of_a_node_that_rejects_doctor_is_lowered_before_a_node_is_removed() {
+    let mut group = Group::trio().await;
+    for master in [0, 3] {
+        let added = Server::start_with(&NO_SYNC_DELAY).await;
+        replica_of(&added, &group.servers[master]).await;
+        group.servers.push(added);
+    }
+    let closed = &group.servers[3];
+    eventually("the last server is in sync", async || {
+        let info: String = closed.query(&["INFO", "replication"]).await;
+        info.contains(",state=online,")
+    })
+    .await;
+    for (name, value) in [("min-replicas-to-write", "3"), ("requirepass", "secret")] {
+        closed.query::<()>(&["CONFIG", "SET", name, value]).await;
     }
     assert!(has_fix(&protected(), &group.url(), "; only then shut down replicas").await);
 }

@@ -39,16 +39,16 @@ impl<'a> Shard<'a> {
                     master itself, and wait until they are in sync"
                 .to_owned();
         }
-        let command = match self.master.field("cluster_enabled") {
-            Some("1") => {
-                "CLUSTER REPLICATE with the master's node ID on an empty node of the cluster"
-            }
-            _ => "REPLICAOF on an empty server, and saving that in its configuration",
+        let command = if self.master.is_cluster_node() {
+            "CLUSTER REPLICATE with the master's node ID on an empty node of the cluster"
+        } else {
+            "REPLICAOF on an empty server, and saving that in its configuration"
         };
         priced(
             &format!(
-                "restart any replica that is down, or add {which} by running {command}; give the \
-                 new node the master's settings for eviction, persistence and min-replicas-to-write"
+                "restart any replica that is down, or add {which} by running {command}; first \
+                 give the new node the master's settings and users, and any credentials that it \
+                 needs to log in to the master"
             ),
             "one more server, whose own data is replaced by a copy of the master's",
         )
@@ -63,7 +63,5 @@ fn count_replicas(servers: &[&ServerInfo]) -> usize {
 
 /// Returns `true` for a cluster node that is not known to forbid replica migration.
 pub(super) fn allows_migration(node: &ServerInfo) -> bool {
-    node.field("cluster_enabled") == Some("1")
-        && !node.is_envoy
-        && node.setting("cluster-allow-replica-migration") != Some("no")
+    node.is_cluster_node() && node.setting("cluster-allow-replica-migration") != Some("no")
 }

@@ -113,6 +113,11 @@ impl ServerInfo {
         matches!(self.role, Role::Master(_))
     }
 
+    /// Envoy is none: it reports cluster mode even for standalone shards, and routes requests itself.
+    pub(super) fn is_cluster_node(&self) -> bool {
+        self.field("cluster_enabled") == Some("1") && !self.is_envoy
+    }
+
     /// Returns a field of `INFO`.
     pub(super) fn field(&self, name: &str) -> Option<&str> {
         self.info.get(name).map(String::as_str)

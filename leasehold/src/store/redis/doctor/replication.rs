@@ -62,8 +62,8 @@ pub(super) fn unknown_values(server: &ServerInfo, discovery: Discovery) -> Vec<&
     let needs_mode = discovery == Discovery::Listed && !server.is_envoy;
     let lacks_mode = needs_mode && server.field("cluster_enabled").is_none();
     unknown.extend(lacks_mode.then_some("cluster mode"));
-    let is_node = server.field("cluster_enabled") == Some("1") && !server.is_envoy;
-    let lacks_timeout = is_node && server.setting("cluster-node-timeout").is_none();
+    let lacks_timeout =
+        server.is_cluster_node() && server.setting("cluster-node-timeout").is_none();
     unknown.extend(lacks_timeout.then_some("cluster-node-timeout"));
     unknown.extend(server.clock.is_none().then_some("clock"));
     unknown
@@ -86,8 +86,7 @@ fn check_role(server: &ServerInfo, all: &[&ServerInfo], discovery: Discovery) ->
             _ => None,
         };
     }
-    // Envoy reports cluster mode even for standalone shards, and routes requests itself.
-    if server.field("cluster_enabled") == Some("1") && !server.is_envoy {
+    if server.is_cluster_node() {
         let finding = error(
             "the server is a cluster node, but the URL is for a standalone server",
             "locks in the hash slots of other nodes may be unavailable, and waiters may miss the \

@@ -3,7 +3,7 @@
 use super::format::{pluralize, settings_fix, unseen};
 use super::nodes::{Shard, allows_migration};
 use super::probe::{Role, ServerInfo};
-use super::write_limit::{self, LOWERING_COST, min_replicas};
+use super::write_limit::{self, LOWERING_COST};
 use crate::model::{Finding, Severity, Topic};
 
 /// With more replicas, an old master and a new one could both have the `required` number.
@@ -70,32 +70,27 @@ fn too_many_replicas(shard: &Shard<'_>, required: usize, seen: String) -> Findin
     let why = "an old master can keep enough replicas while a new one has enough too, so both can \
                grant the same lock";
     let most = most_replicas(required);
+    // The smaller shard could need every node for its writes, and some nodes may not be checked.
+    let lowering = write_limit::lowering_fix(shard.master, most - 1);
     let fix = format!(
-        "shut down replicas for good until {most} remain, and remove them from the URL; in a \
-         cluster, then run CLUSTER FORGET with the ID of each on every other node within a minute"
+        "{lowering}; only then shut down replicas for good until {most} remain, and remove them \
+         from the URL; in a cluster, then run CLUSTER FORGET with the ID of each on every other \
+         node within a minute"
     );
-    let cost = "the shard tolerates fewer failures, has fewer replicas to serve reads, and rejects \
-                all writes while it has fewer than min-replicas-to-write";
-    let finding = Finding::new(Severity::Warning, Topic::Failover, seen, why);
-    let known = shard.nodes.iter().filter_map(|node| min_replicas(node));
-    let are_all_known = known.count() > shard.replicas();
-    if are_all_known && write_limit::highest(shard) < most {
-        return finding.with_costly_fix(&fix, cost);
-    }
-    // The smaller shard could need every node for its writes.
-    let first = write_limit::lowering_fix(shard.master, required);
-    finding.with_costly_fix(
-        &format!("{first}; only then {fix}"),
-        &format!("{LOWERING_COST}; {cost}"),
-    )
+    let cost = format!(
+        "{LOWERING_COST}; the shard tolerates fewer failures, has fewer replicas to serve reads, \
+         and rejects all writes while it has fewer than min-replicas-to-write"
+    );
+    Finding::new(Severity::Warning, Topic::Failover, seen, why).with_costly_fix(&fix, &cost)
 }
 
 fn chain_of_replicas(master: &ServerInfo, seen: String) -> Finding {
     let why = "a replica follows another replica and acknowledges nothing, so the failure of one \
                node can stop all locks; ROLE shows which node a replica follows";
-    let command = match master.field("cluster_enabled") {
-        Some("1") => "CLUSTER REPLICATE on it with the master's node ID",
-        _ => "REPLICAOF on it, and saving that in its configuration",
+    let command = if master.is_cluster_node() {
+        "CLUSTER REPLICATE on it with the master's node ID"
+    } else {
+        "REPLICAOF on it, and saving that in its configuration"
     };
     Finding::new(Severity::Warning, Topic::Failover, seen, why).with_costly_fix(
         &format!("make each replica follow the master by running {command}"),

@@ -68,9 +68,9 @@ impl<'a> FailureTimeout<'a> {
     pub(super) fn of_cluster(nodes: &[&'a ServerInfo]) -> Option<Self> {
         let has_replica =
             |node: &&ServerInfo| matches!(&node.role, Role::Master(Some(all)) if !all.is_empty());
-        let timeouts = nodes.iter().filter_map(|node| {
-            let is_node = node.field("cluster_enabled") == Some("1") && !node.is_envoy;
-            let setting = node.setting("cluster-node-timeout").filter(|_| is_node)?;
+        let members = nodes.iter().filter(|node| node.is_cluster_node());
+        let timeouts = members.filter_map(|node| {
+            let setting = node.setting("cluster-node-timeout")?;
             Some(Self {
                 millis: setting.parse().ok()?,
                 detector: Detector::Cluster(node),

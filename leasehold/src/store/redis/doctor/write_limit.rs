@@ -26,7 +26,7 @@ pub(super) fn min_replicas(server: &ServerInfo) -> Option<&str> {
 }
 
 /// Returns the highest value of any node.
-pub(super) fn highest(shard: &Shard<'_>) -> usize {
+fn highest(shard: &Shard<'_>) -> usize {
     let values = shard
         .nodes
         .iter()
