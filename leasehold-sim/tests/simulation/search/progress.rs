@@ -13,14 +13,14 @@ use super::journal::Journal;
 use super::locks::{self, PERMITS};
 use super::plan::Lock;
 use super::run::SLACK;
-use super::stalls::{Obstacle, Role, SAMPLE_INTERVAL, Sighting, Stall, WAITER_TTL};
+use super::stalls::{Obstacle, REQUEST_TIME, Role, SAMPLE_INTERVAL, Sighting, Stall};
 
 /// How long a client may take to preempt one stalled call.
 pub(super) const TAKEOVER: Duration = Duration::from_millis(1200);
 /// How long a lock may be free while a call waits behind up to ten stalled ones.
 pub(super) const MAX_TAKEOVERS: Duration = Duration::from_secs(5);
-/// The time that a call needs for its requests on a healthy link.
-const REQUEST_TIME: Duration = Duration::from_millis(83);
+/// How long a fair lock's waiter may take to learn of an expiry from its heartbeat, and to acquire.
+const NEXT_HEARTBEAT: Duration = Duration::from_millis(1750);
 
 /// Waiters for which the same stalls excuse the same delay.
 #[derive(PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -150,11 +150,13 @@ impl Progress<'_> {
             if !self.is_exhausted_by(recent) {
                 continue;
             }
-            let end = (sighting.at + SAMPLE_INTERVAL).min(self.journal.stalls[sighting.stall].end);
-            let expired_at = sighting.expires_at.filter(|at| *at <= end + REQUEST_TIME);
-            // The next waiter learns of it from its heartbeat. The checker adds its own slack.
-            let excuse = WAITER_TTL / 3 + REQUEST_TIME - SLACK;
-            let end = expired_at.map_or(end, |at| end.max(at + excuse));
+            let next_sample = sighting.at + SAMPLE_INTERVAL;
+            let resumed_at = self.journal.stalls[sighting.stall].end;
+            let end = next_sample.min(resumed_at);
+            let last_expiry = next_sample.min(resumed_at.saturating_add(REQUEST_TIME));
+            let expired_at = sighting.expires_at.filter(|at| *at <= last_expiry);
+            // The checker adds its slack to this time.
+            let end = expired_at.map_or(end, |at| end.max(at + NEXT_HEARTBEAT - SLACK));
             let until = nanos(end);
             let acquired = EventKind::Acquired {
                 hold: format!("obstacle {op}"),

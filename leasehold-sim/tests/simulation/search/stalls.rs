@@ -26,6 +26,8 @@ use crate::world::timeline::note;
 
 /// How often a stalled caller reads the store.
 pub(super) const SAMPLE_INTERVAL: Duration = Duration::from_millis(200);
+/// The time within which the server executes a request on a healthy link.
+pub(super) const REQUEST_TIME: Duration = Duration::from_millis(1);
 /// The library's default.
 pub(super) const WAITER_TTL: Duration = Duration::from_secs(5);
 /// How long the intent of a writer can outlast its last request.
@@ -191,8 +193,8 @@ impl<'a> Caller<'a> {
         let stall = ActiveStall::begin(self);
         let observe = async {
             if let Some(lock) = self.lock {
-                // Without a fault, the call's last request has been executed by then.
-                sleep(Duration::from_millis(1)).await;
+                // The call's last request may still be on its way.
+                sleep(REQUEST_TIME).await;
                 self.observe(lock, &stall).await;
             }
             std::future::pending::<()>().await;
