@@ -317,7 +317,7 @@ async fn forget_removes_the_fourth_node_of_a_shard() {
         removed.kill();
         forget(&cluster, &id).await;
     };
-    let fix = "2 remain, and remove them from the URL; in a cluster, then run CLUSTER FORGET";
+    let fix = "remove them from the URL; in a cluster, then run CLUSTER FORGET";
     assert_repairs(protected(), &cluster.url(), fix, repair).await;
     assert!(!has_fix(&protected(), &cluster.url(), "CLUSTER FORGET").await);
     assert_cluster_fails_over(cluster, 2).await;
@@ -416,6 +416,8 @@ async fn a_shard_stops_needing_its_fourth_node_before_that_is_removed() {
     assert!(has_fix(&protected(), &group.url(), lowering).await);
     assert!(!has_fix(&protected(), &group.url(), "REPLICAOF").await);
     set_min_replicas(&group, "1").await;
+    // With that setting too, the smaller shard would grant no lock.
+    assert!(!has_fix(&protected(), &group.url(), "set `replicas` to 3").await);
     let mut fourth = group.servers.pop().unwrap();
     let repair = async { fourth.kill() };
     let removal = "; only then shut down replicas";
@@ -466,12 +468,15 @@ async fn a_shard_with_enough_replicas_in_a_chain_is_not_advised_to_add_one() {
     let fourth = Server::start_with(&NO_SYNC_DELAY).await;
     replica_of(&fourth, &group.servers[1]).await;
     group.servers.push(fourth);
-    let advises = async |fix| has_fix(&protected(), &group.url(), fix).await;
-    eventually("doctor has found the chain", async || {
-        advises("shut down replicas").await && advises("add no replica").await
-    })
-    .await;
-    assert!(!advises("add a second replica").await);
+    let removal = "until 2 remain, starting with any that follow another replica";
+    for (client, fix) in [
+        (protected(), removal),
+        (Client::builder(), "add no replica"),
+    ] {
+        let advises = async |fix| has_fix(&client, &group.url(), fix).await;
+        eventually("doctor has found the chain", async || advises(fix).await).await;
+        assert!(!advises("add a second replica").await);
+    }
 }
 
 #[tokio::test]

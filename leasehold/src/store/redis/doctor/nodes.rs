@@ -46,9 +46,9 @@ impl<'a> Shard<'a> {
         };
         priced(
             &format!(
-                "restart any replica that is down, or add {which} by running {command}; first \
-                 give the new node the master's settings and users, and any credentials that it \
-                 needs to log in to the master"
+                "restart any replica that is down, or add {which} by running {command}; start \
+                 that node with the master's users and settings, except addresses and file paths, \
+                 and with any credentials that it needs to log in to the master"
             ),
             "one more server, whose own data is replaced by a copy of the master's",
         )

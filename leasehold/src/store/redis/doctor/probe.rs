@@ -113,7 +113,8 @@ impl ServerInfo {
         matches!(self.role, Role::Master(_))
     }
 
-    /// Envoy is none: it reports cluster mode even for standalone shards, and routes requests itself.
+    /// Returns `true` for a cluster node. Envoy reports cluster mode even for standalone shards,
+    /// and routes requests itself.
     pub(super) fn is_cluster_node(&self) -> bool {
         self.field("cluster_enabled") == Some("1") && !self.is_envoy
     }

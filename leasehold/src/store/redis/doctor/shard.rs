@@ -21,8 +21,10 @@ pub(super) fn adapt_findings(
 ) {
     if matches!(server.role, Role::Master(Some(_))) {
         let shard = Shard::of(server, all);
-        if required == 1 && (1..=2).contains(&shard.replicas()) {
-            // The other protections of a failover would add nothing.
+        let is_covered = required == 1 && (1..=2).contains(&shard.replicas());
+        if is_covered || shard.replicas() > most_replicas(required) {
+            // The other protections of a failover would add nothing, or would need the replicas
+            // that have to be removed.
             findings.retain(|finding| finding.topic != Topic::Failover);
         }
         findings.push(check_size(&shard, required));
@@ -73,9 +75,9 @@ fn too_many_replicas(shard: &Shard<'_>, required: usize, seen: String) -> Findin
     // The smaller shard could need every node for its writes, and some nodes may not be checked.
     let lowering = write_limit::lowering_fix(shard.master, most - 1);
     let fix = format!(
-        "{lowering}; only then shut down replicas for good until {most} remain, and remove them \
-         from the URL; in a cluster, then run CLUSTER FORGET with the ID of each on every other \
-         node within a minute"
+        "{lowering}; only then shut down replicas for good until {most} remain, starting with any \
+         that follow another replica, and remove them from the URL; in a cluster, then run CLUSTER \
+         FORGET with the ID of each on every other node within a minute"
     );
     let cost = format!(
         "{LOWERING_COST}; the shard tolerates fewer failures, has fewer replicas to serve reads, \
