@@ -468,7 +468,7 @@ async fn a_shard_with_enough_replicas_in_a_chain_is_not_advised_to_add_one() {
     let fourth = Server::start_with(&NO_SYNC_DELAY).await;
     replica_of(&fourth, &group.servers[1]).await;
     group.servers.push(fourth);
-    let removal = "until 2 remain, starting with any that follow another replica";
+    let removal = "until 2 remain, starting with the last replica of any chain";
     for (client, fix) in [
         (protected(), removal),
         (Client::builder(), "add no replica"),

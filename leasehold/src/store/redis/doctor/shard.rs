@@ -75,8 +75,8 @@ fn too_many_replicas(shard: &Shard<'_>, required: usize, seen: String) -> Findin
     // The smaller shard could need every node for its writes, and some nodes may not be checked.
     let lowering = write_limit::lowering_fix(shard.master, most - 1);
     let fix = format!(
-        "{lowering}; only then shut down replicas for good until {most} remain, starting with any \
-         that follow another replica, and remove them from the URL; in a cluster, then run CLUSTER \
+        "{lowering}; only then shut down replicas for good until {most} remain, starting with the \
+         last replica of any chain, and remove them from the URL; in a cluster, then run CLUSTER \
          FORGET with the ID of each on every other node within a minute"
     );
     let cost = format!(
