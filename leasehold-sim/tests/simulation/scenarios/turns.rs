@@ -299,7 +299,17 @@ fn a_yielding_client_acquires_when_the_lease_of_the_holder_ends() {
 
 #[test]
 fn an_unanswered_peek_starts_the_outage_of_all_waiters() {
-    simulate(async {
+    assert_waiters_share_the_outage_of_a_peek(millis(500));
+}
+
+#[test]
+fn a_later_head_continues_the_outage_of_a_peek() {
+    assert_waiters_share_the_outage_of_a_peek(millis(300));
+}
+
+/// The first waiter tolerates `first_outage`, and the two behind it tolerate 500 ms.
+fn assert_waiters_share_the_outage_of_a_peek(first_outage: Duration) {
+    simulate(async move {
         let server = Server::start("").await;
         let host = Host::start();
         let scenario = host.spawn(async move {
@@ -324,9 +334,11 @@ fn an_unanswered_peek_starts_the_outage_of_all_waiters() {
                     .await;
                 server.set_paused(true);
             };
-            let lock = lock.outage(millis(500));
+            let outages = [first_outage, millis(500), millis(500)];
+            let locks = outages.map(|outage| lock.clone().outage(outage));
+            let waiters = join_all(locks.iter().map(async |lock| lock.acquire().await));
             let started = now();
-            let (results, ()) = tokio::join!(join_all([(); 3].map(|()| lock.acquire())), silence);
+            let (results, ()) = tokio::join!(waiters, silence);
             assert!(results.iter().all(Result::is_err), "{results:?}");
             assert!(now() - started < millis(650), "{:?}", now() - started);
             server.set_paused(false);
