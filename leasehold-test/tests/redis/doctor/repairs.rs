@@ -317,7 +317,8 @@ async fn forget_removes_the_fourth_node_of_a_shard() {
         removed.kill();
         forget(&cluster, &id).await;
     };
-    let fix = "remove them from the URL; in a cluster, then run CLUSTER FORGET";
+    let fix = "2 remain, starting with the last replica of any chain, and remove them from the \
+               URL; in a cluster, then run CLUSTER FORGET";
     assert_repairs(protected(), &cluster.url(), fix, repair).await;
     assert!(!has_fix(&protected(), &cluster.url(), "CLUSTER FORGET").await);
     assert_cluster_fails_over(cluster, 2).await;
