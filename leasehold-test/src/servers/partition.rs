@@ -137,15 +137,15 @@ impl Partition {
 
     /// Ends the partition, and makes the old master a replica of the new one.
     pub async fn heal(&mut self, group: &Group) {
+        let new = &group.servers[group.master().await];
         if !self.node_proxies.is_empty() {
-            return self.rejoin_cluster(&group.servers[self.master]).await;
+            return self.rejoin_cluster(&group.servers[self.master], new).await;
         }
-        let new = group.servers[group.master().await].port();
-        let demote = ["REPLICAOF", "127.0.0.1", &new.to_string()];
+        let demote = ["REPLICAOF", "127.0.0.1", &new.port().to_string()];
         query::<()>(&mut self.control, &demote).await;
         self.move_master(self.public_port).await;
         if self.sentinel_proxies.is_empty() {
-            self.master_proxy.set_upstream(new);
+            self.master_proxy.set_upstream(new.port());
         }
         self.set_sentinel_flow(Flow::Immediate);
     }
@@ -158,13 +158,15 @@ impl Partition {
         }
     }
 
-    /// Lets the `old` master hear of its successor, and waits until it has demoted itself.
-    async fn rejoin_cluster(&mut self, old: &Server) {
+    /// Lets the `old` master hear from the `new` one, and waits until it has demoted itself.
+    async fn rejoin_cluster(&mut self, old: &Server, new: &Server) {
         self.move_master(self.public_port).await;
         self.set_cluster_flow(Flow::Immediate).await;
-        // A node repeats an unanswered ping only after half of this time.
-        let timeout = ["CONFIG", "SET", "cluster-node-timeout", "2000"];
-        old.query::<()>(&timeout).await;
+        // A node repeats an unanswered ping only on a new link. It would not replace this link by
+        // itself while published messages arrive from the new master.
+        let id: String = new.query(&["CLUSTER", "MYID"]).await;
+        let close_link = ["DEBUG", "CLUSTERLINK", "KILL", "TO", &id];
+        old.query::<()>(&close_link).await;
         eventually("the old master is a replica", async || {
             !old.is_master().await
         })
