@@ -94,10 +94,11 @@ impl Cluster {
                 let mut add = vec!["CLUSTER", "ADDSLOTS"];
                 add.extend(slots.iter().map(String::as_str));
                 server.query::<()>(&add).await;
-                let epoch = (index + 1).to_string();
-                let set = ["CLUSTER", "SET-CONFIG-EPOCH", &epoch];
-                server.query::<()>(&set).await;
             }
+            // A replica that shares its master's epoch can lose a takeover.
+            let epoch = (index + 1).to_string();
+            let set = ["CLUSTER", "SET-CONFIG-EPOCH", &epoch];
+            server.query::<()>(&set).await;
             servers.push(server);
         }
         let cluster = Self { servers };
