@@ -73,7 +73,7 @@ impl ShiftedJob {
         let target = time.duration_since(UNIX_EPOCH).expect("before 1970");
         let target = i64::try_from(target.as_secs()).expect("out of range");
         let (now, _): (i64, i64) = self.server.query(&["TIME"]).await;
-        self.server.shift_clock(target - now);
+        self.server.shift_clock(target - now).await;
     }
 
     /// Starts `callers` processes at once. Returns the period start of each run that they made.

@@ -3,9 +3,9 @@
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use leasehold_test::{HolderProcess, Server, eventually};
+use leasehold_test::{HolderProcess, Server};
 
-use crate::schedulers::{HOUR, PROGRAMS};
+use crate::schedulers::PROGRAMS;
 use crate::support::{Fixture, Process, ProcessOutput};
 
 #[derive(Clone, Copy, Debug)]
@@ -39,12 +39,8 @@ impl Hosts {
 
     /// Sets the server's clock to within a second after `time`.
     pub(crate) async fn set_clock(&self, time: i64) {
-        let now = async || self.server.query::<(i64, i64)>(&["TIME"]).await.0;
-        let before = now().await;
-        self.server.shift_clock(time - before);
-        // The server's time can lag behind the shift for a moment.
-        let has_moved = async || (time..time + HOUR).contains(&now().await);
-        eventually("the new time", has_moved).await;
+        let (now, _): (i64, i64) = self.server.query(&["TIME"]).await;
+        self.server.shift_clock(time - now).await;
     }
 
     /// Returns a quiet `leasehold run` whose command prints the start of its period.

@@ -295,7 +295,7 @@ impl Nemesis {
                     .query::<()>(&["CONFIG", "SET", "maxmemory", "0"])
                     .await;
             }
-            Self::ShiftClock(seconds) => server.shift_clock(seconds),
+            Self::ShiftClock(seconds) => server.shift_clock(seconds).await,
             _ => panic!("{self:?} is not a server fault"),
         }
     }

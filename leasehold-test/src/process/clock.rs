@@ -2,12 +2,15 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::time::UNIX_EPOCH;
 
 /// The file that holds the clock's offset from the system clock.
 const OFFSET_FILE: &str = "clock";
 
 /// Shifts the clock of the server that runs in `dir`. The initial offset is zero.
-pub(crate) fn shift(dir: &Path, seconds: i64) {
+///
+/// Returns the new offset from the system clock, in seconds.
+pub(crate) fn shift(dir: &Path, seconds: i64) -> i64 {
     let (new, file) = (dir.join("clock.new"), dir.join(OFFSET_FILE));
     let before = fs::read_to_string(&file).unwrap_or_default();
     let seconds = seconds + before.trim().parse().unwrap_or(0);
@@ -15,6 +18,13 @@ pub(crate) fn shift(dir: &Path, seconds: i64) {
     let written = fs::write(&new, format!("{seconds:+}\n"));
     let moved = written.and_then(|()| fs::rename(new, file));
     moved.expect("failed to write the clock file");
+    seconds
+}
+
+/// Returns the system clock's time, in seconds since the Unix epoch.
+pub(crate) fn unix_seconds() -> i64 {
+    let time = UNIX_EPOCH.elapsed().expect("the clock is before 1970");
+    time.as_secs().try_into().expect("the time is out of range")
 }
 
 /// Returns the environment variables that make a server use that clock, if one was set.

@@ -13,7 +13,7 @@ use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::net::TcpStream;
 
 use crate::process::{self, clock};
-use crate::time::eventually_within;
+use crate::time::{eventually, eventually_within};
 use crate::{HANG, Port};
 
 /// The argument that makes a server a sentinel.
@@ -67,9 +67,21 @@ impl Server {
         Self::launch(args, true).await
     }
 
-    /// Shifts the server's wall clock by `seconds`.
-    pub fn shift_clock(&self, seconds: i64) {
-        clock::shift(self.dir.path(), seconds);
+    /// Shifts the server's wall clock by `seconds`, and waits until the server uses the new time.
+    ///
+    /// Valkey 9.1 reads the wall clock at most once per millisecond, so it can notice a shift late.
+    ///
+    /// # Panics
+    ///
+    /// If the server does not reply, or was not started with [`Server::start_with_clock`].
+    pub async fn shift_clock(&self, seconds: i64) {
+        let offset = clock::shift(self.dir.path(), seconds);
+        eventually("the server uses the new time", async || {
+            let earliest = clock::unix_seconds() + offset;
+            let (time, _): (i64, i64) = self.query(&["TIME"]).await;
+            (earliest..=clock::unix_seconds() + offset).contains(&time)
+        })
+        .await;
     }
 
     pub(crate) async fn launch(args: &[&str], with_clock: bool) -> Self {

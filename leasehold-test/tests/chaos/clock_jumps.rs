@@ -40,7 +40,7 @@ async fn clock_jumps_preserve_the_counts_of_a_semaphore_and_a_latch() {
     for (left, jump) in [(2, JUMP), (1, -JUMP), (0, JUMP)] {
         semaphore.acquire().await.unwrap();
         latch.count_down().await.unwrap();
-        server.shift_clock(jump);
+        server.shift_clock(jump).await;
         assert_eq!(semaphore.available_permits().await.unwrap(), left);
         assert_eq!(latch.count().await.unwrap(), left.unsigned_abs());
     }
@@ -50,7 +50,7 @@ async fn clock_jumps_preserve_the_counts_of_a_semaphore_and_a_latch() {
 
     // The other keys deduplicate retries.
     assert!(server.keys().await.len() > 1);
-    server.shift_clock(JUMP * 2);
+    server.shift_clock(JUMP * 2).await;
     assert_eq!(server.keys().await, ["semaphore"]);
 }
 
@@ -68,11 +68,11 @@ async fn fair_waiters_rejoin_the_queue_after_a_forward_jump() {
     wait_for_queue_length(&holder, 2).await;
 
     // The queue expires, but the lock does not.
-    server.shift_clock(JUMP);
+    server.shift_clock(JUMP).await;
     wait_for_queue_length(&holder, 2).await;
     assert!(waiters.iter().all(|waiter| !waiter.is_finished()));
 
-    server.shift_clock(JUMP * 2);
+    server.shift_clock(JUMP * 2).await;
     for waiter in waiters {
         step("a waiter", waiter).await.unwrap().unwrap();
     }
@@ -94,12 +94,12 @@ async fn a_backward_jump_delays_the_removal_of_a_dead_fair_waiter() {
     proxy.set_upstream(0);
     proxy.disconnect_all();
 
-    server.shift_clock(-JUMP);
+    server.shift_clock(-JUMP).await;
     guard.release().await.unwrap();
     let mutex = rival.fair_mutex("x");
     assert!(mutex.try_lock_for(TTL + PAST_TTL).await.unwrap().is_none());
     // This stands for the time that the clock needs to catch up.
-    server.shift_clock(JUMP);
+    server.shift_clock(JUMP).await;
     let _next = step("the next waiter", mutex.lock()).await.unwrap();
     assert!(holder.fair_mutex("x").try_lock().await.unwrap().is_none());
 }
@@ -111,10 +111,10 @@ async fn a_backward_jump_delays_the_return_of_a_dead_holders_permit() {
     let dead = semaphore.clone().fixed_lease(TTL);
     let _ = dead.acquire().await.unwrap().forget();
 
-    server.shift_clock(-JUMP);
+    server.shift_clock(-JUMP).await;
     assert!(semaphore.try_acquire_for(PAST_TTL).await.unwrap().is_none());
     // This stands for the time that the clock needs to catch up.
-    server.shift_clock(JUMP);
+    server.shift_clock(JUMP).await;
     let permit = semaphore.try_acquire().await.unwrap().unwrap();
     assert!(semaphore.try_acquire().await.unwrap().is_none());
     permit.release().await.unwrap();
@@ -142,7 +142,7 @@ async fn skewed_cluster(masters: usize, replicas: usize, ahead: usize) -> Cluste
     assert_eq!(cluster.master_of("x", None).await, masters - 1);
     let timeout = ["CONFIG", "SET", "cluster-node-timeout", "600000"];
     cluster.servers[ahead].query::<()>(&timeout).await;
-    cluster.servers[ahead].shift_clock(AHEAD);
+    cluster.servers[ahead].shift_clock(AHEAD).await;
     cluster
 }
 
@@ -157,7 +157,7 @@ async fn a_failover_to_a_clock_that_is_ahead_breaks_exclusion() {
     .concat();
     let replica = Server::start_with_clock(&args).await;
     master.wait_for_replicas(1).await;
-    replica.shift_clock(AHEAD);
+    replica.shift_clock(AHEAD).await;
     let fail_over = async {
         master.query::<()>(&["FAILOVER"]).await;
         eventually("the replica is promoted", async || {

@@ -30,14 +30,14 @@ async fn clock_skew_is_reported_against_the_client_and_the_master() {
     .await;
     assert_eq!(clock_warnings(&master.url()).await, [None, None]);
 
-    replica.shift_clock(5);
+    replica.shift_clock(5).await;
     let [None, Some(seen)] = &clock_warnings(&master.url()).await[..] else {
         panic!("the clock of the replica is 5 s ahead");
     };
     assert!(seen.contains("ahead of this machine's"), "{seen}");
     assert!(seen.contains("ahead of its master's"), "{seen}");
 
-    master.shift_clock(5);
+    master.shift_clock(5).await;
     let both = clock_warnings(&master.url()).await;
     for seen in both {
         let seen = seen.unwrap();

@@ -58,18 +58,18 @@ async fn three_skewed_processes_make_twenty_runs_in_twenty_periods() {
     let server = Server::start_with_clock(&[]).await;
     let mut replicas = replicas(&server, DAY * 1000).await;
     let now = server_millis(&server).await / 1000;
-    server.shift_clock(DAY / 2 - now % DAY);
+    server.shift_clock(DAY / 2 - now % DAY).await;
     for day in 1..=20 {
-        server.shift_clock(DAY);
+        server.shift_clock(DAY).await;
         assert_eq!(days_run(&mut replicas).await, [now / DAY + day]);
         replicas.rotate_left(1);
     }
 
     // After the clock has stepped back, no period runs again.
-    server.shift_clock(-3 * DAY);
+    server.shift_clock(-3 * DAY).await;
     for _ in 0..4 {
         assert_eq!(days_run(&mut replicas).await, [0; 0]);
-        server.shift_clock(DAY);
+        server.shift_clock(DAY).await;
     }
     assert_eq!(days_run(&mut replicas).await, [now / DAY + 21]);
 }
@@ -79,7 +79,7 @@ async fn three_skewed_processes_make_twenty_runs_in_twenty_periods() {
 async fn three_skewed_loops_follow_the_clock_of_the_server() {
     let server = Server::start_with_clock(&[]).await;
     let mut replicas = replicas(&server, 100).await;
-    server.shift_clock(-10 * DAY);
+    server.shift_clock(-10 * DAY).await;
     let file = tempfile::NamedTempFile::new().unwrap();
     let started = server_millis(&server).await;
     for replica in &mut replicas {

@@ -227,11 +227,11 @@ async fn clock_jumps_on_a_majority_break_redlock_exclusion() {
         .await;
     }
     // The lock tolerates clock jumps on a minority.
-    servers[..MINORITY]
-        .iter()
-        .for_each(|server| server.shift_clock(601));
+    for server in &servers[..MINORITY] {
+        server.shift_clock(601).await;
+    }
     assert!(two.try_lock().await.unwrap().is_none());
-    servers[MINORITY].shift_clock(601);
+    servers[MINORITY].shift_clock(601).await;
     // The previous attempt releases its partial grants in the background.
     let other = two.try_lock_for(HANG).await.unwrap();
     let other = other.expect("the key has expired on a majority");
