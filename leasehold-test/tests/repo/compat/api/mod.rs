@@ -20,6 +20,7 @@ mod elections;
 mod jobs;
 mod locks;
 mod spawning;
+mod sync_futures;
 mod testing;
 mod v0_1_1;
 mod v0_1_1_blocking;
