@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use super::Client;
 use crate::engine::admin;
-use crate::engine::shallow;
 #[cfg(doc)]
 use crate::error::Error;
 use crate::error::Result;
@@ -43,7 +42,7 @@ impl Client {
     #[doc(alias = "isExists")]
     #[doc(alias = "inspect")]
     pub async fn status(&self, name: &str) -> Result<Option<Status>> {
-        shallow(Status::read(self.engine(), name)).await
+        Status::read(self.engine(), name).await
     }
 
     /// Lists the held locks whose names match `pattern`, sorted by name.
@@ -87,7 +86,7 @@ impl Client {
     ///
     /// Returns the same errors as [`list`](Self::list).
     pub async fn list_jobs(&self, pattern: &str) -> Result<Vec<String>> {
-        shallow(admin::job_names(self.engine(), pattern)).await
+        admin::job_names(self.engine(), pattern).await
     }
 
     /// Starts a scan that returns the locks of [`list`](Self::list) one page at a time.
@@ -145,7 +144,7 @@ impl Client {
     #[doc(alias = "ping")]
     #[doc(alias = "health_check")]
     pub async fn check_health(&self) -> Result<()> {
-        shallow(self.engine().check_health()).await
+        self.engine().check_health().await
     }
 
     /// Checks whether the store is configured safely for locking.
@@ -216,7 +215,7 @@ impl Client {
     #[doc(alias = "doctor")]
     #[doc(alias = "diagnose")]
     pub async fn examine(&self) -> Result<Vec<Examined>> {
-        shallow(admin::examine(self.engine())).await
+        admin::examine(self.engine()).await
     }
 
     /// Releases the lock named `name` regardless of kind or holder, and returns `true` if it was
@@ -241,7 +240,7 @@ impl Client {
     #[doc(alias = "unlink")]
     pub async fn force_unlock(&self, name: &str) -> Result<bool> {
         let engine = self.engine();
-        shallow(admin::force_unlock_any(engine, &engine.name(name)?)).await
+        admin::force_unlock_any(engine, &engine.name(name)?).await
     }
 
     /// Releases one hold of the lock named `name`, and returns `true` if it held the lock.
@@ -262,7 +261,7 @@ impl Client {
     #[doc(alias = "evict")]
     pub async fn force_unlock_hold(&self, name: &str, hold: &HoldId) -> Result<bool> {
         let engine = self.engine();
-        shallow(admin::force_unlock_hold(engine, &engine.name(name)?, hold)).await
+        admin::force_unlock_hold(engine, &engine.name(name)?, hold).await
     }
 
     /// Waits up to `wait` until the lock named `name`, of any kind, has
@@ -304,6 +303,6 @@ impl Client {
     /// ```
     pub async fn wait_until_free(&self, name: &str, wait: Duration) -> Result<bool> {
         let engine = self.engine();
-        shallow(admin::wait_until_free(engine, &engine.name(name)?, wait)).await
+        admin::wait_until_free(engine, &engine.name(name)?, wait).await
     }
 }

@@ -4,8 +4,9 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
+
 use super::Client;
-use crate::engine::shallow;
 use crate::engine::{self, Engine, EngineConfig, Subscriptions};
 use crate::error::{Error, Result};
 use crate::model::{ClientId, Name, Ttl, Wire};
@@ -623,7 +624,7 @@ impl ClientBuilder {
     pub async fn connect_to(self, url: &StoreUrl) -> Result<Client> {
         let builder = self.prepare(url)?;
         builder.warn_of_long_ttl();
-        shallow(builder.open(url.clone())).await
+        builder.open(url.clone()).await
     }
 
     /// Creates a client that connects to the store at `url` in the background.
@@ -695,20 +696,22 @@ impl ClientBuilder {
         }
     }
 
-    pub(super) async fn open(self, url: StoreUrl) -> Result<Client> {
-        if self.lazy || url.is_local() || url.is_memory() {
-            return self.open_now(&url);
-        }
-        let (subscriptions, config) = (Arc::<Subscriptions>::default(), self.config_for(&url)?);
-        let events = Arc::clone(&subscriptions) as Arc<dyn EventHandler>;
-        let settings = self.redis_settings(&url, &config.client_info)?;
-        let store = RedisStore::connect(&url, settings, events).await?;
-        let engine = Engine::start(Store::Redis(Closable::new(store)), subscriptions, config);
-        // A restarted process may try its predecessor's lock only once, and then exit.
-        if let Some(recovery) = &engine.recovery {
-            recovery.pass_within(self.connect_timeout).await;
-        }
-        Ok(Client::with_engine(engine))
+    pub(super) fn open(self, url: StoreUrl) -> BoxFuture<'static, Result<Client>> {
+        Box::pin(async move {
+            if self.lazy || url.is_local() || url.is_memory() {
+                return self.open_now(&url);
+            }
+            let (subscriptions, config) = (Arc::<Subscriptions>::default(), self.config_for(&url)?);
+            let events = Arc::clone(&subscriptions) as Arc<dyn EventHandler>;
+            let settings = self.redis_settings(&url, &config.client_info)?;
+            let store = RedisStore::connect(&url, settings, events).await?;
+            let engine = Engine::start(Store::Redis(Closable::new(store)), subscriptions, config);
+            // A restarted process may try its predecessor's lock only once, and then exit.
+            if let Some(recovery) = &engine.recovery {
+                recovery.pass_within(self.connect_timeout).await;
+            }
+            Ok(Client::with_engine(engine))
+        })
     }
 
     /// Warns of the settings that `url` has no use for, and opens the recovery directory.

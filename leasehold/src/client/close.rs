@@ -1,7 +1,6 @@
 //! The methods that close a client.
 
 use super::{Client, CloseReport};
-use crate::engine::shallow;
 use crate::engine::{self, LiveHolds};
 #[cfg(doc)]
 use crate::error::Error;
@@ -42,7 +41,7 @@ impl Client {
     }
 
     async fn close_with(self, live: LiveHolds) -> CloseReport {
-        let (stats, outstanding) = shallow(engine::close(&self.engine, live)).await;
+        let (stats, outstanding) = engine::close(&self.engine, live).await;
         CloseReport {
             released: stats.released,
             unreleased: stats.pending + stats.in_flight + stats.abandoned,

@@ -2,8 +2,9 @@
 
 use std::sync::Arc;
 
+use futures_util::future::BoxFuture;
+
 use super::builder::ClientBuilder;
-use crate::engine::shallow;
 use crate::engine::{self, Engine, EngineConfig, LiveHolds, Subscriptions, live_check};
 use crate::error::Result;
 use crate::model::Examined;
@@ -25,7 +26,11 @@ impl ClientBuilder {
     #[doc(alias = "doctor")]
     #[doc(alias = "diagnose")]
     pub async fn examine(self, url: &str) -> Result<Vec<Examined>> {
-        shallow(async move {
+        self.examine_url(url).await
+    }
+
+    fn examine_url(self, url: &str) -> BoxFuture<'_, Result<Vec<Examined>>> {
+        Box::pin(async move {
             let url = url.parse()?;
             let builder = self.prepare(&url)?;
             if url.is_local() || url.is_memory() {
@@ -58,6 +63,5 @@ impl ClientBuilder {
             }
             Ok(reports)
         })
-        .await
     }
 }

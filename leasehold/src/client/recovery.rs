@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use super::Client;
 use super::builder::ClientBuilder;
-use crate::engine::shallow;
 use crate::error::{Error, Result};
 
 impl ClientBuilder {
@@ -93,7 +92,7 @@ impl Client {
     /// If the future is dropped, the releases continue in the background.
     pub async fn recover(&self) -> Result<u64> {
         match &self.engine.recovery {
-            Some(recovery) => shallow(recovery.pass()).await,
+            Some(recovery) => recovery.pass().await,
             None => Err(Error::config(
                 "recovery requires `recovery_dir` and a Redis URL",
             )),

@@ -10,7 +10,7 @@
 //! |---|---|
 //! | 9 | [`admin`], [`election`], [`job`], [`multi`], [`redlock`], [`value`] |
 //! | 8 | [`acquire`](mod@acquire) |
-//! | 7 | [`release`], [`work_loop`] |
+//! | 7 | [`release`], [`single_request`], [`work_loop`] |
 //! | 6 | [`state`], whose [`Engine`] owns the state of the levels below |
 //! | 5 | [`incident`] |
 //! | 4 | [`hold`] |
@@ -32,6 +32,7 @@ mod recovery;
 pub(crate) mod redlock;
 mod release;
 mod send;
+mod single_request;
 mod spec;
 mod stall;
 mod state;
@@ -46,8 +47,8 @@ pub(crate) use acquire::owner_call::check_upgrade;
 pub(crate) use acquire::related_names::{warn_of_alias, warn_of_shared_key, warn_of_side_key};
 pub(crate) use acquire::upgrade::try_upgrade;
 pub(crate) use admin::live_check;
-pub(crate) use context::shallow::shallow;
 pub(crate) use context::stop::Stop;
+pub(crate) use context::sync_future::SyncFuture;
 pub(crate) use election::observer::Observer;
 pub(crate) use election::succession;
 pub(crate) use hold::client_record::client_info;
@@ -60,6 +61,7 @@ pub(crate) use release::close::flush_releases;
 pub(crate) use release::close::{LiveHolds, close};
 pub(crate) use release::hand_off::add_permits;
 pub(crate) use release::owned_hold::OwnedHold;
+pub(crate) use single_request::SingleRequest;
 pub(crate) use spec::kind::Kind;
 pub(crate) use spec::request::{AcquireRequest, DEFAULT_OUTAGE, MIN_REQUEST_TIME, WaitLimit};
 pub(crate) use spec::value::{Ending, ValueSettings};

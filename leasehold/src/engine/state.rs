@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use tokio::sync::oneshot;
 
 use super::context::shared::Shared;
@@ -23,7 +24,6 @@ use super::wait::queue::WaitQueues;
 use super::wait::quorum_lock::QuorumLocks;
 use super::wait::subscriptions::{Poller, Subscription, Subscriptions};
 use super::wait::turns::Turns;
-use crate::engine::context::shallow::shallow;
 use crate::error::{Error, Result};
 use crate::model::grace::Pause;
 use crate::model::{ClientId, HoldId, LockKind, Name, Owner, Ttl, Wire};
@@ -242,11 +242,8 @@ impl Engine {
     }
 
     /// Executes an operation that belongs to no hold, with retries until the call timeout.
-    pub(crate) fn execute<O: Operation>(
-        &self,
-        op: O,
-    ) -> impl Future<Output = Result<O::Reply>> + Send {
-        shallow(async move {
+    pub(crate) fn execute<O: Operation>(&self, op: O) -> BoxFuture<'_, Result<O::Reply>> {
+        Box::pin(async move {
             let submit = |store: &Store, options| store.submit(op.clone(), options);
             self.shared.execute(submit).await
         })
@@ -254,11 +251,8 @@ impl Engine {
 
     /// Executes an idempotent write that continues in the background if the caller is canceled or
     /// times out.
-    pub(crate) fn execute_detached<O: Operation>(
-        &self,
-        op: O,
-    ) -> impl Future<Output = Result<O::Reply>> + Send {
-        shallow(async move {
+    pub(crate) fn execute_detached<O: Operation>(&self, op: O) -> BoxFuture<'_, Result<O::Reply>> {
+        Box::pin(async move {
             debug_assert!(O::IDEMPOTENT);
             let deadline = self.shared.call_deadline();
             let in_flight = self.shared.reaper.in_flight();
@@ -324,11 +318,13 @@ impl Engine {
     }
 
     /// Checks that the store can serve requests now.
-    pub(crate) async fn check_health(&self) -> Result<()> {
-        self.prefix()?;
-        let shared = &self.shared;
-        let check = std::pin::pin!(shared.store.check_health(shared.call_deadline()));
-        shared.call(check).await
+    pub(crate) fn check_health(&self) -> BoxFuture<'_, Result<()>> {
+        Box::pin(async move {
+            self.prefix()?;
+            let shared = &self.shared;
+            let check = std::pin::pin!(shared.store.check_health(shared.call_deadline()));
+            shared.call(check).await
+        })
     }
 
     /// Returns the kind and fencing mode of a new mutex handle.

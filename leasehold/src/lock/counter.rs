@@ -4,8 +4,10 @@ use std::fmt;
 use std::ops::{Bound, RangeBounds};
 use std::sync::Arc;
 
+use futures_util::FutureExt;
+
 use super::options::LockOptions;
-use crate::engine::Engine;
+use crate::engine::{Engine, SingleRequest};
 use crate::error::{Error, Result};
 use crate::op::count::Read;
 use crate::op::counter::{Add, AddFloat, Replace, read_float, read_integer, write_float};
@@ -31,7 +33,7 @@ macro_rules! counter_methods {
         /// See the [type documentation](Self#errors).
         #[doc(alias = "set")]
         pub async fn store(&self, number: $number) -> Result<()> {
-            self.swap(number).await.map(drop)
+            replace(&self.options, .., Some(number)).await.map(drop)
         }
 
         /// Sets the value to `number` and returns the previous value.
@@ -214,7 +216,7 @@ impl Counter {
         let number = number.ok_or_else(|| {
             Error::config("cannot subtract i64::MIN from a counter: negating it overflows")
         })?;
-        self.fetch_add(number).await
+        self.fetch_add(number).boxed().await
     }
 
     counter_methods!(i64);
@@ -291,7 +293,7 @@ impl FloatCounter {
         let name = self.options.key()?;
         let number = finite(number)?;
         let op = AddFloat { name, number };
-        read_float(self.options.engine.execute(op).await?)
+        read_float(op.execute(&self.options.engine).await?)
     }
 
     /// Subtracts `number` and returns the previous value.
@@ -424,5 +426,5 @@ async fn replace_raw<N: Number>(
         max,
         float: N::IS_FLOAT,
     };
-    options.engine.execute(op).await
+    op.execute(&options.engine).await
 }

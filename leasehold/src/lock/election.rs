@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::FutureExt;
+use futures_util::future::BoxFuture;
 
 use super::leader_guard::LeaderGuard;
 use super::leader_observer::LeaderObserver;
@@ -14,7 +15,6 @@ use super::options::{LockOptions, WAIT_ENDED};
 use super::repeated_work::{WorkResult, catch, outcome_of};
 use super::setters::setters;
 use super::status::Status;
-use crate::engine::shallow;
 use crate::engine::succession::EndedTerms;
 use crate::engine::{AcquireRequest, Engine, Kind, Stop, WaitLimit, WorkLoop, admin, election};
 use crate::error::{Error, Result};
@@ -134,7 +134,7 @@ impl Election {
         let work_loop = self.start_loop(Stop::default());
         let (stop, mut shutdown) = (&work_loop.stop, pin!(shutdown.fuse()));
         loop {
-            let campaign = pin!(shallow(self.campaign_before_stop(value, &work_loop)));
+            let campaign = pin!(self.campaign_before_stop(value, &work_loop));
             let Some(guard) = stop.follow(shutdown.as_mut(), campaign).await? else {
                 return Ok(());
             };
@@ -188,10 +188,10 @@ impl Election {
     ) -> Result<T> {
         let work_loop = self.start_loop(Stop::default());
         loop {
-            let guard = shallow(self.campaign_through_outages(value, &work_loop)).await?;
+            let guard = self.campaign_through_outages(value, &work_loop).await?;
             let (lease, work) = (guard.lease(), work.clone());
             if let Ok(output) = lease.while_held(work(guard.leadership.clone())).await
-                && !matches!(shallow(guard.resign()).await, Err(Error::Lost(_)))
+                && !matches!(guard.resign().await, Err(Error::Lost(_)))
             {
                 return Ok(output);
             }
@@ -353,46 +353,57 @@ impl Election {
     }
 
     /// Campaigns until this candidate is elected, or an error ends `work_loop`.
-    pub(crate) async fn campaign_through_outages(
-        &self,
-        value: &str,
-        work_loop: &WorkLoop,
-    ) -> Result<LeaderGuard> {
-        let (engine, limit) = (&self.options.engine, self.options.unbounded_wait());
-        let request = work_loop.watch(work_loop.report(self.request(value))?);
-        let terms = &self.ended_terms;
-        let campaign =
-            election::campaign_through_outages(work_loop, engine, terms, &request, value, limit);
-        let won = work_loop.report(campaign.await)?;
-        won.map(LeaderGuard::new).ok_or(WAIT_ENDED)
+    pub(crate) fn campaign_through_outages<'a>(
+        &'a self,
+        value: &'a str,
+        work_loop: &'a WorkLoop,
+    ) -> BoxFuture<'a, Result<LeaderGuard>> {
+        Box::pin(async move {
+            let (engine, limit) = (&self.options.engine, self.options.unbounded_wait());
+            let request = work_loop.watch(work_loop.report(self.request(value))?);
+            let terms = &self.ended_terms;
+            let campaign = election::campaign_through_outages(
+                work_loop, engine, terms, &request, value, limit,
+            );
+            let won = work_loop.report(campaign.await)?;
+            won.map(LeaderGuard::new).ok_or(WAIT_ENDED)
+        })
     }
 
     /// Campaigns for a loop, and returns `None` once that must stop.
-    pub(crate) async fn campaign_before_stop(
-        &self,
-        value: &str,
-        work_loop: &WorkLoop,
-    ) -> Result<Option<LeaderGuard>> {
-        let guard = tokio::select! {
-            biased;
-            () = work_loop.stop.requested() => return Ok(None),
-            guard = self.campaign_through_outages(value, work_loop) => guard?,
-        };
-        guard.owned.hold().set_stop(&work_loop.stop);
-        Ok(Some(guard))
+    pub(crate) fn campaign_before_stop<'a>(
+        &'a self,
+        value: &'a str,
+        work_loop: &'a WorkLoop,
+    ) -> BoxFuture<'a, Result<Option<LeaderGuard>>> {
+        Box::pin(async move {
+            let guard = tokio::select! {
+                biased;
+                () = work_loop.stop.requested() => return Ok(None),
+                guard = self.campaign_through_outages(value, work_loop) => guard?,
+            };
+            guard.owned.hold().set_stop(&work_loop.stop);
+            Ok(Some(guard))
+        })
     }
 
-    async fn campaign_within(&self, value: &str, limit: WaitLimit) -> Result<Option<LeaderGuard>> {
-        let request = self.request(value)?;
-        let won = shallow(election::campaign(
-            &self.options.engine,
-            &self.ended_terms,
-            &request,
-            value,
-            limit,
-        ))
-        .await?;
-        Ok(won.map(LeaderGuard::new))
+    fn campaign_within<'a>(
+        &'a self,
+        value: &'a str,
+        limit: WaitLimit,
+    ) -> BoxFuture<'a, Result<Option<LeaderGuard>>> {
+        Box::pin(async move {
+            let request = self.request(value)?;
+            let won = election::campaign(
+                &self.options.engine,
+                &self.ended_terms,
+                &request,
+                value,
+                limit,
+            )
+            .await?;
+            Ok(won.map(LeaderGuard::new))
+        })
     }
 
     /// Checks `value` and every setting.
@@ -416,8 +427,8 @@ async fn lead<R: WorkResult>(
     if let Ok(outcome) = scoped.into_result() {
         work_loop.on_outcome(&outcome);
     }
-    shallow(Stop::catch_up()).await;
-    shallow(guard.step_down()).await;
+    Stop::catch_up().await;
+    guard.step_down().await;
 }
 
 impl fmt::Debug for Election {

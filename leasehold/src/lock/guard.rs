@@ -11,8 +11,7 @@ use std::time::Duration;
 
 use super::lease::Lease;
 use super::outcome::{Scoped, WorkOutcome};
-use crate::engine::shallow;
-use crate::engine::{self, Hold, OwnedHold, Until};
+use crate::engine::{self, Hold, OwnedHold};
 #[cfg(doc)]
 use crate::error::Error;
 use crate::error::Result;
@@ -82,6 +81,7 @@ impl Named for Writing {
     const NAME: &'static str = "WriteGuard";
 }
 
+use futures_util::FutureExt;
 use sealed::Named;
 
 #[expect(unnameable_types, reason = "this seals the trait")]
@@ -181,7 +181,7 @@ impl<S: Side> Guard<S> {
     #[doc(alias = "unlockAsync")]
     #[doc(alias = "tryRelease")]
     pub async fn release(self) -> Result<()> {
-        let Some(release) = Arc::into_inner(self.owned).map(|last| shallow(last.release())) else {
+        let Some(release) = Arc::into_inner(self.owned).map(OwnedHold::release) else {
             return Ok(());
         };
         release.await
@@ -206,7 +206,7 @@ impl<S: Side> Guard<S> {
     ///
     /// This method is cancel safe.
     pub async fn lost(&self) {
-        shallow(self.hold().wait(Until::Lost)).await;
+        self.lease().lost().await;
     }
 
     /// Returns the [`Lease`], which lets other code monitor the lock without owning the guard.
@@ -282,7 +282,7 @@ impl<S: Side> Guard<S> {
     /// ```
     pub async fn run<T>(self, work: impl AsyncFnOnce(Lease) -> T) -> WorkOutcome<T> {
         self.lease()
-            .run(work, self.release(), |scoped| scoped.outcome)
+            .run(work, self.release().boxed(), |scoped| scoped.outcome)
             .await
     }
 
@@ -290,7 +290,8 @@ impl<S: Side> Guard<S> {
         self,
         work: impl AsyncFnOnce(Lease) -> T,
     ) -> impl Future<Output = Result<T>> {
-        self.lease().run(work, self.release(), Scoped::into_result)
+        self.lease()
+            .run(work, self.release().boxed(), Scoped::into_result)
     }
 
     /// Returns the name of the lock, without the client's prefix.
@@ -341,7 +342,7 @@ impl<S: Side> Guard<S> {
     #[doc(alias = "refresh")]
     #[doc(alias = "updateLeaseTime")]
     pub async fn extend(&self, lease: Duration) -> Result<()> {
-        shallow(engine::extend(&self.owned, lease)).await
+        engine::extend(&self.owned, lease).await
     }
 
     /// Returns another guard for the same acquisition.
@@ -452,7 +453,7 @@ impl ReadGuard {
     /// ```
     #[doc(alias = "upgrade")]
     pub async fn try_upgrade(&self) -> Result<Option<WriteGuard>> {
-        let writer = shallow(engine::try_upgrade(&self.owned, self.fenced_upgrade)).await?;
+        let writer = engine::try_upgrade(&self.owned, self.fenced_upgrade).await?;
         Ok(writer.map(WriteGuard::new))
     }
 }
@@ -475,7 +476,7 @@ impl WriteGuard {
     /// Dropping the future releases both the write lock and the read lock.
     pub async fn downgrade(self) -> Result<ReadGuard> {
         let fenced = self.token().is_some();
-        let reader = shallow(engine::downgrade(self.owned)).await?;
+        let reader = engine::downgrade(self.owned).await?;
         Ok(ReadGuard::new(reader).with_fenced_upgrade(fenced))
     }
 }

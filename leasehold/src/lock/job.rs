@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use futures_util::FutureExt;
+use futures_util::future::BoxFuture;
 
 use super::active_run::ActiveRun;
 use super::guard::MutexGuard;
@@ -16,7 +17,6 @@ use super::outcome::WorkOutcome;
 use super::repeated_work::{WorkResult, catch, outcome_of};
 use super::setters::setters;
 use crate::engine::job::{self, JobLoop, Reported, Skipped};
-use crate::engine::shallow;
 use crate::engine::{Engine, Kind, Stop, WorkLoop, admin};
 use crate::error::{Error, Result};
 use crate::model::job_plan::{Plan, Rules};
@@ -219,7 +219,7 @@ impl Job {
         let job_loop = self.start_loop(Stop::default());
         let (stop, mut shutdown) = (&job_loop.work_loop.stop, pin!(shutdown.fuse()));
         loop {
-            let start = pin!(shallow(self.start_before_stop(&job_loop)));
+            let start = pin!(self.start_before_stop(&job_loop));
             let Some(started) = stop.follow(shutdown.as_mut(), start).await? else {
                 return Ok(());
             };
@@ -440,7 +440,7 @@ impl Job {
     ///
     /// Same as [`try_start`](Self::try_start).
     pub async fn try_claim(&self) -> Result<Result<(Period, MutexGuard), JobOutcome<Infallible>>> {
-        Ok(shallow(self.try_start()).await?.map(|(run, guard)| {
+        Ok(self.try_start().boxed().await?.map(|(run, guard)| {
             run.set_outcome(RunOutcome::Finished);
             (run.period(), guard)
         }))
@@ -581,7 +581,7 @@ impl Job {
         wait: Duration,
         mut retry: impl FnMut(Option<Duration>) -> Option<Duration> + Send + Sync,
     ) -> Result<Result<(ActiveRun, MutexGuard), JobOutcome<T>>> {
-        let started = shallow(self.validate()?.try_start(wait, &mut retry)).await?;
+        let started = self.validate()?.try_start(wait, &mut retry).await?;
         let activate = |started| ActiveRun::new(&self.options.engine, started);
         Ok(started.map(activate).map_err(JobOutcome::of_skipped))
     }
@@ -592,19 +592,26 @@ impl Job {
     }
 
     /// Waits until `job_loop` has claimed a period, or returns `None` once it must stop.
-    pub(crate) async fn start_before_stop(
-        &self,
-        job_loop: &JobLoop,
-    ) -> Result<Option<(ActiveRun, MutexGuard)>> {
-        let work_loop = &job_loop.work_loop;
-        let job = work_loop.report(self.validate())?;
-        let started = work_loop.report(job.start_next(job_loop).await)?;
-        Ok(started.map(|started| ActiveRun::new(&self.options.engine, started)))
+    pub(crate) fn start_before_stop<'a>(
+        &'a self,
+        job_loop: &'a JobLoop,
+    ) -> BoxFuture<'a, Result<Option<(ActiveRun, MutexGuard)>>> {
+        Box::pin(async move {
+            let work_loop = &job_loop.work_loop;
+            let job = work_loop.report(self.validate())?;
+            let started = work_loop.report(job.start_next(job_loop).await)?;
+            Ok(started.map(|started| ActiveRun::new(&self.options.engine, started)))
+        })
     }
 
-    pub(crate) async fn start_next(&self, job_loop: &JobLoop) -> Result<(ActiveRun, MutexGuard)> {
-        let started = shallow(self.start_before_stop(job_loop)).await?;
-        started.ok_or(WAIT_ENDED)
+    pub(crate) fn start_next<'a>(
+        &'a self,
+        job_loop: &'a JobLoop,
+    ) -> BoxFuture<'a, Result<(ActiveRun, MutexGuard)>> {
+        Box::pin(async move {
+            let started = self.start_before_stop(job_loop).await?;
+            started.ok_or(WAIT_ENDED)
+        })
     }
 
     fn validate(&self) -> Result<job::Job<'_>> {
@@ -651,7 +658,7 @@ async fn run_in_loop<R>(
         }
         WorkOutcome::Canceled(_) => return,
     }
-    shallow(Stop::catch_up()).await;
+    Stop::catch_up().await;
     if lease.is_held() {
         run.end_in(job_loop);
         // A loss has been logged and recorded.

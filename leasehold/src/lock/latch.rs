@@ -4,6 +4,8 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
+
 use super::options::{LockOptions, WAIT_ENDED};
 use super::setters::setters;
 use crate::engine::{Engine, Kind, WaitLimit};
@@ -109,8 +111,7 @@ impl Latch {
     /// is dropped. [`Client::close`](crate::Client::close) waits for it.
     #[doc(alias = "countDown")]
     pub async fn count_down(&self) -> Result<()> {
-        let op = CountDown(self.options.request_keys()?);
-        self.options.engine.execute_detached(op).await.map(drop)
+        self.decrement().await
     }
 
     /// Waits until the count reaches zero.
@@ -203,15 +204,24 @@ impl Latch {
         Ok(self.options.acquire(&request, limit).await?.is_some())
     }
 
-    async fn put(&self, change: Change) -> Result<Option<i64>> {
-        let keys = self.options.request_keys()?;
-        let op = Put {
-            channel: keys.name.latch_channel(),
-            payload: Some(CHANGED.to_owned()),
-            keys,
-            change,
-        };
-        self.options.engine.execute_detached(op).await
+    fn decrement(&self) -> BoxFuture<'_, Result<()>> {
+        Box::pin(async move {
+            let op = CountDown(self.options.request_keys()?);
+            self.options.engine.execute_detached(op).await.map(drop)
+        })
+    }
+
+    fn put(&self, change: Change) -> BoxFuture<'_, Result<Option<i64>>> {
+        Box::pin(async move {
+            let keys = self.options.request_keys()?;
+            let op = Put {
+                channel: keys.name.latch_channel(),
+                payload: Some(CHANGED.to_owned()),
+                keys,
+                change,
+            };
+            self.options.engine.execute_detached(op).await
+        })
     }
 }
 

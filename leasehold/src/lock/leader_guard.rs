@@ -6,10 +6,9 @@ use std::fs::File;
 use super::leadership::Leadership;
 use super::lease::Lease;
 use super::outcome::WorkOutcome;
+use crate::engine::OwnedHold;
 use crate::engine::election::Elected;
-use crate::engine::shallow;
 use crate::engine::succession::{EndReason, TermEnd};
-use crate::engine::{OwnedHold, Until};
 #[cfg(doc)]
 use crate::error::Error;
 use crate::error::Result;
@@ -86,7 +85,7 @@ impl LeaderGuard {
     #[doc(alias = "release", alias = "step_down")]
     pub async fn resign(self) -> Result<()> {
         let mut end = self.end;
-        let result = shallow(self.owned.release()).await;
+        let result = self.owned.release().await;
         end.reason = result
             .as_ref()
             .map_or(EndReason::Yielded, |()| EndReason::Released);
@@ -114,7 +113,7 @@ impl LeaderGuard {
     ///
     /// This method is cancel safe.
     pub async fn lost(&self) {
-        shallow(self.owned.hold().wait(Until::Lost)).await;
+        self.lease().lost().await;
     }
 
     /// Runs `work`, canceling it if the leadership is lost first.

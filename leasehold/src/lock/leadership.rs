@@ -4,7 +4,6 @@ use std::fmt;
 
 use super::lease::Lease;
 use crate::engine::election::Publisher;
-use crate::engine::shallow;
 use crate::error::Result;
 use crate::model::Token;
 use crate::model::leader::check_value;
@@ -44,7 +43,7 @@ impl Leadership {
     #[doc(alias = "proclaim")]
     pub async fn set_value(&self, value: &str) -> Result<()> {
         check_value(value)?;
-        shallow(self.publisher.set_value(value)).await
+        self.publisher.set_value(value).await
     }
 
     /// Returns the [`Lease`], which tells whether and for how long this term is still valid.

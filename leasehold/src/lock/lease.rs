@@ -10,8 +10,7 @@ use std::time::Duration;
 use futures_util::FutureExt;
 
 use super::outcome::Scoped;
-use crate::engine::shallow;
-use crate::engine::{Hold, Holds, LeaseSet, Until};
+use crate::engine::{Hold, Holds, LeaseSet, SyncFuture, Until};
 use crate::error::{Error, Result};
 use crate::model::lease::{End, LeaseState};
 use crate::model::{HoldId, Loss, Token};
@@ -214,8 +213,7 @@ impl Lease {
     ///
     /// This method is cancel safe.
     pub async fn shutdown_requested(&self) {
-        let stop = self.only_hold().map(Hold::stop).unwrap_or_default();
-        shallow(stop.requested()).await;
+        self.wait_for_stop().await;
     }
 
     /// Reports that the work of a [`Job`](crate::Job) is about to return unfinished.
@@ -241,8 +239,13 @@ impl Lease {
         }
     }
 
-    fn wait(&self, until: Until) -> impl Future<Output = ()> + Send + Unpin {
-        shallow(async move { delegate!(self, holds => holds.wait(until).await) })
+    fn wait_for_stop(&self) -> SyncFuture<'static, ()> {
+        let stop = self.only_hold().map(Hold::stop).unwrap_or_default();
+        Box::pin(async move { stop.requested().await })
+    }
+
+    fn wait(&self, until: Until) -> SyncFuture<'_, ()> {
+        Box::pin(async move { delegate!(self, holds => holds.wait(until).await) })
     }
 
     fn only_hold(&self) -> Option<&Hold> {
@@ -266,7 +269,7 @@ impl Lease {
     }
 
     /// Runs `work` until it completes or the lease ends. `poll` is [`Future::poll`] or wraps it, which
-    /// unlike a wrapping future adds no [nesting](shallow).
+    /// unlike a wrapping future adds no nesting.
     pub(super) fn until_ended<F, T>(
         &self,
         mut work: Pin<&mut F>,
@@ -285,7 +288,7 @@ impl Lease {
     /// Implements `run` and the `with` methods: runs `work` while the lock is held, and then
     /// `release`. After a loss it drops `release`, and with it the guard, instead of waiting.
     ///
-    /// `finish` converts the result, which saves the caller a level of [nesting](shallow).
+    /// `finish` converts the result, which saves the caller a level of nesting.
     pub(super) async fn run<T, U>(
         self,
         work: impl AsyncFnOnce(Self) -> T,

@@ -5,6 +5,8 @@ use std::fs::File;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::FutureExt;
+
 use super::fair::FairMutex;
 use super::lease::Lease;
 use super::mutex::Mutex;
@@ -14,7 +16,6 @@ use super::rw_lock::RwLock;
 use super::setters::setters;
 use super::try_with::try_with;
 use crate::engine::multi::{self, MultiHolds};
-use crate::engine::shallow;
 use crate::engine::{Engine, Kind, OwnedHold, WaitLimit};
 use crate::error::{Error, Result};
 use crate::model::lease::LeaseState;
@@ -248,7 +249,7 @@ impl MultiLock {
 
     async fn acquire(&self, wait: Option<WaitLimit>) -> Result<Option<MultiGuard>> {
         let members = self.members.iter().map(|member| member.validate(wait));
-        let holds = shallow(multi::acquire(members.collect::<Result<_>>()?)).await?;
+        let holds = multi::acquire(members.collect::<Result<_>>()?).await?;
         Ok(holds.map(MultiGuard::new))
     }
 }
@@ -418,7 +419,7 @@ impl MultiGuard {
     /// If the future is dropped, the clients complete the release in the background.
     #[doc(alias = "unlock")]
     pub async fn release(self) -> Result<()> {
-        shallow(self.owned.release()).await
+        self.owned.release().await
     }
 
     /// Extends the fixed lease of every lock so that it lasts for at least `lease` from now. After
@@ -432,7 +433,7 @@ impl MultiGuard {
     ///
     /// Same as [`MutexGuard::extend`](crate::MutexGuard::extend).
     pub async fn extend(&self, lease: Duration) -> Result<()> {
-        shallow(self.owned.extend(lease)).await
+        self.owned.extend(lease).await
     }
 
     /// Returns `true` if the leases of all locks are still valid.
@@ -482,7 +483,7 @@ impl MultiGuard {
     /// Dropping the future cancels `work` and releases the locks.
     pub async fn run<T>(self, work: impl AsyncFnOnce(Lease) -> T) -> WorkOutcome<T> {
         self.lease()
-            .run(work, self.release(), |scoped| scoped.outcome)
+            .run(work, self.release().boxed(), |scoped| scoped.outcome)
             .await
     }
 
@@ -526,7 +527,7 @@ impl MultiGuard {
     /// See [`release`](Self::release).
     #[doc(alias = "transfer")]
     pub async fn hand_over(self) -> Result<bool> {
-        shallow(self.owned.transfer()).await
+        self.owned.transfer().await
     }
 
     /// Returns the name, hold ID and fencing token of each lock, sorted by name.

@@ -5,6 +5,8 @@ use std::marker::PhantomData;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::FutureExt;
+
 use super::fairness::{Fair, Order, Unfair};
 use super::guard::MutexGuard;
 use super::lease::Lease;
@@ -12,7 +14,6 @@ use super::options::{LockOptions, WAIT_ENDED};
 use super::setters::setters;
 use super::status::{Holder, Status};
 use super::try_with::try_with;
-use crate::engine::shallow;
 use crate::engine::{self, AcquireRequest, Engine, Kind, WaitLimit, admin};
 use crate::error::{Error, Result};
 #[cfg(doc)]
@@ -223,7 +224,7 @@ impl<O: Order> Mutex<O> {
     /// ```
     #[doc(alias = "with_lock")]
     pub async fn with<T>(&self, work: impl AsyncFnOnce(Lease) -> T) -> Result<T> {
-        shallow(self.lock()).await?.scope(work).await
+        self.lock().boxed().await?.scope(work).await
     }
 
     try_with! {
@@ -507,7 +508,7 @@ impl<O: Order> Mutex<O> {
     #[doc(alias = "take_over")]
     pub async fn adopt(&self, hold: HoldId) -> Result<MutexGuard> {
         self.options.check_adoptable()?;
-        let adopted = shallow(engine::adopt(&self.options.engine, &self.request()?, hold)).await?;
+        let adopted = engine::adopt(&self.options.engine, &self.request()?, hold).await?;
         Ok(MutexGuard::new(adopted))
     }
 

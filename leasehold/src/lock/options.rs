@@ -5,16 +5,18 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::FutureExt;
+use futures_util::future::BoxFuture;
 
 use super::ProvedSend;
-use crate::engine::shallow;
-use crate::engine::{self, AcquireRequest, Engine, Kind, MetricLabel, OwnedHold, WaitLimit};
+use crate::engine::{
+    self, AcquireRequest, Engine, Kind, MetricLabel, OwnedHold, SingleRequest, WaitLimit,
+};
 use crate::error::{Error, Result};
 use crate::model::{
     Backoff, HoldId, Identity, IdentityRef, LeaseTerm, Name, Owner, Ttl, WaiterTtl,
 };
+use crate::op::Inspected;
 use crate::op::count::{IDEMPOTENCY_TTL, RequestKeys};
-use crate::op::{Inspected, Operation};
 
 /// The error for a wait without a timeout that ends without a grant.
 pub(super) const WAIT_ENDED: Error = Error::Closed("the wait ended before it succeeded");
@@ -115,11 +117,11 @@ impl LockOptions {
     }
 
     /// Executes the operation that `op` builds from the prefixed name.
-    pub(super) async fn execute<O: Operation>(
+    pub(super) async fn execute<O: SingleRequest>(
         &self,
         op: impl FnOnce(Name) -> O,
     ) -> Result<O::Reply> {
-        self.engine.execute(op(self.key()?)).await
+        op(self.key()?).execute(&self.engine).await
     }
 
     /// Acquires the lock, or returns `None` if it stays busy.
@@ -140,8 +142,8 @@ impl LockOptions {
         ))
     }
 
-    pub(super) fn inspect(&self, kind: Kind) -> impl Future<Output = Result<Inspected>> + Send {
-        shallow(async move { engine::admin::inspect_as(&self.engine, kind, &self.key()?).await })
+    pub(super) fn inspect(&self, kind: Kind) -> BoxFuture<'_, Result<Inspected>> {
+        Box::pin(async move { engine::admin::inspect_as(&self.engine, kind, &self.key()?).await })
     }
 
     /// Returns the limit of a call that has no timeout.

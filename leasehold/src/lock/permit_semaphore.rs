@@ -5,20 +5,22 @@ use std::num::NonZeroU64;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::FutureExt;
+use futures_util::future::BoxFuture;
+
 use super::guard::Permit;
 use super::lease::Lease;
 use super::options::{LockOptions, WAIT_ENDED};
 use super::setters::setters;
 use super::status::{Holder, Status};
 use super::try_with::try_with;
-use crate::engine::shallow;
+use crate::engine::SingleRequest;
 use crate::engine::{self, Engine, Kind, WaitLimit, admin};
 use crate::error::{Error, Result};
 #[cfg(doc)]
 use crate::model::Wait;
 use crate::model::hold::MAX_PERMITS;
 use crate::model::{HoldId, LockKind};
-use crate::op::Operation;
 use crate::op::permit::{Add, Delete, Inspect, Inspected, Keys, SetAll, SetNew};
 
 /// The exclusive limit on permit counts. Lua's floats represent smaller integers exactly.
@@ -162,7 +164,7 @@ impl PermitSemaphore {
     /// Dropping the future does not leak a permit: if a request was already sent, the client rolls
     /// it back in the background. The caller loses its position in the client's wait queue.
     pub async fn acquire(&self) -> Result<Permit> {
-        shallow(self.acquire_many(1)).await
+        self.acquire_many(1).boxed().await
     }
 
     /// Tries to acquire a permit without waiting. Returns `None` if no permit is available.
@@ -179,7 +181,7 @@ impl PermitSemaphore {
     /// See [`acquire`](Self::acquire).
     #[doc(alias = "tryAcquire")]
     pub async fn try_acquire(&self) -> Result<Option<Permit>> {
-        shallow(self.try_acquire_many(1)).await
+        self.try_acquire_many(1).boxed().await
     }
 
     /// Acquires a permit, waiting up to `wait`. Returns `None` on timeout.
@@ -194,7 +196,7 @@ impl PermitSemaphore {
     /// See [`acquire`](Self::acquire).
     #[doc(alias = "acquire_timeout")]
     pub async fn try_acquire_for(&self, wait: Duration) -> Result<Option<Permit>> {
-        shallow(self.try_acquire_many_for(1, wait)).await
+        self.try_acquire_many_for(1, wait).boxed().await
     }
 
     /// Acquires a permit, runs `work`, and releases the permit.
@@ -380,7 +382,7 @@ impl PermitSemaphore {
         let count = u16::try_from(permits.count()).unwrap_or(MAX_PERMITS);
         self.checked_size()?;
         let request = self.options.request(Kind::Permits(count))?;
-        shallow(engine::adopt(&self.options.engine, &request, hold))
+        engine::adopt(&self.options.engine, &request, hold)
             .await
             .map(Permit::new)
     }
@@ -521,11 +523,7 @@ impl PermitSemaphore {
     ///
     /// Same as [`Client::force_unlock`](crate::Client::force_unlock).
     pub async fn force_unlock(&self) -> Result<bool> {
-        shallow(admin::force_unlock_permits(
-            &self.options.engine,
-            &self.options.key()?,
-        ))
-        .await
+        admin::force_unlock_permits(&self.options.engine, &self.options.key()?).await
     }
 
     /// Deletes the semaphore and all its permits. Returns `true` if it existed.
@@ -545,15 +543,17 @@ impl PermitSemaphore {
         self.execute(Delete).await
     }
 
-    async fn inspect(&self) -> Result<Inspected> {
-        let hold = None;
-        self.execute(|keys| Inspect { keys, hold }).await
+    fn inspect(&self) -> BoxFuture<'_, Result<Inspected>> {
+        Box::pin(async move {
+            let hold = None;
+            self.execute(|keys| Inspect { keys, hold }).await
+        })
     }
 
-    async fn execute<O: Operation>(&self, op: impl FnOnce(Keys) -> O) -> Result<O::Reply> {
+    async fn execute<O: SingleRequest>(&self, op: impl FnOnce(Keys) -> O) -> Result<O::Reply> {
         let size = self.checked_size()?;
         let keys = Keys::sized(self.options.key()?, size);
-        self.options.engine.execute(op(keys)).await
+        op(keys).execute(&self.options.engine).await
     }
 
     fn checked_size(&self) -> Result<Option<NonZeroU64>> {

@@ -9,7 +9,7 @@ use super::{ActiveRun, LeaderGuard, Lease, MultiGuard, MutexGuard, RedLockGuard,
 ///
 /// The proof for these types is deep, and rustc caches it. A spawned task owns its client or handle,
 /// so the proof happens there. It then uses none of the recursion limit of the nested functions that
-/// hold a guard. [`shallow`](crate::engine::shallow) does the same for futures.
+/// hold a guard.
 pub(crate) type ProvedSend = PhantomData<
     Arc<(
         Lease,

@@ -4,6 +4,9 @@ use std::fmt;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use futures_util::FutureExt;
+use futures_util::future::BoxFuture;
+
 use super::LeaseMode;
 use super::lease::Lease;
 use super::mutex::Mutex;
@@ -14,10 +17,11 @@ use super::status::Status;
 use super::try_with::try_with;
 use crate::engine::WaitLimit;
 use crate::engine::redlock::{self, Node, Nodes, QuorumHold};
-use crate::engine::shallow;
 use crate::error::{Answer, Error, Result, format_no_quorum};
 use crate::model::lease::LeaseState;
 use crate::model::{ClientId, HoldId, Token, Ttl, Wire, grace, majority};
+
+type ServerStatus = (Answer, Option<Status>);
 
 const MAX_SERVERS: usize = 9;
 const DEFAULT_MAX_TTL: Duration = Ttl::DEFAULT.as_duration();
@@ -354,7 +358,7 @@ impl RedLock {
     /// This method is cancel safe.
     #[doc(alias = "isLocked")]
     pub async fn is_locked(&self) -> Result<bool> {
-        let replies = self.query(|member| async move { member.is_locked().await });
+        let replies = self.query(|member| Box::pin(async move { member.is_locked().await }));
         let free = replies.await?.iter().filter(|held| !**held).count();
         Ok(free < majority(self.members.len()))
     }
@@ -381,22 +385,7 @@ impl RedLock {
     ///
     /// This method is cancel safe.
     pub async fn status_by_server(&self) -> Result<Vec<(Answer, Option<Status>)>> {
-        shallow(async move {
-            let nodes = self.nodes()?;
-            let timeout = self.node_timeout(nodes.term().ttl())?;
-            let reads = self.members.iter().map(Mutex::status).collect();
-            let mut replies = redlock::inspect(nodes, timeout, reads).await?;
-            for ((answer, status), member) in replies.iter_mut().zip(&self.members) {
-                let own_id = Some(member.options.engine.id());
-                match status.as_ref().and_then(|status| status.holders.first()) {
-                    Some(holder) if ClientId::of(&holder.hold) != own_id => *answer = Answer::Busy,
-                    None if matches!(answer, Answer::Given) => *answer = Answer::Free,
-                    _ => {}
-                }
-            }
-            Ok(replies)
-        })
-        .await
+        self.read_statuses().await
     }
 
     /// Force-unlocks the lock on every server, regardless of who holds it.
@@ -415,18 +404,38 @@ impl RedLock {
     /// If the future is dropped, the lock may be removed from some, all or none of the servers.
     #[doc(alias = "forceUnlock")]
     pub async fn force_unlock(&self) -> Result<bool> {
-        let replies = self.query(|member| async move { member.force_unlock().await });
+        let replies = self.query(|member| Box::pin(async move { member.force_unlock().await }));
         Ok(replies.await?.contains(&true))
     }
 
-    async fn query<F>(&self, request: impl Fn(Mutex) -> F) -> Result<Vec<bool>>
-    where
-        F: Future<Output = Result<bool>> + Send + 'static,
-    {
-        let first = self.members.first().ok_or_else(|| server_count_error(0))?;
-        self.check_format()?;
-        let requests = self.members.iter().cloned().map(request).collect();
-        shallow(redlock::query(&first.options.engine, requests)).await
+    fn read_statuses(&self) -> BoxFuture<'_, Result<Vec<ServerStatus>>> {
+        Box::pin(async move {
+            let nodes = self.nodes()?;
+            let timeout = self.node_timeout(nodes.term().ttl())?;
+            let reads = self.members.iter().map(Mutex::status).collect();
+            let mut replies = redlock::inspect(nodes, timeout, reads).await?;
+            for ((answer, status), member) in replies.iter_mut().zip(&self.members) {
+                let own_id = Some(member.options.engine.id());
+                match status.as_ref().and_then(|status| status.holders.first()) {
+                    Some(holder) if ClientId::of(&holder.hold) != own_id => *answer = Answer::Busy,
+                    None if matches!(answer, Answer::Given) => *answer = Answer::Free,
+                    _ => {}
+                }
+            }
+            Ok(replies)
+        })
+    }
+
+    fn query(
+        &self,
+        request: fn(Mutex) -> BoxFuture<'static, Result<bool>>,
+    ) -> BoxFuture<'_, Result<Vec<bool>>> {
+        Box::pin(async move {
+            let first = self.members.first().ok_or_else(|| server_count_error(0))?;
+            self.check_format()?;
+            let requests = self.members.iter().cloned().map(request).collect();
+            redlock::query(&first.options.engine, requests).await
+        })
     }
 
     async fn acquire(&self, wait: Option<WaitLimit>) -> Result<Option<RedLockGuard>> {
@@ -435,7 +444,7 @@ impl RedLock {
         check_max_ttl(ttl.as_duration(), self.max_ttl)?;
         let unbounded = || self.members[0].options.unbounded_wait();
         let limit = wait.unwrap_or_else(unbounded);
-        let hold = shallow(redlock::acquire(nodes, self.node_timeout(ttl)?, limit)).await?;
+        let hold = redlock::acquire(nodes, self.node_timeout(ttl)?, limit).await?;
         Ok(hold.map(|hold| RedLockGuard::new(&self.name, self.max_ttl, hold)))
     }
 
@@ -554,7 +563,7 @@ impl RedLockGuard {
     /// If the future is dropped, the clients complete the release in the background.
     #[doc(alias = "unlock")]
     pub async fn release(self) -> Result<()> {
-        shallow(redlock::release(&self.hold)).await
+        redlock::release(&self.hold).await
     }
 
     /// Consumes the guard without releasing the lock.
@@ -649,7 +658,7 @@ impl RedLockGuard {
     /// Dropping the future cancels `work` and releases the lock.
     pub async fn run<T>(self, work: impl AsyncFnOnce(Lease) -> T) -> WorkOutcome<T> {
         self.lease()
-            .run(work, self.release(), |scoped| scoped.outcome)
+            .run(work, self.release().boxed(), |scoped| scoped.outcome)
             .await
     }
 

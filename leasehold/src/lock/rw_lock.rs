@@ -4,13 +4,14 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::FutureExt;
+
 use super::guard::{ReadGuard, WriteGuard};
 use super::lease::Lease;
 use super::options::{LockOptions, WAIT_ENDED};
 use super::setters::setters;
 use super::status::{Holder, Status};
 use super::try_with::try_with;
-use crate::engine::shallow;
 use crate::engine::{self, Engine, Kind, OwnedHold, WaitLimit, admin};
 #[cfg(doc)]
 use crate::error::Error;
@@ -207,7 +208,7 @@ impl RwLock {
     ///
     /// Dropping the future cancels `work` and releases the lock.
     pub async fn with_read<T>(&self, work: impl AsyncFnOnce(Lease) -> T) -> Result<T> {
-        shallow(self.read()).await?.scope(work).await
+        self.read().boxed().await?.scope(work).await
     }
 
     try_with! {
@@ -229,7 +230,7 @@ impl RwLock {
     ///
     /// Dropping the future cancels `work` and releases the lock.
     pub async fn with_write<T>(&self, work: impl AsyncFnOnce(Lease) -> T) -> Result<T> {
-        shallow(self.write()).await?.scope(work).await
+        self.write().boxed().await?.scope(work).await
     }
 
     try_with! {
@@ -509,7 +510,7 @@ impl RwLock {
     async fn adopt(&self, kind: Kind, hold: HoldId) -> Result<OwnedHold> {
         self.options.check_adoptable()?;
         let request = self.options.request(kind)?;
-        shallow(engine::adopt(&self.options.engine, &request, hold)).await
+        engine::adopt(&self.options.engine, &request, hold).await
     }
 
     async fn acquire_read(&self, limit: WaitLimit) -> Result<Option<ReadGuard>> {

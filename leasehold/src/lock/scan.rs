@@ -6,7 +6,6 @@ use std::sync::Arc;
 use super::status::Status;
 use crate::engine::Engine;
 use crate::engine::admin::Scanner;
-use crate::engine::shallow;
 #[cfg(doc)]
 use crate::error::Error;
 use crate::error::Result;
@@ -45,7 +44,7 @@ impl Scan {
     ///
     /// This method is cancel safe: if the future is dropped, the next call repeats its work.
     pub async fn next_page(&mut self) -> Result<Option<Vec<Status>>> {
-        let page = shallow(self.0.next_page()).await?;
+        let page = self.0.next_page().await?;
         let status = |(name, lock)| Status::new(name, lock, self.0.engine(), self.0.records());
         Ok(page.map(|locks| locks.into_iter().map(status).collect()))
     }

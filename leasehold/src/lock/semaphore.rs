@@ -4,9 +4,11 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::FutureExt;
+use futures_util::future::BoxFuture;
+
 use super::options::{LockOptions, WAIT_ENDED};
 use super::setters::setters;
-use crate::engine::shallow;
 use crate::engine::{Engine, Kind, WaitLimit, add_permits};
 use crate::error::{Error, Result};
 use crate::model::Ttl;
@@ -110,7 +112,7 @@ impl Semaphore {
     /// rolls the request back in the background. Permits can leak only if the store then stays
     /// unreachable for more than a minute.
     pub async fn acquire(&self) -> Result<()> {
-        shallow(self.acquire_many(1)).await
+        self.acquire_many(1).boxed().await
     }
 
     /// Tries to acquire a permit without waiting. Returns `false` if none is available.
@@ -125,7 +127,7 @@ impl Semaphore {
     /// See [`acquire`](Self::acquire).
     #[doc(alias = "tryAcquire")]
     pub async fn try_acquire(&self) -> Result<bool> {
-        shallow(self.try_acquire_many(1)).await
+        self.try_acquire_many(1).boxed().await
     }
 
     /// Acquires a permit, waiting up to `wait`. Returns `false` on timeout.
@@ -140,7 +142,7 @@ impl Semaphore {
     /// See [`acquire`](Self::acquire).
     #[doc(alias = "acquire_timeout")]
     pub async fn try_acquire_for(&self, wait: Duration) -> Result<bool> {
-        shallow(self.try_acquire_many_for(1, wait)).await
+        self.try_acquire_many_for(1, wait).boxed().await
     }
 
     /// Releases one permit, without checking that the caller acquired it.
@@ -249,9 +251,7 @@ impl Semaphore {
     ///
     /// See [`release`](Self::release).
     pub async fn release_many(&self, permits: u32) -> Result<()> {
-        shallow(self.add(check_positive(permits)?, false))
-            .await
-            .map(drop)
+        self.add(check_positive(permits)?, false).await.map(drop)
     }
 
     /// Releases the given number of permits if the semaphore exists.
@@ -267,7 +267,7 @@ impl Semaphore {
     /// See [`release`](Self::release).
     #[doc(alias = "releaseIfExists")]
     pub async fn release_if_exists(&self, permits: u32) -> Result<bool> {
-        shallow(self.add(check_positive(permits)?, true)).await
+        self.add(check_positive(permits)?, true).await
     }
 
     /// Adds permits, or removes them if `permits` is negative.
@@ -284,7 +284,7 @@ impl Semaphore {
     /// See [`release`](Self::release).
     #[doc(alias = "addPermits")]
     pub async fn add_permits(&self, permits: i32) -> Result<()> {
-        shallow(self.add(permits.into(), false)).await.map(drop)
+        self.add(permits.into(), false).await.map(drop)
     }
 
     /// Sets the number of permits and a TTL if the semaphore does not exist yet.
@@ -376,15 +376,17 @@ impl Semaphore {
         Ok(previous.is_none())
     }
 
-    async fn put(&self, change: Change, published: Option<i64>) -> Result<Option<i64>> {
-        let keys = self.options.request_keys()?;
-        let op = Put {
-            channel: keys.name.semaphore_channel(),
-            payload: published.map(|permits| permits.to_string()),
-            keys,
-            change,
-        };
-        self.options.engine.execute_detached(op).await
+    fn put(&self, change: Change, published: Option<i64>) -> BoxFuture<'_, Result<Option<i64>>> {
+        Box::pin(async move {
+            let keys = self.options.request_keys()?;
+            let op = Put {
+                channel: keys.name.semaphore_channel(),
+                payload: published.map(|permits| permits.to_string()),
+                keys,
+                change,
+            };
+            self.options.engine.execute_detached(op).await
+        })
     }
 }
 

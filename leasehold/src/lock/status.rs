@@ -3,9 +3,10 @@
 use std::path::PathBuf;
 use std::time::{Duration, SystemTime};
 
+use futures_util::future::BoxFuture;
+
 use super::options::LockOptions;
 use crate::engine::admin::{self, Records};
-use crate::engine::shallow;
 use crate::engine::{Engine, Kind};
 use crate::error::{Error, Result};
 use crate::model::{HoldId, LockKind};
@@ -60,9 +61,14 @@ impl Status {
     }
 
     /// Reads a lock of any kind, with the details of its holders and waiters.
-    pub(crate) async fn read(engine: &Engine, name: &str) -> Result<Option<Self>> {
-        let key = engine.name(name)?;
-        Self::with_clients(engine, name, admin::inspect(engine, &key)).await
+    pub(crate) fn read<'a>(
+        engine: &'a Engine,
+        name: &'a str,
+    ) -> BoxFuture<'a, Result<Option<Self>>> {
+        Box::pin(async move {
+            let key = engine.name(name)?;
+            Self::with_clients(engine, name, admin::inspect(engine, &key)).await
+        })
     }
 
     /// Reads the status of a handle's lock, with client details. Fails unless it is one of `kinds`.
@@ -70,7 +76,7 @@ impl Status {
         options: &LockOptions,
         kinds: &[LockKind],
     ) -> Result<Option<Self>> {
-        let status = shallow(Self::read(&options.engine, &options.name)).await?;
+        let status = Self::read(&options.engine, &options.name).await?;
         if let Some(Self { name, kind, .. }) = &status
             && !kinds.contains(kind)
         {
@@ -83,13 +89,18 @@ impl Status {
     }
 
     /// Reads a mutex or a read-write lock, with the details of its holders. A writer comes first.
-    pub(super) async fn read_as(options: &LockOptions, kind: Kind) -> Result<Option<Self>> {
-        let inspect = async {
-            let mut lock = options.inspect(kind).await?;
-            lock.holds.sort_by_key(|hold| !hold.exclusive);
-            Ok(Some(lock).filter(|lock| !lock.holds.is_empty()))
-        };
-        shallow(Self::with_clients(&options.engine, &options.name, inspect)).await
+    pub(super) fn read_as(
+        options: &LockOptions,
+        kind: Kind,
+    ) -> BoxFuture<'_, Result<Option<Self>>> {
+        Box::pin(async move {
+            let inspect = async {
+                let mut lock = options.inspect(kind).await?;
+                lock.holds.sort_by_key(|hold| !hold.exclusive);
+                Ok(Some(lock).filter(|lock| !lock.holds.is_empty()))
+            };
+            Self::with_clients(&options.engine, &options.name, inspect).await
+        })
     }
 
     async fn with_clients(

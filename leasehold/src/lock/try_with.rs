@@ -43,7 +43,8 @@ macro_rules! try_with {
             $($wait: std::time::Duration,)?
             work: impl AsyncFnOnce(Lease) -> T,
         ) -> Result<Option<T>> {
-            let Some(guard) = crate::engine::shallow(self.$acquire($($wait)?)).await? else {
+            let acquire = futures_util::FutureExt::boxed(self.$acquire($($wait)?));
+            let Some(guard) = acquire.await? else {
                 return Ok(None);
             };
             guard.scope(work).await.map(Some)

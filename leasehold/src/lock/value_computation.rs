@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use super::lease::Lease;
 use super::value_codec::Codec;
-use crate::engine::shallow;
 use crate::engine::value::{ValueHold, Written};
 use crate::error::{Error, Result};
 use crate::op::value::Origin;
@@ -79,7 +78,7 @@ impl<T> Awaited<T> {
         let value = match scoped.into_result()? {
             Ok(value) => value,
             Err(error) => {
-                shallow(computation.fail()).await;
+                computation.fail().await;
                 return Ok(Err(error));
             }
         };
@@ -108,7 +107,7 @@ impl<T> Computation<T> {
         };
         // An encoding can lose information, and every caller must get the same value.
         let value = decoded.unwrap_or(value);
-        shallow(self.hold.commit_computed(update, self.outage)).await?;
+        self.hold.commit_computed(update, self.outage).await?;
         Ok(value)
     }
 

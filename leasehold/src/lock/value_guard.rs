@@ -6,7 +6,6 @@ use std::time::Duration;
 use super::lease::Lease;
 use super::outcome::WorkOutcome;
 use super::value_codec::Codec;
-use crate::engine::shallow;
 use crate::engine::value::ValueHold;
 use crate::engine::{self, Ending};
 #[cfg(doc)]
@@ -111,7 +110,7 @@ impl<T> ValueGuard<T> {
         let (update, value) = self
             .codec
             .encode(self.hold.owned.hold().name(), value.as_ref())?;
-        shallow(self.hold.store(update)).await?;
+        self.hold.store(update).await?;
         (self.value, self.hold.ending) = (value, Ending::Unchanged);
         Ok(())
     }
@@ -130,7 +129,7 @@ impl<T> ValueGuard<T> {
         let update = self
             .codec
             .encode(self.hold.owned.hold().name(), Some(&value));
-        shallow(self.hold.commit(update.map(|(update, _)| update))).await
+        self.hold.commit(update.map(|(update, _)| update)).await
     }
 
     /// Releases the lock without changing the value. The lock is then not abandoned.
@@ -140,7 +139,7 @@ impl<T> ValueGuard<T> {
     /// Returns the same errors as [`MutexGuard::release`](crate::MutexGuard::release).
     #[doc(alias = "unlock")]
     pub async fn release(self) -> Result<()> {
-        shallow(self.hold.release(Ending::Orderly)).await
+        self.hold.release(Ending::Orderly).await
     }
 
     /// Runs `work`, canceling it if the lock is lost first.
@@ -169,7 +168,7 @@ impl<T> ValueGuard<T> {
     ///
     /// Returns the same errors as [`MutexGuard::extend`](crate::MutexGuard::extend).
     pub async fn extend(&self, lease: Duration) -> Result<()> {
-        shallow(engine::extend(&self.hold.owned, lease)).await
+        engine::extend(&self.hold.owned, lease).await
     }
 
     /// Returns a view of the lease, which reports a loss.

@@ -12,7 +12,6 @@ use super::setters::setters;
 use super::value_codec::Codec;
 use super::value_computation::{Awaited, Computation, OldValue, any_value, fresh_value};
 use super::value_guard::ValueGuard;
-use crate::engine::shallow;
 use crate::engine::value::{self, Flight, ValueCall, ValueHold, ValueTables, Written};
 use crate::engine::{AcquireRequest, Engine, Kind, ValueSettings, WaitLimit};
 #[cfg(doc)]
@@ -197,12 +196,12 @@ impl<T> ValueMutex<T> {
         let name = self.options.key()?;
         // Unlike an acquire, a read has never refused an outage timeout of zero.
         let outage = Some(self.options.outage).filter(|outage| !outage.is_zero());
-        let bytes = shallow(value::get(
+        let bytes = value::get(
             &self.options.engine,
             &self.tables,
             &name,
             outage.unwrap_or(Duration::MAX),
-        ))
+        )
         .await?;
         bytes
             .map(|bytes| self.codec.decode(&name, &bytes))
@@ -376,12 +375,12 @@ impl<T> ValueMutex<T> {
     async fn update_as(&self, hold: &HoldId, value: Option<T>) -> Result<()> {
         let name = self.options.key()?;
         let (update, _) = self.codec.encode(&name, value.as_ref())?;
-        shallow(value::store_as(&self.options.engine, &name, hold, update)).await
+        value::store_as(&self.options.engine, &name, hold, update).await
     }
 
     async fn acquire(&self, limit: WaitLimit) -> Result<Option<ValueGuard<T>>> {
         let request = self.request()?;
-        let grant = shallow(ValueHold::acquire(&self.options.engine, &request, limit)).await?;
+        let grant = ValueHold::acquire(&self.options.engine, &request, limit).await?;
         let guard = grant.map(|(hold, found)| ValueGuard::new(hold, found, self.codec));
         guard.transpose()
     }

@@ -60,7 +60,7 @@ const ENGINE_LEVELS: [&[&str]; 9] = [
         "value",
     ],
     &["acquire"],
-    &["release", "work_loop"],
+    &["release", "single_request", "work_loop"],
     &["state"],
     &["incident"],
     &["hold"],

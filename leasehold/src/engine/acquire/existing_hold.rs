@@ -4,6 +4,8 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
+
 use super::call::acquire;
 use crate::engine::context::shared::Shared;
 use crate::engine::hold::Hold;
@@ -22,35 +24,37 @@ use crate::model::{ClientId, HoldId, LeaseTerm, Ttl};
 use crate::store::{Purpose, Store};
 
 /// Takes over a hold that another client acquired.
-pub(crate) async fn adopt(
-    engine: &Arc<Engine>,
-    request: &AcquireRequest,
+pub(crate) fn adopt<'a>(
+    engine: &'a Arc<Engine>,
+    request: &'a AcquireRequest,
     id: HoldId,
-) -> Result<OwnedHold> {
-    let shared = &engine.shared;
-    // The lease counts from before the first request, which may be the one that was executed.
-    let sent_at = shared.clock.now();
-    let mut spec = HoldSpec::new(request.kind, &request.name, id, request.term);
-    spec.settings.metric_label = request.settings.metric_label;
-    spec.needs_custody = shared.store.has_recovery_files()
-        && ClientId::of(&spec.id).is_some_and(ClientId::is_leasehold);
-    spec.term = verify_adopted(shared, &spec).await?;
-    let lease = Tracker::granted(spec.term, sent_at);
-    let hold = Hold::new(shared, spec, lease, None, shared.clock.now());
-    hold.check_not_lost()?;
-    if !engine.watchdog.watch_adopted(&hold) {
-        return Err(Error::config(format!(
-            "this client already has a guard for hold {} of {:?}",
-            hold.id(),
-            request.name
-        )));
-    }
-    // Check after watching. Then `close` either finds the hold, or this call sees the shutdown.
-    if let Err(closed) = shared.shutdown.check() {
-        engine.watchdog.unwatch(&hold);
-        return Err(closed);
-    }
-    Ok(OwnedHold::new(engine, hold))
+) -> BoxFuture<'a, Result<OwnedHold>> {
+    Box::pin(async move {
+        let shared = &engine.shared;
+        // The lease counts from before the first request, which may be the one that was executed.
+        let sent_at = shared.clock.now();
+        let mut spec = HoldSpec::new(request.kind, &request.name, id, request.term);
+        spec.settings.metric_label = request.settings.metric_label;
+        spec.needs_custody = shared.store.has_recovery_files()
+            && ClientId::of(&spec.id).is_some_and(ClientId::is_leasehold);
+        spec.term = verify_adopted(shared, &spec).await?;
+        let lease = Tracker::granted(spec.term, sent_at);
+        let hold = Hold::new(shared, spec, lease, None, shared.clock.now());
+        hold.check_not_lost()?;
+        if !engine.watchdog.watch_adopted(&hold) {
+            return Err(Error::config(format!(
+                "this client already has a guard for hold {} of {:?}",
+                hold.id(),
+                request.name
+            )));
+        }
+        // Check after watching. Then `close` either finds the hold, or this call sees the shutdown.
+        if let Err(closed) = shared.shutdown.check() {
+            engine.watchdog.unwatch(&hold);
+            return Err(closed);
+        }
+        Ok(OwnedHold::new(engine, hold))
+    })
 }
 
 /// Renews the hold, or reads the remaining time of a fixed lease. Returns the term that applies.
@@ -107,13 +111,10 @@ async fn protect(shared: &Shared, spec: &HoldSpec, lease: Ttl) -> Result<()> {
 /// Extends a fixed lease so that it lasts for at least `lease` from now.
 ///
 /// The future does not borrow `owned`, so that RedLock can finish it in the background.
-pub(crate) fn extend(
-    owned: &OwnedHold,
-    lease: Duration,
-) -> impl Future<Output = Result<()>> + Send + use<> {
+pub(crate) fn extend(owned: &OwnedHold, lease: Duration) -> BoxFuture<'static, Result<()>> {
     let engine = Arc::clone(&owned.engine);
     let hold = Arc::clone(owned.hold());
-    async move {
+    Box::pin(async move {
         let shared = &engine.shared;
         let ttl = Ttl::fixed(lease)?;
         if matches!(hold.term(), LeaseTerm::Renewed { .. }) {
@@ -150,7 +151,7 @@ pub(crate) fn extend(
             Box::pin(shared.clock.timeout_at(hold.deadline(), record)).await;
         }
         hold.check_not_lost()
-    }
+    })
 }
 
 /// Returns the request for the other side of a read-write lock, with the settings of `owned`.
@@ -169,37 +170,39 @@ pub(super) fn request_beside(owned: &OwnedHold, kind: Kind) -> AcquireRequest {
 }
 
 /// Acquires a read hold under the write hold `writer`, and then releases this reference to it.
-pub(crate) async fn downgrade(writer: Arc<OwnedHold>) -> Result<OwnedHold> {
-    let engine = &writer.engine;
-    let hold = writer.hold();
-    hold.check_not_lost()?;
-    let mut request = request_beside(&writer, Kind::Read);
-    request.downgrades = Some(hold.id().clone());
-    let grant = acquire(engine, &request, WaitLimit::NO_WAIT).await;
-    let grant = match grant.map_err(Error::from) {
-        Err(error) if is_replaced(&engine.shared, &hold.spec, &error).await => None,
-        grant => grant?,
-    };
-    let Some(reader) = grant.map(|grant| grant.hold) else {
-        hold.mark_lost(LossReason::NotInStore);
-        return Err(LossReason::NotInStore.into());
-    };
-    // The read request also succeeds on a free lock, so it does not prove that the write hold
-    // lasted until then. The release does, but it sends no request while other guards share the
-    // hold. The same proof lets the read count as a renewal in a failover grace.
-    if Arc::strong_count(&writer) > 1 {
-        let check = |store: &Store, options| dispatch::renew(store, &hold.spec, None, options);
-        if !engine.shared.execute(check).await? {
-            hold.mark_lost(LossReason::NotInStore);
-        }
+pub(crate) fn downgrade(writer: Arc<OwnedHold>) -> BoxFuture<'static, Result<OwnedHold>> {
+    Box::pin(async move {
+        let engine = &writer.engine;
+        let hold = writer.hold();
         hold.check_not_lost()?;
-    }
-    if let Some(writer) = Arc::into_inner(writer)
-        && let Err(lost @ Error::Lost(_)) = writer.release().await
-    {
-        return Err(lost);
-    }
-    // The release may have taken longer than the reader's lease.
-    reader.hold().check_not_lost()?;
-    Ok(reader)
+        let mut request = request_beside(&writer, Kind::Read);
+        request.downgrades = Some(hold.id().clone());
+        let grant = acquire(engine, &request, WaitLimit::NO_WAIT).await;
+        let grant = match grant.map_err(Error::from) {
+            Err(error) if is_replaced(&engine.shared, &hold.spec, &error).await => None,
+            grant => grant?,
+        };
+        let Some(reader) = grant.map(|grant| grant.hold) else {
+            hold.mark_lost(LossReason::NotInStore);
+            return Err(LossReason::NotInStore.into());
+        };
+        // The read request also succeeds on a free lock, so it does not prove that the write hold
+        // lasted until then. The release does, but it sends no request while other guards share the
+        // hold. The same proof lets the read count as a renewal in a failover grace.
+        if Arc::strong_count(&writer) > 1 {
+            let check = |store: &Store, options| dispatch::renew(store, &hold.spec, None, options);
+            if !engine.shared.execute(check).await? {
+                hold.mark_lost(LossReason::NotInStore);
+            }
+            hold.check_not_lost()?;
+        }
+        if let Some(writer) = Arc::into_inner(writer)
+            && let Err(lost @ Error::Lost(_)) = writer.release().await
+        {
+            return Err(lost);
+        }
+        // The release may have taken longer than the reader's lease.
+        reader.hold().check_not_lost()?;
+        Ok(reader)
+    })
 }

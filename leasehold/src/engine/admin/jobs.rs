@@ -2,6 +2,8 @@
 
 use std::collections::BTreeSet;
 
+use futures_util::future::BoxFuture;
+
 use super::scan::scan_keys;
 use crate::engine::state::Engine;
 use crate::error::Result;
@@ -9,27 +11,32 @@ use crate::model::Name;
 use crate::store::{Cursor, Sought, glob};
 
 /// Returns the sorted names, without the prefix, that have a claim or a run record.
-pub(crate) async fn job_names(engine: &Engine, pattern: &str) -> Result<Vec<String>> {
-    let prefix = engine.prefix()?;
-    let mut names = BTreeSet::new();
-    let mut claimed = vec![];
-    let mut next = Some(Cursor::Start);
-    while let Some(cursor) = next {
-        let page = scan_keys(engine, Sought::Jobs, "*leasehold_*", &cursor).await?;
-        for key in &page.names {
-            names.extend(owner_of(key, Name::runs_key));
-            claimed.extend(owner_of(key, Name::job_key));
+pub(crate) fn job_names<'a>(
+    engine: &'a Engine,
+    pattern: &'a str,
+) -> BoxFuture<'a, Result<Vec<String>>> {
+    Box::pin(async move {
+        let prefix = engine.prefix()?;
+        let mut names = BTreeSet::new();
+        let mut claimed = vec![];
+        let mut next = Some(Cursor::Start);
+        while let Some(cursor) = next {
+            let page = scan_keys(engine, Sought::Jobs, "*leasehold_*", &cursor).await?;
+            for key in &page.names {
+                names.extend(owner_of(key, Name::runs_key));
+                claimed.extend(owner_of(key, Name::job_key));
+            }
+            next = page.next;
         }
-        next = page.next;
-    }
-    // `x` and `{x}` share their claim, so only a run record tells which of them has run.
-    claimed.retain(|name| name.alias().is_none_or(|alias| !names.contains(&alias)));
-    names.extend(claimed);
-    let names = (names.iter()).filter_map(|name| name.as_str().strip_prefix(prefix));
-    Ok(names
-        .filter(|name| glob(pattern, name))
-        .map(str::to_owned)
-        .collect())
+        // `x` and `{x}` share their claim, so only a run record tells which of them has run.
+        claimed.retain(|name| name.alias().is_none_or(|alias| !names.contains(&alias)));
+        names.extend(claimed);
+        let names = (names.iter()).filter_map(|name| name.as_str().strip_prefix(prefix));
+        Ok(names
+            .filter(|name| glob(pattern, name))
+            .map(str::to_owned)
+            .collect())
+    })
 }
 
 /// Returns the name for which `key_of` gives `key`, preferably one without braces.

@@ -12,12 +12,11 @@ use std::path::PathBuf;
 use std::pin::pin;
 use std::sync::Arc;
 
-use futures_util::future::try_join;
+use futures_util::future::{BoxFuture, try_join};
 
 use super::send::dispatch;
 use super::spec::hold::HoldSpec;
 use super::spec::kind::Kind;
-use crate::engine::context::shallow::shallow;
 use crate::engine::state::Engine;
 use crate::error::{Error, Refusal, Result};
 use crate::model::{Examined, HoldId, LeaseTerm, LockKind, Name, Ttl};
@@ -88,83 +87,96 @@ pub(crate) fn sustaining_file(engine: &Engine, hold: &HoldId) -> Option<PathBuf>
 }
 
 /// Runs the store's checks and the live check.
-pub(crate) async fn examine(engine: &Arc<Engine>) -> Result<Vec<Examined>> {
-    let shared = &engine.shared;
-    let examine = pin!(async {
-        let mut reports = shared.store.examine(engine.prefix()?).await?;
-        live_check::run(engine, &mut reports).await?;
-        Ok::<_, Error>(reports)
-    });
-    let reports = shared.shutdown.watch().while_open(examine).await?;
-    // The live check would report a concurrent `close` as a failure of the server.
-    shared.shutdown.check().map(|()| reports)
+pub(crate) fn examine(engine: &Arc<Engine>) -> BoxFuture<'_, Result<Vec<Examined>>> {
+    Box::pin(async move {
+        let shared = &engine.shared;
+        let examine = pin!(async {
+            let mut reports = shared.store.examine(engine.prefix()?).await?;
+            live_check::run(engine, &mut reports).await?;
+            Ok::<_, Error>(reports)
+        });
+        let reports = shared.shutdown.watch().while_open(examine).await?;
+        // The live check would report a concurrent `close` as a failure of the server.
+        shared.shutdown.check().map(|()| reports)
+    })
 }
 
 /// Force-unlocks a lock of a known kind. Fails if the key holds another kind.
-pub(crate) fn force_unlock(
-    engine: &Engine,
+pub(crate) fn force_unlock<'a>(
+    engine: &'a Engine,
     kind: Kind,
-    name: &Name,
-) -> impl Future<Output = Result<bool>> + Send {
-    shallow(async move {
+    name: &'a Name,
+) -> BoxFuture<'a, Result<bool>> {
+    Box::pin(async move {
         let submit = |store: &Store, options| dispatch::force_unlock(store, kind, name, options);
         engine.shared.execute(submit).await
     })
 }
 
 /// Detects the kind of a lock, and force-unlocks it.
-pub(crate) async fn force_unlock_any(engine: &Engine, name: &Name) -> Result<bool> {
-    let Some(lock) = inspect(engine, name).await? else {
-        return Ok(false);
-    };
-    let kind = match lock.kind {
-        LockKind::Mutex => Kind::Mutex,
-        LockKind::Plain => Kind::Plain,
-        LockKind::Fair => Kind::Fair,
-        LockKind::ReadWrite => Kind::Write,
-        LockKind::Permits => return release_permits(engine, name, lock).await.map(|()| true),
-        LockKind::Number => {
-            return Err(Error::protocol(format!(
-                "cannot force-unlock {name:?}: the key contains a number (a semaphore, latch or \
+pub(crate) fn force_unlock_any<'a>(
+    engine: &'a Engine,
+    name: &'a Name,
+) -> BoxFuture<'a, Result<bool>> {
+    Box::pin(async move {
+        let Some(lock) = inspect(engine, name).await? else {
+            return Ok(false);
+        };
+        let kind = match lock.kind {
+            LockKind::Mutex => Kind::Mutex,
+            LockKind::Plain => Kind::Plain,
+            LockKind::Fair => Kind::Fair,
+            LockKind::ReadWrite => Kind::Write,
+            LockKind::Permits => return release_permits(engine, name, lock).await.map(|()| true),
+            LockKind::Number => {
+                return Err(Error::protocol(format!(
+                    "cannot force-unlock {name:?}: the key contains a number (a semaphore, latch or \
                  counter) and has no recorded holders"
-            )));
-        }
-    };
-    force_unlock(engine, kind, name).await
+                )));
+            }
+        };
+        force_unlock(engine, kind, name).await
+    })
 }
 
 /// Detects the kind of a lock, and sends the release that the owner of `hold` would.
-pub(crate) async fn force_unlock_hold(engine: &Engine, name: &Name, hold: &HoldId) -> Result<bool> {
-    let found = match inspect(engine, name).await {
-        Ok(None) => return Ok(false),
-        // The release of an expired reader would change the key.
-        Ok(Some(lock)) if lock.kind == LockKind::ReadWrite && !lock.may_have(hold) => {
-            return Ok(false);
+pub(crate) fn force_unlock_hold<'a>(
+    engine: &'a Engine,
+    name: &'a Name,
+    hold: &'a HoldId,
+) -> BoxFuture<'a, Result<bool>> {
+    Box::pin(async move {
+        let found = match inspect(engine, name).await {
+            Ok(None) => return Ok(false),
+            // The release of an expired reader would change the key.
+            Ok(Some(lock)) if lock.kind == LockKind::ReadWrite && !lock.may_have(hold) => {
+                return Ok(false);
+            }
+            Ok(Some(lock)) => lock.kind,
+            // Another library's plain lock looks like any string. The release compares its value.
+            Err(Error::Protocol(_)) => LockKind::Plain,
+            Err(error) => return Err(error),
+        };
+        let kinds: &[Kind] = match found {
+            LockKind::Mutex => &[Kind::Mutex],
+            LockKind::Fair => &[Kind::Fair],
+            // A Redisson thread reads and writes under one ID.
+            LockKind::ReadWrite => &[Kind::Read, Kind::Write],
+            LockKind::Permits if hold.permits().is_some() => &[Kind::Permits(1)],
+            LockKind::Permits => &[],
+            LockKind::Plain | LockKind::Number => &[Kind::Plain],
+        };
+        let shared = &engine.shared;
+        let mut was_held = false;
+        for &kind in kinds {
+            let spec = HoldSpec::new(kind, name, hold.clone(), LeaseTerm::Fixed(Ttl::DEFAULT));
+            let options = RequestOptions::new(shared.call_deadline());
+            // A retry would report a hold that the first request has released as missing.
+            let outcome = dispatch::release(&shared.store, &spec, options).await;
+            was_held |= matches!(outcome.into_result()?, Released::Freed { .. });
         }
-        Ok(Some(lock)) => lock.kind,
-        // Another library's plain lock looks like any string. The release compares its value.
-        Err(Error::Protocol(_)) => LockKind::Plain,
-        Err(error) => return Err(error),
-    };
-    let kinds: &[Kind] = match found {
-        LockKind::Mutex => &[Kind::Mutex],
-        LockKind::Fair => &[Kind::Fair],
-        // A Redisson thread reads and writes under one ID.
-        LockKind::ReadWrite => &[Kind::Read, Kind::Write],
-        LockKind::Permits if hold.permits().is_some() => &[Kind::Permits(1)],
-        LockKind::Permits => &[],
-        LockKind::Plain | LockKind::Number => &[Kind::Plain],
-    };
-    let shared = &engine.shared;
-    let mut was_held = false;
-    for &kind in kinds {
-        let spec = HoldSpec::new(kind, name, hold.clone(), LeaseTerm::Fixed(Ttl::DEFAULT));
-        let options = RequestOptions::new(shared.call_deadline());
-        // A retry would report a hold that the first request has released as missing.
-        let outcome = dispatch::release(&shared.store, &spec, options).await;
-        was_held |= matches!(outcome.into_result()?, Released::Freed { .. });
-    }
-    Ok(was_held)
+        Ok(was_held)
+    })
 }
 
 /// Releases as many permits as `semaphore` had acquired, one page of holders at a time. The limit
@@ -193,15 +205,20 @@ async fn release_permits(engine: &Engine, name: &Name, semaphore: Inspected) -> 
 }
 
 /// Like [`force_unlock_any`], but leaves every other kind of lock alone.
-pub(crate) async fn force_unlock_permits(engine: &Engine, name: &Name) -> Result<bool> {
-    let Some(lock) = inspect(engine, name).await? else {
-        return Ok(false);
-    };
-    match lock.kind {
-        LockKind::Permits => release_permits(engine, name, lock).await.map(|()| true),
-        LockKind::Number => Ok(false),
-        kind => Err(Error::protocol(format!(
-            "cannot force-unlock {name:?} as a semaphore: it is another kind of lock ({kind})"
-        ))),
-    }
+pub(crate) fn force_unlock_permits<'a>(
+    engine: &'a Engine,
+    name: &'a Name,
+) -> BoxFuture<'a, Result<bool>> {
+    Box::pin(async move {
+        let Some(lock) = inspect(engine, name).await? else {
+            return Ok(false);
+        };
+        match lock.kind {
+            LockKind::Permits => release_permits(engine, name, lock).await.map(|()| true),
+            LockKind::Number => Ok(false),
+            kind => Err(Error::protocol(format!(
+                "cannot force-unlock {name:?} as a semaphore: it is another kind of lock ({kind})"
+            ))),
+        }
+    })
 }

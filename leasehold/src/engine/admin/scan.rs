@@ -3,7 +3,7 @@
 use std::pin::pin;
 use std::sync::Arc;
 
-use futures_util::future::{try_join, try_join_all};
+use futures_util::future::{BoxFuture, try_join, try_join_all};
 
 use super::records::Records;
 use crate::engine::context::retry::retry;
@@ -63,29 +63,31 @@ impl Scanner {
     }
 
     /// Returns the next page of locks, or `None` if the scan is complete.
-    pub(crate) async fn next_page(&mut self) -> Result<Option<Vec<Found>>> {
-        if self.pending.is_empty() && self.cursor.is_none() {
-            return Ok(None);
-        }
-        // The memory and local stores can serve a whole scan without yielding.
-        task::yield_now().await;
-        if self.pending.is_empty() {
-            let keys = next_keys(&self.engine, &self.pattern, self.cursor.as_ref()).await?;
+    pub(crate) fn next_page(&mut self) -> BoxFuture<'_, Result<Option<Vec<Found>>>> {
+        Box::pin(async move {
+            if self.pending.is_empty() && self.cursor.is_none() {
+                return Ok(None);
+            }
+            // The memory and local stores can serve a whole scan without yielding.
+            task::yield_now().await;
+            if self.pending.is_empty() {
+                let keys = next_keys(&self.engine, &self.pattern, self.cursor.as_ref()).await?;
+                self.advance(keys);
+            }
+            let remaining = self.pending.len() - page_length(&self.pending);
+            let names = &self.pending[remaining..];
+            // The keys of the next page share a round trip with the inspection of this one.
+            let needs_keys = !names.is_empty() && remaining < PAGE_SIZE;
+            let cursor = self.cursor.as_ref().filter(|_| needs_keys);
+            let (locks, keys) = try_join(
+                inspect_all(&self.engine, names, &mut self.records),
+                next_keys(&self.engine, &self.pattern, cursor),
+            )
+            .await?;
+            self.pending.truncate(remaining);
             self.advance(keys);
-        }
-        let remaining = self.pending.len() - page_length(&self.pending);
-        let names = &self.pending[remaining..];
-        // The keys of the next page share a round trip with the inspection of this one.
-        let needs_keys = !names.is_empty() && remaining < PAGE_SIZE;
-        let cursor = self.cursor.as_ref().filter(|_| needs_keys);
-        let (locks, keys) = try_join(
-            inspect_all(&self.engine, names, &mut self.records),
-            next_keys(&self.engine, &self.pattern, cursor),
-        )
-        .await?;
-        self.pending.truncate(remaining);
-        self.advance(keys);
-        Ok(Some(locks))
+            Ok(Some(locks))
+        })
     }
 
     fn advance(&mut self, keys: Option<KeyPage>) {

@@ -3,6 +3,8 @@
 use std::pin::pin;
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
+
 use crate::engine::acquire::mistakes::warn_of_expiring_number;
 use crate::engine::context::shared::Shared;
 use crate::engine::spec::request::MIN_REQUEST_TIME;
@@ -15,40 +17,46 @@ use crate::op::{Inspected, Operation, any, plain};
 use crate::store::{Purpose, RequestOptions, Store};
 
 /// Returns `false` only if a reply at the end of `wait` still shows a holder.
-pub(crate) async fn wait_until_free(engine: &Engine, name: &Name, wait: Duration) -> Result<bool> {
-    let shared = &engine.shared;
-    let clock = shared.clock;
-    let deadline = clock.now().after(wait);
-    let wait = pin!(async {
-        let mut subscription = None;
-        let mut wire = engine.default_wire;
-        loop {
-            let retry_until = deadline.max(clock.now().after(MIN_REQUEST_TIME));
-            let lock = inspect(shared, name, wire, retry_until).await?;
-            let Some(lock) = lock.filter(|lock| lock.holder_count > 0) else {
-                return Ok(true);
-            };
-            if !clock.is_before(deadline) {
-                return Ok(false);
+pub(crate) fn wait_until_free<'a>(
+    engine: &'a Engine,
+    name: &'a Name,
+    wait: Duration,
+) -> BoxFuture<'a, Result<bool>> {
+    Box::pin(async move {
+        let shared = &engine.shared;
+        let clock = shared.clock;
+        let deadline = clock.now().after(wait);
+        let wait = pin!(async {
+            let mut subscription = None;
+            let mut wire = engine.default_wire;
+            loop {
+                let retry_until = deadline.max(clock.now().after(MIN_REQUEST_TIME));
+                let lock = inspect(shared, name, wire, retry_until).await?;
+                let Some(lock) = lock.filter(|lock| lock.holder_count > 0) else {
+                    return Ok(true);
+                };
+                if !clock.is_before(deadline) {
+                    return Ok(false);
+                }
+                if lock.kind == LockKind::Permits {
+                    // Without holders, this semaphore will be a number.
+                    wire = Wire::Redisson;
+                }
+                let channel = channel(lock.kind, name);
+                subscription.take_if(|known: &mut Subscription| known.channel() != channel);
+                let subscribe = || engine.subscribe(name, channel, Poller::Itself);
+                let subscription = subscription.get_or_insert_with(subscribe);
+                let leases = lock.holds.iter().filter_map(|hold| hold.remaining);
+                let ttl = leases.max().or(lock.remaining);
+                let expiry = ttl.map_or(Duration::MAX, |ttl| ttl + TTL_RESOLUTION);
+                let alarm = (clock.now().after(expiry).min(deadline), None);
+                subscription.postpone_poll();
+                subscription.wait(alarm, Observation::BUSY).await;
+                subscription.mark_seen();
             }
-            if lock.kind == LockKind::Permits {
-                // Without holders, this semaphore will be a number.
-                wire = Wire::Redisson;
-            }
-            let channel = channel(lock.kind, name);
-            subscription.take_if(|known: &mut Subscription| known.channel() != channel);
-            let subscribe = || engine.subscribe(name, channel, Poller::Itself);
-            let subscription = subscription.get_or_insert_with(subscribe);
-            let leases = lock.holds.iter().filter_map(|hold| hold.remaining);
-            let ttl = leases.max().or(lock.remaining);
-            let expiry = ttl.map_or(Duration::MAX, |ttl| ttl + TTL_RESOLUTION);
-            let alarm = (clock.now().after(expiry).min(deadline), None);
-            subscription.postpone_poll();
-            subscription.wait(alarm, Observation::BUSY).await;
-            subscription.mark_seen();
-        }
-    });
-    shared.call(wait).await
+        });
+        shared.call(wait).await
+    })
 }
 
 /// Only the client's default format says whether a string may be another library's lock.

@@ -7,7 +7,7 @@ use std::future::poll_fn;
 use std::pin::Pin;
 use std::sync::Arc;
 
-use futures_util::future::Fuse;
+use futures_util::future::{BoxFuture, Fuse};
 use tokio::sync::watch;
 
 use super::shared::Shared;
@@ -47,8 +47,10 @@ impl Stop {
     }
 
     /// Lets [`follow`](Self::follow) see a shutdown that the work has just seen or caused.
-    pub(crate) async fn catch_up() {
-        task::yield_now().await;
+    pub(crate) fn catch_up() -> BoxFuture<'static, ()> {
+        Box::pin(async move {
+            task::yield_now().await;
+        })
     }
 
     /// Runs `requests`, but cancels them if they delay a stop for too long.

@@ -4,6 +4,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use tokio::sync::watch;
 
 use super::succession::{EndReason, EndedTerms, TermEnd};
@@ -174,14 +175,16 @@ impl Elected {
 
 impl Publisher {
     /// Publishes a new value. If that fails, the next refresh publishes it.
-    pub(crate) async fn set_value(&self, value: &str) -> Result<()> {
-        let request = {
-            let mut latest = self.latest.lock();
-            latest.version += 1;
-            latest.value = value.into();
-            latest.clone()
-        };
-        self.write(&request, self.shared.call_timeout).await
+    pub(crate) fn set_value<'a>(&'a self, value: &'a str) -> BoxFuture<'a, Result<()>> {
+        Box::pin(async move {
+            let request = {
+                let mut latest = self.latest.lock();
+                latest.version += 1;
+                latest.value = value.into();
+                latest.clone()
+            };
+            self.write(&request, self.shared.call_timeout).await
+        })
     }
 
     /// Writes the record, with retries until `timeout` or the end of the hold.

@@ -19,6 +19,8 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
+
 use self::claim::{PendingClaim, interrupt_on_release};
 pub(crate) use self::job_loop::JobLoop;
 use self::recorder::Recorder;
@@ -125,65 +127,67 @@ impl Skipped {
 
 impl<'a> Job<'a> {
     /// Claims the current period. Waits up to `wait` for the store and the mutex.
-    pub(crate) async fn try_start(
-        &self,
+    pub(crate) fn try_start<'b>(
+        &'b self,
         wait: Duration,
-        retry: BusyRetry<'_>,
-    ) -> Result<Result<Started, Skipped>> {
-        self.engine.shared.telemetry.job_scheduled(&self.mutex.name);
-        let clock = self.engine.shared.clock;
-        let mut deadline = clock.now().after(wait);
-        let mut wanted = None;
-        // A call that cannot wait serves whichever period is current when it has the mutex.
-        let mut may_wait = !wait.is_zero() || self.rules.schedule.is_started_by_cron();
-        loop {
-            let limit = || limit_of(deadline.since(clock.now()));
-            let due = async {
-                let planner = self.choose_period(&mut wanted, limit()).await?;
-                wanted = wanted.filter(|_| may_wait);
-                self.acquire_if_due(&planner, limit(), wanted).await
-            };
-            let first_limit = limit();
-            let result = match due.await {
-                Ok(Ok(due)) => match self.start(due, first_limit).await.transpose() {
-                    Some(started) => started.map(Ok),
-                    None => continue,
-                },
-                Ok(Err(Skipped {
-                    plan: Plan::RetryIn(delay),
-                    starts_in,
-                    ..
-                })) if delay < starts_in.min(deadline.since(clock.now())) => {
-                    self.sleep(delay.min(MAX_SLEEP)).await?;
-                    continue;
-                }
-                Ok(Err(skipped)) => {
-                    if skipped.is_busy(wanted)
-                        && let Some(delay) = retry(None)
-                    {
-                        may_wait = true;
-                        wanted = Some(skipped.period);
-                        self.sleep(delay).await?;
+        retry: BusyRetry<'b>,
+    ) -> BoxFuture<'b, Result<Result<Started, Skipped>>> {
+        Box::pin(async move {
+            self.engine.shared.telemetry.job_scheduled(&self.mutex.name);
+            let clock = self.engine.shared.clock;
+            let mut deadline = clock.now().after(wait);
+            let mut wanted = None;
+            // A call that cannot wait serves whichever period is current when it has the mutex.
+            let mut may_wait = !wait.is_zero() || self.rules.schedule.is_started_by_cron();
+            loop {
+                let limit = || limit_of(deadline.since(clock.now()));
+                let due = async {
+                    let planner = self.choose_period(&mut wanted, limit()).await?;
+                    wanted = wanted.filter(|_| may_wait);
+                    self.acquire_if_due(&planner, limit(), wanted).await
+                };
+                let first_limit = limit();
+                let result = match due.await {
+                    Ok(Ok(due)) => match self.start(due, first_limit).await.transpose() {
+                        Some(started) => started.map(Ok),
+                        None => continue,
+                    },
+                    Ok(Err(Skipped {
+                        plan: Plan::RetryIn(delay),
+                        starts_in,
+                        ..
+                    })) if delay < starts_in.min(deadline.since(clock.now())) => {
+                        self.sleep(delay.min(MAX_SLEEP)).await?;
                         continue;
                     }
-                    self.report().skip(skipped.first_run, skipped.starts_in);
-                    return Ok(Err(skipped));
+                    Ok(Err(skipped)) => {
+                        if skipped.is_busy(wanted)
+                            && let Some(delay) = retry(None)
+                        {
+                            may_wait = true;
+                            wanted = Some(skipped.period);
+                            self.sleep(delay).await?;
+                            continue;
+                        }
+                        self.report().skip(skipped.first_run, skipped.starts_in);
+                        return Ok(Err(skipped));
+                    }
+                    Err(error) => Err(error),
+                };
+                if let Err(error) = &result
+                    && let Some(grace) = error.grace_remaining()
+                    && let Some(delay) = retry(Some(grace))
+                {
+                    self.sleep_unless(delay, error.grace_ends_early()).await?;
+                    deadline = clock.now().after(wait);
+                    continue;
                 }
-                Err(error) => Err(error),
-            };
-            if let Err(error) = &result
-                && let Some(grace) = error.grace_remaining()
-                && let Some(delay) = retry(Some(grace))
-            {
-                self.sleep_unless(delay, error.grace_ends_early()).await?;
-                deadline = clock.now().after(wait);
-                continue;
+                match result {
+                    Err(error) if clock.is_before(deadline) => self.back_off(error).await?,
+                    result => return result,
+                }
             }
-            match result {
-                Err(error) if clock.is_before(deadline) => self.back_off(error).await?,
-                result => return result,
-            }
-        }
+        })
     }
 
     /// Reads the store, sets the `wanted` period if this is the call's first reading, and waits for

@@ -4,6 +4,7 @@ use std::fs::File;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use tokio::sync::oneshot;
 
 use super::batches::{in_batches, release_all};
@@ -47,13 +48,13 @@ impl MultiHolds {
     }
 
     /// Releases every hold. Returns the first error in name order, preferring a loss.
-    pub(crate) async fn release(self) -> Result<()> {
-        self.release_except(|_| false).await.map(drop)
+    pub(crate) fn release(self) -> BoxFuture<'static, Result<()>> {
+        Box::pin(async move { self.release_except(|_| false).await.map(drop) })
     }
 
     /// Releases every hold that no other process has inherited. Returns `true` if any remains.
-    pub(crate) async fn transfer(self) -> Result<bool> {
-        self.release_except(OwnedHold::transfer).await
+    pub(crate) fn transfer(self) -> BoxFuture<'static, Result<bool>> {
+        Box::pin(async move { self.release_except(OwnedHold::transfer).await })
     }
 
     async fn release_except(self, keep: fn(&OwnedHold) -> bool) -> Result<bool> {
@@ -67,12 +68,15 @@ impl MultiHolds {
         first_error.map_or(Ok(!kept.is_empty()), Err)
     }
 
-    pub(crate) async fn extend(&self, lease: Duration) -> Result<()> {
-        let extensions = Vec::from_iter(self.holds.lock().iter().map(|held| extend(held, lease)));
-        let result = in_batches(extensions).await.into_iter().collect();
-        self.leases
-            .loss()
-            .map_or(result, |reason| Err(reason.into()))
+    pub(crate) fn extend(&self, lease: Duration) -> BoxFuture<'_, Result<()>> {
+        Box::pin(async move {
+            let extensions =
+                Vec::from_iter(self.holds.lock().iter().map(|held| extend(held, lease)));
+            let result = in_batches(extensions).await.into_iter().collect();
+            self.leases
+                .loss()
+                .map_or(result, |reason| Err(reason.into()))
+        })
     }
 
     pub(crate) fn forget(self) {

@@ -30,6 +30,7 @@ use super::spec::request::{AcquireRequest, WaitLimit};
 use super::stall::Patience;
 use super::stall::call::{Caller, Preemptible};
 use super::state::Engine;
+use crate::engine::context::sync_future::SyncFuture;
 use crate::error::{Error, Result};
 use crate::model::{Backoff, LeaseTerm, Name, Timestamp, Ttl};
 use crate::store::{Clock, Outcome, RequestOptions};
@@ -136,17 +137,19 @@ enum RoundFailure {
 /// Acquires all `members`, or returns `None` if any stays busy. Dropping the future releases them.
 ///
 /// The holds are in name order.
-pub(crate) async fn acquire(members: Vec<Member>) -> Result<Option<Vec<OwnedHold>>> {
-    let mut started = None;
-    loop {
-        let run = Preemptible::new(Patience::INITIAL, |caller| {
-            let acquisition = MultiAcquisition::new(members.clone(), caller, &mut started);
-            async move { acquire_all(acquisition?).await }
-        });
-        if let Some(result) = run.await {
-            return result;
+pub(crate) fn acquire(members: Vec<Member>) -> SyncFuture<'static, Result<Option<Vec<OwnedHold>>>> {
+    Box::pin(async move {
+        let mut started = None;
+        loop {
+            let run = Preemptible::new(Patience::INITIAL, |caller| {
+                let acquisition = MultiAcquisition::new(members.clone(), caller, &mut started);
+                async move { acquire_all(acquisition?).await }
+            });
+            if let Some(result) = run.await {
+                return result;
+            }
         }
-    }
+    })
 }
 
 async fn acquire_all(mut acquisition: MultiAcquisition) -> Result<Option<Vec<OwnedHold>>> {

@@ -14,6 +14,7 @@ use tokio::sync::watch;
 use super::listing;
 use super::release::release;
 use crate::engine::context::shared::Shared;
+use crate::engine::context::sync_future::SyncFuture;
 use crate::engine::spec::hold::HoldSpec;
 use crate::error::{Error, Result};
 use crate::model::{AbandonedFile, Backoff, Name};
@@ -99,9 +100,11 @@ impl Recovery {
 
     /// Makes a pass, and waits until each file is recovered or has a failure. Returns how many
     /// locks the client has ever recovered.
-    pub(crate) async fn pass(&self) -> Result<u64> {
-        self.passes.finish(Duration::MAX).await?;
-        Ok(self.passes.recovered.load(Ordering::Relaxed))
+    pub(crate) fn pass(&self) -> SyncFuture<'_, Result<u64>> {
+        Box::pin(async move {
+            self.passes.finish(Duration::MAX).await?;
+            Ok(self.passes.recovered.load(Ordering::Relaxed))
+        })
     }
 
     /// Makes a pass, and returns `true` if a file that lists `name` is not recovered yet.

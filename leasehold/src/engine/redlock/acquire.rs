@@ -5,7 +5,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::join_all;
+use futures_util::future::{BoxFuture, join_all};
 
 use super::distinct;
 use super::driver::Driver;
@@ -22,30 +22,32 @@ use crate::error::{Error, Result};
 
 /// Acquires the lock on a majority of `nodes`, or returns `None` if it stays busy. A round waits up
 /// to `node_timeout` for the votes. Dropping the future releases every grant.
-pub(crate) async fn acquire(
+pub(crate) fn acquire(
     nodes: &Arc<Nodes>,
     node_timeout: Duration,
     limit: WaitLimit,
-) -> Result<Option<Arc<QuorumHold>>> {
-    distinct::check_before_round(nodes).await?;
-    let started = nodes.clock.now();
-    let start = |caller, restart: Option<Restart>| {
-        let nodes = Arc::clone(nodes);
-        let mut budget = Budget::new(limit, started);
-        budget.resume_outage(restart.and_then(|restart| restart.failing_since));
-        async move { acquire_in_order(&nodes, &caller, node_timeout, budget).await }
-    };
-    let mut run = Restartable::new(nodes.clock);
-    let answers = match poll_fn(|context| run.poll(context, start)).await {
-        Err(Error::NoQuorum(answers)) => answers,
-        result => return result,
-    };
-    let answers = nodes
-        .all
-        .iter()
-        .zip(&*answers)
-        .map(|(node, answer)| node.diagnose(answer, node_timeout));
-    Err(Error::NoQuorum(join_all(answers).await.into()))
+) -> BoxFuture<'_, Result<Option<Arc<QuorumHold>>>> {
+    Box::pin(async move {
+        distinct::check_before_round(nodes).await?;
+        let started = nodes.clock.now();
+        let start = |caller, restart: Option<Restart>| {
+            let nodes = Arc::clone(nodes);
+            let mut budget = Budget::new(limit, started);
+            budget.resume_outage(restart.and_then(|restart| restart.failing_since));
+            async move { acquire_in_order(&nodes, &caller, node_timeout, budget).await }
+        };
+        let mut run = Restartable::new(nodes.clock);
+        let answers = match poll_fn(|context| run.poll(context, start)).await {
+            Err(Error::NoQuorum(answers)) => answers,
+            result => return result,
+        };
+        let answers = nodes
+            .all
+            .iter()
+            .zip(&*answers)
+            .map(|(node, answer)| node.diagnose(answer, node_timeout));
+        Err(Error::NoQuorum(join_all(answers).await.into()))
+    })
 }
 
 /// A queued call whose time is up runs a round of its own, unless the head has just seen the lock busy.

@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use futures_util::FutureExt;
+use futures_util::future::BoxFuture;
 use futures_util::stream::{FuturesUnordered, StreamExt};
 
 use super::node::Nodes;
@@ -49,14 +51,14 @@ where
 
 /// Runs one request per server, each of which returns whether the lock was held there. Returns the
 /// replies, or [`Error::NoQuorum`] if they are from a minority. `first` provides the clock.
-pub(crate) async fn query<F>(first: &Engine, requests: Vec<F>) -> Result<Vec<bool>>
-where
-    F: Future<Output = Result<bool>> + Send + 'static,
-{
+pub(crate) async fn query(
+    first: &Engine,
+    requests: Vec<BoxFuture<'static, Result<bool>>>,
+) -> Result<Vec<bool>> {
     let clock = first.shared.clock;
     let quorum = majority(requests.len());
     let mut answers = vec![Answer::Silent; requests.len()];
-    let indexed = |(index, request): (usize, F)| async move { (index, request.await) };
+    let indexed = |(index, request)| FutureExt::map(request, move |result| (index, result));
     let mut requests: FuturesUnordered<_> = requests.into_iter().enumerate().map(indexed).collect();
     let mut replies = vec![];
     let mut deadline = Timestamp::NEVER;

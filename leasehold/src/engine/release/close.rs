@@ -1,5 +1,7 @@
 //! Closing a client: flush its releases, then disconnect.
 
+use futures_util::future::BoxFuture;
+
 use super::background::release_in_background;
 use crate::engine::context::reaper::ReleaseStats;
 use crate::engine::context::shutdown::ShutdownReason;
@@ -18,41 +20,43 @@ pub(crate) enum LiveHolds {
 
 /// Closes the client and waits up to the call timeout for its pending releases. Returns their
 /// counts, and the number of holds that were left to their guards.
-pub(crate) async fn close(engine: &Engine, live: LiveHolds) -> (ReleaseStats, usize) {
-    let shared = &engine.shared;
-    let deadline = shared.close_deadline();
-    // Keeps a concurrent `close` from disconnecting before the releases below are submitted.
-    let submitting = engine.shared.reaper.in_flight();
-    let is_first = shared
-        .shutdown
-        .trigger(ShutdownReason::CloseCalled, &shared.store);
-    let mut holds = engine.watchdog.holds();
-    if live == LiveHolds::Release {
-        for hold in std::mem::take(&mut holds) {
-            hold.mark_lost(LossReason::ClientClosed);
-            hold.detach();
-            release_in_background(engine, &hold);
+pub(crate) fn close(engine: &Engine, live: LiveHolds) -> BoxFuture<'_, (ReleaseStats, usize)> {
+    Box::pin(async move {
+        let shared = &engine.shared;
+        let deadline = shared.close_deadline();
+        // Keeps a concurrent `close` from disconnecting before the releases below are submitted.
+        let submitting = engine.shared.reaper.in_flight();
+        let is_first = shared
+            .shutdown
+            .trigger(ShutdownReason::CloseCalled, &shared.store);
+        let mut holds = engine.watchdog.holds();
+        if live == LiveHolds::Release {
+            for hold in std::mem::take(&mut holds) {
+                hold.mark_lost(LossReason::ClientClosed);
+                hold.detach();
+                release_in_background(engine, &hold);
+            }
         }
-    }
-    drop(submitting);
-    for hold in &holds {
-        engine.record.keep_for(hold);
-        // A concurrent `close` must not hide a hold from the call that disconnects.
-        if is_first {
-            engine.watchdog.unwatch(hold);
+        drop(submitting);
+        for hold in &holds {
+            engine.record.keep_for(hold);
+            // A concurrent `close` must not hide a hold from the call that disconnects.
+            if is_first {
+                engine.watchdog.unwatch(hold);
+            }
+            // On the local store too, the hold now lasts for its TTL, even if the process exits.
+            hold.spec.unregister();
         }
-        // On the local store too, the hold now lasts for its TTL, even if the process exits.
-        hold.spec.unregister();
-    }
-    let outstanding = holds.len();
-    let _closing = is_first.then(|| disconnect_after_close(shared, holds));
-    shared
-        .clock
-        .timeout_at(deadline, engine.shared.reaper.drained())
-        .await;
-    shared.reaper.exit.on_flushed(shared.clock.now());
-    engine.record.withdraw(deadline).await;
-    (engine.shared.reaper.stats(), outstanding)
+        let outstanding = holds.len();
+        let _closing = is_first.then(|| disconnect_after_close(shared, holds));
+        shared
+            .clock
+            .timeout_at(deadline, engine.shared.reaper.drained())
+            .await;
+        shared.reaper.exit.on_flushed(shared.clock.now());
+        engine.record.withdraw(deadline).await;
+        (engine.shared.reaper.stats(), outstanding)
+    })
 }
 
 /// Blocks for a bounded time until no background release is pending. The client's runtime must have

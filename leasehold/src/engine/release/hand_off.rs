@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use futures_util::future::BoxFuture;
+
 use crate::engine::hold::Hold;
 use crate::engine::spec::kind::Kind;
 use crate::engine::state::Engine;
@@ -116,11 +118,13 @@ impl HandOff {
 }
 
 /// Adds permits without a lease to a semaphore. Returns `false` if it does not exist.
-pub(crate) async fn add_permits(engine: &Engine, op: semaphore::Add) -> Result<bool> {
-    let name = op.keys.name.clone();
-    let now = engine.shared.clock.now();
-    let hand_off = HandOff::to(engine, Kind::Semaphore(1), &name, None, now);
-    let reply = engine.execute_detached(op).await?;
-    hand_off.on_reply(&engine.turns, engine.shared.clock, &name, reply);
-    Ok(reply != Released::Gone)
+pub(crate) fn add_permits(engine: &Engine, op: semaphore::Add) -> BoxFuture<'_, Result<bool>> {
+    Box::pin(async move {
+        let name = op.keys.name.clone();
+        let now = engine.shared.clock.now();
+        let hand_off = HandOff::to(engine, Kind::Semaphore(1), &name, None, now);
+        let reply = engine.execute_detached(op).await?;
+        hand_off.on_reply(&engine.turns, engine.shared.clock, &name, reply);
+        Ok(reply != Released::Gone)
+    })
 }

@@ -3,6 +3,8 @@
 use std::fs::File;
 use std::sync::Arc;
 
+use futures_util::future::BoxFuture;
+
 use super::awaited::release;
 use super::background::{reconcile_in_background, release_after};
 use super::before_release::BeforeRelease;
@@ -123,25 +125,29 @@ impl OwnedHold {
     /// Releases the hold or entry. Fails with `Error::Lost` if the lock was lost before.
     ///
     /// If the future is dropped or the store does not confirm, `Drop` continues in the background.
-    pub(crate) async fn release(self) -> Result<()> {
-        let _in_flight = self.engine.shared.reaper.in_flight();
-        // Declared second, so that it is dropped first: `close` must not find the client idle
-        // before a background release has started.
-        let mut this = self;
-        let Some(write) = this.before_release.clone() else {
-            return this.release_and_disarm().await;
-        };
-        let engine = Arc::clone(&this.engine);
-        write
-            .write_then(&engine, Box::pin(this.release_and_disarm()))
-            .await
+    pub(crate) fn release(self) -> BoxFuture<'static, Result<()>> {
+        Box::pin(async move {
+            let _in_flight = self.engine.shared.reaper.in_flight();
+            // Declared second, so that it is dropped first: `close` must not find the client idle
+            // before a background release has started.
+            let mut this = self;
+            let Some(write) = this.before_release.clone() else {
+                return this.release_and_disarm().await;
+            };
+            let engine = Arc::clone(&this.engine);
+            write
+                .write_then(&engine, Box::pin(this.release_and_disarm()))
+                .await
+        })
     }
 
     /// Like [`release`](Self::release), within the time that a shutdown of the hold's loop allows.
-    pub(crate) async fn release_in_loop(self) -> Result<()> {
-        let shared = Arc::clone(&self.engine.shared);
-        let stop = self.hold.stop();
-        stop.limit(&shared, self.release()).await
+    pub(crate) fn release_in_loop(self) -> BoxFuture<'static, Result<()>> {
+        Box::pin(async move {
+            let shared = Arc::clone(&self.engine.shared);
+            let stop = self.hold.stop();
+            stop.limit(&shared, self.release()).await
+        })
     }
 
     async fn release_and_disarm(&mut self) -> Result<()> {

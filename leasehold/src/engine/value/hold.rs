@@ -4,6 +4,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use tokio::sync::oneshot;
 use tracing::Instrument;
 
@@ -35,32 +36,34 @@ pub(crate) struct ValueHold {
 
 impl ValueHold {
     /// Acquires the lock of a request that has a `value`.
-    pub(crate) async fn acquire(
-        engine: &Arc<Engine>,
-        request: &AcquireRequest,
+    pub(crate) fn acquire<'a>(
+        engine: &'a Arc<Engine>,
+        request: &'a AcquireRequest,
         mut limit: WaitLimit,
-    ) -> Result<Option<(Self, Found)>> {
-        let budget = Budget::new(limit, engine.shared.clock.now());
-        let grant = loop {
-            let Some(grant) = acquire(engine, request, limit).await? else {
-                return Ok(None);
+    ) -> BoxFuture<'a, Result<Option<(Self, Found)>>> {
+        Box::pin(async move {
+            let budget = Budget::new(limit, engine.shared.clock.now());
+            let grant = loop {
+                let Some(grant) = acquire(engine, request, limit).await? else {
+                    return Ok(None);
+                };
+                if !grant.hold.hold().spec.in_flight.is_pending() {
+                    break grant;
+                }
+                // A late copy of the request could revive this hold ID, and so admit a late write.
+                limit = budget.remaining_limit(engine.shared.clock.now());
             };
-            if !grant.hold.hold().spec.in_flight.is_pending() {
-                break grant;
-            }
-            // A late copy of the request could revive this hold ID, and so admit a late write.
-            limit = budget.remaining_limit(engine.shared.clock.now());
-        };
-        let hold = Self {
-            owned: grant.hold,
-            ending: Ending::Unchanged,
-            was_panicking: std::thread::panicking(),
-        };
-        // This applies if the client releases the lock while the caller still works.
-        hold.report(Ending::Abandoned);
-        let state = hold.owned.hold().spec.value.as_ref();
-        let found = state.map(|state| std::mem::take(&mut *state.found.lock()));
-        Ok(Some((hold, found.unwrap_or_default())))
+            let hold = Self {
+                owned: grant.hold,
+                ending: Ending::Unchanged,
+                was_panicking: std::thread::panicking(),
+            };
+            // This applies if the client releases the lock while the caller still works.
+            hold.report(Ending::Abandoned);
+            let state = hold.owned.hold().spec.value.as_ref();
+            let found = state.map(|state| std::mem::take(&mut *state.found.lock()));
+            Ok(Some((hold, found.unwrap_or_default())))
+        })
     }
 
     fn report(&self, ending: Ending) {
@@ -76,75 +79,85 @@ impl ValueHold {
         }
     }
 
-    pub(crate) async fn store(&self, update: Update) -> Result<()> {
-        let engine = &self.owned.engine;
-        let hold = self.owned.hold();
-        hold.check_not_lost()?;
-        let op = write::new(engine, hold.name(), hold.id(), update, Origin::Manual);
-        let options = hold.spec.options(engine.shared.call_deadline());
-        let on_lost = || hold.mark_lost(LossReason::NotInStore);
-        write::store(engine, &op, Some(&hold.spec), options, on_lost).await
+    pub(crate) fn store(&self, update: Update) -> BoxFuture<'_, Result<()>> {
+        Box::pin(async move {
+            let engine = &self.owned.engine;
+            let hold = self.owned.hold();
+            hold.check_not_lost()?;
+            let op = write::new(engine, hold.name(), hold.id(), update, Origin::Manual);
+            let options = hold.spec.options(engine.shared.call_deadline());
+            let on_lost = || hold.mark_lost(LossReason::NotInStore);
+            write::store(engine, &op, Some(&hold.spec), options, on_lost).await
+        })
     }
 
     /// Stores the value and releases the lock in one request. Unless that succeeds, or if there is
     /// no valid `update`, the lock is released as abandoned.
-    pub(crate) async fn commit(self, update: Result<Update>) -> Result<()> {
-        let mut commit = Commit::new(self, update, Origin::Manual, Duration::ZERO)?;
-        commit.hold.owned.hold().check_not_lost()?;
-        commit.hold.owned.engine.shared.shutdown.check()?;
-        commit.send().await
+    pub(crate) fn commit(self, update: Result<Update>) -> BoxFuture<'static, Result<()>> {
+        Box::pin(async move {
+            let mut commit = Commit::new(self, update, Origin::Manual, Duration::ZERO)?;
+            commit.hold.owned.hold().check_not_lost()?;
+            commit.hold.owned.engine.shared.shutdown.check()?;
+            commit.send().await
+        })
     }
 
     /// Commits a result that may be impossible to compute again. The retries continue for `outage`
     /// within the lease, even if the caller is canceled or the client is closed.
-    pub(crate) async fn commit_computed(
+    pub(crate) fn commit_computed(
         self,
         update: Result<Update>,
         outage: Duration,
-    ) -> Result<()> {
-        let shared = Arc::clone(&self.owned.engine.shared);
-        let name = self.owned.hold().name().clone();
-        let mut commit = Commit::new(self, update, Origin::Computation, outage)?;
-        let deadline = commit.deadline.after(GRACE);
-        let timeout = commit.deadline.since(shared.clock.now());
-        let (sender, result) = oneshot::channel();
-        let task = async move {
-            let result = commit.send().await;
-            // The release after a failure must precede the caller's next acquire.
-            drop(commit.hold);
-            if let Err(Err(error)) = sender.send(result) {
-                let lock = name.as_str();
-                log!(
-                    warn,
-                    commit_failed,
-                    "the store has not confirmed the computed value",
-                    lock,
-                    error
-                );
+    ) -> BoxFuture<'static, Result<()>> {
+        Box::pin(async move {
+            let shared = Arc::clone(&self.owned.engine.shared);
+            let name = self.owned.hold().name().clone();
+            let mut commit = Commit::new(self, update, Origin::Computation, outage)?;
+            let deadline = commit.deadline.after(GRACE);
+            let timeout = commit.deadline.since(shared.clock.now());
+            let (sender, result) = oneshot::channel();
+            let task = async move {
+                let result = commit.send().await;
+                // The release after a failure must precede the caller's next acquire.
+                drop(commit.hold);
+                if let Err(Err(error)) = sender.send(result) {
+                    let lock = name.as_str();
+                    log!(
+                        warn,
+                        commit_failed,
+                        "the store has not confirmed the computed value",
+                        lock,
+                        error
+                    );
+                }
+            };
+            shared.reaper.spawn(task.in_current_span());
+            // The task does not run if the client's runtime is blocked or has shut down. The outcome is
+            // then unknown.
+            match shared.clock.timeout_at(deadline, result).await {
+                Some(Ok(result)) => result,
+                Some(Err(_)) | None => Err(shared.diagnose(Error::Timeout(timeout)).await),
             }
-        };
-        shared.reaper.spawn(task.in_current_span());
-        // The task does not run if the client's runtime is blocked or has shut down. The outcome is
-        // then unknown.
-        match shared.clock.timeout_at(deadline, result).await {
-            Some(Ok(result)) => result,
-            Some(Err(_)) | None => Err(shared.diagnose(Error::Timeout(timeout)).await),
-        }
+        })
     }
 
     /// Tells the waiters that the computation has failed. Waits up to `outage` for that, so that a
     /// later call does not share the failure, and then leaves it to the background.
-    pub(crate) async fn share_failure(self, outage: Duration) {
-        let clock = self.owned.engine.shared.clock;
-        clock
-            .timeout_at(clock.now().after(outage), self.release(Ending::Failed))
-            .await;
+    pub(crate) fn share_failure(self, outage: Duration) -> BoxFuture<'static, ()> {
+        Box::pin(async move {
+            let clock = self.owned.engine.shared.clock;
+            clock
+                .timeout_at(clock.now().after(outage), self.release(Ending::Failed))
+                .await;
+        })
     }
 
-    pub(crate) async fn release(mut self, ending: Ending) -> Result<()> {
-        self.ending = ending;
-        self.finish();
-        self.owned.take().release().await
+    pub(crate) fn release(mut self, ending: Ending) -> BoxFuture<'static, Result<()>> {
+        Box::pin(async move {
+            self.ending = ending;
+            self.finish();
+            self.owned.take().release().await
+        })
     }
 }
 

@@ -4,6 +4,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use tokio::sync::oneshot;
 
 use super::ValueTables;
@@ -19,16 +20,18 @@ use crate::store::{Outcome, RequestOptions};
 pub(super) const GRACE: Duration = Duration::from_millis(100);
 
 /// Reads the value, with retries until the call timeout or for `outage`, whichever is shorter.
-pub(crate) async fn get(
-    engine: &Engine,
-    tables: &Arc<ValueTables>,
-    name: &Name,
+pub(crate) fn get<'a>(
+    engine: &'a Engine,
+    tables: &'a Arc<ValueTables>,
+    name: &'a Name,
     outage: Duration,
-) -> Result<Option<Vec<u8>>> {
-    let shared = &engine.shared;
-    let deadline = shared.clock.now().after(outage.min(shared.call_timeout));
-    let current = pin!(read(shared, tables, name, ReadMode::Inspect, deadline));
-    Ok(shared.call(current).await?.stored.into_value())
+) -> BoxFuture<'a, Result<Option<Vec<u8>>>> {
+    Box::pin(async move {
+        let shared = &engine.shared;
+        let deadline = shared.clock.now().after(outage.min(shared.call_timeout));
+        let current = pin!(read(shared, tables, name, ReadMode::Inspect, deadline));
+        Ok(shared.call(current).await?.stored.into_value())
+    })
 }
 
 pub(super) async fn read(

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use futures_util::{FutureExt, Stream, stream};
 use tokio::sync::watch;
 
@@ -14,7 +15,6 @@ use super::hold::ValueHold;
 use super::read::read;
 use super::waiter::ValueWaiter;
 use crate::engine::acquire::attempt::is_transient;
-use crate::engine::context::shallow::shallow;
 use crate::engine::incident::waits::Wait;
 use crate::engine::send::budget::Budget;
 use crate::engine::spec::request::{AcquireRequest, WaitLimit};
@@ -82,10 +82,10 @@ impl CallState<'_> {
 impl<'a> ValueCall<'a> {
     /// Waits for values, until the caller drops the stream, or gets the lock or an error.
     ///
-    /// A callback would be simpler, but one that is not `Send` could not be [`shallow`].
+    /// A callback would be simpler, but one that is not `Send` could not be part of a `BoxFuture`.
     pub(crate) fn offers(self) -> impl Stream<Item = Result<Flight>> + Send + Unpin {
         let offer = Arc::default();
-        let mut locked = shallow(self.acquire(Arc::clone(&offer)));
+        let mut locked = self.acquire(Arc::clone(&offer));
         stream::poll_fn(
             move |context| match (locked.poll_unpin(context), offer.lock().take()) {
                 (Poll::Pending, Some(offer)) => Poll::Ready(Some(Ok(offer))),
@@ -94,34 +94,36 @@ impl<'a> ValueCall<'a> {
         )
     }
 
-    async fn acquire(self, offer: Arc<Mutex<Option<Flight>>>) -> Result<Flight> {
-        let shared = &self.engine.shared;
-        let wait = pin!(async {
-            let mut call = CallState {
-                offer,
-                reconnects: self.engine.subscriptions.reconnects(),
-                first: None,
-                wait: None,
-                budget: Budget::new(
-                    WaitLimit::Unbounded {
-                        outage: self.outage,
-                    },
-                    shared.clock.now(),
-                ),
-            };
-            loop {
-                let error = match self.wait(&mut call).await {
-                    Err(error) if is_transient(&error) => error,
-                    Err(error) => return Err(error),
-                    Ok(Some(flight)) => return Ok(flight),
-                    Ok(None) => continue,
+    fn acquire(self, offer: Arc<Mutex<Option<Flight>>>) -> BoxFuture<'a, Result<Flight>> {
+        Box::pin(async move {
+            let shared = &self.engine.shared;
+            let wait = pin!(async {
+                let mut call = CallState {
+                    offer,
+                    reconnects: self.engine.subscriptions.reconnects(),
+                    first: None,
+                    wait: None,
+                    budget: Budget::new(
+                        WaitLimit::Unbounded {
+                            outage: self.outage,
+                        },
+                        shared.clock.now(),
+                    ),
                 };
-                call.budget
-                    .back_off(shared, shared.clock.now(), error)?
-                    .await;
-            }
-        });
-        shared.call(wait).await
+                loop {
+                    let error = match self.wait(&mut call).await {
+                        Err(error) if is_transient(&error) => error,
+                        Err(error) => return Err(error),
+                        Ok(Some(flight)) => return Ok(flight),
+                        Ok(None) => continue,
+                    };
+                    call.budget
+                        .back_off(shared, shared.clock.now(), error)?
+                        .await;
+                }
+            });
+            shared.call(wait).await
+        })
     }
 
     /// Returns `None` if the caller must start again with a read of its own.

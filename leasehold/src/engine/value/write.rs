@@ -3,6 +3,8 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use futures_util::future::BoxFuture;
+
 use crate::engine::context::retry::retry_write;
 use crate::engine::send::replaced::is_replaced;
 use crate::engine::spec::hold::HoldSpec;
@@ -17,21 +19,23 @@ const NOT_HOLDER: Error =
     Error::Lost("the hold does not have the lock exclusively, so the value was not changed");
 
 /// Changes the value for a hold that any client may have acquired.
-pub(crate) async fn store_as(
-    engine: &Engine,
-    name: &Name,
-    hold: &HoldId,
+pub(crate) fn store_as<'a>(
+    engine: &'a Engine,
+    name: &'a Name,
+    hold: &'a HoldId,
     update: Update,
-) -> Result<()> {
-    let options = RequestOptions::new(engine.shared.call_deadline());
-    store(
-        engine,
-        &new(engine, name, hold, update, Origin::Manual),
-        None,
-        options,
-        || (),
-    )
-    .await
+) -> BoxFuture<'a, Result<()>> {
+    Box::pin(async move {
+        let options = RequestOptions::new(engine.shared.call_deadline());
+        store(
+            engine,
+            &new(engine, name, hold, update, Origin::Manual),
+            None,
+            options,
+            || (),
+        )
+        .await
+    })
 }
 
 /// Sends a write that keeps the lock. Closing the client waits for it, so that its outcome is
