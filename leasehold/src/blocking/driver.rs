@@ -1,6 +1,7 @@
 //! The blocking client's runtime thread, which shuts down only after all active calls have
 //! returned.
 
+use std::pin::{Pin, pin};
 use std::sync::{Arc, RwLock};
 use std::thread::JoinHandle;
 
@@ -122,15 +123,23 @@ impl Driver {
     /// Runs `future` on the calling thread.
     #[track_caller]
     pub(super) fn call<T>(&self, future: impl Future<Output = Result<T>>) -> Result<T> {
+        let mut result = Err(CLOSED);
+        self.block_on(pin!(async { result = future.await }));
+        result
+    }
+
+    /// Returns early after shutdown. It is not generic, so that all calls share its code.
+    #[track_caller]
+    fn block_on(&self, future: Pin<&mut dyn Future<Output = ()>>) {
         exit_hook::install();
         let _call = self.calls.running.read();
         self.handle.block_on(async {
             tokio::select! {
                 biased;
-                () = self.calls.shutdown.wait() => Err(CLOSED),
-                result = future => result,
+                () = self.calls.shutdown.wait() => {}
+                () = future => {}
             }
-        })
+        });
     }
 
     /// Closes the client and joins its thread. Later calls return the same report.
