@@ -16,8 +16,6 @@
 use std::pin::pin;
 use std::sync::Arc;
 
-use futures_util::future::try_join_all;
-
 use super::attempt::{Grant, prepare, register};
 use super::exchange::{Reply, SendOptions};
 use crate::engine::hold::pending::{PendingHold, Stored};
@@ -40,6 +38,7 @@ use crate::error::{Error, Result};
 use crate::model::grace::Claim;
 use crate::model::{HoldId, Name, Owner, Timestamp, Token};
 use crate::op::reply::Acquired;
+use crate::store::join::try_join_all;
 use crate::store::{RequestOptions, Response};
 
 const SENDER_KEEPS_ID: &str = "nobody else gives up the ID of the caller that has the permit";
@@ -195,7 +194,8 @@ impl<'a> OwnerCall<'a> {
             let releases = releasing
                 .drain(..)
                 .map(|id| id.finish(Arc::clone(shared), options.time));
-            permit.run(try_join_all(releases)).await??;
+            let finished = Box::pin(try_join_all(releases.collect()));
+            permit.run(finished).await??;
         }
     }
 

@@ -8,8 +8,6 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::join_all;
-
 use super::advice::Advice;
 use crate::engine::acquire::call::acquire;
 use crate::engine::release::owned_hold::OwnedHold;
@@ -24,6 +22,7 @@ use crate::error::{Error, Result};
 use crate::model::{Examined, Finding, LeaseTerm, Name, Severity, Timestamp, Topic, Ttl};
 use crate::op::renew::Renewal;
 use crate::op::reply::Released;
+use crate::store::join::join_all;
 use crate::store::{RequestOptions, Store};
 
 /// The names are random, so this many reach several hash slots and, in a cluster, several masters.
@@ -99,7 +98,7 @@ impl LiveCheck<'_> {
                 Err(error) => self.fail(Step::Release, &error),
             }
         }
-        let releases = join_all(holds.into_iter().map(OwnedHold::release)).await;
+        let releases = join_all(holds.into_iter().map(OwnedHold::release).collect()).await;
         if let Some(error) = releases.into_iter().find_map(Result::err) {
             self.fail(Step::Release, &error);
         }
@@ -163,7 +162,7 @@ impl LiveCheck<'_> {
     /// Acquires free locks, and returns those that were granted.
     async fn acquire_all(&mut self, names: &[Name]) -> Vec<OwnedHold> {
         let mut holds = vec![];
-        for result in join_all(names.iter().map(|name| self.try_acquire(name))).await {
+        for result in join_all(names.iter().map(|name| self.try_acquire(name)).collect()).await {
             let busy = || Error::protocol("the store reported a free lock as held");
             match result.and_then(|hold| hold.ok_or_else(busy)) {
                 Ok(hold) => holds.push(hold),
@@ -203,7 +202,13 @@ impl LiveCheck<'_> {
                 ttl: Some(self.ttl),
             });
         }
-        let results = join_all(batches.values().map(|batch| self.renew_or_split(batch))).await;
+        let results = join_all(
+            batches
+                .values()
+                .map(|batch| self.renew_or_split(batch))
+                .collect(),
+        )
+        .await;
         match results.into_iter().collect::<Result<Vec<_>>>() {
             Ok(rejections) => {
                 if let Some(rejection) = rejections.iter().flatten().next() {
@@ -218,7 +223,8 @@ impl LiveCheck<'_> {
     async fn renew_or_split(&self, batch: &[Renewal]) -> Result<Option<Error>> {
         match self.renew(batch).await {
             Err(error) if batch.len() > 1 && !matches!(error, Error::Lost(_)) => {
-                let singles = join_all(batch.chunks(1).map(|single| self.renew(single))).await;
+                let singles =
+                    join_all(batch.chunks(1).map(|single| self.renew(single)).collect()).await;
                 singles.into_iter().collect::<Result<()>>()?;
                 Ok(Some(error))
             }

@@ -4,13 +4,12 @@ use std::collections::{HashMap, HashSet};
 use std::pin::pin;
 use std::time::Duration;
 
-use futures_util::future::join_all;
-
 use crate::engine::state::Engine;
 use crate::error::Result;
 use crate::model::{ClientId, HoldId, Timestamp};
 use crate::op::record::{ReadRecord, Record};
 use crate::op::{HolderEntry, Inspected};
+use crate::store::join::join_all;
 use crate::store::{PAGE_SIZE, RequestOptions};
 
 /// A larger cache drops the records that the next call does not need.
@@ -92,7 +91,7 @@ impl Records {
         let is_missing = |client: &ClientId| !self.by_client.contains_key(client);
         let missing: Vec<_> = clients.into_iter().filter(is_missing).collect();
         for clients in missing.chunks(PAGE_SIZE) {
-            let reads = join_all(clients.iter().map(|client| read(engine, *client)));
+            let reads = join_all(clients.iter().map(|client| read(engine, *client)).collect());
             let reads = pin!(async { Result::<_>::Ok(reads.await) });
             let records = engine.shared.call(reads).await?;
             let now = engine.shared.clock.now();

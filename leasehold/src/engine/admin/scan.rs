@@ -3,7 +3,7 @@
 use std::pin::pin;
 use std::sync::Arc;
 
-use futures_util::future::{BoxFuture, try_join, try_join_all};
+use futures_util::future::{BoxFuture, try_join};
 
 use super::records::Records;
 use crate::engine::context::retry::retry;
@@ -11,6 +11,7 @@ use crate::engine::state::Engine;
 use crate::error::{Error, Result};
 use crate::model::{ClientId, LockKind, Name, SideKey, Wire};
 use crate::op::Inspected;
+use crate::store::join::try_join_all;
 use crate::store::{Cursor, KeyPage, Masters, Outcome, PAGE_SIZE, Sought, glob};
 use crate::sync::task;
 
@@ -173,7 +174,7 @@ async fn inspect_all(
     records: &mut Records,
 ) -> Result<Vec<Found>> {
     let locks = async {
-        let locks = try_join_all(names.iter().map(|name| inspect(engine, name))).await?;
+        let locks = try_join_all(names.iter().map(|name| inspect(engine, name)).collect()).await?;
         Ok(locks.into_iter().flatten().collect())
     };
     super::inspect_with_clients(engine, locks, records).await

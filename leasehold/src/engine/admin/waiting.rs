@@ -3,8 +3,6 @@
 use std::collections::HashMap;
 use std::pin::pin;
 
-use futures_util::future::join_all;
-
 use super::wait::channel;
 use crate::engine::state::Engine;
 use crate::error::Result;
@@ -12,6 +10,7 @@ use crate::model::{LockKind, Name};
 use crate::op::Inspected;
 use crate::op::subscribers::Count;
 use crate::store::RequestOptions;
+use crate::store::join::join_all;
 
 /// Sets `waiting_clients` where the store can tell, with one request per slot and without retries.
 pub(super) async fn count(engine: &Engine, locks: &mut [(String, Inspected)]) -> Result<()> {
@@ -27,7 +26,8 @@ pub(super) async fn count(engine: &Engine, locks: &mut [(String, Inspected)]) ->
     let requests = join_all(
         slots
             .into_values()
-            .map(|locks| count_in_slot(engine, locks)),
+            .map(|locks| count_in_slot(engine, locks))
+            .collect(),
     );
     let requests = pin!(async { Result::<_>::Ok(requests.await) });
     engine.shared.call(requests).await.map(drop)

@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use futures_util::future::{FutureExt, join_all};
+use futures_util::future::FutureExt;
 use tokio::sync::watch;
 
 use super::client_record::RecordRefresher;
@@ -30,6 +30,7 @@ use crate::error::Error;
 use crate::model::lease::LossReason;
 use crate::model::{Name, Timestamp, Ttl};
 use crate::op::renew::Renewal;
+use crate::store::join::join_all;
 use crate::store::{Outcome, Purpose, RequestOptions};
 use crate::sync::task::JoinSet;
 use crate::sync::{Mutex, MutexGuard};
@@ -305,7 +306,11 @@ impl Watchdog {
                     error
                 );
                 let singles = holds.iter().map(|hold| self.renew_alone(kind, hold, &span));
-                join_all(singles).await.into_iter().flatten().collect()
+                join_all(singles.collect())
+                    .await
+                    .into_iter()
+                    .flatten()
+                    .collect()
             }
             result => match self.finish(&holds, result) {
                 Some(error) => vec![error; holds.len()],

@@ -2,14 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use futures_util::future::join_all;
-
 use crate::engine::context::shared::Shared;
 use crate::error::Result;
 use crate::model::{ClientId, HoldId, Name};
 use crate::op::any::Inspect;
 use crate::op::record::{ReadRecord, Record};
 use crate::store::RequestOptions;
+use crate::store::join::join_all;
 use crate::telemetry::HolderInfo;
 
 /// Describes the oldest holder of `name`, as far as the store tells without a retry.
@@ -29,7 +28,7 @@ pub(super) async fn oldest_holder(shared: &Shared, name: &Name) -> Result<Holder
         (client, record.into_result().unwrap_or_default())
     };
     let clients = BTreeSet::from_iter(holds().filter_map(ClientId::of));
-    let records = BTreeMap::from_iter(join_all(clients.into_iter().map(read)).await);
+    let records = BTreeMap::from_iter(join_all(clients.into_iter().map(read).collect()).await);
     let record_of = |hold: &HoldId| records.get(&ClientId::of(hold)?);
     let age_of = |hold: &HoldId| Some(record_of(hold)?.hold(hold)?.age);
     let Some(hold) = holds().max_by_key(|hold| age_of(hold)) else {

@@ -2,22 +2,23 @@
 
 use std::sync::{Arc, OnceLock};
 
-use futures_util::future::{BoxFuture, join_all};
+use futures_util::future::BoxFuture;
 
 use crate::engine::release::owned_hold::OwnedHold;
 use crate::error::{Error, Result};
+use crate::store::join::join_all;
 
 /// The most locks in one script, and in one batch of concurrent requests.
 pub(super) const MAX_LOCKS: usize = 1_000;
 
 /// Runs `calls`, each for one lock, in concurrent batches. Returns their results in order.
 pub(super) async fn in_batches(
-    calls: impl IntoIterator<Item: Future<Output = Result<()>>>,
+    calls: impl IntoIterator<Item: Future<Output = Result<()>> + Send>,
 ) -> Vec<Result<()>> {
     let mut calls = calls.into_iter().peekable();
     let (mut results, mut size) = (vec![], MAX_LOCKS);
     while calls.peek().is_some() {
-        let batch = join_all(calls.by_ref().take(size)).await;
+        let batch = join_all(calls.by_ref().take(size).collect()).await;
         // During an outage, each further batch would take another call timeout.
         if (batch.iter()).any(|result| result.as_ref().is_err_and(Error::is_retryable)) {
             size = usize::MAX;

@@ -5,7 +5,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::{BoxFuture, join_all};
+use futures_util::future::BoxFuture;
 
 use super::distinct;
 use super::driver::Driver;
@@ -19,6 +19,7 @@ use crate::engine::spec::request::WaitLimit;
 use crate::engine::stall::call::{Caller, Restart, Restartable};
 use crate::engine::wait::queue::{QueueKey, Waiter};
 use crate::error::{Error, Result};
+use crate::store::join::join_all;
 
 /// Acquires the lock on a majority of `nodes`, or returns `None` if it stays busy. A round waits up
 /// to `node_timeout` for the votes. Dropping the future releases every grant.
@@ -46,7 +47,7 @@ pub(crate) fn acquire(
             .iter()
             .zip(&*answers)
             .map(|(node, answer)| node.diagnose(answer, node_timeout));
-        Err(Error::NoQuorum(join_all(answers).await.into()))
+        Err(Error::NoQuorum(join_all(answers.collect()).await.into()))
     })
 }
 

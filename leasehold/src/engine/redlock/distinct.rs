@@ -6,12 +6,11 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use futures_util::future::join_all;
-
 use super::node::{Node, Nodes};
 use crate::error::{Error, Result};
 use crate::model::Timestamp;
 use crate::store::Clock;
+use crate::store::join::join_all;
 use crate::store::url::StoreUrl;
 use crate::telemetry;
 

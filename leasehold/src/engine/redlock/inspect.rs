@@ -2,19 +2,18 @@
 
 use std::time::Duration;
 
-use futures_util::future::join_all;
-
 use super::distinct;
 use super::node::{Node, Nodes};
 use crate::error::{Answer, Result};
 use crate::model::Timestamp;
+use crate::store::join::join_all;
 
 /// Runs one read per server, for up to `timeout`. Returns each reply with the vote that the server
 /// would cast if the lock were free.
-pub(crate) async fn inspect<T>(
+pub(crate) async fn inspect<T: Send>(
     nodes: &Nodes,
     timeout: Duration,
-    reads: Vec<impl Future<Output = Result<Option<T>>>>,
+    reads: Vec<impl Future<Output = Result<Option<T>>> + Send>,
 ) -> Result<Vec<(Answer, Option<T>)>> {
     let deadline = nodes.clock.now().after(timeout);
     let mut replies = vec![];

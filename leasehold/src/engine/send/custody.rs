@@ -9,8 +9,6 @@
 
 use std::sync::Arc;
 
-use futures_util::future::{join_all, try_join_all};
-
 use crate::engine::context::reaper::Work;
 use crate::engine::context::retry::retry;
 use crate::engine::context::shared::Shared;
@@ -18,6 +16,7 @@ use crate::engine::spec::hold::HoldSpec;
 use crate::error::{Error, Refusal, Result};
 use crate::model::{HoldId, Name, Timestamp, Ttl};
 use crate::op::custody::{Custodian, Update};
+use crate::store::join::{join_all, try_join_all};
 use crate::store::{Outcome, Purpose, RequestOptions};
 use crate::telemetry::config_warning;
 
@@ -60,7 +59,7 @@ pub(in crate::engine) async fn take(
             }
         }
     };
-    let taken = try_join_all(keys(spec).into_iter().map(acquire)).await?;
+    let taken = try_join_all(keys(spec).into_iter().map(acquire).collect()).await?;
     Ok(!taken.contains(&false))
 }
 
@@ -113,15 +112,20 @@ pub(in crate::engine) fn on_release(shared: &Shared, spec: &HoldSpec) {
     let cleanup = shared
         .reaper
         .begin(Work::OtherWrite, &spec.name, shared.clock.now());
-    let deletions = join_all(keys(spec).into_iter().map(|key| {
-        let options = RequestOptions::new(shared.call_deadline());
-        let delete = Update {
-            key,
-            custodian: Custodian::Adopter,
-            ttl: None,
-        };
-        shared.store.submit(delete, options)
-    }));
+    let deletions = join_all(
+        keys(spec)
+            .into_iter()
+            .map(|key| {
+                let options = RequestOptions::new(shared.call_deadline());
+                let delete = Update {
+                    key,
+                    custodian: Custodian::Adopter,
+                    ttl: None,
+                };
+                shared.store.submit(delete, options)
+            })
+            .collect(),
+    );
     shared.reaper.spawn(async move {
         deletions.await;
         drop(cleanup);

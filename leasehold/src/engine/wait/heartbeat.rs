@@ -8,7 +8,6 @@ use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::join_all;
 use tokio::sync::Notify;
 
 use super::slow_poll::{self, Observation};
@@ -22,6 +21,7 @@ use crate::error::Error;
 use crate::model::{Backoff, HoldId, Name, Timestamp, WaiterTtl};
 use crate::op::fair::{self, WaiterState};
 use crate::op::queue;
+use crate::store::join::join_all;
 use crate::store::{Outcome, Purpose, RequestOptions};
 use crate::sync::Mutex;
 use crate::sync::task::JoinSet;
@@ -239,7 +239,8 @@ impl Heartbeats {
         let next = now.after(self.interval(key.1));
         join_all(
             ids.chunks(MAX_BATCH)
-                .map(|batch| self.send_batch(&key, batch)),
+                .map(|batch| self.send_batch(&key, batch))
+                .collect(),
         )
         .await;
         let mut queues = self.queues.lock();

@@ -1,7 +1,5 @@
 //! The health check: can every master serve requests now?
 
-use futures_util::future::try_join_all;
-
 use super::connect::capabilities::PROBE_KEY;
 use super::error;
 use super::io::lanes::Priority;
@@ -12,6 +10,7 @@ use super::topology::discovery::Discovery;
 use crate::error::{Error, Result};
 use crate::model::Timestamp;
 use crate::store::RequestOptions;
+use crate::store::join::try_join_all;
 
 pub(crate) async fn check(discovery: &Discovery, deadline: Timestamp) -> Result<()> {
     let mut options = RequestOptions::new(deadline);
@@ -25,7 +24,7 @@ pub(crate) async fn check(discovery: &Discovery, deadline: Timestamp) -> Result<
     let pings = sessions
         .iter()
         .map(|session| session.connection.promptly(ping(session, deadline)));
-    try_join_all(pings).await?;
+    try_join_all(pings.collect()).await?;
     Ok(())
 }
 

@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use futures_util::future::{join_all, try_join_all, try_join3};
+use futures_util::future::try_join3;
 
 use super::connect::identity::Identity;
 use super::error;
@@ -15,6 +15,7 @@ use super::topology::router::Topology;
 use crate::error::{Error, Refusal, Result, excerpt};
 use crate::model::{ClientId, HoldId, Name, Timestamp};
 use crate::store::RequestOptions;
+use crate::store::join::{join_all, try_join_all};
 use crate::store::scan::{Cursor, KeyPage, MasterCursors, Masters, PAGE_SIZE, Sought};
 use crate::telemetry::config_warning;
 
@@ -142,7 +143,8 @@ async fn scan(
     join_all(
         binary
             .iter()
-            .map(|key| warn_if_lock(session, key, deadline)),
+            .map(|key| warn_if_lock(session, key, deadline))
+            .collect(),
     )
     .await;
     Ok(((next != START).then_some(next), names))
@@ -166,7 +168,7 @@ async fn possible_locks(
         };
         Ok::<_, Error>(is_possible.then_some(key))
     };
-    let keys = try_join_all(keys.into_iter().map(check)).await?;
+    let keys = try_join_all(keys.into_iter().map(check).collect()).await?;
     Ok(keys.into_iter().flatten().collect())
 }
 

@@ -4,7 +4,6 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use futures_util::future::try_join_all;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 
@@ -20,6 +19,7 @@ use super::temporary_key::temporary_key;
 use crate::error::{Error, Refusal, Result};
 use crate::model::Timestamp;
 use crate::store::Clock;
+use crate::store::join::try_join_all;
 use crate::store::redis::error;
 use crate::store::redis::io::codec::Pushes;
 use crate::store::redis::reply::info_fields;
@@ -249,7 +249,13 @@ async fn find_current(masters: &[WritableHost]) -> Result<Option<usize>> {
     if !masters.iter().all(may_ask_replicas) {
         return Ok(None);
     }
-    let mut others = try_join_all(masters.iter().map(WritableHost::replication_state)).await?;
+    let mut others = try_join_all(
+        masters
+            .iter()
+            .map(WritableHost::replication_state)
+            .collect(),
+    )
+    .await?;
     let Some(index) = others.iter().position(|it| it.is_acknowledged) else {
         return Ok(None);
     };

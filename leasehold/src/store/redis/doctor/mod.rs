@@ -22,8 +22,6 @@ mod write_limit;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::join_all;
-
 use super::address::Address;
 use super::connect::dial::Endpoint;
 use super::connect::settings::Settings;
@@ -33,6 +31,7 @@ use super::topology::cluster;
 use super::topology::url::Servers;
 use crate::error::{Error, Refusal, Result};
 use crate::model::{ClientId, Examined, Finding, Name, Severity, Topic};
+use crate::store::join::join_all;
 use crate::store::redis::connect::probe::{ProbeConnection, query_any};
 use crate::store::redis::io::codec::Pushes;
 use crate::store::url::StoreUrl;

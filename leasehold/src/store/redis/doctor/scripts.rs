@@ -1,9 +1,8 @@
 //! Probes how a server accepts Lua scripts, and whether it runs them atomically.
 
-use futures_util::future::try_join_all;
-
 use super::probe::error_message;
 use crate::error::Result;
+use crate::store::join::try_join_all;
 use crate::store::redis::connect::probe::ProbeConnection;
 use crate::store::redis::resp::{Commands, Value};
 use crate::store::redis::script::{self, ScriptMode, Source};
@@ -57,7 +56,7 @@ pub(super) enum Race {
 }
 
 /// Runs the race on `key` between the connections that `connect` opens.
-pub(super) async fn race<F: Future<Output = Result<ProbeConnection>>>(
+pub(super) async fn race<F: Future<Output = Result<ProbeConnection>> + Send>(
     connect: impl Fn() -> F,
     mode: ScriptMode,
     key: &str,
@@ -71,14 +70,14 @@ pub(super) async fn race<F: Future<Output = Result<ProbeConnection>>>(
     }
 }
 
-async fn race_once<F: Future<Output = Result<ProbeConnection>>>(
+async fn race_once<F: Future<Output = Result<ProbeConnection>> + Send>(
     connect: &impl Fn() -> F,
     mode: ScriptMode,
     key: &str,
 ) -> Race {
     let replies = async {
         // Connect first, so that the scripts arrive together.
-        let connections = try_join_all((0..RACE_CONNECTIONS).map(|_| connect())).await?;
+        let connections = try_join_all((0..RACE_CONNECTIONS).map(|_| connect()).collect()).await?;
         let mut requests = vec![];
         for (index, connection) in connections.iter().enumerate() {
             let pipeline = calls(mode, RACE_SCRIPT, key, index, RACE_CALLS);

@@ -2,14 +2,13 @@
 
 use std::collections::BTreeSet;
 
-use futures_util::future::join_all;
-
 use super::format::unseen;
 use super::probe::most_relevant_error;
 use super::ttl::FailureTimeout;
 use crate::error::{Error, Refusal, Result};
 use crate::model::finding::priced;
 use crate::model::{Examined, Finding, Severity, Topic};
+use crate::store::join::join_all;
 use crate::store::redis::address::Address;
 use crate::store::redis::connect::dial::Endpoint;
 use crate::store::redis::connect::probe::{ProbeConnection, query_any};
