@@ -4,6 +4,8 @@
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 
+use futures_util::FutureExt;
+
 use crate::threads::{Thread, is_renewal_thread};
 
 /// While this many calls wait for a subscriber or recorder, [`emit`] discards further ones.
@@ -36,10 +38,11 @@ pub(crate) fn emit(call: impl FnOnce() + Send + 'static) -> bool {
 fn enqueue(call: Box<dyn FnOnce() + Send>) {
     if let Ok(runtime) = THREAD.runtime() {
         PENDING.fetch_add(1, Ordering::Relaxed);
-        runtime.spawn(async move {
+        let future = async move {
             PENDING.fetch_sub(1, Ordering::Relaxed);
             call();
-        });
+        };
+        runtime.spawn(future.boxed());
     }
 }
 

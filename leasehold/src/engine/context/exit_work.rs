@@ -1,5 +1,7 @@
 //! Starts and limits the work that `close` and the [exit](super::exit) wait for.
 
+use futures_util::FutureExt;
+
 use super::exit::{Awaited, EXIT_TIMEOUT};
 use super::reaper::Cleanup;
 use super::shared::Shared;
@@ -35,10 +37,11 @@ impl Shared {
         let runtime = self.store.renewal_runtime().ok_or_else(closed)?;
         let release = Awaited::Release(cleanup.name.clone());
         self.reaper.exit.wait_for(release, |exit| {
-            runtime.spawn(async move {
+            let future = async move {
                 let result = work.await.map(|()| cleanup.confirm());
                 let _ = exit.send(result);
-            });
+            };
+            runtime.spawn(future.boxed());
         });
         Ok(())
     }

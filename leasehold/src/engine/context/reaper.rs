@@ -5,6 +5,7 @@ use std::ops::Deref;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
+use futures_util::FutureExt;
 use tokio::sync::Notify;
 
 use super::delayed::{DelayedReleases, ListedRelease};
@@ -56,8 +57,10 @@ impl Reaper {
     }
 
     /// Runs `work` to completion, or drops it if the client's runtime shuts down.
+    ///
+    /// Tokio's task is compiled for each type of future, so the library boxes those that it spawns.
     pub(crate) fn spawn(&self, work: impl Future<Output = ()> + Send + 'static) {
-        self.runtime.spawn(work);
+        self.runtime.spawn(work.boxed());
     }
 
     /// Makes [`Reaper::drained`] wait for a request that is about to be sent.

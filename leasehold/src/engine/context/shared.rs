@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use futures_util::FutureExt;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 
@@ -128,7 +129,7 @@ impl Shared {
     /// the client's runtime otherwise.
     pub(crate) fn spawn_renewal(&self, task: impl Future<Output = ()> + Send + 'static) {
         match &self.renewal_runtime {
-            Some(runtime) => drop(runtime.spawn(task)),
+            Some(runtime) => drop(runtime.spawn(task.boxed())),
             None => self.reaper.spawn(task),
         }
     }

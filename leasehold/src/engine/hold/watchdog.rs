@@ -190,16 +190,16 @@ impl Watchdog {
                 (schedule.take_due(now), schedule.take_untracked(now))
             };
             for (kind, batch) in self.batches(due) {
-                requests.spawn(Arc::clone(&self).renew(kind, batch));
+                requests.spawn(Arc::clone(&self).renew(kind, batch).boxed());
             }
             for (kind, batch) in self.batches(untracked) {
-                requests.spawn(Arc::clone(&self).check(kind, batch).map(drop));
+                requests.spawn(Arc::clone(&self).check(kind, batch).map(drop).boxed());
             }
             for (kind, batch) in self.batches(changed) {
                 for hold in &batch {
                     rounds.started(hold.name(), now);
                 }
-                checks.spawn(Arc::clone(&self).check(kind, batch));
+                checks.spawn(Arc::clone(&self).check(kind, batch).boxed());
             }
         };
         // The record's last write is ordered after the reply to this one.
@@ -220,7 +220,7 @@ impl Watchdog {
         if record_refresh.is_empty() && refresh_at <= now {
             let record = Arc::clone(&self.record);
             let holds = schedule.summarize();
-            record_refresh.spawn(async move { record.refresh(holds).await });
+            record_refresh.spawn(async move { record.refresh(holds).await }.boxed());
         }
         schedule.record_refresh = self.record.next_refresh();
         if !record_refresh.is_empty() {

@@ -4,6 +4,7 @@ use std::fs::File;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use tokio::sync::oneshot;
 
@@ -34,12 +35,13 @@ impl MultiHolds {
         };
         let holds = Arc::clone(&this.holds);
         let leases = Arc::clone(&this.leases);
-        task::spawn(async move {
+        let future = async move {
             tokio::select! {
                 _ = stopped => {}
                 () = leases.wait(Until::Lost) => drop(take(&holds)),
             }
-        });
+        };
+        task::spawn(future.boxed());
         this
     }
 

@@ -24,7 +24,7 @@ where
     F: Future<Output: Send> + Send + 'static,
 {
     if !requests.is_empty() {
-        task::spawn(async move { while requests.next().await.is_some() {} });
+        task::spawn(async move { while requests.next().await.is_some() {} }.boxed());
     }
 }
 

@@ -114,7 +114,7 @@ impl QuorumHold {
                 lock: Arc::clone(&lock),
                 runtime: runtime.clone(),
             };
-            runtime.spawn(maintainer.run());
+            runtime.spawn(maintainer.run().boxed());
         }
         lock
     }

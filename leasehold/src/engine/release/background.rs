@@ -133,7 +133,8 @@ impl BackgroundRelease {
         let span = release.span.clone();
         // An `async fn` that owned its arguments would store each of them twice.
         let run = async move { self.run(&mut release, first, now).await };
-        shared.reaper.spawn(run.instrument(span));
+        // Not boxed, because each dropped guard would pay for that.
+        shared.reaper.runtime().spawn(run.instrument(span));
     }
 
     async fn run(

@@ -8,6 +8,7 @@ use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::FutureExt;
 use tokio::sync::Notify;
 
 use super::slow_poll::{self, Observation};
@@ -207,7 +208,7 @@ impl Heartbeats {
             }
             let now = clock.now();
             for (key, ids) in self.take_due(now) {
-                requests.spawn(Arc::clone(&self).send(key, ids, now));
+                requests.spawn(Arc::clone(&self).send(key, ids, now).boxed());
             }
         }
     }

@@ -36,6 +36,7 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use tokio::task::AbortHandle;
 
@@ -83,9 +84,9 @@ impl LocalStore {
         let sweeper = Arc::new(Sweeper::new(Arc::clone(&shared)));
         let backlog = sweeper.sweep();
         let tasks = [
-            tokio::spawn(Arc::clone(&sweeper).run(backlog)),
-            tokio::spawn(Arc::clone(&shared).receive_notifications(socket)),
-            tokio::spawn(Arc::clone(&shared).poll_periodically()),
+            tokio::spawn(Arc::clone(&sweeper).run(backlog).boxed()),
+            tokio::spawn(Arc::clone(&shared).receive_notifications(socket).boxed()),
+            tokio::spawn(Arc::clone(&shared).poll_periodically().boxed()),
         ];
         Ok(Self {
             tracker: Tracker::new(&shared.boot_id, events),

@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::FutureExt;
 use tokio::net::UnixDatagram;
 use tokio::runtime::Handle;
 use tokio::sync::Notify;
@@ -210,7 +211,7 @@ impl LocalState {
             return;
         }
         let shared = Arc::clone(self);
-        self.runtime.clone().spawn(async move {
+        let future = async move {
             // Let other tasks subscribe for as long as the list grows.
             let mut previous = 0;
             while shared.channel_count(&file) > previous {
@@ -225,7 +226,8 @@ impl LocalState {
             if let Ok(Some(locked)) = locked {
                 shared.poll(&file, locked, false);
             }
-        });
+        };
+        self.runtime.clone().spawn(future.boxed());
     }
 
     /// Polls `file` without waiting. Returns `false` if it is busy.

@@ -10,6 +10,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use futures_util::FutureExt;
 use tokio::task::AbortHandle;
 
 use super::file::Record;
@@ -84,7 +85,7 @@ impl Tracker {
             file.holds.entry(key.to_owned()).or_default().extend(holds);
         }
         if state.task.as_ref().is_none_or(AbortHandle::is_finished) {
-            state.task = Some(tokio::spawn(run(Arc::downgrade(self))).abort_handle());
+            state.task = Some(tokio::spawn(run(Arc::downgrade(self)).boxed()).abort_handle());
         }
     }
 

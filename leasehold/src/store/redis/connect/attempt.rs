@@ -9,9 +9,9 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use futures_util::StreamExt;
 use futures_util::future::{BoxFuture, join};
 use futures_util::stream::FuturesUnordered;
+use futures_util::{FutureExt, StreamExt};
 
 use super::dial::{Destination, Endpoint, Stage, Transport};
 use super::last_address::LastAddress;
@@ -176,7 +176,7 @@ impl<T> Attempt<'_, T> {
         );
         let handle = connection.handle.clone();
         let recheck = close_if_moved(self.endpoint.clone(), name.clone(), last, handle);
-        connection.tasks.spawn(recheck);
+        connection.tasks.spawn(recheck.boxed());
         Some((connection, reply))
     }
 

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
+use futures_util::FutureExt;
 use tokio::runtime;
 
 use super::address_choice::AddressChoice;
@@ -334,8 +335,8 @@ impl Endpoint {
             };
             // No hold depends on a subscriber, so the renewal thread must not read its messages.
             match self.renewal_runtime.as_ref().filter(|_| !is_subscriber) {
-                Some(runtime) => connection.tasks.spawn_on(task.run(), runtime),
-                None => connection.tasks.spawn(task.run()),
+                Some(runtime) => connection.tasks.spawn_on(task.run().boxed(), runtime),
+                None => connection.tasks.spawn(task.run().boxed()),
             };
         }
         Ok(connection)

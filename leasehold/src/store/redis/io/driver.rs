@@ -17,6 +17,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
+use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use tokio::sync::watch;
 
@@ -127,7 +128,7 @@ impl IoDriver {
         state.demand += 1;
         if let StandbyState::Off = state.standby {
             state.standby = StandbyState::Watching;
-            Runtime::current().spawn(Arc::clone(self).run_standby());
+            Runtime::current().spawn(Arc::clone(self).run_standby().boxed());
         }
         Some(Standby(Arc::clone(self)))
     }

@@ -5,6 +5,7 @@ mod state;
 
 use std::sync::Arc;
 
+use futures_util::FutureExt;
 use tokio::sync::mpsc::{self, UnboundedReceiver, UnboundedSender};
 use tokio::sync::{Notify, watch};
 use tokio::task::JoinSet;
@@ -45,7 +46,7 @@ impl PubSub {
             table: SubscriptionTable::new(events),
         };
         let mut tasks = JoinSet::new();
-        tasks.spawn(supervisor.run());
+        tasks.spawn(supervisor.run().boxed());
         Self {
             commands: sender,
             _supervisor: tasks,

@@ -10,6 +10,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::FutureExt;
 use tokio::runtime::Handle;
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
@@ -71,7 +72,7 @@ impl Replication {
         runtime: &Handle,
     ) -> Self {
         let (waiters, receiver) = mpsc::unbounded_channel();
-        tasks.spawn_on(run(Arc::clone(connection), receiver), runtime);
+        tasks.spawn_on(run(Arc::clone(connection), receiver).boxed(), runtime);
         let connection = Arc::clone(connection);
         Self {
             connection,

@@ -6,6 +6,7 @@
 
 use std::sync::Arc;
 
+use futures_util::FutureExt;
 use tokio::sync::mpsc::{self, UnboundedReceiver, UnboundedSender};
 use tokio::task::JoinSet;
 
@@ -50,7 +51,7 @@ impl Tracking {
             Dialect::Resp2 | Dialect::Minimal => State::Unsupported,
         }));
         let shared = Arc::clone(&state);
-        tasks.spawn(async move {
+        let future = async move {
             while let Some(mut reply) = replies.recv().await
                 && let Ok(Value::ServerError(error)) = reply.receive().await.map(Reply::into_last)
             {
@@ -69,7 +70,8 @@ impl Tracking {
             while let Some(push) = pushes.recv().await {
                 report(&push, &*events);
             }
-        });
+        };
+        tasks.spawn(future.boxed());
         Self { state, reply }
     }
 

@@ -6,6 +6,7 @@
 use std::collections::HashSet;
 use std::sync::{Arc, OnceLock};
 
+use futures_util::FutureExt;
 use tokio::sync::{Notify, watch};
 use tokio::task::JoinSet;
 
@@ -76,7 +77,7 @@ impl Discovery {
             task_state.complete(topology);
             sender.send_replace(Some(Ok(())));
         };
-        task.spawn(discover);
+        task.spawn(discover.boxed());
         Self {
             state,
             attempts,

@@ -277,7 +277,7 @@ impl Supervisor {
         let needed = Arc::clone(&self.needed);
         let grace = self.context.grace.clone();
         let runtime = self.context.runtimes.supervisor.clone();
-        task.spawn_on(self.run(active), &runtime);
+        task.spawn_on(self.run(active).boxed(), &runtime);
         Node {
             state,
             endpoint,
@@ -340,7 +340,7 @@ impl Supervisor {
             let server = self.endpoint.borrow().clone();
             let context = self.context.for_renewals();
             let task = Arc::clone(&self.renewal).maintain(Arc::clone(main), server, context);
-            self.renewal_task.spawn(task);
+            self.renewal_task.spawn(task.boxed());
         }
     }
 

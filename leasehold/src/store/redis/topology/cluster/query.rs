@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::FutureExt;
 use tokio::task::JoinSet;
 
 use super::choice::{Source, View, most_shared};
@@ -69,7 +70,7 @@ pub(super) struct Round(JoinSet<Result<Reply>>);
 impl Round {
     /// Asks the master at `address` over its open connection.
     pub(super) fn ask(&mut self, address: Address, session: Arc<Session>, source: Source) {
-        self.0.spawn(async move {
+        let future = async move {
             let connection = &session.connection;
             if source == Source::Url && !connection.capabilities.is_cluster_node {
                 let replies = [standalone_nodes(&address), Value::Nil];
@@ -80,7 +81,8 @@ impl Round {
                 .send_pipeline(&slot_map_request(), Priority::Urgent, deadline)
                 .await?;
             parse_view(&replies, address, source).map(Reply::View)
-        });
+        };
+        self.0.spawn(future.boxed());
     }
 
     /// Asks the master at `address` for the digest of its map. The round then asks for the map,
@@ -89,7 +91,7 @@ impl Round {
         if !session.map_digest.may_be_supported(&session.connection) {
             return self.ask(address, session, Source::Connected);
         }
-        self.0.spawn(async move {
+        let future = async move {
             let connection = &session.connection;
             let deadline = Clock::Boot.now().after(connection.response_timeout());
             Ok(Reply::Digest {
@@ -97,13 +99,14 @@ impl Round {
                 address,
                 session,
             })
-        });
+        };
+        self.0.spawn(future.boxed());
     }
 
     /// Asks `node` over a new connection.
     pub(super) fn dial(&mut self, node: Endpoint, source: Source) {
         self.0
-            .spawn(async move { Ok(Reply::View(query_node(node, source).await?.0)) });
+            .spawn(async move { Ok(Reply::View(query_node(node, source).await?.0)) }.boxed());
     }
 
     pub(super) fn is_pending(&self) -> bool {

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use futures_util::FutureExt;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
@@ -147,7 +148,7 @@ impl Cluster {
             refresher.refresh().await;
         }
         let mut tasks = JoinSet::new();
-        tasks.spawn_on(refresher.run(), &shared.runtimes.supervisor);
+        tasks.spawn_on(refresher.run().boxed(), &shared.runtimes.supervisor);
         Ok(Self {
             shared,
             _refresher: tasks,

@@ -12,6 +12,7 @@ use std::convert::Infallible;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use futures_util::FutureExt;
 use tokio::runtime::Handle;
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
@@ -81,7 +82,7 @@ impl SentinelMonitor {
         let mut tasks = JoinSet::new();
         for (index, logins) in group.sentinels.into_iter().enumerate() {
             let monitor = Arc::clone(&state).monitor(index, logins, startup.clone());
-            tasks.spawn_on(monitor, runtime);
+            tasks.spawn_on(monitor.boxed(), runtime);
         }
         drop(startup);
         let mut errors = vec![];
