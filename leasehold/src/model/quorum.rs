@@ -41,8 +41,8 @@ pub(crate) fn supports_token<T: Ord>(issued: T, stored: T, token: &T) -> bool {
 /// Returns the largest value that `quorum` of the values reach, or `None` if there are too few.
 pub(crate) fn nth_largest<T: Ord>(quorum: usize, values: impl Iterator<Item = T>) -> Option<T> {
     let mut values: Vec<_> = values.collect();
-    values.sort_by(|one, two| two.cmp(one));
-    values.into_iter().nth(quorum.checked_sub(1)?)
+    values.sort();
+    values.into_iter().rev().nth(quorum.checked_sub(1)?)
 }
 
 /// Returns `true` if a late grant may count toward the quorum while `valid` other leases are

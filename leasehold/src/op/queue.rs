@@ -8,7 +8,7 @@
 //! Scores may have any value, so arithmetic on them saturates. The scripts also limit how many
 //! entries one call scans, because a script blocks the server. This model limits only heartbeats.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::mem::discriminant;
 
 use super::KeyList;
@@ -213,7 +213,7 @@ impl<'a> Queue<'a> {
         turn: Option<&str>,
     ) -> Vec<bool> {
         let position = |(position, hold): (usize, &'_ HoldId)| (hold.as_str().to_owned(), position);
-        let positions: BTreeMap<_, _> = holds.iter().enumerate().map(position).collect();
+        let positions: HashMap<_, _> = holds.iter().enumerate().map(position).collect();
         let mut queued = vec![false; holds.len()];
         let waiter_ttl = to_score(waiter_ttl_ms);
         let all = self.waiters.len();

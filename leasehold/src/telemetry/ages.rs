@@ -63,7 +63,8 @@ impl AgeGauges {
             let _pending = pending;
             // The lock also keeps an older maximum from overwriting a newer one.
             let mut all = VALUES.lock().unwrap_or_else(PoisonError::into_inner);
-            for key @ &(age, label) in BTreeSet::from_iter(old.keys().chain(new.keys())) {
+            let added = new.keys().filter(|key| !old.contains_key(key));
+            for key @ &(age, label) in old.keys().chain(added) {
                 telemetry.metrics.with_series(label, |series| {
                     let values = all.entry((age, series.key())).or_default();
                     if let Some(&value) = old.get(key) {

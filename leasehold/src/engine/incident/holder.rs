@@ -1,6 +1,6 @@
 //! Finds out who holds a lock, for a warning.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeSet, HashMap};
 
 use crate::engine::context::shared::Shared;
 use crate::error::Result;
@@ -28,7 +28,8 @@ pub(super) async fn oldest_holder(shared: &Shared, name: &Name) -> Result<Holder
         (client, record.into_result().unwrap_or_default())
     };
     let clients = BTreeSet::from_iter(holds().filter_map(ClientId::of));
-    let records = BTreeMap::from_iter(join_all(clients.into_iter().map(read).collect()).await);
+    let records = join_all(clients.into_iter().map(read).collect()).await;
+    let records: HashMap<_, _> = records.into_iter().collect();
     let record_of = |hold: &HoldId| records.get(&ClientId::of(hold)?);
     let age_of = |hold: &HoldId| Some(record_of(hold)?.hold(hold)?.age);
     let Some(hold) = holds().max_by_key(|hold| age_of(hold)) else {

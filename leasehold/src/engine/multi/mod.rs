@@ -290,7 +290,10 @@ impl MultiAcquisition {
                 limit => (limit, failing_for),
             };
             match first.acquire(limit, failing_for).await? {
-                Some(holds) => self.held = [(self.blocked_on, holds)].into(),
+                Some(holds) => {
+                    self.held.clear();
+                    self.held.insert(self.blocked_on, holds);
+                }
                 None if !self.may_wait() || first.request.extra_locks.is_empty() => {
                     return Ok(false);
                 }

@@ -131,12 +131,9 @@ impl Record {
     /// Unsubscribes dead sockets from every channel.
     pub(super) fn remove_sockets(&mut self, is_dead: impl Fn(&str) -> bool) {
         // Check each socket once, however many channels it has.
-        let all: BTreeSet<_> = self.waiters.values().flatten().collect();
-        let dead: BTreeSet<_> = all
-            .into_iter()
-            .filter(|socket| is_dead(socket))
-            .cloned()
-            .collect();
+        let mut dead = BTreeSet::new();
+        dead.extend(self.waiters.values().flatten().cloned());
+        dead.retain(|socket| is_dead(socket));
         self.waiters.retain(|_, sockets| {
             sockets.retain(|socket| !dead.contains(socket));
             !sockets.is_empty()

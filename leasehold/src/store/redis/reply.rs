@@ -15,7 +15,9 @@ pub(crate) fn string(reply: &Value) -> String {
 
 /// Parses a map, or a flat array of alternating names and values.
 pub(crate) fn pairs(reply: &Value) -> BTreeMap<String, String> {
-    pair_list(reply).into_iter().collect()
+    let mut pairs = BTreeMap::new();
+    pairs.extend(pair_list(reply));
+    pairs
 }
 
 /// Like [`pairs`], but keeps a name that is repeated.
@@ -37,10 +39,11 @@ pub(crate) fn pair_list(reply: &Value) -> Vec<(String, String)> {
 /// Parses the fields of an `INFO` reply, ignoring section headers.
 pub(crate) fn info_fields(reply: &Value) -> BTreeMap<String, String> {
     let text = string(reply);
-    let pairs = text.lines().filter_map(|line| line.split_once(':'));
-    pairs
-        .map(|(name, value)| (name.to_owned(), value.to_owned()))
-        .collect()
+    let mut fields = BTreeMap::new();
+    for (name, value) in text.lines().filter_map(|line| line.split_once(':')) {
+        fields.insert(name.to_owned(), value.to_owned());
+    }
+    fields
 }
 
 /// Returns the entry of each replication link among the fields of `INFO`.

@@ -1,6 +1,6 @@
 //! Hash slots and the cluster's slot map. Performs no I/O.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use crc::{CRC_16_XMODEM, Crc};
 
@@ -28,7 +28,7 @@ pub(crate) fn hash_tag(key: &str) -> &str {
 }
 
 /// The preferred endpoint of each node, by node ID. An empty host means the replying node's host.
-pub(crate) type PreferredEndpoints = BTreeMap<String, Address>;
+pub(crate) type PreferredEndpoints = HashMap<String, Address>;
 
 /// Parses the reply to `CLUSTER SLOTS`. Returns an empty map if the server rejected the command.
 pub(crate) fn preferred_endpoints(reply: &Value) -> PreferredEndpoints {

@@ -88,10 +88,15 @@ impl HeadRequest {
 
 impl Queue {
     /// Creates the queue whose head is the first caller.
-    pub(super) fn new(first: (Ticket, Caller), head_request: HeadRequest) -> Arc<Mutex<Self>> {
+    pub(super) fn new(
+        (ticket, caller): (Ticket, Caller),
+        head_request: HeadRequest,
+    ) -> Arc<Mutex<Self>> {
+        let mut senders = BTreeMap::new();
+        senders.insert(ticket, caller);
         Arc::new(Mutex::new(Self {
-            head: Some(first.0),
-            senders: [first].into(),
+            head: Some(ticket),
+            senders,
             head_request,
             ..Self::default()
         }))

@@ -6,7 +6,7 @@
 
 pub(super) mod reclaim;
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::HashMap;
 use std::fs::{self, File, FileTimes, OpenOptions, TryLockError};
 use std::io::{self, Read};
 use std::os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt};
@@ -139,7 +139,9 @@ impl HoldFiles {
         now: Now,
     ) -> Result<()> {
         let mut created = vec![];
-        let keys: BTreeSet<_> = keys.iter().collect();
+        let mut keys = keys.to_vec();
+        keys.sort_unstable();
+        keys.dedup();
         for key in keys {
             for hold in state.holds(key).iter().filter_map(|id| self.find_own(id)) {
                 match hold.sync(lock_file, now) {

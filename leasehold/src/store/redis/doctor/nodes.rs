@@ -1,6 +1,6 @@
 //! The nodes of one shard, and how to add one.
 
-use std::collections::BTreeSet;
+use std::collections::HashSet;
 
 use super::probe::ServerInfo;
 use crate::model::finding::priced;
@@ -64,7 +64,7 @@ impl<'a> Shard<'a> {
 fn count_replicas(servers: &[&ServerInfo]) -> usize {
     let entries = servers.iter().flat_map(|server| server.replica_entries());
     let address = |entry| Some((replica_field(entry, "ip")?, replica_field(entry, "port")?));
-    BTreeSet::from_iter(entries.filter_map(address)).len()
+    entries.filter_map(address).collect::<HashSet<_>>().len()
 }
 
 /// Returns `true` for a cluster node that is not known to forbid replica migration.

@@ -1,6 +1,6 @@
 //! Collects a server's role, configuration, statistics and clock offset.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
 
 use crate::error::{Error, Result};
@@ -87,7 +87,8 @@ impl ServerInfo {
         }
         let replies = connection.send_pipeline(&pipeline).await?;
         let sections = replies.iter().take(2);
-        let info: BTreeMap<_, _> = sections.flat_map(info_fields).collect();
+        let mut info = BTreeMap::new();
+        info.extend(sections.flat_map(info_fields));
         let settings = parse_settings(replies.iter().skip(4));
         let mut rejected_commands = vec![];
         rejected_commands.extend(info.is_empty().then_some("INFO"));
@@ -172,7 +173,7 @@ impl ServerInfo {
 
 /// Reads the replies to `CONFIG GET`. Envoy sends one value per shard, and the least safe counts.
 fn parse_settings<'a>(replies: impl Iterator<Item = &'a Value>) -> BTreeMap<String, String> {
-    let mut settings = BTreeMap::<_, Vec<_>>::new();
+    let mut settings = HashMap::<_, Vec<_>>::new();
     for (name, value) in replies.flat_map(pair_list) {
         // Only `save` can be empty.
         if !value.is_empty() || name == "save" {
@@ -188,7 +189,9 @@ fn parse_settings<'a>(replies: impl Iterator<Item = &'a Value>) -> BTreeMap<Stri
         let value = values.into_iter().min_by_key(safety)?;
         Some((name, value))
     };
-    settings.into_iter().filter_map(least_safe).collect()
+    let mut values = BTreeMap::new();
+    values.extend(settings.into_iter().filter_map(least_safe));
+    values
 }
 
 /// Parses the reply to `ROLE`, falling back to `INFO` if the server rejected it.

@@ -1,6 +1,6 @@
 //! Checks that the sentinels agree on the master and can authorize a failover.
 
-use std::collections::BTreeSet;
+use std::collections::HashSet;
 
 use super::format::unseen;
 use super::probe::most_relevant_error;
@@ -125,7 +125,7 @@ fn complete_url(
         return None;
     };
     let ids = reports.iter().map(|report| report.own_id.as_ref());
-    let mut listed: BTreeSet<_> = ids.collect::<Option<_>>()?;
+    let mut listed: HashSet<_> = ids.collect::<Option<_>>()?;
     // A sentinel that has not replied may be any of those that the others name.
     if have_all_replied {
         for (id, address) in reports.iter().flat_map(|report| &report.peers) {
@@ -292,7 +292,7 @@ fn check_aliases(reports: &[SentinelReport]) -> Option<Finding> {
 fn check_listed(reports: &[SentinelReport], group: &Group) -> Option<Finding> {
     let known = reports.iter().filter_map(|report| report.known).max()?;
     let ids = reports.iter().filter_map(|report| report.id.as_ref());
-    let aliases = ids.clone().count() - BTreeSet::from_iter(ids).len();
+    let aliases = ids.clone().count() - ids.collect::<HashSet<_>>().len();
     let listed = group.sentinels.len() - aliases;
     if listed as u64 >= known {
         return None;

@@ -76,11 +76,13 @@ pub(super) fn most_shared<'a>(
     let agreeing = |view: &'a View| views.clone().filter(|other| other.describes(&view.slots));
     let rank = |view: &&'a View| (agreeing(view).count(), Reverse(&view.address));
     let leading = views.clone().max_by_key(rank)?;
-    Some((merge(agreeing(leading))?, agreeing(leading).count()))
+    Some((
+        merge(agreeing(leading).collect())?,
+        agreeing(leading).count(),
+    ))
 }
 
-fn merge<'a>(views: impl Iterator<Item = &'a View>) -> Option<Slots> {
-    let mut views: Vec<_> = views.collect();
+fn merge(mut views: Vec<&View>) -> Option<Slots> {
     views.sort_by_key(|view| view.source);
     let (first, others) = views.split_first()?;
     let mut merged = first.slots.clone();
@@ -125,7 +127,7 @@ impl Contact {
             return Some(rebuilt);
         }
         let reporters = views.iter().flat_map(|view| &view.myself);
-        merge(views.iter().filter(|view| view.describes(known)))
+        merge(views.iter().filter(|view| view.describes(known)).collect())
             .filter(|merged| !merged.is_outdated(known, reporters))
     }
 }

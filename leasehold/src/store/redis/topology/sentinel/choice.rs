@@ -189,7 +189,8 @@ impl Choice {
     pub(super) fn disagreement(&self, tally: &Tally, now: Timestamp) -> Option<BTreeSet<Address>> {
         let unconfirmed = (tally.votes(&self.current) == 0).then_some(&self.current);
         let reports = tally.lasting_reports(SETTLE_TIME, now).chain(unconfirmed);
-        let masters: BTreeSet<_> = reports.map(|report| report.master.clone()).collect();
+        let mut masters = BTreeSet::new();
+        masters.extend(reports.map(|report| report.master.clone()));
         (masters.len() > 1).then_some(masters)
     }
 

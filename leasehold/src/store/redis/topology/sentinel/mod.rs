@@ -7,7 +7,7 @@ pub(crate) mod choice;
 pub(crate) mod query;
 mod witness;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::convert::Infallible;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -71,7 +71,7 @@ impl SentinelMonitor {
                 tally: Tally::new(group.sentinels.len()),
                 contacts: BTreeMap::new(),
                 reachable_since: None,
-                rejecting: BTreeSet::new(),
+                rejecting: HashSet::new(),
                 choice: None,
                 node: Weak::new(),
                 logged_disagreement: BTreeSet::new(),
@@ -171,7 +171,7 @@ struct View {
     /// When the latest time without a reachable sentinel has ended.
     reachable_since: Option<Timestamp>,
     /// The sentinels whose latest connection has ended with a permanent rejection.
-    rejecting: BTreeSet<usize>,
+    rejecting: HashSet<usize>,
     /// `None` during startup.
     choice: Option<Choice>,
     node: Weak<Node>,
@@ -194,8 +194,9 @@ impl View {
             let (_, contact) = self.contacts.values().find(|(at, _)| at == address)?;
             contact.run_id.as_ref()
         };
-        let run_ids: BTreeSet<_> = addresses.iter().map(run_id).collect();
-        run_ids.len() == 1 && !run_ids.contains(&None)
+        let mut run_ids = addresses.iter().map(run_id);
+        let first = run_ids.next().flatten();
+        first.is_some() && run_ids.all(|other| other == first)
     }
 
     fn master(&self) -> Master {
