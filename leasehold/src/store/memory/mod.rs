@@ -11,10 +11,11 @@ use futures_util::future::BoxFuture;
 
 use super::clock::unix_time;
 use super::{Clock, Event, EventHandler, Outcome, RequestOptions, SharedClientInfo, glob};
+use crate::error::Result;
 use crate::model::Now;
 use crate::op::keyspace::Notification;
 use crate::op::{Keyspace, Operation};
-use crate::sync::{self, Mutex};
+use crate::sync::{self, Mutex, MutexGuard};
 use failures::Failures;
 
 /// The connection ID of every request: the keyspace's mutex orders them all.
@@ -178,22 +179,25 @@ impl Memory {
     /// Runs `change` on the keyspace, then delivers the notifications that it published.
     pub(crate) fn with<T>(&self, change: impl FnOnce(&mut Keyspace, Now) -> T) -> T {
         let now = self.now();
-        let (result, notifications, invalidated) = {
-            let mut keyspace = self.inner.keyspace.lock();
-            keyspace.expire(now.mono_ms);
-            let result = change(&mut keyspace, now);
-            let keys = keyspace.take_invalidated().into_iter();
-            let invalidated = keys.filter_map(|key| self.inner.trackers.lock().remove_entry(&key));
-            let invalidated: Vec<_> = invalidated.collect();
-            (result, keyspace.take_notifications(), invalidated)
-        };
+        let mut keyspace = self.inner.keyspace.lock();
+        keyspace.expire(now.mono_ms);
+        let result = change(&mut keyspace, now);
+        self.unlock_and_notify(keyspace);
+        result
+    }
+
+    fn unlock_and_notify(&self, mut keyspace: MutexGuard<'_, Keyspace>) {
+        let keys = keyspace.take_invalidated().into_iter();
+        let invalidated = keys.filter_map(|key| self.inner.trackers.lock().remove_entry(&key));
+        let invalidated: Vec<_> = invalidated.collect();
+        let notifications = keyspace.take_notifications();
+        drop(keyspace);
         for (key, handlers) in invalidated {
             for handler in handlers.iter().filter_map(Weak::upgrade) {
                 handler.on_event(Event::Invalidated(&key));
             }
         }
         self.deliver(&notifications);
-        result
     }
 
     fn deliver(&self, notifications: &[Notification]) {
@@ -204,6 +208,16 @@ impl Memory {
             }
         }
     }
+}
+
+/// Returns the `result` of a request, unless its `delivery` fails.
+async fn reply<T>(result: Result<T>, delivery: Result<()>, options: RequestOptions) -> Outcome<T> {
+    sync::reply_latency().await;
+    if let Err(error) = delivery {
+        return Outcome::Unknown(error);
+    }
+    options.in_flight.completed(CONNECTION);
+    result.into()
 }
 
 fn micros(time: Duration) -> i64 {
@@ -274,14 +288,7 @@ impl MemoryStore {
         if let Some(callback) = { self.before_reply.lock().take() } {
             callback();
         }
-        Box::pin(async move {
-            sync::reply_latency().await;
-            if let Err(error) = delivery {
-                return Outcome::Unknown(error);
-            }
-            options.in_flight.completed(CONNECTION);
-            result.into()
-        })
+        Box::pin(reply(result, delivery, options))
     }
 
     fn track(&self, keyspace: &mut Keyspace, keys: &[&str]) {
