@@ -12,7 +12,7 @@
 //! | 8 | [`acquire`](mod@acquire) |
 //! | 7 | [`release`], [`single_request`], [`work_loop`] |
 //! | 6 | [`state`], whose [`Engine`] owns the state of the levels below |
-//! | 5 | [`incident`] |
+//! | 5 | [`incident`], [`owner`] |
 //! | 4 | [`hold`] |
 //! | 3 | [`wait`], [`recovery`] |
 //! | 2 | [`send`] |
@@ -28,6 +28,7 @@ mod incident;
 pub(crate) mod introspect;
 pub(crate) mod job;
 pub(crate) mod multi;
+mod owner;
 mod recovery;
 pub(crate) mod redlock;
 mod release;

@@ -62,7 +62,7 @@ const ENGINE_LEVELS: [&[&str]; 9] = [
     &["acquire"],
     &["release", "single_request", "work_loop"],
     &["state"],
-    &["incident"],
+    &["incident", "owner"],
     &["hold"],
     &["recovery", "wait"],
     &["send"],

@@ -1,4 +1,4 @@
-//! Granted holds: their leases, hold counts and renewal, and what a client does when they end.
+//! Granted holds: their leases and renewal, and what a client does when they end.
 
 pub(super) mod client_record;
 pub(super) mod disconnect;
@@ -8,11 +8,8 @@ pub(super) mod lease_set;
 mod new_holds;
 pub(super) mod pending;
 pub(super) mod quorum_loss;
-pub(super) mod reentrancy;
 mod schedule;
 pub(super) mod scope;
-pub(super) mod send_queue;
-pub(super) mod slot;
 pub(super) mod watchdog;
 
 pub(crate) use granted::{Hold, Until};

@@ -9,11 +9,11 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::granted::Hold;
 use super::send_queue::Interrupted;
 use super::slot::OwnerSlot;
 use crate::engine::context::retry::Retry;
 use crate::engine::context::shared::Shared;
+use crate::engine::hold::Hold;
 use crate::engine::recovery;
 use crate::engine::send::budget::RequestTime;
 use crate::engine::send::dispatch::{self, AcquireArgs};

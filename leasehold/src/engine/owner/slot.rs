@@ -25,10 +25,10 @@ use std::sync::{Arc, Weak};
 
 use tokio::sync::Notify;
 
-use super::granted::Hold;
-use super::pending::PendingHold;
 use super::send_queue::SendQueue;
 use crate::engine::context::shared::Shared;
+use crate::engine::hold::Hold;
+use crate::engine::hold::pending::PendingHold;
 use crate::engine::send::budget::RequestTime;
 use crate::engine::send::dispatch;
 use crate::engine::spec::hold::HoldSpec;
