@@ -15,7 +15,7 @@ use super::hold::disconnect::disconnect_after_close;
 use super::hold::watchdog::Watchdog;
 use super::incident::gauges::sample_gauges;
 use super::incident::waits::Waits;
-use super::owner::slot::OwnerTable;
+use super::owner::state::OwnerTable;
 use super::recovery::{Recovery, release_unlisted};
 use super::spec::kind::Kind;
 use super::stall::monitor::StallMonitor;

@@ -29,9 +29,9 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 
 use super::attempt::Grant;
+use super::id_source::Sender;
 use super::owner_call::OwnerCall;
 use super::position::Position;
-use super::sender::Sender;
 use crate::engine::context::reaper::{InFlightGuard, Reaper};
 use crate::engine::context::shutdown::CloseWatch;
 use crate::engine::incident::waits::Wait;

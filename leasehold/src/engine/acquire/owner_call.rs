@@ -1,4 +1,4 @@
-//! Sends the requests of a reentrant call through its owner's [slot](crate::engine::owner::slot).
+//! Sends the requests of a reentrant call through its owner's [slot](crate::engine::owner::state).
 //!
 //! Only this file can tell such a call that the lock is busy. It does so after a busy reply to the
 //! slot's ID, for a request that was sent during the call. No other ID of the owner can be the cause:
@@ -19,8 +19,8 @@ use std::sync::Arc;
 use super::attempt::{Grant, prepare, register};
 use super::exchange::{Reply, SendOptions};
 use crate::engine::hold::pending::{PendingHold, Stored};
-use crate::engine::owner::send_queue::{Interrupted, SendPermit};
-use crate::engine::owner::slot::{
+use crate::engine::owner::request_queue::{Interrupted, SendPermit};
+use crate::engine::owner::state::{
     Acquiring, Ids, LatestRequest, OwnerSlot, Releasing, RequestNumber,
 };
 use crate::engine::recovery;

@@ -5,8 +5,8 @@ mod jobs;
 pub(crate) mod live_check;
 mod records;
 mod scan;
-mod wait;
-mod waiting;
+mod until_free;
+mod waiter_count;
 
 use std::path::PathBuf;
 use std::pin::pin;
@@ -27,7 +27,7 @@ use crate::store::{RequestOptions, Store};
 pub(crate) use jobs::job_names;
 pub(crate) use records::Records;
 pub(crate) use scan::Scanner;
-pub(crate) use wait::wait_until_free;
+pub(crate) use until_free::wait_until_free;
 
 /// Reads a lock whose kind is not known.
 pub(crate) async fn inspect(engine: &Engine, name: &Name) -> Result<Option<Inspected>> {
@@ -68,7 +68,7 @@ pub(crate) async fn inspect_with_clients(
     let mut locks = inspect.await?;
     let clients = locks.iter().flat_map(|(_, lock)| lock.clients()).collect();
     let load = records.load(engine, clients, inspected_at);
-    try_join(load, waiting::count(engine, &mut locks)).await?;
+    try_join(load, waiter_count::count(engine, &mut locks)).await?;
     Ok(locks)
 }
 

@@ -1,5 +1,5 @@
 //! Reentrant locks: what the calls and guards of one owner share.
 
 pub(super) mod reentrancy;
-pub(super) mod send_queue;
-pub(super) mod slot;
+pub(super) mod request_queue;
+pub(super) mod state;

@@ -9,8 +9,8 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::send_queue::Interrupted;
-use super::slot::OwnerSlot;
+use super::request_queue::Interrupted;
+use super::state::OwnerSlot;
 use crate::engine::context::retry::Retry;
 use crate::engine::context::shared::Shared;
 use crate::engine::hold::Hold;

@@ -9,7 +9,7 @@ use crate::engine::context::retry::retry;
 use crate::engine::context::shared::Shared;
 use crate::engine::context::shutdown::CloseWatch;
 use crate::engine::hold::Hold;
-use crate::engine::owner::slot::Releasing;
+use crate::engine::owner::state::Releasing;
 use crate::engine::send::replaced::is_replaced;
 use crate::engine::spec::hold::HoldSpec;
 use crate::engine::state::Engine;

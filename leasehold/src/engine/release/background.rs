@@ -19,7 +19,7 @@ use crate::engine::context::shutdown::{CloseWatch, ShutdownReason};
 use crate::engine::hold::Hold;
 use crate::engine::hold::watchdog::Watchdog;
 use crate::engine::owner::reentrancy::{Count, ReentrantHold};
-use crate::engine::owner::slot::Releasing;
+use crate::engine::owner::state::Releasing;
 use crate::engine::send::dispatch;
 use crate::engine::send::replaced::is_replaced;
 use crate::engine::spec::hold::HoldSpec;

@@ -11,7 +11,7 @@ use super::before_release::BeforeRelease;
 use super::sequence::stop_renewal;
 use crate::engine::hold::Hold;
 use crate::engine::owner::reentrancy::{Count, ReentrantHold};
-use crate::engine::owner::slot::{OwnerSlot, Releasing};
+use crate::engine::owner::state::{OwnerSlot, Releasing};
 use crate::engine::state::Engine;
 use crate::error::Result;
 use crate::model::Owner;

@@ -14,7 +14,7 @@ use super::hand_off::HandOff;
 use crate::engine::context::shared::Shared;
 use crate::engine::hold::Hold;
 use crate::engine::hold::quorum_loss::{QuorumLoss, report_loss};
-use crate::engine::owner::slot::Releasing;
+use crate::engine::owner::state::Releasing;
 use crate::engine::send::{custody, dispatch};
 use crate::engine::spec::hold::HoldSpec;
 use crate::engine::state::Engine;

@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::pin::pin;
 
-use super::wait::channel;
+use super::until_free::channel;
 use crate::engine::state::Engine;
 use crate::error::Result;
 use crate::model::{LockKind, Name};

@@ -25,7 +25,7 @@ use std::sync::{Arc, Weak};
 
 use tokio::sync::Notify;
 
-use super::send_queue::SendQueue;
+use super::request_queue::SendQueue;
 use crate::engine::context::shared::Shared;
 use crate::engine::hold::Hold;
 use crate::engine::hold::pending::PendingHold;
