@@ -238,7 +238,7 @@ impl Engine {
 
     /// Returns the ID of the hold that `owner` has on a lock.
     pub(crate) fn owner_hold_id(&self, owner: &Owner, kind: Kind, name: &Name) -> Option<HoldId> {
-        self.owners.slot(owner, name).ids.lock().hold_id(kind)
+        self.owners.state(owner, name).ids.lock().hold_id(kind)
     }
 
     /// Executes an operation that belongs to no hold, with retries until the call timeout.

@@ -29,7 +29,7 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 
 use super::attempt::Grant;
-use super::id_source::Sender;
+use super::id_source::IdSource;
 use super::owner_call::OwnerCall;
 use super::position::Position;
 use crate::engine::context::reaper::{InFlightGuard, Reaper};
@@ -70,14 +70,14 @@ pub(super) type AcquireResult = Result<Option<Grant>, AcquireError>;
 
 /// The state of one call.
 ///
-/// Canceling the call drops its pending response and then its `sender`, which submits the rollback.
+/// Canceling the call drops its pending response and then its `id_source`, which submits the rollback.
 /// The order of the fields makes that happen before `close` stops waiting for `may_need_rollback`,
 /// and before `position` makes the next waiter the head.
 pub(super) struct Acquisition<'a> {
     pub(super) engine: &'a Arc<Engine>,
     pub(super) request: &'a AcquireRequest,
     pub(super) caller: &'a Caller,
-    pub(super) sender: Sender<'a>,
+    pub(super) id_source: IdSource<'a>,
     pub(super) may_need_rollback: Option<InFlightGuard<&'a Reaper>>,
     /// Exists while the call may have something that would not expire if it stalled.
     pub(super) unreturned: Option<Arc<UnreturnedHolds>>,
@@ -146,7 +146,7 @@ impl<'a> Acquisition<'a> {
             engine,
             request,
             caller,
-            sender: Sender::new(engine, request, caller, budget.limit),
+            id_source: IdSource::new(engine, request, caller, budget.limit),
             may_need_rollback: None,
             unreturned: None,
             position: Position::new(engine, request),
@@ -195,7 +195,7 @@ impl<'a> Acquisition<'a> {
                     }
                     Seen::Outage(error) => return Err(Error::clone(error).into()),
                     Seen::Busy => {
-                        self.sender.dequeue().await;
+                        self.id_source.dequeue().await;
                         self.check_no_grace_has_begun()?;
                         return Ok(None);
                     }
@@ -219,7 +219,7 @@ impl<'a> Acquisition<'a> {
     }
 
     fn choose(&mut self, now: Timestamp) -> Phase {
-        let owner = self.sender.owner();
+        let owner = self.id_source.owner();
         if !self.budget.may_wait(now) || owner.is_some_and(OwnerCall::is_request_due) {
             Phase::Sending
         } else if self
@@ -253,7 +253,7 @@ impl<'a> Acquisition<'a> {
     /// Records that a peek or another waiter has found the lock held during this call. That says
     /// nothing to a reentrant call, whose owner may be the holder.
     pub(super) fn on_unknown_holder(&mut self) {
-        if self.sender.owner().is_none() {
+        if self.id_source.owner().is_none() {
             self.seen = Seen::Busy;
         }
     }

@@ -1,4 +1,4 @@
-//! Who owns the hold ID of a call: the call itself, or the slot of its owner.
+//! Who owns the hold ID of a call: the call itself, or the state of its owner.
 
 use std::sync::Arc;
 
@@ -10,13 +10,13 @@ use crate::engine::stall::call::Caller;
 use crate::engine::state::Engine;
 
 #[expect(clippy::large_enum_variant, reason = "most calls have no owner")]
-pub(super) enum Sender<'a> {
+pub(super) enum IdSource<'a> {
     /// `None` until the next request needs an ID.
     Alone(Option<Attempt<'a>>),
     Owner(Box<OwnerCall<'a>>),
 }
 
-impl<'a> Sender<'a> {
+impl<'a> IdSource<'a> {
     pub(super) fn new(
         engine: &'a Arc<Engine>,
         request: &'a AcquireRequest,

@@ -1,7 +1,7 @@
-//! Sends the requests of a reentrant call through its owner's [slot](crate::engine::owner::state).
+//! Sends the requests of a reentrant call through its owner's [state](crate::engine::owner::state).
 //!
 //! Only this file can tell such a call that the lock is busy. It does so after a busy reply to the
-//! slot's ID, for a request that was sent during the call. No other ID of the owner can be the cause:
+//! owner's ID, for a request that was sent during the call. No other ID of the owner can be the cause:
 //!
 //! | The other ID is | What rules it out |
 //! |---|---|
@@ -19,9 +19,9 @@ use std::sync::Arc;
 use super::attempt::{Grant, prepare, register};
 use super::exchange::{Reply, SendOptions};
 use crate::engine::hold::pending::{PendingHold, Stored};
-use crate::engine::owner::request_queue::{Interrupted, SendPermit};
+use crate::engine::owner::request_queue::{Interrupted, RequestPermit};
 use crate::engine::owner::state::{
-    Acquiring, Ids, LatestRequest, OwnerSlot, Releasing, RequestNumber,
+    Acquiring, Ids, LatestRequest, OwnerState, Releasing, RequestNumber,
 };
 use crate::engine::recovery;
 use crate::engine::release::background::{release_after, roll_back};
@@ -47,7 +47,7 @@ pub(super) struct OwnerCall<'a> {
     engine: &'a Arc<Engine>,
     request: &'a AcquireRequest,
     limit: WaitLimit,
-    slot: Arc<OwnerSlot>,
+    state: Arc<OwnerState>,
     role: Role,
     caller: &'a Caller,
     patience: Patience,
@@ -57,7 +57,7 @@ pub(super) struct OwnerCall<'a> {
     parent: Option<HoldId>,
 }
 
-/// What a call has in its slot.
+/// What a call has in its owner's state.
 enum Role {
     New,
     /// It counts as a caller of this ID, for which it has last sent this request, if any.
@@ -75,17 +75,17 @@ impl<'a> OwnerCall<'a> {
         caller: &'a Caller,
         limit: WaitLimit,
     ) -> Self {
-        let slot = engine.owners.slot(owner, &request.name);
-        let mut ids = slot.ids.lock();
+        let state = engine.owners.state(owner, &request.name);
+        let mut ids = state.ids.lock();
         ids.calls += 1;
         let has_sibling = ids.calls > 1;
-        slot.watch(&mut ids, &engine.stalls);
+        state.watch(&mut ids, &engine.stalls);
         drop(ids);
         Self {
             engine,
             request,
             limit,
-            slot,
+            state,
             role: Role::New,
             caller,
             patience: caller.patience(),
@@ -99,7 +99,7 @@ impl<'a> OwnerCall<'a> {
     }
 
     pub(super) fn with_pending<T>(&self, read: impl FnOnce(&PendingHold) -> T) -> Option<T> {
-        Some(read(&self.joined(&mut self.slot.ids.lock())?.pending))
+        Some(read(&self.joined(&mut self.state.ids.lock())?.pending))
     }
 
     /// Returns the ID of which this call is a caller, unless that has left `Acquiring`.
@@ -111,9 +111,9 @@ impl<'a> OwnerCall<'a> {
             .filter(|acquiring| acquiring.pending.spec.id == *id)
     }
 
-    /// Returns `true` if the slot has changed so that waiting for a release would be wrong.
+    /// Returns `true` if the owner's state has changed so that waiting for a release would be wrong.
     pub(super) fn is_request_due(&self) -> bool {
-        let ids = &mut *self.slot.ids.lock();
+        let ids = &mut *self.state.ids.lock();
         let needs_sender = |acquiring: &mut Acquiring| acquiring.latest == LatestRequest::Needed;
         ids.holds(self.request.kind)
             || self
@@ -123,12 +123,12 @@ impl<'a> OwnerCall<'a> {
     }
 
     pub(super) fn can_reenter(&self) -> bool {
-        self.slot.ids.lock().holds(self.request.kind)
+        self.state.ids.lock().holds(self.request.kind)
     }
 
     pub(super) async fn until_request_is_due(&self) {
         loop {
-            let changed = self.slot.changed.notified();
+            let changed = self.state.changed.notified();
             if self.is_request_due() {
                 return;
             }
@@ -141,7 +141,7 @@ impl<'a> OwnerCall<'a> {
         self.request.downgrades.clone().or_else(own_writer)
     }
 
-    /// Re-enters the owner's hold, or sends an acquire request for the slot's ID. The wait for the
+    /// Re-enters the owner's hold, or sends an acquire request for the owner's ID. The wait for the
     /// owner's earlier requests can extend the deadline in `options`.
     pub(super) async fn send(&mut self, options: &mut SendOptions) -> Result<Reply> {
         let mut pace = Pace::new(self.engine.shared.clock, self.patience);
@@ -159,9 +159,9 @@ impl<'a> OwnerCall<'a> {
 
     async fn send_in_order(&mut self, options: &mut SendOptions) -> Result<Reply, Interrupted> {
         let shared = &self.engine.shared;
-        let slot = Arc::clone(&self.slot);
-        let last_before_permit = slot.ids.lock().last_request;
-        let mut permit = slot
+        let state = Arc::clone(&self.state);
+        let last_before_permit = state.ids.lock().last_request;
+        let mut permit = state
             .requests
             .permit(shared, &self.request.name, &mut options.time, self.patience)
             .await?;
@@ -211,30 +211,30 @@ impl<'a> OwnerCall<'a> {
                     && self.has_sibling
                     && matches!(self.limit, WaitLimit::Unbounded { .. }) =>
             {
-                check_upgrade_in(self.engine, &self.slot, &self.request.name)?;
+                check_upgrade_in(self.engine, &self.state, &self.request.name)?;
             }
             Role::New | Role::Entry(_) | Role::Left => {}
         }
-        let mut ids = self.slot.ids.lock();
+        let mut ids = self.state.ids.lock();
         let Some(held) = ids.held(kind).filter(|held| held.hold.is_active()) else {
             return Ok(None);
         };
         held.entries += 1;
         self.role = Role::Left;
         Ok(Some(
-            OwnedHold::new(self.engine, Arc::clone(&held.hold)).into_entry(&self.slot),
+            OwnedHold::new(self.engine, Arc::clone(&held.hold)).into_entry(&self.state),
         ))
     }
 
     /// Raises the count in the store for `entry`.
     async fn increment(
         &mut self,
-        mut permit: SendPermit<'_>,
+        mut permit: RequestPermit<'_>,
         entry: OwnedHold,
         time: RequestTime,
     ) -> Result<Reply, Interrupted> {
         let term = self.request.term;
-        let reentrant = entry.reentrant(&self.slot);
+        let reentrant = entry.reentrant(&self.state);
         // The request owns the entry, so that a preempted call does not keep the lock held.
         let requests = Box::pin(async move {
             let shared = &entry.engine.shared;
@@ -268,7 +268,7 @@ impl<'a> OwnerCall<'a> {
     /// Returns the busy reply to a sibling's request after number `known`, if this call would have
     /// sent the same one. Many waiters then need at most two round trips.
     fn join_after_busy(&mut self, known: RequestNumber, options: SendOptions) -> Option<Acquired> {
-        let mut ids = self.slot.ids.lock();
+        let mut ids = self.state.ids.lock();
         let acquiring = ids.acquiring(self.request.kind)?;
         let LatestRequest::Busy(number, reply) = acquiring.latest else {
             return None;
@@ -282,17 +282,17 @@ impl<'a> OwnerCall<'a> {
         })
     }
 
-    /// Gives up the IDs that would make the request fail, and makes this call the sender of the slot's
+    /// Gives up the IDs that would make the request fail, and makes this call the sender of the owner's state's
     /// ID. Returns the `Releasing` IDs.
     fn become_sender(&mut self, options: SendOptions) -> Vec<Arc<Releasing>> {
-        let ids = &mut *self.slot.ids.lock();
+        let ids = &mut *self.state.ids.lock();
         if let Some(ended) = ids.held(self.request.kind) {
             debug_assert!(!ended.hold.is_active());
             let hold = Arc::clone(&ended.hold);
             if hold.is_detached() {
                 ids.remove(hold.spec.kind);
             } else {
-                let releasing = Releasing::new(&self.slot, &hold.spec);
+                let releasing = Releasing::new(&self.state, &hold.spec);
                 ids.release(&releasing);
                 release_after(self.engine, &hold, None, Some(releasing));
             }
@@ -319,7 +319,7 @@ impl<'a> OwnerCall<'a> {
         acquiring.latest = LatestRequest::Sent(number);
         // A sibling that needs the permit should preempt this call first, because that keeps the ID.
         acquiring.sender = self.caller.with_patience(self.patience.doubled());
-        self.slot.watch(ids, &self.engine.stalls);
+        self.state.watch(ids, &self.engine.stalls);
         self.parent = self.parent_in(ids);
         ids.releasing()
     }
@@ -347,7 +347,7 @@ impl<'a> OwnerCall<'a> {
             return;
         };
         if pending.needs_rollback() {
-            let releasing = Releasing::new(&self.slot, &pending.spec);
+            let releasing = Releasing::new(&self.state, &pending.spec);
             roll_back(
                 self.engine,
                 pending.spec.clone(),
@@ -361,13 +361,13 @@ impl<'a> OwnerCall<'a> {
             }
             ids.remove(mode);
         }
-        self.slot.changed.notify_waiters();
+        self.state.changed.notify_waiters();
     }
 
-    /// Gives up the slot's ID if the store may have granted this call's request. A sibling that has
+    /// Gives up the owner's ID if the store may have granted this call's request. A sibling that has
     /// sent a request since decides for itself.
     pub(super) fn give_up_if_unresolved(&self) -> bool {
-        let ids = &mut *self.slot.ids.lock();
+        let ids = &mut *self.state.ids.lock();
         let may_be_granted = self.joined(ids).is_some_and(|acquiring| {
             self.role.is_sender(acquiring) && acquiring.pending.is_unresolved()
         });
@@ -385,13 +385,13 @@ impl<'a> OwnerCall<'a> {
     /// Returns the claim of a read that a write hold covers, if the client has a failover grace.
     fn claim_under_parent(&self) -> Option<Claim> {
         self.engine.shared.longest_lease?;
-        (self.has_valid_parent(&mut self.slot.ids.lock())).then_some(Claim::Renewal)
+        (self.has_valid_parent(&mut self.state.ids.lock())).then_some(Claim::Renewal)
     }
 
-    /// Submits a request for the slot's ID, with this call's settings.
+    /// Submits a request for the owner's ID, with this call's settings.
     fn submit(&self, options: SendOptions, claim: Option<Claim>) -> Response<Acquired> {
         let request = self.request;
-        let mut ids = self.slot.ids.lock();
+        let mut ids = self.state.ids.lock();
         let pending = &mut self.joined(&mut ids).expect(SENDER_KEEPS_ID).pending;
         let spec = &mut pending.spec;
         let adds_intent =
@@ -413,7 +413,7 @@ impl<'a> OwnerCall<'a> {
 
     fn on_reply(&self, reply: Acquired, sent_at: Timestamp, was_only_id: bool) -> Result<Reply> {
         let engine = self.engine;
-        let ids = &mut *self.slot.ids.lock();
+        let ids = &mut *self.state.ids.lock();
         let number = ids.last_request;
         let acquiring = self.joined(ids).expect(SENDER_KEEPS_ID);
         let refusal = match acquiring
@@ -429,8 +429,8 @@ impl<'a> OwnerCall<'a> {
             Acquired::Held(token) => match self.accept(&mut acquiring.pending, sent_at, token) {
                 Ok(Some(mut grant)) => {
                     ids.grant(grant.hold.hold());
-                    grant.hold = grant.hold.into_entry(&self.slot);
-                    self.slot.changed.notify_waiters();
+                    grant.hold = grant.hold.into_entry(&self.state);
+                    self.state.changed.notify_waiters();
                     return Ok(Reply::Granted(grant, sent_at));
                 }
                 Ok(None) => Ok(Reply::Expired),
@@ -442,7 +442,7 @@ impl<'a> OwnerCall<'a> {
         refusal
     }
 
-    /// Turns a grant into a hold, unless its lease has expired. The slot keeps its copy of the ID.
+    /// Turns a grant into a hold, unless its lease has expired. The owner's state keeps its copy of the ID.
     fn accept(
         &self,
         pending: &mut PendingHold,
@@ -460,13 +460,13 @@ impl<'a> OwnerCall<'a> {
     /// Rolls back whatever `reply` has granted.
     fn give_up_reply(&self, reply: Acquired) {
         let engine = self.engine;
-        let ids = &mut *self.slot.ids.lock();
+        let ids = &mut *self.state.ids.lock();
         let pending = &mut self.joined(ids).expect(SENDER_KEEPS_ID).pending;
         pending.on_reply(&engine.shared, &engine.heartbeats, reply);
         self.give_up(ids, self.request.kind);
     }
 
-    /// Stops being a caller of the slot's ID.
+    /// Stops being a caller of the owner's ID.
     fn leave(&self, ids: &mut Ids) {
         let Some(acquiring) = self.joined(ids) else {
             return;
@@ -485,14 +485,14 @@ impl<'a> OwnerCall<'a> {
         } else if is_sender {
             // In a fair lock, a rollback would cost the other callers their place.
             acquiring.latest = LatestRequest::Needed;
-            self.slot.changed.notify_waiters();
+            self.state.changed.notify_waiters();
         }
     }
 
     /// Leaves, and waits briefly until the store has removed the owner's queue entry or intent.
     pub(super) async fn dequeue(&mut self) {
         let was_recorded = self.with_pending(PendingHold::is_recorded) == Some(true);
-        self.leave(&mut self.slot.ids.lock());
+        self.leave(&mut self.state.ids.lock());
         self.role = Role::Left;
         if was_recorded {
             let shared = &self.engine.shared;
@@ -524,7 +524,7 @@ impl Role {
 
 impl Drop for OwnerCall<'_> {
     fn drop(&mut self) {
-        let mut ids = self.slot.ids.lock();
+        let mut ids = self.state.ids.lock();
         ids.calls -= 1;
         self.leave(&mut ids);
     }
@@ -532,11 +532,11 @@ impl Drop for OwnerCall<'_> {
 
 /// Rejects an unbounded wait for the write lock while `owner` holds only the read lock.
 pub(crate) fn check_upgrade(engine: &Engine, owner: &Owner, name: &Name) -> Result<()> {
-    check_upgrade_in(engine, &engine.owners.slot(owner, name), name)
+    check_upgrade_in(engine, &engine.owners.state(owner, name), name)
 }
 
-fn check_upgrade_in(engine: &Engine, slot: &OwnerSlot, name: &Name) -> Result<()> {
-    let mut ids = slot.ids.lock();
+fn check_upgrade_in(engine: &Engine, state: &OwnerState, name: &Name) -> Result<()> {
+    let mut ids = state.ids.lock();
     if ids.holds(Kind::Read) && !ids.holds(Kind::Write) {
         return Err(Error::config(format!(
             "the owner holds a read lock on {:?}, so waiting for the write lock would deadlock; \

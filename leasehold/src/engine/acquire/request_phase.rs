@@ -6,7 +6,7 @@ use std::time::Duration;
 use super::acquisition::{AcquireError, Acquisition, Phase, Seen};
 use super::attempt::{Attempt, Grant, is_transient, lease_expired};
 use super::exchange::{Reply, SendOptions};
-use super::id_source::Sender;
+use super::id_source::IdSource;
 use super::mistakes::warn_of_missing_semaphore;
 use super::owner_call::OwnerCall;
 use crate::engine::context::reaper::InFlightGuard;
@@ -57,10 +57,10 @@ impl Acquisition<'_> {
             }
             Err(error) => return Err(error),
         };
-        if !self.sender.is_unresolved() {
+        if !self.id_source.is_unresolved() {
             self.may_need_rollback = None;
             self.unreturned = None;
-        } else if self.sender.owner().is_some_and(OwnerCall::has_entry) {
+        } else if self.id_source.owner().is_some_and(OwnerCall::has_entry) {
             // This re-entry has failed, but still counts as an entry of the owner's hold. If its caller
             // stalled now, and the owner then dropped its last guard, the watchdog would renew that
             // hold forever.
@@ -71,7 +71,8 @@ impl Acquisition<'_> {
 
     fn begin_request(&mut self, now: Timestamp) -> Result<SendOptions> {
         let shared = &self.engine.shared;
-        if self.position.waiter.is_some() && self.sender.owner().is_some_and(OwnerCall::can_reenter)
+        if self.position.waiter.is_some()
+            && self.id_source.owner().is_some_and(OwnerCall::can_reenter)
         {
             // A re-entry must leave the local queue. If it stayed as the head, this could happen:
             //
@@ -119,11 +120,11 @@ impl Acquisition<'_> {
     ) -> Result<Reply, AcquireError> {
         let engine = self.engine;
         let request = self.request;
-        let current = match &mut self.sender {
-            Sender::Owner(call) => {
+        let current = match &mut self.id_source {
+            IdSource::Owner(call) => {
                 return Ok(Box::pin(call.send(options)).await?);
             }
-            Sender::Alone(current) => current,
+            IdSource::Alone(current) => current,
         };
         let first = self.position.blocked_on;
         let attempt =
@@ -235,7 +236,7 @@ impl Acquisition<'_> {
         // the token of that grant, which an old master may have exceeded since.
         let may_have_early_token =
             self.request.settings.fenced && self.engine.shared.longest_lease.is_some();
-        if (is_in_grace || may_have_early_token) && self.sender.give_up_if_unresolved() {
+        if (is_in_grace || may_have_early_token) && self.id_source.give_up_if_unresolved() {
             self.own_releases = OwnReleases::new(self.budget.limit);
         }
     }

@@ -27,7 +27,7 @@ impl Acquisition<'_> {
             let admitted = pin!(waiter.admitted(shared.clock, &shared.stopped_time, self.budget));
             tokio::select! {
                 biased;
-                () = self.sender.woken_by_sibling() => return Phase::Sending,
+                () = self.id_source.woken_by_sibling() => return Phase::Sending,
                 is_admitted = shared.telemetry.waiting(name, label, admitted) => is_admitted,
             }
         };
@@ -66,7 +66,9 @@ impl Acquisition<'_> {
     /// Sleeps until the lock, whose lease ends at `busy_until`, may be free.
     pub(super) async fn sleep(&mut self, busy_until: Timestamp) -> Phase {
         debug_assert!(self.position.is_head());
-        let queue = self.sender.with_pending(|pending| pending.queue().cloned());
+        let queue = self
+            .id_source
+            .with_pending(|pending| pending.queue().cloned());
         if let (Some(queue), WaitLimit::Unbounded { outage }) = (queue.flatten(), self.budget.limit)
         {
             // Heartbeats replace this waiter's polls, so their outage is its own.
@@ -100,7 +102,9 @@ impl Acquisition<'_> {
         let name = self.position.blocked_on;
         check_self_deadlock(self.engine, self.request, name);
         let alarm = self.position.next_alarm(busy_until, self.budget.wait_end());
-        let hold = self.sender.with_pending(|pending| pending.spec.id.clone());
+        let hold = self
+            .id_source
+            .with_pending(|pending| pending.spec.id.clone());
         let subscription = self.position.subscribe(hold.as_ref());
         let released = async {
             let Some(subscription) = subscription else {
@@ -112,7 +116,7 @@ impl Acquisition<'_> {
         let sleep = async {
             tokio::select! {
                 wake = released => wake,
-                () = self.sender.woken_by_sibling() => Wake::default(),
+                () = self.id_source.woken_by_sibling() => Wake::default(),
             }
         };
         let label = self.request.settings.metric_label;

@@ -23,7 +23,7 @@ impl Acquisition<'_> {
             && turns.is_yielding(self.position.blocked_on)
             && self.budget.failing_since().is_none()
             && self.position.failing_since().is_none()
-            && !self.sender.is_unresolved()
+            && !self.id_source.is_unresolved()
     }
 
     /// Waits until the other clients have had their turns, or peeks after a pause without a release.

@@ -14,7 +14,7 @@ use crate::op::fair::NOT_FIRST_WAIT;
 use crate::op::reply::Acquired;
 use crate::store::{RequestOptions, Response, Store};
 
-/// Retries reuse the ID, which makes them idempotent. The `Attempt` or slot that contains this
+/// Retries reuse the ID, which makes them idempotent. The `Attempt` or `OwnerState` that contains this
 /// must accept its grant or roll it back.
 pub(in crate::engine) struct PendingHold {
     pub(in crate::engine) spec: HoldSpec,

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::request_queue::Interrupted;
-use super::state::OwnerSlot;
+use super::state::OwnerState;
 use crate::engine::context::retry::Retry;
 use crate::engine::context::shared::Shared;
 use crate::engine::hold::Hold;
@@ -36,16 +36,16 @@ pub(in crate::engine) enum Count {
     Doubted,
 }
 
-/// A hold of an owner, with the slot whose `Held` state has the counts.
+/// A hold of an owner, with the state whose `Held` entry has the counts.
 #[derive(Clone)]
 pub(in crate::engine) struct ReentrantHold {
     pub(in crate::engine) hold: Arc<Hold>,
-    pub(in crate::engine) slot: Arc<OwnerSlot>,
+    pub(in crate::engine) state: Arc<OwnerState>,
 }
 
 impl ReentrantHold {
     pub(in crate::engine) fn entries(&self) -> u64 {
-        self.slot
+        self.state
             .ids
             .lock()
             .state_of(&self.hold)
@@ -57,7 +57,7 @@ impl ReentrantHold {
     }
 
     fn replace_count(&self, count: Option<u64>) -> Option<u64> {
-        let mut ids = self.slot.ids.lock();
+        let mut ids = self.state.ids.lock();
         std::mem::replace(&mut ids.state_of(&self.hold)?.stored_count, count)
     }
 
@@ -196,7 +196,7 @@ impl ReentrantHold {
             fail_fast: false,
         };
         let mut permit = self
-            .slot
+            .state
             .requests
             .permit(shared, self.hold.name(), &mut time, patience)
             .await?;

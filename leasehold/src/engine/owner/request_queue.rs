@@ -6,9 +6,9 @@
 //!
 //! Invariants:
 //!
-//! - At most one [`SendPermit`] is valid, and its request is dropped before the next one becomes so.
+//! - At most one [`RequestPermit`] is valid, and its request is dropped before the next one becomes so.
 //! - A sender is never preempted while it is being polled. The code between two awaits can
-//!   therefore rely on its permit, provided that every await is one of [`SendPermit::run`].
+//!   therefore rely on its permit, provided that every await is one of [`RequestPermit::run`].
 
 use std::any::Any;
 use std::collections::BTreeMap;
@@ -30,7 +30,7 @@ const FREQUENT_CHECKERS: usize = 64;
 type Ticket = u64;
 
 #[derive(Default)]
-pub(in crate::engine) struct SendQueue(Mutex<State>);
+pub(in crate::engine) struct RequestQueue(Mutex<State>);
 
 #[derive(Default)]
 struct State {
@@ -98,12 +98,12 @@ impl State {
     }
 }
 
-impl SendQueue {
+impl RequestQueue {
     /// Returns `Err` if the permit is not valid yet.
-    fn take_ticket(&self, patience: Patience) -> Result<SendPermit<'_>, SendPermit<'_>> {
+    fn take_ticket(&self, patience: Patience) -> Result<RequestPermit<'_>, RequestPermit<'_>> {
         let mut state = self.0.lock();
         state.last_ticket += 1;
-        let permit = SendPermit {
+        let permit = RequestPermit {
             queue: self,
             patience: patience.limited(),
             has_succeeded: false,
@@ -125,7 +125,7 @@ impl SendQueue {
         name: &Name,
         time: &mut RequestTime,
         patience: Patience,
-    ) -> Result<SendPermit<'_>, Interrupted> {
+    ) -> Result<RequestPermit<'_>, Interrupted> {
         let permit = match self.take_ticket(patience) {
             Ok(permit) => return Ok(permit),
             Err(permit) => permit,
@@ -156,14 +156,14 @@ impl From<Error> for Interrupted {
 }
 
 /// The right to send.
-pub(in crate::engine) struct SendPermit<'a> {
-    queue: &'a SendQueue,
+pub(in crate::engine) struct RequestPermit<'a> {
+    queue: &'a RequestQueue,
     has_succeeded: bool,
     patience: Patience,
     ticket: Ticket,
 }
 
-impl SendPermit<'_> {
+impl RequestPermit<'_> {
     async fn wait(&self, shared: &Shared, deadline: &mut Timestamp) -> Result<(), Interrupted> {
         let clock = shared.clock;
         let mut was_queued = false;
@@ -265,7 +265,7 @@ impl SendPermit<'_> {
     }
 }
 
-impl Drop for SendPermit<'_> {
+impl Drop for RequestPermit<'_> {
     fn drop(&mut self) {
         let mut state = self.queue.0.lock();
         state.queued.remove(&self.ticket);

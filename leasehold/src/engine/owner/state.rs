@@ -1,6 +1,6 @@
 //! The state that all calls and guards of one owner share for one lock name.
 //!
-//! The slot owns the hold IDs. Each mode, such as read or write, goes through these states:
+//! The state owns the hold IDs. Each mode, such as read or write, goes through these states:
 //!
 //! ```text
 //! idle ──► Acquiring ── granted ──► Held
@@ -16,7 +16,7 @@
 //!
 //! - A mode has at most one ID that is `Acquiring` or `Held`, and no ID returns to an earlier state.
 //! - An ID that the store may have is listed, unless its guard was forgotten or its release has failed.
-//! - Acquires, increments and decrements are sent only with the permit of [`OwnerSlot::requests`]. Final
+//! - Acquires, increments and decrements are sent only with the permit of [`OwnerState::requests`]. Final
 //!   releases and rollbacks need none.
 
 use std::collections::HashMap;
@@ -25,7 +25,7 @@ use std::sync::{Arc, Weak};
 
 use tokio::sync::Notify;
 
-use super::request_queue::SendQueue;
+use super::request_queue::RequestQueue;
 use crate::engine::context::shared::Shared;
 use crate::engine::hold::Hold;
 use crate::engine::hold::pending::PendingHold;
@@ -43,26 +43,26 @@ use crate::sync::Mutex;
 
 type Key = (Owner, Name);
 
-/// The slots of a client that are in use.
+/// The states of a client that are in use.
 #[derive(Clone, Default)]
-pub(in crate::engine) struct OwnerTable(Arc<Mutex<HashMap<Key, Weak<OwnerSlot>>>>);
+pub(in crate::engine) struct OwnerTable(Arc<Mutex<HashMap<Key, Weak<OwnerState>>>>);
 
 impl OwnerTable {
-    pub(in crate::engine) fn slot(&self, owner: &Owner, name: &Name) -> Arc<OwnerSlot> {
+    pub(in crate::engine) fn state(&self, owner: &Owner, name: &Name) -> Arc<OwnerState> {
         let key = (owner.clone(), name.clone());
-        let mut slots = self.0.lock();
-        if let Some(slot) = slots.get(&key).and_then(Weak::upgrade) {
-            return slot;
+        let mut states = self.0.lock();
+        if let Some(state) = states.get(&key).and_then(Weak::upgrade) {
+            return state;
         }
-        let slot = Arc::new(OwnerSlot {
+        let state = Arc::new(OwnerState {
             key: key.clone(),
             table: self.clone(),
-            requests: SendQueue::default(),
+            requests: RequestQueue::default(),
             ids: Mutex::default(),
             changed: Notify::new(),
         });
-        slots.insert(key, Arc::downgrade(&slot));
-        slot
+        states.insert(key, Arc::downgrade(&state));
+        state
     }
 
     #[cfg(feature = "test-util")]
@@ -72,22 +72,22 @@ impl OwnerTable {
 }
 
 /// Calls, guards and releases keep it alive.
-pub(in crate::engine) struct OwnerSlot {
+pub(in crate::engine) struct OwnerState {
     key: Key,
     table: OwnerTable,
-    pub(in crate::engine) requests: SendQueue,
+    pub(in crate::engine) requests: RequestQueue,
     /// Never use `requests` while this is locked: a preempted request locks it when it is dropped.
     pub(in crate::engine) ids: Mutex<Ids>,
     /// Notified when an ID leaves `Acquiring`, or needs another sender.
     pub(in crate::engine) changed: Notify,
 }
 
-impl OwnerSlot {
+impl OwnerState {
     pub(in crate::engine) fn owner(&self) -> &Owner {
         &self.key.0
     }
 
-    /// Makes the monitor watch this slot, whose `ids` are locked, if a call depends on a sender.
+    /// Makes the monitor watch this state, whose `ids` are locked, if a call depends on a sender.
     pub(in crate::engine) fn watch(self: &Arc<Self>, ids: &mut Ids, stalls: &StallMonitor) {
         if !ids.is_watched && ids.blockers().next().is_some() {
             ids.is_watched = true;
@@ -97,7 +97,7 @@ impl OwnerSlot {
 }
 
 /// A reply that its sender leaves unread may be a grant, which nobody announces to the other calls.
-impl Contended for OwnerSlot {
+impl Contended for OwnerState {
     fn visit(&self, _: Timestamp) -> Visit {
         let mut ids = self.ids.lock();
         let blockers = Vec::from_iter(ids.blockers().cloned());
@@ -110,24 +110,24 @@ impl Contended for OwnerSlot {
     }
 }
 
-impl Drop for OwnerSlot {
+impl Drop for OwnerState {
     fn drop(&mut self) {
-        let mut slots = self.table.0.lock();
+        let mut states = self.table.0.lock();
         // Another call may already have replaced the entry.
-        let is_stale = |slot: &Weak<Self>| slot.strong_count() == 0;
-        if slots.get(&self.key).is_some_and(is_stale) {
-            slots.remove(&self.key);
+        let is_stale = |state: &Weak<Self>| state.strong_count() == 0;
+        if states.get(&self.key).is_some_and(is_stale) {
+            states.remove(&self.key);
         }
     }
 }
 
-/// The hold IDs of a slot. A mode that has none is idle.
+/// The hold IDs of an owner's state. A mode that has none is idle.
 #[derive(Default)]
 pub(in crate::engine) struct Ids {
     states: Vec<State>,
     /// The calls that have neither returned nor been canceled.
     pub(in crate::engine) calls: usize,
-    /// The stall monitor watches this slot.
+    /// The stall monitor watches this state.
     is_watched: bool,
     pub(in crate::engine) last_request: RequestNumber,
 }
@@ -173,15 +173,15 @@ pub(in crate::engine) struct Releasing {
     spec: HoldSpec,
     /// Another call has found the hold in order to release it, so it was not lost before.
     pub(in crate::engine) was_found: AtomicBool,
-    _slot: Arc<OwnerSlot>,
+    _state: Arc<OwnerState>,
 }
 
 impl Releasing {
-    pub(in crate::engine) fn new(slot: &Arc<OwnerSlot>, spec: &HoldSpec) -> Arc<Self> {
+    pub(in crate::engine) fn new(state: &Arc<OwnerState>, spec: &HoldSpec) -> Arc<Self> {
         Arc::new(Self {
             spec: spec.clone(),
             was_found: AtomicBool::new(false),
-            _slot: Arc::clone(slot),
+            _state: Arc::clone(state),
         })
     }
 

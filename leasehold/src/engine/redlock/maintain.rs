@@ -13,7 +13,7 @@ use futures_util::FutureExt;
 use tokio::sync::SetOnce;
 
 use super::node::{Node, Nodes};
-use super::vote::{PendingVote, RoundSlot, Vote};
+use super::vote::{PendingVote, Vote, VoteState};
 use crate::engine::hold::Until;
 use crate::engine::hold::lease_set::LeaseSet;
 use crate::engine::hold::quorum_loss::QuorumLoss;
@@ -76,17 +76,17 @@ impl QuorumHold {
     /// Takes over the votes of a successful round, and starts the tasks.
     pub(super) fn start(
         nodes: &Arc<Nodes>,
-        slots: Vec<RoundSlot>,
+        states: Vec<VoteState>,
         token: Option<Token>,
     ) -> Arc<Self> {
         let now = nodes.clock.now();
         nodes.lock.rotation.lock().on_acquired();
         let caller = Runtime::current();
-        let member = |slot| match slot {
-            RoundSlot::Pending(vote) => QuorumMember::Pending(vote, caller.clone()),
-            RoundSlot::Voted(vote) => QuorumMember::of(vote, now),
+        let member = |state| match state {
+            VoteState::Pending(vote) => QuorumMember::Pending(vote, caller.clone()),
+            VoteState::Voted(vote) => QuorumMember::of(vote, now),
         };
-        let members: Vec<_> = slots.into_iter().map(member).collect();
+        let members: Vec<_> = states.into_iter().map(member).collect();
         let clients = nodes.all.iter().map(|node| node.runtime());
         let mut runtimes: Vec<_> = clients.collect();
         let mut counted = vec![];
@@ -227,11 +227,11 @@ impl Maintainer {
         for (member, node) in lock.members.lock().iter_mut().zip(&lock.nodes.all) {
             while let QuorumMember::Pending(pending, runtime) = member
                 && *runtime == self.runtime
-                && let Poll::Ready(slot) = pending.poll_unpin(context)
+                && let Poll::Ready(state) = pending.poll_unpin(context)
             {
-                match slot {
-                    RoundSlot::Pending(retry) => *pending = retry,
-                    RoundSlot::Voted(vote) => *member = lock.on_late_vote(node, vote),
+                match state {
+                    VoteState::Pending(retry) => *pending = retry,
+                    VoteState::Voted(vote) => *member = lock.on_late_vote(node, vote),
                 }
             }
         }

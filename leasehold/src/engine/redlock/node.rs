@@ -9,7 +9,7 @@ use futures_util::FutureExt;
 use tracing::Instrument;
 
 use super::machine::{Found, Link};
-use super::vote::{PendingVote, RoundSlot, Vote};
+use super::vote::{PendingVote, Vote, VoteState};
 use crate::engine::acquire::attempt::{Attempt, Grant, is_transient, lease_expired};
 use crate::engine::acquire::trace::{AcquireTimer, AcquireTrace};
 use crate::engine::context::retry::{Retry, retry};
@@ -137,7 +137,7 @@ impl Node {
     }
 
     /// Retries a busy reply if the request may have overtaken a release of this client.
-    async fn vote_or_retry(self: Arc<Self>) -> RoundSlot {
+    async fn vote_or_retry(self: Arc<Self>) -> VoteState {
         let shared = &self.engine.shared;
         let mut own_releases = OwnReleases::Unchecked;
         own_releases.before_request(shared, &self.request);
@@ -151,15 +151,15 @@ impl Node {
             .store
             .may_have_reordered_since(sent_at.before(MAX_RESEND_DELAY))
         {
-            return RoundSlot::Pending(Box::pin(self.vote_after_release(own_releases)));
+            return VoteState::Pending(Box::pin(self.vote_after_release(own_releases)));
         }
-        RoundSlot::Voted(vote)
+        VoteState::Voted(vote)
     }
 
-    async fn vote_after_release(self: Arc<Self>, mut own_releases: OwnReleases) -> RoundSlot {
+    async fn vote_after_release(self: Arc<Self>, mut own_releases: OwnReleases) -> VoteState {
         let shared = &self.engine.shared;
         own_releases.wait(shared, &self.request).await;
-        RoundSlot::Voted(self.request_vote(shared.clock.now()).await)
+        VoteState::Voted(self.request_vote(shared.clock.now()).await)
     }
 
     async fn request_vote(&self, sent_at: Timestamp) -> Vote {
@@ -174,11 +174,11 @@ impl Node {
     }
 
     /// Waits for a pending vote, or for the reason why the server is unreachable.
-    pub(super) async fn fail_fast(self: Arc<Self>, vote: PendingVote) -> RoundSlot {
+    pub(super) async fn fail_fast(self: Arc<Self>, vote: PendingVote) -> VoteState {
         let reply = self.await_reply(Timestamp::NEVER, vote).await;
         reply.unwrap_or_else(|answer| {
             self.counters.count(&answer);
-            RoundSlot::Voted(Vote { answer, hold: None })
+            VoteState::Voted(Vote { answer, hold: None })
         })
     }
 

@@ -13,10 +13,10 @@ pub(super) struct Vote {
 }
 
 /// Returns the vote, or the retry of a request that may have overtaken a release of this client.
-pub(super) type PendingVote = BoxFuture<'static, RoundSlot>;
+pub(super) type PendingVote = BoxFuture<'static, VoteState>;
 
 /// A server's state in a round of votes. Dropping it undoes the vote.
-pub(super) enum RoundSlot {
+pub(super) enum VoteState {
     Pending(PendingVote),
     Voted(Vote),
 }

@@ -11,13 +11,13 @@ use super::fan_out::{finish_in_background, finish_releases, release_on_node};
 use super::machine::{Event, is_reachable};
 use super::maintain::QuorumHold;
 use super::node::Nodes;
-use super::vote::{RoundSlot, Vote};
+use super::vote::{Vote, VoteState};
 use crate::model::{Timestamp, Token};
 
 pub(super) struct Voting<'a> {
     nodes: &'a Arc<Nodes>,
     /// All are `None` between rounds.
-    slots: Vec<Option<RoundSlot>>,
+    states: Vec<Option<VoteState>>,
     token_writes: FuturesUnordered<BoxFuture<'static, Event>>,
 }
 
@@ -25,20 +25,20 @@ impl<'a> Voting<'a> {
     pub(super) fn new(nodes: &'a Arc<Nodes>) -> Self {
         Self {
             nodes,
-            slots: nodes.all.iter().map(|_| None).collect(),
+            states: nodes.all.iter().map(|_| None).collect(),
             token_writes: FuturesUnordered::new(),
         }
     }
 
     pub(super) fn request(&mut self, server: usize, delay: Duration) {
-        self.slots[server] = Some(RoundSlot::Pending(self.nodes.all[server].vote_after(delay)));
+        self.states[server] = Some(VoteState::Pending(self.nodes.all[server].vote_after(delay)));
     }
 
     pub(super) fn fail_fast(&mut self, server: usize) {
         let node = Arc::clone(&self.nodes.all[server]);
-        self.slots[server] = match self.slots[server].take() {
-            Some(RoundSlot::Pending(vote)) => {
-                Some(RoundSlot::Pending(node.fail_fast(vote).boxed()))
+        self.states[server] = match self.states[server].take() {
+            Some(VoteState::Pending(vote)) => {
+                Some(VoteState::Pending(node.fail_fast(vote).boxed()))
             }
             other => other,
         };
@@ -55,13 +55,13 @@ impl<'a> Voting<'a> {
 
     /// The first poll of a vote sends its request.
     pub(super) fn poll(&mut self, context: &mut Context<'_>, events: &mut Vec<Event>) {
-        for (server, slot) in self.slots.iter_mut().enumerate() {
-            while let Some(RoundSlot::Pending(vote)) = slot
+        for (server, state) in self.states.iter_mut().enumerate() {
+            while let Some(VoteState::Pending(vote)) = state
                 && let Poll::Ready(next) = vote.poll_unpin(context)
             {
-                events.push(match slot.insert(next) {
-                    RoundSlot::Pending(_) => Event::BehindOwnRelease(server),
-                    RoundSlot::Voted(Vote { answer, hold }) => {
+                events.push(match state.insert(next) {
+                    VoteState::Pending(_) => Event::BehindOwnRelease(server),
+                    VoteState::Voted(Vote { answer, hold }) => {
                         let token = hold.as_ref().and_then(|held| held.hold().token());
                         Event::Voted(server, answer.clone(), token)
                     }
@@ -74,9 +74,9 @@ impl<'a> Voting<'a> {
     }
 
     fn vote(&self, server: usize) -> Option<&Vote> {
-        match self.slots[server].as_ref()? {
-            RoundSlot::Voted(vote) => Some(vote),
-            RoundSlot::Pending(_) => None,
+        match self.states[server].as_ref()? {
+            VoteState::Voted(vote) => Some(vote),
+            VoteState::Pending(_) => None,
         }
     }
 
@@ -87,7 +87,7 @@ impl<'a> Voting<'a> {
 
     /// Returns for each server whether its latest request has succeeded.
     pub(super) fn replied_ok(&self) -> Vec<bool> {
-        let votes = (0..self.slots.len()).map(|server| self.vote(server));
+        let votes = (0..self.states.len()).map(|server| self.vote(server));
         votes
             .map(|vote| vote.is_some_and(|vote| is_reachable(&vote.answer)))
             .collect()
@@ -95,16 +95,19 @@ impl<'a> Voting<'a> {
 
     pub(super) fn take_hold(&mut self, token: Option<Token>) -> Arc<QuorumHold> {
         finish_in_background(std::mem::take(&mut self.token_writes));
-        let slots = self.slots.iter_mut().filter_map(Option::take);
-        QuorumHold::start(self.nodes, slots.collect(), token)
+        let states = self.states.iter_mut().filter_map(Option::take);
+        QuorumHold::start(self.nodes, states.collect(), token)
     }
 
     /// Cancels the pending votes, and waits until `deadline` for the release of the grants.
     pub(super) async fn roll_back(&mut self, deadline: Timestamp) {
-        let holds = self.slots.iter_mut().filter_map(|slot| match slot.take()? {
-            RoundSlot::Voted(vote) => vote.hold,
-            RoundSlot::Pending(_) => None,
-        });
+        let holds = self
+            .states
+            .iter_mut()
+            .filter_map(|state| match state.take()? {
+                VoteState::Voted(vote) => vote.hold,
+                VoteState::Pending(_) => None,
+            });
         let mut releases: FuturesUnordered<_> = holds.map(release_on_node).collect();
         let all = async { while releases.next().await.is_some() {} };
         self.nodes.clock.timeout_at(deadline, all).await;

@@ -25,7 +25,7 @@ use crate::telemetry::{ReleasedBy, in_span};
 pub(super) async fn release(
     engine: &Engine,
     hold: &Hold,
-    in_slot: Option<&Releasing>,
+    releasing: Option<&Releasing>,
 ) -> (Result<()>, bool) {
     let (shared, spec) = (&*engine.shared, &hold.spec);
     let now = shared.clock.now();
@@ -45,7 +45,7 @@ pub(super) async fn release(
         reply => reply,
     };
     let client = (shared, &*engine.turns);
-    let result = reply.and_then(|reply| Ok(release.on_reply(client, spec, in_slot, reply)?));
+    let result = reply.and_then(|reply| Ok(release.on_reply(client, spec, releasing, reply)?));
     let is_last = !spec.in_flight.is_pending();
     (result, release.finish(shared, spec, is_last))
 }

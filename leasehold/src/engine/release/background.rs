@@ -45,12 +45,12 @@ pub(in crate::engine) fn release_after(
     engine: &Engine,
     hold: &Arc<Hold>,
     outcome: Option<OutcomeWrite>,
-    in_slot: Option<Arc<Releasing>>,
+    releasing: Option<Arc<Releasing>>,
 ) {
     // Count the release before the hold ends: a closed client disconnects when its last hold has
     // ended and no release is pending.
     let spec = Spec::Granted(Arc::clone(hold));
-    let mut task = BackgroundRelease::new(engine, spec, hold.max_ttl(), in_slot);
+    let mut task = BackgroundRelease::new(engine, spec, hold.max_ttl(), releasing);
     task.after = outcome;
     let now = engine.shared.clock.now();
     let release = Release::begin(engine, hold, ReleasedBy::Reaper, now);
@@ -66,12 +66,12 @@ pub(in crate::engine) fn release_after(
 pub(in crate::engine) fn roll_back(
     engine: &Engine,
     spec: HoldSpec,
-    in_slot: Option<Arc<Releasing>>,
+    releasing: Option<Arc<Releasing>>,
 ) {
     let ttl = spec.initial_ttl();
     let release = Release::rollback(&engine.shared, &spec);
     let spec = Spec::Requested(Box::new(spec));
-    BackgroundRelease::new(engine, spec, ttl, in_slot).start(engine, release);
+    BackgroundRelease::new(engine, spec, ttl, releasing).start(engine, release);
 }
 
 /// What to release. The task of a dropped guard needs no copy of it.
@@ -100,13 +100,13 @@ struct BackgroundRelease {
     turns: Arc<Turns>,
     after: Option<OutcomeWrite>,
     /// Exists if the hold has an owner.
-    in_slot: Option<Arc<Releasing>>,
+    releasing: Option<Arc<Releasing>>,
     /// `None` once the release has finished.
     cleanup: Option<Cleanup>,
 }
 
 impl BackgroundRelease {
-    fn new(engine: &Engine, spec: Spec, ttl: Ttl, in_slot: Option<Arc<Releasing>>) -> Self {
+    fn new(engine: &Engine, spec: Spec, ttl: Ttl, releasing: Option<Arc<Releasing>>) -> Self {
         let shared = Arc::clone(&engine.shared);
         let cleanup = shared
             .reaper
@@ -118,7 +118,7 @@ impl BackgroundRelease {
             watchdog: Arc::clone(&engine.watchdog),
             turns: Arc::clone(&engine.turns),
             after: None,
-            in_slot,
+            releasing,
             cleanup: Some(cleanup),
         }
     }
@@ -196,8 +196,8 @@ impl BackgroundRelease {
     /// Applies the first reply. No caller is left to learn of a loss.
     fn on_reply(&self, release: &mut Release, reply: Option<Released>) {
         if let Some(reply) = reply.filter(|_| !release.is_confirmed()) {
-            let (client, in_slot) = ((&*self.shared, &*self.turns), self.in_slot.as_deref());
-            let _ = release.on_reply(client, &self.spec, in_slot, reply);
+            let (client, releasing) = ((&*self.shared, &*self.turns), self.releasing.as_deref());
+            let _ = release.on_reply(client, &self.spec, releasing, reply);
         }
     }
 
@@ -270,7 +270,7 @@ impl BackgroundRelease {
         let is_renewed =
             self.spec.kind == Kind::Write && self.watchdog.has_hold_of(&self.spec.name);
         // An acquire may arrive only when the outage ends, and would exclude its own owner.
-        let may_arrive = self.in_slot.is_some() && self.spec.in_flight.is_pending();
+        let may_arrive = self.releasing.is_some() && self.spec.in_flight.is_pending();
         is_renewed || (may_arrive && error.is_retryable() && self.shared.shutdown.check().is_ok())
     }
 

@@ -11,7 +11,7 @@ use super::before_release::BeforeRelease;
 use super::sequence::stop_renewal;
 use crate::engine::hold::Hold;
 use crate::engine::owner::reentrancy::{Count, ReentrantHold};
-use crate::engine::owner::state::{OwnerSlot, Releasing};
+use crate::engine::owner::state::{OwnerState, Releasing};
 use crate::engine::state::Engine;
 use crate::error::Result;
 use crate::model::Owner;
@@ -26,12 +26,12 @@ pub(crate) struct OwnedHold {
 
 enum OnDrop {
     Nothing,
-    /// The ID of an owner stays in its slot meanwhile.
+    /// The ID of an owner stays in its state meanwhile.
     Release(Option<Arc<Releasing>>),
     /// Remove one entry, and then release or reconcile.
-    Leave(Arc<OwnerSlot>),
+    Leave(Arc<OwnerState>),
     /// The entry is removed, but the count in the store may still include it.
-    Reconcile(Arc<OwnerSlot>),
+    Reconcile(Arc<OwnerState>),
 }
 
 impl OwnedHold {
@@ -44,9 +44,9 @@ impl OwnedHold {
         }
     }
 
-    /// Makes this responsible for only one entry, which `slot` has already counted.
-    pub(in crate::engine) fn into_entry(mut self, slot: &Arc<OwnerSlot>) -> Self {
-        self.on_drop = OnDrop::Leave(Arc::clone(slot));
+    /// Makes this responsible for only one entry, which `state` has already counted.
+    pub(in crate::engine) fn into_entry(mut self, state: &Arc<OwnerState>) -> Self {
+        self.on_drop = OnDrop::Leave(Arc::clone(state));
         self
     }
 
@@ -59,27 +59,28 @@ impl OwnedHold {
         self.engine.strip_prefix(self.hold.name())
     }
 
-    fn slot(&self) -> Option<&Arc<OwnerSlot>> {
+    fn state(&self) -> Option<&Arc<OwnerState>> {
         match &self.on_drop {
-            OnDrop::Leave(slot) => Some(slot),
+            OnDrop::Leave(state) => Some(state),
             OnDrop::Nothing | OnDrop::Release(_) | OnDrop::Reconcile(_) => None,
         }
     }
 
-    pub(in crate::engine) fn reentrant(&self, slot: &Arc<OwnerSlot>) -> ReentrantHold {
+    pub(in crate::engine) fn reentrant(&self, state: &Arc<OwnerState>) -> ReentrantHold {
         ReentrantHold {
             hold: Arc::clone(&self.hold),
-            slot: Arc::clone(slot),
+            state: Arc::clone(state),
         }
     }
 
     /// Returns how many entries share the hold.
     pub(in crate::engine) fn entries(&self) -> u64 {
-        self.slot().map_or(1, |slot| self.reentrant(slot).entries())
+        self.state()
+            .map_or(1, |state| self.reentrant(state).entries())
     }
 
     pub(in crate::engine) fn owner(&self) -> Option<&Owner> {
-        Some(self.slot()?.owner())
+        Some(self.state()?.owner())
     }
 
     /// Moves the responsibility to the result.
@@ -99,23 +100,23 @@ impl OwnedHold {
 
     /// Removes the entry of a reentrant hold, and works out what the store must be told.
     fn leave(&mut self) {
-        let Some(slot) = &self.slot().cloned() else {
+        let Some(state) = &self.state().cloned() else {
             return;
         };
-        let mut ids = slot.ids.lock();
+        let mut ids = state.ids.lock();
         self.on_drop = match ids.state_of(&self.hold) {
             // The hold has ended, and a later call has replaced it.
             None => OnDrop::Nothing,
             Some(held) if held.entries > 1 => {
                 held.entries -= 1;
-                OnDrop::Reconcile(Arc::clone(slot))
+                OnDrop::Reconcile(Arc::clone(state))
             }
             Some(_) if self.hold.is_detached() => {
                 ids.remove(self.hold.spec.kind);
                 OnDrop::Nothing
             }
             Some(_) => {
-                let releasing = Releasing::new(slot, &self.hold.spec);
+                let releasing = Releasing::new(state, &self.hold.spec);
                 ids.release(&releasing);
                 OnDrop::Release(Some(releasing))
             }
@@ -155,9 +156,11 @@ impl OwnedHold {
         let shared = &self.engine.shared;
         let (result, is_complete) = match &self.on_drop {
             _ if self.hold.is_detached() => (self.hold.check_not_lost(), true),
-            OnDrop::Release(in_slot) => release(&self.engine, &self.hold, in_slot.as_deref()).await,
-            OnDrop::Reconcile(slot) => {
-                let reentrant = self.reentrant(slot);
+            OnDrop::Release(releasing) => {
+                release(&self.engine, &self.hold, releasing.as_deref()).await
+            }
+            OnDrop::Reconcile(state) => {
+                let reentrant = self.reentrant(state);
                 // Boxed, so that other releases allocate less.
                 let mut requests =
                     Box::pin(reentrant.reconcile(shared, shared.call_timeout, Count::Trusted));
@@ -213,8 +216,12 @@ impl Drop for OwnedHold {
         match std::mem::replace(&mut self.on_drop, OnDrop::Nothing) {
             OnDrop::Nothing | OnDrop::Leave(_) => {}
             _ if self.hold.is_detached() => {}
-            OnDrop::Release(in_slot) => release_after(&self.engine, &self.hold, outcome, in_slot),
-            OnDrop::Reconcile(slot) => reconcile_in_background(&self.engine, self.reentrant(&slot)),
+            OnDrop::Release(releasing) => {
+                release_after(&self.engine, &self.hold, outcome, releasing);
+            }
+            OnDrop::Reconcile(state) => {
+                reconcile_in_background(&self.engine, self.reentrant(&state));
+            }
         }
     }
 }

@@ -163,7 +163,7 @@ impl Release {
         &mut self,
         (shared, turns): (&Shared, &Turns),
         spec: &HoldSpec,
-        in_slot: Option<&Releasing>,
+        releasing: Option<&Releasing>,
         reply: Released,
     ) -> Result<(), LossReason> {
         if let Some(hand_off) = self.hand_off.take() {
@@ -177,7 +177,7 @@ impl Release {
             Released::Gone | Released::StillHeld => {
                 self.target == Target::Request
                     || self.may_have_freed.load(Ordering::Relaxed)
-                    || in_slot.is_some_and(|id| id.was_found.load(Ordering::SeqCst))
+                    || releasing.is_some_and(|id| id.was_found.load(Ordering::SeqCst))
             }
         };
         if is_freed {

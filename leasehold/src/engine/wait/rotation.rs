@@ -14,7 +14,7 @@ use crate::engine::stall::STALL_TIME;
 use crate::model::Timestamp;
 
 /// Timers have no finer resolution.
-const MIN_TRIP: Duration = Duration::from_millis(1);
+const MIN_ROUND_TRIP: Duration = Duration::from_millis(1);
 const MAX_ALLOWANCE: Duration = Duration::from_millis(128);
 /// A fixed limit would make all clients that reach it vote together.
 const MAX_PAUSE_MS: Range<u64> = 1_000..2_000;
@@ -31,10 +31,10 @@ pub(crate) struct Rotation {
     /// The rounds that this client has lost since its last release.
     losses: u32,
     /// The round trip to a majority that can grant the lock.
-    trip: Duration,
-    /// The unit of a pause. It follows the trip, but rises only gradually, because a caller that
-    /// reads its replies late measures too long a trip.
-    slot: Duration,
+    round_trip: Duration,
+    /// The unit of a pause. It follows the round trip, but rises only gradually, because a caller that
+    /// reads its replies late measures too long a round trip.
+    pause_unit: Duration,
     /// Lengthens a pause by the last hold, so that distant clients can use their places.
     allowance: Duration,
     pause_end: Timestamp,
@@ -53,8 +53,8 @@ impl Rotation {
             others: 0,
             passed: 0,
             losses: 0,
-            trip: MIN_TRIP,
-            slot: MIN_TRIP,
+            round_trip: MIN_ROUND_TRIP,
+            pause_unit: MIN_ROUND_TRIP,
             allowance: Duration::ZERO,
             pause_end: now,
             usage: Usage::LastUsed(now),
@@ -71,11 +71,11 @@ impl Rotation {
         }
     }
 
-    /// Keeps the trip, because the majority may still need a slow server.
+    /// Keeps the round trip, because the majority may still need a slow server.
     pub(crate) fn forget_place(&mut self, now: Timestamp) {
         *self = Self {
-            trip: self.trip,
-            slot: self.slot,
+            round_trip: self.round_trip,
+            pause_unit: self.pause_unit,
             ..Self::new(now)
         };
     }
@@ -84,19 +84,21 @@ impl Rotation {
         matches!(self.usage, Usage::Holding)
     }
 
-    pub(crate) fn trip(&self) -> Duration {
-        self.trip
+    pub(crate) fn round_trip(&self) -> Duration {
+        self.round_trip
     }
 
-    pub(crate) fn set_trip(&mut self, trip: Duration) {
-        self.trip = trip.max(MIN_TRIP);
-        self.slot = self.trip.min(self.slot * 2 + STALL_TIME);
+    pub(crate) fn set_round_trip(&mut self, round_trip: Duration) {
+        self.round_trip = round_trip.max(MIN_ROUND_TRIP);
+        self.pause_unit = self.round_trip.min(self.pause_unit * 2 + STALL_TIME);
     }
 
-    /// Raises the trip, but not the slot. Calls that do not wait also run rounds, and several late
-    /// ones would raise the slot step by step.
-    pub(crate) fn raise_trip(&mut self, trip: Duration) {
-        self.trip = self.trip.max(trip);
+    /// Raises the round trip, and leaves the unit of a pause as it is.
+    ///
+    /// Calls that do not wait run rounds too. Each one that is polled late would otherwise double
+    /// the unit, and the client's waiters would then pause for seconds.
+    pub(crate) fn raise_round_trip(&mut self, round_trip: Duration) {
+        self.round_trip = self.round_trip.max(round_trip);
     }
 
     pub(crate) fn pause_end(&self) -> Timestamp {
@@ -107,9 +109,9 @@ impl Rotation {
     pub(crate) fn draw_pause(&self) -> Duration {
         let place = self.others.saturating_sub(self.passed);
         let random = fastrand::u32(..self.losses.saturating_mul(2).max(1));
-        let slots = self.slot.saturating_mul(place.saturating_add(random));
+        let pause = self.pause_unit.saturating_mul(place.saturating_add(random));
         let allowance = self.allowance * u32::from(place > 0);
-        slots
+        pause
             .saturating_add(allowance)
             .min(Duration::from_millis(fastrand::u64(MAX_PAUSE_MS)))
     }
@@ -147,7 +149,7 @@ impl Rotation {
 
     pub(crate) fn on_release_confirmed(&mut self, others: u32, sent_at: Timestamp, now: Timestamp) {
         self.others = others;
-        self.set_trip(now.since(sent_at));
+        self.set_round_trip(now.since(sent_at));
         self.start_pause(now);
     }
 }

@@ -304,8 +304,9 @@ impl Call {
             return end(Action::GiveUp, step);
         }
         if cause == Cause::Uncontended {
-            // The previous trip may be old, and must not lengthen the pauses.
-            step.rotation.set_trip(round.ballots.longest_round_trip());
+            // The previous round trip may be old, and must not lengthen the pauses.
+            step.rotation
+                .set_round_trip(round.ballots.longest_round_trip());
         }
         // A caller that has polled and got nothing was only late. More delay would starve it.
         if cause != Cause::Poll || round.ballots.grants() > 0 {
@@ -338,7 +339,7 @@ impl Call {
             );
         }
         if self.notifications.take_release(now, step.rotation) {
-            let held_at = now.before(step.rotation.trip());
+            let held_at = now.before(step.rotation.round_trip());
             if held_at > self.budget.started {
                 self.on_busy(held_at, step);
             }
@@ -354,8 +355,8 @@ impl Call {
             Verdict::Busy(sent_at) => self.on_busy(sent_at, step),
             // The client has released the lock since the read began.
             _ if now < step.rotation.pause_end() => return Some(self.wait(now, step)),
-            Verdict::Free(trip) => {
-                step.rotation.set_trip(trip);
+            Verdict::Free(round_trip) => {
+                step.rotation.set_round_trip(round_trip);
                 return Some(self.vote(Cause::Poll, step));
             }
             // A round reports the cause, and may need fewer permissions.
@@ -432,7 +433,7 @@ impl Call {
 
 /// Returns when to read after a change that was no release. By then, a rival's round has ended.
 fn after_change(step: &Step<'_>) -> Timestamp {
-    let rival_round = (step.rotation.trip() * PATIENCE).min(MAX_READ_DELAY);
+    let rival_round = (step.rotation.round_trip() * PATIENCE).min(MAX_READ_DELAY);
     step.now.after(rival_round + step.rotation.draw_pause())
 }
 

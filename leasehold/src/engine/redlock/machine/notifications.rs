@@ -39,7 +39,7 @@ impl Notifications {
         for balance in &mut self.balances {
             if balance
                 .changed_at
-                .is_some_and(|at| now.since(at) > rotation.trip())
+                .is_some_and(|at| now.since(at) > rotation.round_trip())
             {
                 *balance = Balance::default();
             }
@@ -59,7 +59,7 @@ impl Notifications {
     pub(super) fn take_release(&mut self, now: Timestamp, rotation: &Rotation) -> bool {
         self.release
             .take()
-            .is_some_and(|at| now.since(at) <= rotation.trip())
+            .is_some_and(|at| now.since(at) <= rotation.round_trip())
     }
 
     pub(super) fn discard(&mut self) {

@@ -129,8 +129,8 @@ impl Reads {
         let free = definite.clone().filter(|reply| reply.found == Found::Free);
         let mut round_trips: Vec<_> = free.map(|reply| reply.round_trip).collect();
         round_trips.sort();
-        if let Some(trip) = round_trips.get(quorum - 1) {
-            return Verdict::Free(*trip);
+        if let Some(round_trip) = round_trips.get(quorum - 1) {
+            return Verdict::Free(*round_trip);
         }
         if definite.clone().count() + missing < quorum {
             return Verdict::Failed;

@@ -84,9 +84,9 @@ impl Round {
     pub(super) fn advance(&mut self, call: &mut Call, step: &mut Step<'_>) -> Option<Outcome> {
         self.ballots.replace_outdated(&call.servers, step);
         if matches!(self.stage, Stage::Open) && self.ballots.has_definite_majority() {
-            step.rotation.raise_trip(step.now.since(self.started));
-            let trip = step.rotation.trip();
-            let patience = trip * PATIENCE * u32::from(call.may_leave_split(step.now));
+            step.rotation.raise_round_trip(step.now.since(self.started));
+            let round_trip = step.rotation.round_trip();
+            let patience = round_trip * PATIENCE * u32::from(call.may_leave_split(step.now));
             self.stage = Stage::Split {
                 until: self.started.after(patience),
             };
@@ -163,8 +163,9 @@ impl Round {
         let first = *self.first_token.get_or_insert_with(|| {
             self.deadline = now.after(call.settings.node_timeout);
             self.stage = Stage::Storing {
-                until: now
-                    .after((step.rotation.trip() * PATIENCE).min(call.settings.node_timeout / 2)),
+                until: now.after(
+                    (step.rotation.round_trip() * PATIENCE).min(call.settings.node_timeout / 2),
+                ),
             };
             highest
         });
