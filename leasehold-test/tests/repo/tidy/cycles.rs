@@ -1,4 +1,4 @@
-//! Checks that the files of the Redis store form no large import cycle.
+//! Checks that the files of the library form no large import cycle.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -77,9 +77,8 @@ fn large_cycles(sources: &[(String, String)]) -> BTreeSet<Vec<String>> {
 }
 
 #[test]
-fn the_redis_store_has_no_large_import_cycle() {
-    let mut sources = files("leasehold/src", "rs");
-    sources.retain(|(path, _)| path.starts_with("store/redis/"));
+fn the_library_has_no_large_import_cycle() {
+    let sources = files("leasehold/src", "rs");
     assert!(!sources.is_empty());
     assert_eq!(large_cycles(&sources), BTreeSet::new());
 }

@@ -15,6 +15,7 @@ mod call;
 mod compat;
 mod dir;
 mod file;
+mod file_name;
 mod format;
 #[cfg(feature = "test-util")]
 pub(super) mod fuzz;
@@ -36,6 +37,7 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use self::file_name::lock_file_name;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use tokio::task::AbortHandle;
@@ -254,7 +256,7 @@ impl LocalStore {
 
     /// Returns the equivalent of a cluster slot: names with equal values share a lock file.
     pub(crate) fn slot(&self, name: &Name) -> u64 {
-        let (tag, file) = (name.tag(), file::lock_file_name(name.tag()));
+        let (tag, file) = (name.tag(), lock_file_name(name.tag()));
         let high = u64::from(crc32fast::hash(tag.as_bytes()));
         (high << 32) | u64::from(crc32fast::hash(file.as_bytes()))
     }

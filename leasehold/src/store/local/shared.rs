@@ -12,7 +12,8 @@ use tokio::runtime::Handle;
 use tokio::sync::Notify;
 
 use super::dir::{self, Directory};
-use super::file::{self, CommitError, LockAttempt, LockedFile, Record};
+use super::file::{CommitError, LockAttempt, LockedFile, Record};
+use super::file_name::{is_lock_file, lock_file_name};
 use super::hold::HoldFiles;
 use super::notify::{self, WakeReceiver, WakeSender};
 use super::reserve::{self, Reservation};
@@ -118,7 +119,7 @@ impl LocalState {
     pub(super) fn lock_file_path(&self, keys: &[&str]) -> Result<PathBuf> {
         let mut common = None;
         for key in keys {
-            let file = file::lock_file_name(Name::new(key)?.tag());
+            let file = lock_file_name(Name::new(key)?.tag());
             if common.get_or_insert_with(|| file.clone()) != &file {
                 return Err(Error::protocol(format!(
                     "keys {keys:?} are stored in different lock files"
@@ -182,7 +183,7 @@ impl LocalState {
                 error
             );
         }
-        let file = file::lock_file_name(name.tag());
+        let file = lock_file_name(name.tag());
         self.subscriptions.lock().add(channel, &file, name.as_str());
         self.subscribed.notify_one();
         self.update_waiters(file);
@@ -190,7 +191,7 @@ impl LocalState {
 
     pub(super) fn unsubscribe(self: &Arc<Self>, name: &Name, channel: &str) {
         self.subscriptions.lock().remove(channel);
-        let file = file::lock_file_name(name.tag());
+        let file = lock_file_name(name.tag());
         // A surplus entry is harmless, and the next periodic poll removes it.
         if self.channel_count(&file) <= MAX_IMMEDIATE_CHANNELS {
             self.update_waiters(file);
@@ -319,7 +320,7 @@ impl LocalState {
         let entries = reserve::open_unreserved(|| fs::read_dir(self.dir.path()));
         for entry in entries.map_err(list_error)? {
             let entry = entry.map_err(list_error)?;
-            if entry.file_name().to_str().is_some_and(file::is_lock_file) {
+            if entry.file_name().to_str().is_some_and(is_lock_file) {
                 files.push(entry.path());
             }
         }

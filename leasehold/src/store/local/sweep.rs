@@ -403,7 +403,7 @@ mod tests {
         // The first release does not write the name of the lock file.
         for lock_file in [
             String::new(),
-            crate::store::local::file::lock_file_name("x"),
+            crate::store::local::file_name::lock_file_name("x"),
         ] {
             let hold = ClientId::random().hold(1);
             let (_dir, sweeper, path) =

@@ -15,7 +15,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::{Duration, UNIX_EPOCH};
 
-use super::file::is_lock_file;
+use super::file_name::is_lock_file;
 use super::reserve::{self, Standby, TransientFile};
 use super::space;
 use super::sys::{io_error, is_exhausted};
