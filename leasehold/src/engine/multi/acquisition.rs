@@ -8,11 +8,12 @@ use futures_util::stream::FuturesOrdered;
 use futures_util::{FutureExt, StreamExt};
 
 use super::batches::{MAX_LOCKS, in_batches, release_all};
-use super::member::{ClientId, Member, id_of};
+use super::member::{EngineAddress, Member, address_of, distinct, group};
 use super::outages::Outage;
 use crate::engine::acquire::acquisition::AcquireError;
 use crate::engine::acquire::existing_hold::extend;
 use crate::engine::context::stopped_time::StoppedTime;
+use crate::engine::incident::waits::MeasuredWait;
 use crate::engine::release::owned_hold::OwnedHold;
 use crate::engine::send::budget::{Budget, MIN_ROLLBACK_TIME};
 use crate::engine::send::dispatch;
@@ -65,49 +66,19 @@ pub(super) struct MultiAcquisition {
     failed_rounds: u32,
     /// For each client, the outage that ends first, among the requests that have failed since the last
     /// reply to a try. The next round's wait continues it.
-    pub(super) outages: HashMap<ClientId, Outage>,
+    pub(super) outages: HashMap<EngineAddress, Outage>,
     pub(super) held: Held,
 }
 
 impl MultiAcquisition {
     /// Sets `started` unless the call is starting over.
     pub(super) fn new(
-        mut listed: Vec<Member>,
+        listed: Vec<Member>,
         caller: Caller,
         started: &mut Option<Timestamp>,
     ) -> Result<Self> {
-        listed.sort_by(|a, b| a.request.name.cmp(&b.request.name));
-        let mut members = Vec::<Member>::new();
-        let mut steps = Vec::<Member>::new();
-        let mut groups = HashMap::new();
-        for member in listed {
-            let has_same_name = |other: &&Member| other.request.name == member.request.name;
-            let mut same_name = members.iter().rev().take_while(has_same_name);
-            match same_name.find(|other| other.is_same_lock(&member)) {
-                Some(duplicate) if duplicate.has_settings_of(&member) => continue,
-                Some(_) => {
-                    return Err(Error::config(format!(
-                        "lock {:?} is listed twice with different settings; list each lock once",
-                        member.name()
-                    )));
-                }
-                None => members.push(member.clone()),
-            }
-            let Some(group) = member.group_key() else {
-                steps.push(member);
-                continue;
-            };
-            let index = groups.entry(group).or_insert(steps.len());
-            match steps.get_mut(*index) {
-                Some(step) if step.lock_count() < MAX_LOCKS => {
-                    step.request.extra_locks.push(member.request.name);
-                }
-                _ => {
-                    *index = steps.len();
-                    steps.push(member);
-                }
-            }
-        }
+        let members = distinct(listed)?;
+        let steps = group(&members);
         let Some(first) = steps.first() else {
             return Err(Error::config("a MultiLock requires at least one lock"));
         };
@@ -151,78 +122,107 @@ impl MultiAcquisition {
     pub(super) async fn run(&mut self) -> Result<bool, AcquireError> {
         let mut _wait = None;
         loop {
-            let first = &self.steps[self.blocked_on];
             if self.failed_rounds > 0 {
-                let waited = self.clock.now().since(self.budget.started);
-                let label = first.request.settings.metric_label;
-                _wait = Some(first.engine.waits.measure(label, waited));
+                _wait = Some(self.measure_wait());
             }
-            let outage = std::mem::take(&mut self.outages).remove(&id_of(&first.engine));
-            let failing_for = outage.map(|outage| self.clock.now().since(outage.since));
-            let (limit, failing_for) = match first.limit {
-                WaitLimit::Timeout(wait) => (self.wait_limit(wait), None),
-                limit => (limit, failing_for),
-            };
-            match first.acquire(limit, failing_for).await? {
-                Some(holds) => {
-                    self.held.clear();
-                    self.held.insert(self.blocked_on, holds);
-                }
-                None if !self.may_wait() || first.request.extra_locks.is_empty() => {
+            if !self.acquire_first().await? {
+                if !self.may_wait() || self.steps[self.blocked_on].lock_count() == 1 {
                     return Ok(false);
                 }
                 // The grouped locks are never all free at once.
-                None => {
-                    self.ungroup(0);
-                    self.failed_rounds = self.failed_rounds.max(1);
-                    continue;
-                }
+                self.ungroup(0);
+                self.failed_rounds = self.failed_rounds.max(1);
+                continue;
             }
-            let leases = self.steps.iter().map(|step| step.request.term.ttl());
-            let lease = leases.fold(first.request.term.ttl(), Ttl::min);
-            let unreturned = first
-                .engine
-                .stalls
-                .watch_holds(&self.caller, lease.as_duration());
-            let Some(failure) = self.acquire_others().await.transpose() else {
+            let Some(failure) = self.complete_or_roll_back().await? else {
                 return Ok(true);
             };
-            self.release_from(0).await;
-            drop(unreturned);
-            let (blocked_on, result) = match failure? {
-                RoundFailure::Busy(index) => {
-                    self.budget.end_outage();
-                    (index, Ok(false))
-                }
-                // The next round waits for this lock first, and finds out whether its store is
-                // down.
-                RoundFailure::Unavailable(index, error) => (index, Err(error)),
-                RoundFailure::Expired => {
-                    let error = Error::unavailable(
-                        "a lease expired before all locks were acquired; use a longer lease",
-                    );
-                    let now = self.clock.now();
-                    let since = self.budget.begin_outage(now);
-                    if now >= self.budget.outage_end(since, self.stopped_time()) {
-                        return Err(error.into());
-                    }
-                    (self.blocked_on, Err(error))
-                }
-            };
-            if self.may_wait() {
-                let delay = ROUND_BACKOFF.delay(self.failed_rounds);
-                let next_round = self.budget.within_wait(self.clock.now(), delay);
-                self.clock.sleep_until(next_round).await;
-            }
+            let (blocked_on, result) = self.on_failed_round(failure)?;
+            self.back_off().await;
             if !self.may_wait() {
                 return Ok(result?);
             }
-            // An outage would restart if the next round waited for another step first.
-            let step = &self.steps[self.first_outage().map_or(blocked_on, |outage| outage.step)];
-            let index = self.members.iter().position(|lock| lock.is_same_lock(step));
-            self.ungroup(index.unwrap_or(0));
-            self.failed_rounds = self.failed_rounds.saturating_add(1);
+            self.plan_next_round(blocked_on);
         }
+    }
+
+    fn measure_wait(&self) -> MeasuredWait {
+        let first = &self.steps[self.blocked_on];
+        let waited = self.clock.now().since(self.budget.started);
+        let label = first.request.settings.metric_label;
+        first.engine.waits.measure(label, waited)
+    }
+
+    /// Starts a round: waits for the step `blocked_on`. Returns `false` if it stays busy.
+    async fn acquire_first(&mut self) -> Result<bool, AcquireError> {
+        let first = &self.steps[self.blocked_on];
+        let outage = std::mem::take(&mut self.outages).remove(&address_of(&first.engine));
+        let failing_for = outage.map(|outage| self.clock.now().since(outage.since));
+        let (limit, failing_for) = match first.limit {
+            WaitLimit::Timeout(wait) => (self.wait_limit(wait), None),
+            limit => (limit, failing_for),
+        };
+        let Some(holds) = first.acquire(limit, failing_for).await? else {
+            return Ok(false);
+        };
+        self.held.clear();
+        self.held.insert(self.blocked_on, holds);
+        Ok(true)
+    }
+
+    /// Acquires the other steps, or else releases everything and returns the reason.
+    async fn complete_or_roll_back(&mut self) -> Result<Option<RoundFailure>, AcquireError> {
+        let first = &self.steps[self.blocked_on];
+        let leases = self.steps.iter().map(|step| step.request.term.ttl());
+        let lease = leases.fold(first.request.term.ttl(), Ttl::min);
+        let stalls = &first.engine.stalls;
+        let _unreturned = stalls.watch_holds(&self.caller, lease.as_duration());
+        let result = self.acquire_others().await;
+        if !matches!(result, Ok(None)) {
+            self.release_from(0).await;
+        }
+        result
+    }
+
+    /// Returns the step that has failed, and the call's result if no further round follows. Fails if
+    /// leases have kept expiring for the whole outage limit.
+    fn on_failed_round(&mut self, failure: RoundFailure) -> Result<(usize, Result<bool>)> {
+        match failure {
+            RoundFailure::Busy(index) => {
+                self.budget.end_outage();
+                Ok((index, Ok(false)))
+            }
+            // The next round waits for this lock first, and finds out whether its store is down.
+            RoundFailure::Unavailable(index, error) => Ok((index, Err(error))),
+            RoundFailure::Expired => {
+                let error = Error::unavailable(
+                    "a lease expired before all locks were acquired; use a longer lease",
+                );
+                let now = self.clock.now();
+                let since = self.budget.begin_outage(now);
+                if now >= self.budget.outage_end(since, self.stopped_time()) {
+                    return Err(error);
+                }
+                Ok((self.blocked_on, Err(error)))
+            }
+        }
+    }
+
+    async fn back_off(&mut self) {
+        if self.may_wait() {
+            let delay = ROUND_BACKOFF.delay(self.failed_rounds);
+            let next_round = self.budget.within_wait(self.clock.now(), delay);
+            self.clock.sleep_until(next_round).await;
+        }
+    }
+
+    /// Chooses the lock that the next round waits for, after the step `failed` has ended this one.
+    fn plan_next_round(&mut self, failed: usize) {
+        // An outage would restart if the next round waited for another step first.
+        let step = &self.steps[self.first_outage().map_or(failed, |outage| outage.step)];
+        let index = self.members.iter().position(|lock| lock.is_same_lock(step));
+        self.ungroup(index.unwrap_or(0));
+        self.failed_rounds = self.failed_rounds.saturating_add(1);
     }
 
     /// Acquires the steps other than `blocked_on`. Returns `None` if all locks are then held.
@@ -326,7 +326,8 @@ impl MultiAcquisition {
         if let Some(Ok(RoundFailure::Unavailable(index, error))) = &first_failure
             && error.grace_remaining().is_none()
         {
-            // A wait may have had replies until just before it failed.
+            // A try is one request, so its outage began when it was sent. A wait sends several, and
+            // the store may have answered all but the last. Counting from its start would end the call early.
             let since = if waits { self.clock.now() } else { sent_at };
             self.on_failure(*index, since);
         } else {

@@ -1,7 +1,7 @@
 //! The outages of a MultiLock's stores, which continue from one round to the next.
 
 use super::acquisition::MultiAcquisition;
-use super::member::id_of;
+use super::member::address_of;
 use crate::engine::spec::request::WaitLimit;
 use crate::model::Timestamp;
 
@@ -10,13 +10,13 @@ use crate::model::Timestamp;
 pub(super) struct Outage {
     /// The index of its step.
     pub(super) step: usize,
-    /// When the request was sent, or when it failed if it was a wait.
+    /// The start of the outage: when a try was sent, or when a wait for the lock returned its error.
     pub(super) since: Timestamp,
 }
 
 impl MultiAcquisition {
     pub(super) fn on_failure(&mut self, step: usize, since: Timestamp) {
-        let client = id_of(&self.steps[step].engine);
+        let client = address_of(&self.steps[step].engine);
         let outage = Outage { step, since };
         let ends_later = |known: &Outage| self.end_of(*known) > self.end_of(outage);
         if self.outages.get(&client).is_none_or(ends_later) {
