@@ -244,7 +244,8 @@ impl Acquisition<'_> {
     /// Returns `true` if a stall has kept this call from its request until after the `deadline`.
     fn is_read_late(&self, sent_at: Timestamp, deadline: Timestamp) -> bool {
         let now = self.now();
-        let has_stalled = |waiter: &Waiter<'_>| waiter.last_stall(now) > Some(sent_at);
+        let has_stalled =
+            |waiter: &Waiter<'_>| waiter.last_stall(now).is_some_and(|at| at > sent_at);
         now.since(deadline) >= STALL_TIME
             || (now >= deadline && self.position.waiter.as_ref().is_some_and(has_stalled))
     }

@@ -75,7 +75,8 @@ impl ExitFlush {
 
     /// Returns `true` if `close` has already waited for a release that started at `started_at`.
     pub(crate) fn was_flushed(&self, started_at: Timestamp) -> bool {
-        Some(started_at) < self.state.lock().flushed_at
+        let flushed_at = self.state.lock().flushed_at;
+        flushed_at.is_some_and(|at| at > started_at)
     }
 
     /// Must be called while the runtime drops its tasks.

@@ -221,7 +221,10 @@ impl RecordRefresher {
             Some(_) => state.next_refresh,
             None => Timestamp::NEVER,
         };
-        let is_active = activity.has_waiters || activity.last_grant >= Some(state.next_refresh);
+        let has_new_grant = activity
+            .last_grant
+            .is_some_and(|at| at >= state.next_refresh);
+        let is_active = activity.has_waiters || has_new_grant;
         if is_active || now < state.needed_until {
             due = due.min(state.next_refresh);
         }

@@ -301,7 +301,8 @@ impl Schedule {
     }
 
     fn is_tracked(&self, hold: &Hold) -> bool {
-        Some(hold.created_at) <= self.tracked_until
+        self.tracked_until
+            .is_some_and(|until| hold.created_at <= until)
     }
 
     /// Returns the holds that have not had their first check, oldest first.

@@ -184,7 +184,7 @@ impl QuorumHold {
             member => member,
         };
         if let (Some(held), Some(token)) = (member.held(), self.token)
-            && held.hold().token() < Some(token)
+            && held.hold().token().is_none_or(|own| own < token)
         {
             let stored = node.store_token(token, now.after(STORE_TOKEN_TIMEOUT));
             node.engine.shared.reaper.spawn(async {

@@ -346,7 +346,8 @@ pub(crate) fn peek(
         Kind::Permits(_) | Kind::Semaphore(_) => {
             let wanted = request.kind.permits();
             read_permits(store, request.kind, name, options).and_then(move |permits| {
-                let exhausted = permits.filter(|permits| Some(permits.available) < wanted);
+                let exhausted = permits
+                    .filter(|permits| wanted.is_some_and(|wanted| permits.available < wanted));
                 Ok(exhausted.map(|permits| Acquired::Busy(permits.next_expiry)))
             })
         }

@@ -220,7 +220,8 @@ impl Caller {
     /// At `time`, another caller has begun its call, or was sent a probe that it has answered by now.
     /// That caller is then polled more often than this one.
     pub(in crate::engine) fn is_slower(&self, time: Option<Timestamp>, now: Timestamp) -> bool {
-        time >= Some(now.before(self.overdue_by(now)))
+        let ignored_since = now.before(self.overdue_by(now));
+        time.is_some_and(|time| time >= ignored_since)
     }
 
     /// Updates the start of the outage with which the call starts over if it has been preempted.

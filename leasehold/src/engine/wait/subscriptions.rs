@@ -188,7 +188,7 @@ impl Subscriptions {
             silent_until,
             ..
         } = channels.get_mut(&channel())?;
-        let may_be_silent = Some(now) < *silent_until;
+        let may_be_silent = silent_until.is_some_and(|until| now < until);
         if !may_be_silent {
             *silent_until = Some(now.after(MAX_SILENCE));
         }

@@ -314,7 +314,7 @@ impl Call {
         }
         step.actions.push(Action::RollBack);
         let check_at = match &self.settings.polling {
-            Polling::Only(backoff) if self.own_release_at < Some(round.started) => {
+            Polling::Only(backoff) if self.own_release_at.is_none_or(|at| at < round.started) => {
                 let delay = backoff
                     .delay(self.polls)
                     .saturating_add(step.rotation.draw_pause());
@@ -371,7 +371,7 @@ impl Call {
     }
 
     fn on_busy(&mut self, sent_at: Timestamp, step: &mut Step<'_>) {
-        if self.seen_busy_at < Some(sent_at) {
+        if self.seen_busy_at.is_none_or(|at| at < sent_at) {
             self.seen_busy_at = Some(sent_at);
             self.end_outage(step);
             step.actions.push(Action::ShareBusy(sent_at));
@@ -396,8 +396,8 @@ impl Call {
             .servers
             .iter()
             .filter(|server| server.link == Link::Connected);
-        self.seen_busy_at >= Some(now.before(self.settings.node_timeout))
-            && connected.count() >= self.quorum()
+        let oldest = now.before(self.settings.node_timeout);
+        self.seen_busy_at.is_some_and(|at| at >= oldest) && connected.count() >= self.quorum()
     }
 
     fn end_outage(&mut self, step: &mut Step<'_>) {

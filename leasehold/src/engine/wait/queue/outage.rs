@@ -68,7 +68,8 @@ impl Outage {
         request_time: Duration,
         now: Timestamp,
     ) -> Verdict {
-        if self.failed_at >= fresh_from || stalled_at < Some(self.failed_at) {
+        let is_stale = stalled_at.is_some_and(|at| at >= self.failed_at);
+        if self.failed_at >= fresh_from || !is_stale {
             return Verdict::Fail;
         }
         // The other call may stall too, so it has only a limited time.

@@ -128,7 +128,7 @@ impl Queue {
     pub(super) fn outage_start(&mut self, earlier: Option<Timestamp>) -> Option<Timestamp> {
         let own = self.failing_since();
         // A later reply has ended the call's outage.
-        let earlier = earlier.filter(|since| self.seen_busy_at <= Some(*since));
+        let earlier = earlier.filter(|since| self.seen_busy_at.is_none_or(|at| at <= *since));
         earlier.into_iter().chain(own).min()
     }
 

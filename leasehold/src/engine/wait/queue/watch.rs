@@ -75,7 +75,9 @@ impl Queue {
         // The latest probe may be too recent to tell, so an answer to the previous one counts too.
         let is_polled = self.head_caller().is_none_or(|head| {
             head.overdue_by(now).is_zero()
-                || head.answered_probe() >= Some(now.before(MAX_REPLY_AGE))
+                || head
+                    .answered_probe()
+                    .is_some_and(|at| at >= now.before(MAX_REPLY_AGE))
         });
         if is_polled && !self.watch.as_ref().is_some_and(|it| it.is_overdue(now)) {
             self.stalled_at

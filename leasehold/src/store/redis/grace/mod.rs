@@ -336,7 +336,7 @@ impl FailoverGrace {
     /// Records whether the master grants no lock for now, and reports a new grace.
     fn remember_pause(&self, reply: &Reply<'_>, server: &str, queued_at: Timestamp) {
         let mut state = self.state.lock();
-        if state.queried_at > Some(queued_at) {
+        if state.queried_at.is_some_and(|at| at > queued_at) {
             return;
         }
         state.queried_at = Some(queued_at);

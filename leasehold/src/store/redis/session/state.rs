@@ -235,7 +235,7 @@ impl Session {
     /// it. After a flush, one load serves all the calls that were in flight.
     pub(crate) fn claim_reload(&self, script: Script, queued_at: Timestamp) -> bool {
         let reloaded_at = &mut self.reloaded_at.lock()[script.index];
-        let is_needed = *reloaded_at <= Some(queued_at);
+        let is_needed = reloaded_at.is_none_or(|at| at <= queued_at);
         if is_needed {
             *reloaded_at = Some(Clock::Boot.now());
         }

@@ -141,7 +141,9 @@ impl SentinelMonitor {
         let contacts = view.contacts.values();
         let contacts = contacts.filter(|(master, _)| Some(master) == chosen);
         let doubts = (contacts.clone())
-            .filter(|(_, it)| it.is_silent || Some(it.heard_at) <= rejects_since)
+            .filter(|(_, it)| {
+                it.is_silent || rejects_since.is_some_and(|since| it.heard_at <= since)
+            })
             .count();
         (is_current && doubts * 2 < contacts.count()) || view.rejecting.len() == view.tally.listed()
     }

@@ -47,7 +47,7 @@ impl Contact {
         let age = |name| Some(Duration::from_millis(fields.get(name)?.parse().ok()?));
         let last_success = age("last-ok-ping-reply");
         // A sentinel also pings once per second.
-        let is_overdue = last_success > Some(POLL_INTERVAL * 2);
+        let is_overdue = last_success.is_some_and(|age| age > POLL_INTERVAL * 2);
         let is_silent = is_overdue
             || last_success > age("last-ping-reply")
             || (fields.get("flags")).is_some_and(|flags| flags.contains("disconnected"));
