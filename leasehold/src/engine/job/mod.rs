@@ -73,7 +73,8 @@ pub(crate) struct Job<'a> {
     pub(crate) mutex: AcquireRequest,
     pub(crate) rules: Rules,
     pub(crate) reported: &'a Reported,
-    /// `None` for a call with a time limit.
+    /// The loop that this call belongs to. It is `None` for a single call such as `try_run`, which
+    /// restores no lost claim and does not outlast errors.
     pub(crate) job_loop: Option<&'a JobLoop>,
 }
 

@@ -9,6 +9,16 @@
 //! - Outside an outage, a request gets time for its reply even if the wait is over.
 //! - An outage is *stale* if the caller has stalled since its latest failure. The next request then gets
 //!   that time too, because the store may have recovered.
+//!
+//! The deadline of a request is derived from these times:
+//!
+//! | Time | Meaning |
+//! |---|---|
+//! | `wait_end` | The end of the caller's timeout, if it has one |
+//! | `retry_end` | Until when the caller wants retries: `wait_end`, or a short time for a call that does not wait |
+//! | `min_retry_end` | Until when the first retries of an outage may run, even after `retry_end` |
+//! | `outage_end` | When the current outage reaches the caller's limit |
+//! | `give_up_at` | The later of the two ends of the retries, but at most `outage_end` |
 
 use std::time::Duration;
 

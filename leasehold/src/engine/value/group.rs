@@ -178,7 +178,10 @@ impl Group {
         state.patience = state.patience.max(Some(patience));
     }
 
-    /// Records that a waiter is being polled, and was last known to be at `previous`.
+    /// Records that a waiter is being polled now, and was last polled at `previous`.
+    ///
+    /// If the caller of the current attempt has ignored a probe for all that time, this waiter is
+    /// polled more often. The group then has less patience with that caller.
     pub(super) fn on_poll(&self, previous: Timestamp) {
         let mut state = self.state.lock();
         state.polled_again_since = state.polled_again_since.max(Some(previous));

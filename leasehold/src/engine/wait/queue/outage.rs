@@ -18,9 +18,10 @@ pub(super) struct Outage {
     /// When its first request was sent.
     pub(super) since: Timestamp,
     pub(super) error: Error,
-    /// When the latest request was sent that has failed.
+    /// The send time of the latest request that has failed.
     pub(super) failed_at: Timestamp,
-    /// When the latest request was sent that may show a recovery.
+    /// The send time of the latest retry or recheck. If it is after `failed_at`, that request is
+    /// still pending, and its reply may end the outage.
     retried_at: Timestamp,
     /// Notified after each failure, and closed when the outage ends.
     failed: watch::Sender<()>,

@@ -69,7 +69,10 @@ struct State {
 }
 
 impl State {
-    /// Returns for how long the client had known `id` when it queued the query that has returned it.
+    /// Returns a lower bound for the age of the replication ID `id`, which a query has just returned.
+    ///
+    /// The bound runs from the arrival of the first reply with that ID until `queued_at`, when the
+    /// client queued this query. It is zero for a new ID.
     fn age_of_id(&mut self, id: &[u8], queued_at: Timestamp) -> Duration {
         self.known_id.take_if(|(known, _)| known != id);
         let (_, since) = (self.known_id).get_or_insert_with(|| (id.to_vec(), Clock::Boot.now()));

@@ -52,7 +52,9 @@ impl Alarm {
         if !self.runtime.is_current() || self.closed.initialized() {
             return false;
         }
-        // The queue's mutex orders this after the end of a round that has missed the waker.
+        // This order would lose a wakeup: the timer ends its round and wakes the callers, this caller
+        // then adds its waker, and this load still returns the old round. The queue's mutex rules it
+        // out. The timer raises `round` before it locks the queue, and the caller has locked it since.
         let round = self.round.load(Ordering::Relaxed);
         if joined.0 == Some(round) {
             return true;
