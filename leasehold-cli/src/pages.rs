@@ -111,7 +111,9 @@ fn exit_status() -> Roff {
 }
 
 fn see_also(pages: &[&str]) -> Roff {
-    let references = (pages.iter()).flat_map(|page| [roman(", "), bold(*page), roman("(1)")]);
+    let references = pages
+        .iter()
+        .flat_map(|page| [roman(", "), bold(*page), roman("(1)")]);
     let mut section = Roff::new();
     section
         .control("SH", ["SEE ALSO"])

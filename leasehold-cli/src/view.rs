@@ -111,7 +111,9 @@ pub(crate) fn inheritance(holder: &Holder) -> Option<String> {
 
 /// Returns the TTL of a lock, unless an inherited hold keeps it from expiring.
 pub(crate) fn remaining(status: &Status) -> Option<Duration> {
-    (status.remaining).filter(|_| !status.holders.iter().any(may_be_inherited))
+    status
+        .remaining
+        .filter(|_| !status.holders.iter().any(may_be_inherited))
 }
 
 /// Formats the age of a hold, and whether its client has stopped renewing it.

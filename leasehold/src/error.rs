@@ -317,7 +317,10 @@ impl Error {
                 };
                 let mut times: Vec<_> = answers.iter().filter_map(available_in).collect();
                 times.sort();
-                (times.get(answers.len() / 2).copied()).filter(|time| !time.is_zero())
+                times
+                    .get(answers.len() / 2)
+                    .copied()
+                    .filter(|time| !time.is_zero())
             }
             _ => None,
         }

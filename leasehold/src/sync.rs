@@ -92,7 +92,10 @@ pub(crate) fn call_after(
     let waker = Waker::from(Arc::clone(&hook));
     let mut timer = Box::pin(task::coop::unconstrained(timer));
     // The timer can fire during this poll, even on this thread.
-    let is_pending = (timer.as_mut().poll(&mut Context::from_waker(&waker))).is_pending();
+    let is_pending = timer
+        .as_mut()
+        .poll(&mut Context::from_waker(&waker))
+        .is_pending();
     let mut state = hook.0.lock();
     if is_pending && matches!(*state, Hook::Starting) {
         *state = Hook::Waiting(timer, call);

@@ -110,8 +110,10 @@ pub(crate) struct Span {
 
 /// Splits a valid duration into its numbers and their units.
 fn terms(text: &str) -> impl Iterator<Item = (&str, String)> {
-    let split =
-        |keep: fn(char) -> bool| (text.split(move |c| !keep(c))).filter(|part| !part.is_empty());
+    let split = |keep: fn(char) -> bool| {
+        text.split(move |c| !keep(c))
+            .filter(|part| !part.is_empty())
+    };
     let units = split(char::is_alphabetic).map(str::to_ascii_lowercase);
     split(|c| c.is_ascii_digit() || c == '.').zip(units)
 }

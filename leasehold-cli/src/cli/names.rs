@@ -72,8 +72,11 @@ pub(super) fn warn(subcommand: &str, matches: &ArgMatches) {
 /// Warns of a line from `consul lock`, whose `-n` takes the number of holders.
 pub(super) fn warn_of_count(args: &[OsString], run: &ArgMatches) {
     let options = args.split(|arg| arg == "--").next().unwrap_or_default();
-    let follows_flag =
-        |name: &str| (options.windows(2)).any(|pair| pair[0] == "-n" && pair[1] == name);
+    let follows_flag = |name: &str| {
+        options
+            .windows(2)
+            .any(|pair| pair[0] == "-n" && pair[1] == name)
+    };
     let is_number = |name: &str| !name.is_empty() && name.bytes().all(|byte| byte.is_ascii_digit());
     if let Some(number) = names(run).find(|name| is_number(name) && follows_flag(name)) {
         let number = abbreviated(number);
@@ -86,7 +89,8 @@ pub(super) fn warn_of_count(args: &[OsString], run: &ArgMatches) {
 
 fn is_program(name: &str) -> bool {
     let is_executable = |path: PathBuf| {
-        (path.metadata()).is_ok_and(|file| file.is_file() && file.permissions().mode() & 0o111 != 0)
+        path.metadata()
+            .is_ok_and(|file| file.is_file() && file.permissions().mode() & 0o111 != 0)
     };
     if name.contains('/') {
         return is_executable(name.into());
@@ -102,7 +106,11 @@ fn is_ambiguous_path(name: &str, command: &[&OsString]) -> bool {
     match path.components().next() {
         Some(Component::CurDir | Component::ParentDir) => true,
         Some(Component::RootDir) => {
-            name != "/" && (name.split('/').skip(1)).any(|part| ["", ".", ".."].contains(&part))
+            name != "/"
+                && name
+                    .split('/')
+                    .skip(1)
+                    .any(|part| ["", ".", ".."].contains(&part))
         }
         // A name such as `orders/42` or `backup` is rarely a file.
         _ => (name.contains('/') || command.iter().any(|word| *word == name)) && path.exists(),

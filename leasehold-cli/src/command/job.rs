@@ -77,7 +77,10 @@ pub(super) async fn row(job: &Job, as_json: bool) -> Result<String, Error> {
 
 /// Returns the run that made the claim, if it was recorded.
 pub(super) fn claiming_run(status: &JobStatus) -> Option<&JobRun> {
-    (status.last_run.as_ref()).filter(|run| status.claimed_until == Some(run.period.end()))
+    status
+        .last_run
+        .as_ref()
+        .filter(|run| status.claimed_until == Some(run.period.end()))
 }
 
 /// What `status` shows of a job.

@@ -85,7 +85,10 @@ async fn evict(client: &Client, status: &Status, holds: &[String]) -> Result<Vec
     }
     let mut evicted = vec![];
     for id in holds {
-        let listed = (status.holders.iter()).find(|holder| holder.hold.as_str() == id);
+        let listed = status
+            .holders
+            .iter()
+            .find(|holder| holder.hold.as_str() == id);
         // Another library's ID cannot be parsed, and a long list of holders is truncated.
         let hold = listed.map(|holder| holder.hold.clone());
         if let Some(hold) = hold.or_else(|| id.parse().ok())

@@ -109,7 +109,9 @@ impl Line {
                  restart; credentials are reloaded only from URLs that are otherwise unchanged"
             ));
         }
-        let url = (urls.into_iter()).find(|url| url.eq_ignore_credentials(initial))?;
+        let url = urls
+            .into_iter()
+            .find(|url| url.eq_ignore_credentials(initial))?;
         let protection = |url: &StoreUrl| (url.failover_grace(), url.lock_ttl(), url.replicas());
         if protection(&url) != protection(initial) {
             warn(&format!(

@@ -90,7 +90,10 @@ impl Relay {
     /// Returns a signal that was for the supervisor alone, and its time. `run` has reported the
     /// signals that it received until `reported_until`.
     pub(super) fn pop_unshared(&mut self, reported_until: Timestamp) -> Option<(i32, Timestamp)> {
-        let (&number, _) = (self.unshared.iter()).find(|&(_, &at)| at + DELAY < reported_until)?;
+        let (&number, _) = self
+            .unshared
+            .iter()
+            .find(|&(_, &at)| at + DELAY < reported_until)?;
         self.unshared.remove_entry(&number)
     }
 

@@ -97,7 +97,9 @@ fn a_later_period_runs_once_the_previous_run_has_ended(fixture: &Fixture) {
     eventually("a later period to be skipped", || {
         let result = fixture.run(&short, "true").wait();
         assert_eq!(result.code, 75, "{result:?}");
-        (result.stderr).contains("its lock was not available in this period; holder: ")
+        result
+            .stderr
+            .contains("its lock was not available in this period; holder: ")
     });
     first.signal("TERM");
     first.wait();

@@ -42,7 +42,9 @@ impl Tmpfs {
     #[must_use]
     pub fn store_files(&self) -> Vec<PathBuf> {
         let dirs = [self.store_dir(), self.store_dir().join("holds")];
-        let entries = (dirs.iter()).flat_map(|dir| fs::read_dir(dir).expect("cannot list"));
+        let entries = dirs
+            .iter()
+            .flat_map(|dir| fs::read_dir(dir).expect("cannot list"));
         let paths = entries.map(|entry| entry.expect("cannot list").path());
         paths.filter(|path| path.is_file()).collect()
     }

@@ -286,7 +286,10 @@ impl Plans {
                 plan.target.observe(connection, &args);
             }
             if let Some(index) = hit {
-                (planned.targeted[index].fault.1).store(connection, Ordering::SeqCst);
+                planned.targeted[index]
+                    .fault
+                    .1
+                    .store(connection, Ordering::SeqCst);
                 return Some(if planned.targeted[index].target.repeats {
                     planned.targeted[index].clone()
                 } else {

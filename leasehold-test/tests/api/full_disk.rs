@@ -139,7 +139,12 @@ async fn releases_that_lengthen_a_record_work_after_acquires_were_refused() {
         let disk = Tmpfs::mount(1);
         let client = connect(&disk).await;
         let minimum = client.mutex("{x}minimum").min_hold(LONG).lock().await;
-        let (run, job_guard) = (client.job("{x}job", LONG).try_start().await.unwrap()).unwrap();
+        let (run, job_guard) = client
+            .job("{x}job", LONG)
+            .try_start()
+            .await
+            .unwrap()
+            .unwrap();
         let semaphore = client.semaphore("{x}semaphore");
         semaphore.try_set_permits(0).await.unwrap();
         let mut guards = vec![];
@@ -175,7 +180,12 @@ async fn a_value_can_be_deleted_after_other_names_have_filled_its_file() {
         commit(&client, "x", &[b'a'; 20_000]).await.unwrap();
         disk.fill();
         let mut counters = 0;
-        while (client.counter(&format!("{{x}}{counters}")).store(1).await).is_ok() {
+        while client
+            .counter(&format!("{{x}}{counters}"))
+            .store(1)
+            .await
+            .is_ok()
+        {
             counters += 1;
         }
         let mut guard = client.value_mutex("x").try_lock().await.unwrap().unwrap();

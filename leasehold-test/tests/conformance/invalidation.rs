@@ -36,7 +36,12 @@ async fn a_force_unlock_is_reported_at_once_for_every_kind(kind: Kind) {
     let plain = client.mutex("plain").wire(Wire::Plain).ttl(LONG);
     let guards = (
         client.mutex("mutex").ttl(LONG).lock().await.unwrap(),
-        (client.mutex("fixed").fixed_lease(LONG).lock().await).unwrap(),
+        client
+            .mutex("fixed")
+            .fixed_lease(LONG)
+            .lock()
+            .await
+            .unwrap(),
         plain.lock().await.unwrap(),
         client.fair_mutex("fair").ttl(LONG).lock().await.unwrap(),
         client.rw_lock("read").ttl(LONG).read().await.unwrap(),

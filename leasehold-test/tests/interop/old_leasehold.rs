@@ -16,7 +16,9 @@ pub(crate) const OLD_DRIVER: &str = concat!(
 async fn connect(server: &Server) -> Vec<Peer> {
     let connect = async |program| {
         let driver = Driver::start(Library::Leasehold, program);
-        (driver.connect(Library::Leasehold, &server.url(), LONG)).await
+        driver
+            .connect(Library::Leasehold, &server.url(), LONG)
+            .await
     };
     join_all([OLD_DRIVER, PEER_BINARY].map(connect)).await
 }

@@ -875,7 +875,9 @@ impl ClientBuilder {
             prefix: self.prefix.clone(),
             default_ttl: self.default_ttl(),
             login: self.login.with_url(&url.options.credentials)?,
-            sentinel_login: (self.sentinel_login).with_url(&url.options.sentinel_credentials)?,
+            sentinel_login: self
+                .sentinel_login
+                .with_url(&url.options.sentinel_credentials)?,
             tls,
             address_map: self.address_map.clone(),
             sharded_pubsub: self.sharded,

@@ -117,7 +117,10 @@ impl Serialize for Holder {
             label: self.label.clone(),
             since_ms: self.since.map(epoch_millis),
             held_for_ms: self.held_for.map(millis),
-            hold_file: (self.hold_file.as_ref()).map(|path| path.display().to_string()),
+            hold_file: self
+                .hold_file
+                .as_ref()
+                .map(|path| path.display().to_string()),
         };
         fields.serialize(serializer)
     }

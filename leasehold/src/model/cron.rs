@@ -178,7 +178,11 @@ impl DayFields {
 
     fn weekday_doubt(&self) -> Option<String> {
         // The number after `#` counts weeks.
-        let items = || (self.weekday.split(',')).filter_map(|item| item.split('#').next());
+        let items = || {
+            self.weekday
+                .split(',')
+                .filter_map(|item| item.split('#').next())
+        };
         let has_number = items().any(|item| item.contains(|c: char| c.is_ascii_digit()));
         let has_open_range = items().any(|item| item.contains('/') && !item.contains(['*', '-']));
         let doubt = if has_number && (self.has_seconds || self.weekday.contains(['#', 'L'])) {

@@ -326,7 +326,8 @@ impl Examined {
     }
 
     fn sort(&mut self) {
-        (self.findings).sort_by_key(|finding| std::cmp::Reverse(finding.severity));
+        self.findings
+            .sort_by_key(|finding| std::cmp::Reverse(finding.severity));
     }
 
     /// Returns the highest severity among the findings, or `None` if there are none.

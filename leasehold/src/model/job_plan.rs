@@ -74,7 +74,10 @@ impl<'a> Planner<'a> {
         is_waiting: bool,
     ) -> Self {
         let stored_claim = progress.claimed_until;
-        let claiming_run = (record.last.as_ref()).filter(|run| run.period.end == stored_claim);
+        let claiming_run = record
+            .last
+            .as_ref()
+            .filter(|run| run.period.end == stored_claim);
         let locate = |run: &JobRun| rules.schedule.calendar()?.locate(run.local.as_ref()?);
         let claimed_period = claiming_run.map(|run| locate(run).unwrap_or(run.period));
         progress.claimed_until = claimed_period.map_or(stored_claim, |period| period.end);
@@ -155,7 +158,10 @@ impl<'a> Planner<'a> {
 
     /// Returns `true` if the job has run before, but not in the previous period.
     pub(crate) fn has_missed_period(&self) -> bool {
-        let previous = (self.rules.schedule).period_at(self.period.start.saturating_sub(1));
+        let previous = self
+            .rules
+            .schedule
+            .period_at(self.period.start.saturating_sub(1));
         (1..=previous.start).contains(&self.progress.claimed_until)
     }
 

@@ -281,9 +281,9 @@ impl Tracker {
     fn check_interval(&self) -> Duration {
         match self.term {
             // The check only detects a loss, so it need not scale with the lease.
-            LeaseTerm::Fixed(ttl) => {
-                (ttl.period()).clamp(Duration::from_millis(100), Duration::from_secs(10))
-            }
+            LeaseTerm::Fixed(ttl) => ttl
+                .period()
+                .clamp(Duration::from_millis(100), Duration::from_secs(10)),
             LeaseTerm::Renewed { ttl, .. } => ttl.period(),
         }
     }

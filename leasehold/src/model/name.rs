@@ -36,7 +36,9 @@ impl Name {
             return Err(Error::config("the name must not be empty"));
         }
         // Every acquire checks its name. The compiler vectorizes a loop without an early exit.
-        let has_brace = (text.bytes()).fold(false, |has, byte| has | matches!(byte, b'{' | b'}'));
+        let has_brace = text
+            .bytes()
+            .fold(false, |has, byte| has | matches!(byte, b'{' | b'}'));
         if !has_brace {
             return Ok(Self(text));
         }

@@ -167,8 +167,12 @@ impl Witnesses {
 
     /// Returns `true` if most witnesses give a run ID other than that of `master`.
     pub(crate) fn contradict(&self, master: Master<'_>) -> bool {
-        let contradicts =
-            |witness: &Witness| (witness.report.as_ref()).is_some_and(|it| it.contradicts(master));
+        let contradicts = |witness: &Witness| {
+            witness
+                .report
+                .as_ref()
+                .is_some_and(|it| it.contradicts(master))
+        };
         self.is_majority(self.count(contradicts))
     }
 
@@ -232,7 +236,7 @@ impl Witnesses {
     fn pairs(&self) -> impl Iterator<Item = (Named<'_>, Named<'_>)> {
         let listed = self.listed.iter();
         let all = listed.filter_map(|it| Some((it.name.as_str(), it.current_report()?)));
-        (all.clone().enumerate()).flat_map(move |(index, one)| {
+        all.clone().enumerate().flat_map(move |(index, one)| {
             all.clone().skip(index + 1).map(move |other| (one, other))
         })
     }

@@ -330,7 +330,11 @@ impl Login {
     /// Records that a server has rejected a login, so that no connection falls back to it.
     pub(crate) fn on_rejected(&self, credentials: Option<&Credentials>) {
         if let (Some(provider), Some(rejected)) = (&self.provider, credentials) {
-            (provider.0.accepted.lock()).take_if(|accepted| accepted.password == rejected.password);
+            provider
+                .0
+                .accepted
+                .lock()
+                .take_if(|accepted| accepted.password == rejected.password);
         }
     }
 

@@ -118,7 +118,8 @@ impl Telemetry {
         outcome: AcquireOutcome,
         waited: impl FnOnce() -> Duration,
     ) {
-        (self.metrics).with_series(label, |series| series.acquire_finished(outcome, waited()));
+        self.metrics
+            .with_series(label, |series| series.acquire_finished(outcome, waited()));
     }
 
     /// Runs `wait`, and reports the caller as a waiter unless it completes at once.
@@ -452,7 +453,8 @@ struct WaitSpan<'a> {
 
 impl Drop for WaitSpan<'_> {
     fn drop(&mut self) {
-        (self.metrics).with_series(self.label, |series| series.add_waiters(-1.0));
+        self.metrics
+            .with_series(self.label, |series| series.add_waiters(-1.0));
     }
 }
 

@@ -56,9 +56,9 @@ impl Column {
             Self::Ttl if lock.has_stopped_holder() => "stopped".to_owned(),
             Self::Ttl => lock.countdown(lock.ttl()),
             Self::Waiters => lock.waiters().unwrap_or_else(|| "?".to_owned()),
-            Self::Held => {
-                (lock.held_for(Instant::now())).map_or_else(|| "-".to_owned(), short_duration)
-            }
+            Self::Held => lock
+                .held_for(Instant::now())
+                .map_or_else(|| "-".to_owned(), short_duration),
         }
     }
 

@@ -17,7 +17,10 @@ fn a_subscription_that_takes_several_slow_round_trips_causes_no_finding() {
         let client = app.client.clone();
         let examine = app.host.spawn(async move { client.examine().await });
         let reports = examine.await.unwrap().unwrap();
-        let mut topics = (reports.iter().flat_map(|it| &it.findings)).map(|it| it.topic);
+        let mut topics = reports
+            .iter()
+            .flat_map(|it| &it.findings)
+            .map(|it| it.topic);
         let is_of_live_check = |topic| [Topic::Announcements, Topic::Locking].contains(&topic);
         assert!(!topics.any(is_of_live_check), "{reports:#?}");
     });

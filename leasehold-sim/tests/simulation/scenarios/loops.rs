@@ -35,7 +35,9 @@ fn url_of_user(server: Server) -> String {
 }
 
 async fn set_user(server: Server, rules: &[&str]) {
-    let () = (server.query(&[&["ACL", "SETUSER", "app"], rules].concat())).await;
+    let () = server
+        .query(&[&["ACL", "SETUSER", "app"], rules].concat())
+        .await;
 }
 
 /// Starts the loop of a job with three attempts, and returns the number of its runs.
@@ -46,7 +48,8 @@ fn start_job(app: &App, work_time: Duration) -> impl Fn() -> u32 + use<> {
         count.fetch_add(1, Ordering::Relaxed);
         sleep(work_time).await;
     };
-    (app.host).spawn(async move { job.run_until(pending::<()>(), work).await.unwrap() });
+    app.host
+        .spawn(async move { job.run_until(pending::<()>(), work).await.unwrap() });
     move || runs.load(Ordering::Relaxed)
 }
 
@@ -89,7 +92,8 @@ fn each_rejection_has_its_own_limit_for_candidates_that_share_a_client() {
         let leader = other.client.election("e").campaign("").await.unwrap();
         let candidates = [(); 3].map(|()| {
             let election = app.client.election("e");
-            (app.host).spawn(async move { election.run("", async |_| ()).await })
+            app.host
+                .spawn(async move { election.run("", async |_| ()).await })
         });
         for _ in 0..3 {
             sleep(secs(5)).await;
@@ -238,7 +242,7 @@ fn a_loop_whose_claim_is_denied_leaves_the_period_to_another_replica() {
         let other = App::connect(Client::builder(), &server.url()).await;
         let job = app.client.job("j", secs(10));
         let work = async move |_, _| set_user(server, &["-set"]).await;
-        (app.host).spawn(async move { job.run_forever(work).await });
+        app.host.spawn(async move { job.run_forever(work).await });
         sleep(secs(11)).await;
         let (job, started) = (other.client.job("j", secs(10)), now());
         job.run_next(async |_, _| ()).await.unwrap();

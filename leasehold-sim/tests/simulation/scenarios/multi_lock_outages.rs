@@ -43,7 +43,9 @@ async fn time_after_stop(case: Case, delay: Duration, processes: [&Process; 2]) 
         }
     });
     let multi = MultiLock::of(members);
-    let held = (of_c.acquire(Kind::Mutex, &format!("{prefix}:c"), secs(1))).await;
+    let held = of_c
+        .acquire(Kind::Mutex, &format!("{prefix}:c"), secs(1))
+        .await;
     let call = stopping.apps[0].host.spawn(async move {
         let _result = if case.is_try {
             multi.try_lock().await

@@ -15,7 +15,9 @@ const RESOLUTION: Duration = millis(5);
 /// Returns a client that keeps a silent connection for longer than any test lasts.
 async fn start(call_timeout: Duration) -> (Server, App) {
     let server = Server::start("").await;
-    let builder = (Client::builder().response_timeout(secs(60))).call_timeout(call_timeout);
+    let builder = Client::builder()
+        .response_timeout(secs(60))
+        .call_timeout(call_timeout);
     // With more time than the call timeout, a call would retry its request.
     let builder = builder.min_request_time(millis(100));
     (server, App::connect(builder, &server.url()).await)
@@ -30,8 +32,10 @@ fn close_ends_an_acquire_and_a_release_at_once() {
             server.set_paused(true);
             let mutex = app.client.mutex("free");
             let calls = [
-                (app.host).spawn(async move { (mutex.lock().await.map(drop), now()) }),
-                (app.host).spawn(async move { (guard.release().await, now()) }),
+                app.host
+                    .spawn(async move { (mutex.lock().await.map(drop), now()) }),
+                app.host
+                    .spawn(async move { (guard.release().await, now()) }),
             ];
             sleep(wait).await;
             let closed_at = now();

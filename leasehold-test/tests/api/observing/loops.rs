@@ -20,7 +20,11 @@ fn fail() {
 /// Returns the lock and the reason of each `loop_failed` event.
 fn failed_loops(capture: &Capture) -> Vec<String> {
     let events = capture.traces.named("loop_failed");
-    Vec::from_iter((events.iter()).map(|event| format!("{} {}", event["lock"], event["reason"])))
+    Vec::from_iter(
+        events
+            .iter()
+            .map(|event| format!("{} {}", event["lock"], event["reason"])),
+    )
 }
 
 #[tokio::test(start_paused = true)]

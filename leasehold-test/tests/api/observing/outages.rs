@@ -100,8 +100,11 @@ async fn a_red_lock_server_that_replied_during_a_tie_is_not_silent() {
         };
         let (guard, ()) = tokio::join!(red_lock.try_lock(), lose_replies);
         assert!(guard.unwrap().is_none());
-        let silent =
-            |server| (capture.metrics).labelled("leasehold_votes_total", &["silent", server]);
+        let silent = |server| {
+            capture
+                .metrics
+                .labelled("leasehold_votes_total", &["silent", server])
+        };
         assert_eq!(["1", "2", "3"].map(silent), [0.0, 0.0, 1.0]);
     })
     .await;

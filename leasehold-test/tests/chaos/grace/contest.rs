@@ -88,13 +88,18 @@ impl Contest {
         let mutex = mutex.ttl(self.ttl).fenced();
         let guard = within("the contender's lock", mutex.lock()).await.unwrap();
         let granted_at = Duration::from_nanos(now());
-        let renewed = (self.guard.as_ref()).map(|guard| testing::deadline(&guard.lease()));
+        let renewed = self
+            .guard
+            .as_ref()
+            .map(|guard| testing::deadline(&guard.lease()));
         let tokens = [self.token, guard.token()];
         let _ = guard.forget();
         let delete = ["DEL", &key("lock"), &key("counter")];
         master(store).await.query::<u64>(&delete).await;
         Outcome {
-            overlap: (renewed.unwrap_or(self.first_deadline)).saturating_sub(granted_at),
+            overlap: renewed
+                .unwrap_or(self.first_deadline)
+                .saturating_sub(granted_at),
             wait: granted_at.saturating_sub(self.began),
             tokens,
         }

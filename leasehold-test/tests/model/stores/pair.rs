@@ -141,7 +141,9 @@ impl Pair {
             replayed.push((call, expected, other));
         }
         self.compare(state).await?;
-        (replayed.iter()).try_for_each(|(call, own, other)| self.compare_tokens(call, own, other))
+        replayed
+            .iter()
+            .try_for_each(|(call, own, other)| self.compare_tokens(call, own, other))
     }
 
     /// Returns the TTL of the lock that `call` releases.

@@ -31,8 +31,17 @@ async fn try_kind(client: &Client, kind: usize) -> Option<Result<bool, Error>> {
         7 => client.value_mutex("x").try_lock().await.map(keep),
         8 => both.try_lock().await.map(keep),
         9 => client.election("x").try_campaign("v").await.map(keep),
-        10 => (client.job("x", LONG).try_start().await).map(|run| keep(run.ok())),
-        11 => (client.permit_semaphore("p").size(1).try_acquire().await).map(keep),
+        10 => client
+            .job("x", LONG)
+            .try_start()
+            .await
+            .map(|run| keep(run.ok())),
+        11 => client
+            .permit_semaphore("p")
+            .size(1)
+            .try_acquire()
+            .await
+            .map(keep),
         _ => return None,
     })
 }

@@ -25,7 +25,7 @@ async fn a_failover_is_covered_if_the_url_lists_every_sentinel() {
     let monitor = ["SENTINEL", "MONITOR", "locks", "127.0.0.1", &port, "2"];
     unlisted.query::<()>(&monitor).await;
     eventually("the others know the new sentinel", async || {
-        let others: Vec<redis::Value> = (group.sentinels[0])
+        let others: Vec<redis::Value> = group.sentinels[0]
             .query(&["SENTINEL", "SENTINELS", "locks"])
             .await;
         others.len() == 3

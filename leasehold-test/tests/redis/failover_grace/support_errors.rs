@@ -56,10 +56,10 @@ async fn a_replication_id_of_zeros_is_a_configuration_error() {
     let script = script.replace("redis.call('info', 'replication')", &info);
     let call = ["EVAL", &script, "1", "leasehold:era", "direct", "1", "0"];
     let mut command = redis::Cmd::new();
-    let reply = (command
+    let reply = command
         .arg(&call)
-        .query_async::<()>(&mut server.connection().await))
-    .await;
+        .query_async::<()>(&mut server.connection().await)
+        .await;
     let rejection = format!("ERR {}", reply.unwrap_err().detail().unwrap());
     assert!(server.keys().await.is_empty());
     let front = Front::start(server.port(), move |request| {

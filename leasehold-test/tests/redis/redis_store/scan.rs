@@ -137,7 +137,9 @@ async fn large_application_hashes_are_not_transferred() {
     let client = long_timeouts().connect(&server.url()).await.unwrap();
     assert_eq!(client.list("*").await.unwrap(), []);
     let info: String = server.query(&["INFO", "stats"]).await;
-    let sent = (info.lines()).find_map(|line| line.strip_prefix("total_net_output_bytes:"));
+    let sent = info
+        .lines()
+        .find_map(|line| line.strip_prefix("total_net_output_bytes:"));
     assert!(sent.unwrap().parse::<usize>().unwrap() < large.len() / 10);
 }
 

@@ -74,7 +74,9 @@ async fn handshake(
     let key = config.crypto_provider().key_provider.load_private_key(key);
     let chain = vec![CertificateDer::from_pem_slice(certificate.as_bytes()).unwrap()];
     let resolver = sign::SingleCertAndKey::from(sign::CertifiedKey::new(chain, key.unwrap()));
-    let config = (config.with_no_client_auth()).with_cert_resolver(Arc::new(resolver));
+    let config = config
+        .with_no_client_auth()
+        .with_cert_resolver(Arc::new(resolver));
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let url = format!("rediss://{}/", listener.local_addr().unwrap());
     let server = async move {

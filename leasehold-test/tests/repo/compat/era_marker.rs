@@ -14,7 +14,9 @@ async fn connect(server: &Server) -> Client {
 
 async fn replication_id(server: &Server) -> String {
     let info: String = server.query(&["INFO", "replication"]).await;
-    let id = (info.lines()).find_map(|line| line.strip_prefix("master_replid:"));
+    let id = info
+        .lines()
+        .find_map(|line| line.strip_prefix("master_replid:"));
     id.unwrap().to_owned()
 }
 
@@ -25,7 +27,11 @@ async fn a_new_marker_has_format_1() {
     let fields: BTreeMap<String, String> = server.query(&["HGETALL", KEY]).await;
     assert_eq!(Vec::from_iter(fields.keys()), ["direct", "replid"]);
     assert_eq!(fields["replid"], replication_id(&server).await);
-    let start: u64 = (fields["direct"].strip_suffix(" missing").unwrap().parse()).unwrap();
+    let start: u64 = fields["direct"]
+        .strip_suffix(" missing")
+        .unwrap()
+        .parse()
+        .unwrap();
     let (seconds, _): (u64, u64) = server.query(&["TIME"]).await;
     assert!(seconds.abs_diff(start / 1000) < 60, "{fields:?}");
     assert_eq!(server.query::<i64>(&["PTTL", KEY]).await, -1);

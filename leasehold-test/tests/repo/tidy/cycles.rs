@@ -56,7 +56,9 @@ fn imports<'a>(module: &Module, text: &str, all: &'a [Module]) -> BTreeSet<&'a M
 /// Returns each set of more than [`MAX_CYCLE`] files that all depend on each other.
 fn large_cycles(sources: &[(String, String)]) -> BTreeSet<Vec<String>> {
     let all = Vec::from_iter(sources.iter().map(|(path, _)| module_path(path)));
-    let direct: BTreeMap<_, _> = (all.iter().zip(sources))
+    let direct: BTreeMap<_, _> = all
+        .iter()
+        .zip(sources)
         .map(|(module, (_, text))| (module, imports(module, text, &all)))
         .collect();
     let reachable = |start| {

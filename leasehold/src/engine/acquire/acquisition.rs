@@ -214,7 +214,11 @@ impl<'a> Acquisition<'a> {
         };
         let name = self.position.blocked_on;
         if is_waiting && self.wait.as_ref().is_none_or(|wait| wait.name() != name) {
-            self.wait = Some((self.engine.waits).begin(self.request, name, self.budget.started));
+            self.wait = Some(
+                self.engine
+                    .waits
+                    .begin(self.request, name, self.budget.started),
+            );
         }
     }
 

@@ -55,7 +55,7 @@ impl<'a> IdSource<'a> {
     /// Rolls back an ID that the store may have granted. Returns `true` if there was one.
     pub(super) fn give_up_if_unresolved(&mut self) -> bool {
         match self {
-            Self::Alone(attempt) => (attempt.take_if(|it| it.pending().is_unresolved())).is_some(),
+            Self::Alone(attempt) => attempt.take_if(|it| it.pending().is_unresolved()).is_some(),
             Self::Owner(call) => call.give_up_if_unresolved(),
         }
     }

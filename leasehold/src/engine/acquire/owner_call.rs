@@ -385,7 +385,8 @@ impl<'a> OwnerCall<'a> {
     /// Returns the claim of a read that a write hold covers, if the client has a failover grace.
     fn claim_under_parent(&self) -> Option<Claim> {
         self.engine.shared.longest_lease?;
-        (self.has_valid_parent(&mut self.state.ids.lock())).then_some(Claim::Renewal)
+        self.has_valid_parent(&mut self.state.ids.lock())
+            .then_some(Claim::Renewal)
     }
 
     /// Submits a request for the owner's ID, with this call's settings.

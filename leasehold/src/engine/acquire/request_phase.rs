@@ -151,7 +151,8 @@ impl Acquisition<'_> {
         // Dropping the attempt releases whatever it holds, and a retry uses new IDs.
         let ended = current.take_if(|_| !matches!(reply, Acquired::Busy(_) | Acquired::Missing));
         Ok(match (reply, ended) {
-            (Acquired::Held(token), Some(attempt)) => (attempt.accept(now, token)?)
+            (Acquired::Held(token), Some(attempt)) => attempt
+                .accept(now, token)?
                 .map_or(Reply::Expired, |grant| Reply::Granted(grant, now)),
             _ => Reply::Refused(reply),
         })

@@ -42,7 +42,9 @@ impl<'a> AcquireTrace<'a> {
         if let Ok(Some(grant)) = result {
             let holds = std::iter::once(&grant.hold).chain(&grant.extra);
             let holds = holds.map(|owned| (owned.hold().name(), owned.hold().id()));
-            (self.shared.telemetry).acquired(&self.span, holds, || self.waited());
+            self.shared
+                .telemetry
+                .acquired(&self.span, holds, || self.waited());
         }
     }
 
@@ -83,6 +85,8 @@ impl<'a> AcquireTimer<'a> {
 impl Drop for AcquireTimer<'_> {
     fn drop(&mut self) {
         let waited = || self.shared.clock.now().since(self.started);
-        (self.shared.telemetry).acquire_finished(self.label, self.outcome, waited);
+        self.shared
+            .telemetry
+            .acquire_finished(self.label, self.outcome, waited);
     }
 }

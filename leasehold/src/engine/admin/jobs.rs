@@ -31,7 +31,9 @@ pub(crate) fn job_names<'a>(
         // `x` and `{x}` share their claim, so only a run record tells which of them has run.
         claimed.retain(|name| name.alias().is_none_or(|alias| !names.contains(&alias)));
         names.extend(claimed);
-        let names = (names.iter()).filter_map(|name| name.as_str().strip_prefix(prefix));
+        let names = names
+            .iter()
+            .filter_map(|name| name.as_str().strip_prefix(prefix));
         Ok(names
             .filter(|name| glob(pattern, name))
             .map(str::to_owned)

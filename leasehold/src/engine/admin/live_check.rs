@@ -56,7 +56,9 @@ pub(crate) fn report_connect_error(reports: &mut [Examined], error: &Error) {
 }
 
 fn locks_work(findings: &[Finding]) -> bool {
-    (findings.iter()).all(|finding| finding.severity < Severity::Error)
+    findings
+        .iter()
+        .all(|finding| finding.severity < Severity::Error)
 }
 
 fn add_findings(reports: &mut [Examined], findings: Vec<Finding>) {
@@ -272,7 +274,9 @@ impl LiveCheck<'_> {
         } else {
             if subscription.messages_from_other_clients() == 0 {
                 let deadline = clock.now().after(PUBSUB_TIMEOUT);
-                (clock.timeout_at(deadline, subscription.next_from_other_client())).await;
+                clock
+                    .timeout_at(deadline, subscription.next_from_other_client())
+                    .await;
             }
             if subscription.messages_from_other_clients() > 0 {
                 return Ok(());

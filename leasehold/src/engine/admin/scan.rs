@@ -127,7 +127,9 @@ async fn next_keys(
     };
     let mut page = scan_keys(engine, sought, &format!("{prefix}{pattern}"), cursor).await?;
     // Match again without the prefix: the store treats a `*` in the prefix as a wildcard.
-    page.names = (page.names.iter())
+    page.names = page
+        .names
+        .iter()
         .filter(|key| !ClientId::is_record(key))
         .filter_map(|key| key.strip_prefix(prefix))
         .filter(|name| glob(pattern, name))

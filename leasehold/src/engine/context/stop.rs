@@ -75,7 +75,10 @@ impl Stop {
         if let (Some(stopped_at), Err(_)) = (stopped_at, &result) {
             let now = shared.clock.now();
             let rest = shared.call_timeout - now.since(stopped_at).min(share);
-            (shared.reaper.exit).shorten(rest, now.after(shared.call_timeout));
+            shared
+                .reaper
+                .exit
+                .shorten(rest, now.after(shared.call_timeout));
         }
         result
     }

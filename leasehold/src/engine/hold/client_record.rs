@@ -136,7 +136,8 @@ impl State {
     fn holds(&mut self, holds: &[Arc<Hold>], now: Timestamp) -> Vec<RecordedHold> {
         let holds = Vec::from_iter(holds.iter().filter(|hold| !hold.is_detached()));
         let is_held = |id: &HoldId| holds.iter().any(|hold| hold.id() == id);
-        (self.detached).retain(|hold| now < hold.expiry || is_held(&hold.id));
+        self.detached
+            .retain(|hold| now < hold.expiry || is_held(&hold.id));
         let held = holds.iter().map(|hold| {
             // A hold that this client has adopted again keeps its age.
             let earlier = self.detached.iter().find(|old| old.id == *hold.id());

@@ -309,7 +309,9 @@ impl Schedule {
     fn untracked(&self) -> impl Iterator<Item = &Arc<Hold>> {
         let after = |until| Bound::Excluded((until, u64::MAX));
         let start = self.tracked_until.map_or(Bound::Unbounded, after);
-        (self.watched.range((start, Bound::Unbounded))).map(|(_, (hold, _))| hold)
+        self.watched
+            .range((start, Bound::Unbounded))
+            .map(|(_, (hold, _))| hold)
     }
 
     /// A client's first hold is checked early and alone. That opens the renewal connection, which

@@ -208,7 +208,8 @@ impl Watchdog {
         if reason == ShutdownReason::LastHandleDropped && self.record.has_detached_holds() {
             let record = Arc::clone(&self.record);
             let deadline = self.shared.call_deadline();
-            (self.shared).spawn_renewal(async move { record.withdraw(deadline).await });
+            self.shared
+                .spawn_renewal(async move { record.withdraw(deadline).await });
         }
     }
 
@@ -241,9 +242,10 @@ impl Watchdog {
         let schedule = self.schedule.lock();
         let names = match new {
             Some(Invalidated::Names(names)) => names,
-            Some(Invalidated::All) => {
-                (schedule.all_tracked().map(|hold| hold.name().clone())).collect()
-            }
+            Some(Invalidated::All) => schedule
+                .all_tracked()
+                .map(|hold| hold.name().clone())
+                .collect(),
             None => BTreeSet::new(),
         };
         let ready = rounds.take_ready(names, self.shared.clock.now());
@@ -263,7 +265,10 @@ impl Watchdog {
         options.late_reply_until = Some(Timestamp::NEVER);
         let response = dispatch::renew_all(&self.shared.store, kind, checks, options);
         if let Outcome::Done(held) = response.await {
-            (self.shared.counters.checks).fetch_add(holds.len() as u64, Ordering::Relaxed);
+            self.shared
+                .counters
+                .checks
+                .fetch_add(holds.len() as u64, Ordering::Relaxed);
             for (hold, _) in holds.iter().zip(held).filter(|(_, held)| !held) {
                 hold.mark_lost(LossReason::MissingAtRenewal);
                 self.unwatch(hold);
@@ -443,7 +448,10 @@ impl Watchdog {
         let response = dispatch::renew_all(&shared.store, kind, renewals, options);
         let (error, rejected) = match response.await {
             Outcome::Done(held) if held.len() == holds.len() => {
-                let mut leases = (holds.iter().zip(&ttls).zip(&held))
+                let mut leases = holds
+                    .iter()
+                    .zip(&ttls)
+                    .zip(&held)
                     .filter(|(_, is_held)| **is_held)
                     .filter_map(|((hold, ttl), _)| Some((&**hold, (*ttl)?)));
                 for (hold, lease) in leases.clone() {

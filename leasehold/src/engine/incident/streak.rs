@@ -64,9 +64,9 @@ impl Streak {
     /// may have named a healthy holder of a hot lock.
     pub(super) fn start(&self) -> Option<Timestamp> {
         match self.reported_at {
-            Some(reported_at) if reported_at >= self.since => {
-                (self.last_success).filter(|at| at.after(LONG_WAIT) > reported_at)
-            }
+            Some(reported_at) if reported_at >= self.since => self
+                .last_success
+                .filter(|at| at.after(LONG_WAIT) > reported_at),
             _ => Some(self.since),
         }
     }
@@ -79,6 +79,8 @@ impl Streak {
 
     /// Returns when the streak ends, if no call is waiting.
     pub(super) fn end(&self) -> Option<Key> {
-        (self.waiters.is_empty()).then(|| (self.last_end.after(MAX_GAP), self.number))
+        self.waiters
+            .is_empty()
+            .then(|| (self.last_end.after(MAX_GAP), self.number))
     }
 }

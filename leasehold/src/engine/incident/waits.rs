@@ -170,7 +170,9 @@ impl Waits {
                 state.checks.insert(key, Check::Nested { wanted, held });
             }
             if !is_standby {
-                (state.by_label).extend(HAS_METRICS.then_some((label, (started, number))));
+                state
+                    .by_label
+                    .extend(HAS_METRICS.then_some((label, (started, number))));
                 let existing = state.take_streak(&lock);
                 let new = || Streak::new((now, state.next_number()));
                 let mut streak = existing.unwrap_or_else(new);
@@ -240,7 +242,8 @@ impl Waits {
         if had_waiters != (state.calls > 0) {
             self.watchdog.set_has_waiters(!had_waiters);
         }
-        (self.has_streaks).store(!state.streaks.is_empty(), Ordering::Release);
+        self.has_streaks
+            .store(!state.streaks.is_empty(), Ordering::Release);
         if state.next_check() < state.alarm {
             state.alarm = state.next_check();
             self.alarm_advanced.notify_one();
@@ -352,7 +355,9 @@ impl Drop for Wait<'_> {
             {
                 state.put_streak(&self.lock, streak);
             }
-            (state.checks).remove(&(self.started.after(LONG_WAIT), number))
+            state
+                .checks
+                .remove(&(self.started.after(LONG_WAIT), number))
         });
     }
 }

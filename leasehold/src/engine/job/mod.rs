@@ -331,7 +331,9 @@ impl<'a> Job<'a> {
         let waiting_since = planner.progress.now;
         let Some((hold, planner)) = locked else {
             let mut skipped = Skipped::new(planner);
-            skipped.starts_in = (skipped.starts_in).saturating_sub(clock.now().since(asked_at));
+            skipped.starts_in = skipped
+                .starts_in
+                .saturating_sub(clock.now().since(asked_at));
             return Ok(Err(skipped));
         };
         self.report().abandoned_runs(&planner.record, waiting_since);

@@ -20,7 +20,10 @@ pub(super) async fn in_batches(
     while calls.peek().is_some() {
         let batch = join_all(calls.by_ref().take(size).collect()).await;
         // During an outage, each further batch would take another call timeout.
-        if (batch.iter()).any(|result| result.as_ref().is_err_and(Error::is_retryable)) {
+        if batch
+            .iter()
+            .any(|result| result.as_ref().is_err_and(Error::is_retryable))
+        {
             size = usize::MAX;
         }
         results.extend(batch);
@@ -41,9 +44,12 @@ pub(super) async fn release_all(holds: Vec<OwnedHold>) -> Vec<Result<()>> {
     let releases = engine.stalls.run_with_holds(ttl.as_duration(), async move {
         release_in_batches(holds, &found_loss).await
     });
-    (releases.await).unwrap_or_else(|| {
+    releases.await.unwrap_or_else(|| {
         let stalled = "the release was not polled for a TTL, and has continued in the background";
-        let error = (loss.get().copied()).map_or_else(|| Error::unavailable(stalled), Error::Lost);
+        let error = loss
+            .get()
+            .copied()
+            .map_or_else(|| Error::unavailable(stalled), Error::Lost);
         vec![Err(error)]
     })
 }

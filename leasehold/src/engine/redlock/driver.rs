@@ -142,7 +142,8 @@ impl<'a> Driver<'a> {
             engine, request, ..
         } = &*self.nodes.all[0];
         let started = self.machine.budget().started;
-        (self.wait).get_or_insert_with(|| engine.waits.begin(request, &request.name, started));
+        self.wait
+            .get_or_insert_with(|| engine.waits.begin(request, &request.name, started));
     }
 
     /// Waits for events or the machine's timeout, and adds the state of the links and grants.

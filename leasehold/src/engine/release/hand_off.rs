@@ -77,7 +77,11 @@ impl HandOff {
 
     /// Returns `true` if other clients need no notification, provided that a local waiter acquires.
     pub(super) fn may_be_silent(&self) -> bool {
-        self.wakes_local_waiters && (self.own_release.as_ref()).is_some_and(|own| own.may_be_silent)
+        self.wakes_local_waiters
+            && self
+                .own_release
+                .as_ref()
+                .is_some_and(|own| own.may_be_silent)
     }
 
     /// Wakes the local waiters, so that the next acquire shares the release's round trip.

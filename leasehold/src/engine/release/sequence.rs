@@ -211,7 +211,9 @@ impl Release {
         is_last: bool,
     ) -> bool {
         let (name, id) = (&spec.name, &spec.id);
-        (shared.telemetry).released(&self.span, name, id, self.by, self.outcome);
+        shared
+            .telemetry
+            .released(&self.span, name, id, self.by, self.outcome);
         let is_complete = is_last && self.is_confirmed();
         if is_complete {
             spec.unregister();

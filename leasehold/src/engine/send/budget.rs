@@ -203,7 +203,10 @@ impl Budget {
         if error.outcome_is_unknown() {
             end = end.max(min_retry_end(shared, outage.since));
         }
-        outage.stale_at = (shared.clock.now()).after(Backoff::MAX_RETRY_DELAY + STALL_TIME);
+        outage.stale_at = shared
+            .clock
+            .now()
+            .after(Backoff::MAX_RETRY_DELAY + STALL_TIME);
         outage
             .retry
             .back_off(shared.clock, end.min(outage_end), error)

@@ -63,7 +63,9 @@ impl<T: 'static> Restartable<T> {
             }
             run
         };
-        let run = (self.run).get_or_insert_with(|| begin(Patience::INITIAL, self.first));
+        let run = self
+            .run
+            .get_or_insert_with(|| begin(Patience::INITIAL, self.first));
         loop {
             if let Some(output) = ready!(self.pace.on_poll(run.poll_unpin(context))) {
                 return Poll::Ready(output);

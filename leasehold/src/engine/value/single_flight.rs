@@ -170,7 +170,7 @@ impl<'a> ValueCall<'a> {
                 None
             } else {
                 let (request, started) = (&self.request, call.budget.started);
-                (call.wait).get_or_insert_with(|| {
+                call.wait.get_or_insert_with(|| {
                     self.engine.waits.begin(request, &request.name, started)
                 });
                 waiter.next().await

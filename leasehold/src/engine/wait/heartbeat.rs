@@ -219,7 +219,10 @@ impl Heartbeats {
 
     fn next_heartbeat(&self) -> Timestamp {
         let queues = self.queues.lock();
-        (queues.by_time.first()).map_or(Timestamp::NEVER, |(time, _)| *time)
+        queues
+            .by_time
+            .first()
+            .map_or(Timestamp::NEVER, |(time, _)| *time)
     }
 
     fn take_due(&self, now: Timestamp) -> Vec<(Key, Vec<HoldId>)> {

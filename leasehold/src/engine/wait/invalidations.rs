@@ -76,8 +76,10 @@ impl CheckRounds {
     /// Adds `changed`, and takes the locks whose next round may begin.
     pub(crate) fn take_ready(&mut self, changed: BTreeSet<Name>, now: Timestamp) -> Vec<Name> {
         self.changed.extend(changed);
-        (self.rounds).retain(|_, round| round.unfinished > 0 || round.paused_until > now);
-        let (busy, ready) = (std::mem::take(&mut self.changed).into_iter())
+        self.rounds
+            .retain(|_, round| round.unfinished > 0 || round.paused_until > now);
+        let (busy, ready) = std::mem::take(&mut self.changed)
+            .into_iter()
             .partition::<Vec<_>, _>(|name| self.rounds.contains_key(name));
         self.changed.extend(busy);
         ready

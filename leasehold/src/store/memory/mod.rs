@@ -319,7 +319,11 @@ impl MemoryStore {
         let mut subscribers = self.memory.inner.subscribers.lock();
         let handlers = subscribers.entry(channel.to_owned()).or_default();
         handlers.push(Arc::downgrade(&self.events));
-        (self.memory.inner.keyspace.lock()).set_subscribers(channel, handlers.len());
+        self.memory
+            .inner
+            .keyspace
+            .lock()
+            .set_subscribers(channel, handlers.len());
         drop(subscribers);
         self.events.on_event(Event::Subscribed(channel));
     }
@@ -331,7 +335,11 @@ impl MemoryStore {
         let mut subscribers = self.memory.inner.subscribers.lock();
         if let Some(handlers) = subscribers.get_mut(channel) {
             handlers.retain(|handler| !handler.ptr_eq(&Arc::downgrade(&self.events)));
-            (self.memory.inner.keyspace.lock()).set_subscribers(channel, handlers.len());
+            self.memory
+                .inner
+                .keyspace
+                .lock()
+                .set_subscribers(channel, handlers.len());
             if handlers.is_empty() {
                 subscribers.remove(channel);
             }

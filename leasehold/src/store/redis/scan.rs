@@ -105,7 +105,8 @@ fn first_incomplete<'a>(
     sessions: &'a [Arc<Session>],
     masters: &HashMap<u64, MasterCursors>,
 ) -> Option<&'a Arc<Session>> {
-    (sessions.iter())
+    sessions
+        .iter()
         .find(|session| masters.get(&session.connection.id) != Some(&[None, None, None]))
 }
 

@@ -17,7 +17,9 @@ const ESCAPED_IN_PATH: &AsciiSet = &ESCAPED.remove(b'/');
 
 /// Returns an error that states `problem` and shows the equivalent of `url`, followed by `note`.
 pub(super) fn suggest(problem: &str, url: &StoreUrl, note: Option<&str>) -> Error {
-    let encoding = (url.has_password()).then_some("insert the password, percent-encoded");
+    let encoding = url
+        .has_password()
+        .then_some("insert the password, percent-encoded");
     let notes: Vec<_> = encoding.into_iter().chain(note).collect();
     let mut message = format!("{problem}; {SUGGESTION}{}", render(url, true));
     if !notes.is_empty() {

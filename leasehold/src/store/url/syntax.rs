@@ -39,7 +39,9 @@ pub(super) fn parse(text: &str) -> Result<StoreUrl> {
     let parts = Parts::split(&name, base, is_socket, !servers.nodes.is_empty())?;
     // A client finds out by itself whether its one host is a cluster node.
     if scheme.topology == Topology::Hosts && servers.nodes.is_empty() && servers.service.is_none() {
-        (servers.is_cluster).take_if(|is_cluster| !*is_cluster || !parts.hosts.contains(','));
+        servers
+            .is_cluster
+            .take_if(|is_cluster| !*is_cluster || !parts.hosts.contains(','));
     }
     let topology = topology(scheme, &parts, &servers)?;
     // In `unix://:ab@/cd@/path`, the apparent path begins with the rest of the password.

@@ -33,7 +33,9 @@ impl StopRequests {
 
     /// Returns `true` if a termination signal has arrived that the job is not known to have sent.
     pub(super) fn any_from_outside(&self) -> bool {
-        (self.received.iter()).any(|&(_, sender, _)| !self.is_own(sender))
+        self.received
+            .iter()
+            .any(|&(_, sender, _)| !self.is_own(sender))
     }
 
     fn is_own(&self, sender: Option<Pid>) -> bool {

@@ -193,7 +193,9 @@ impl Fixture {
 }
 
 pub(super) fn callers(kinds: &[Kind]) -> impl Iterator<Item = (&Kind, u32)> {
-    (kinds.iter()).flat_map(|kind| (0..CALLERS).map(move |caller| (kind, caller)))
+    kinds
+        .iter()
+        .flat_map(|kind| (0..CALLERS).map(move |caller| (kind, caller)))
 }
 
 #[test]

@@ -130,7 +130,10 @@ impl WaitQueues {
         queue.senders.insert(waiter.queue.ticket, caller.clone());
         // This waiter's time may be up before the monitor's first probe.
         if queue.watch.is_none()
-            && (queue.head_request.since()).is_some_and(|since| now.since(since) >= STALL_TIME)
+            && queue
+                .head_request
+                .since()
+                .is_some_and(|since| now.since(since) >= STALL_TIME)
             && let Some(head) = queue.head_caller()
         {
             head.wake(now);
@@ -165,7 +168,9 @@ impl Membership<'_> {
     fn lock(&self) -> MutexGuard<'_, Queue> {
         let shared = || Some(self.table?.entries.lock().get_mut(&self.key)?.queue());
         let private = || Queue::new((self.ticket, Caller::none()), HeadRequest::Idle);
-        (self.queue.get_or_init(|| shared().unwrap_or_else(private))).lock()
+        self.queue
+            .get_or_init(|| shared().unwrap_or_else(private))
+            .lock()
     }
 
     /// Makes the monitor visit the locked `queue` soon, if a change has made that necessary.

@@ -144,7 +144,10 @@ impl Queue {
     /// Returns the error that keeps a waiter from concluding that the lock is busy, if any.
     pub(super) fn store_error(&self, now: Timestamp) -> Option<Error> {
         // A head that is not polled may have its reply.
-        let is_polled = || (self.head_caller()).is_none_or(|head| head.overdue_by(now).is_zero());
+        let is_polled = || {
+            self.head_caller()
+                .is_none_or(|head| head.overdue_by(now).is_zero())
+        };
         match &self.head_request {
             HeadRequest::Failing(outage) => Some(outage.error.clone()),
             HeadRequest::Pending { since } if now.since(*since) >= MAX_REPLY_AGE && is_polled() => {
@@ -159,7 +162,9 @@ impl Queue {
         let was_failing = self.failing_since().is_some();
         self.head_request = request;
         if self.failing_since().is_some() != was_failing {
-            (self.queued.values()).for_each(|queued| queued.signal.notify_one());
+            self.queued
+                .values()
+                .for_each(|queued| queued.signal.notify_one());
         }
     }
 

@@ -94,7 +94,9 @@ impl Queue {
     /// Returns the senders, and the first `lookahead` queued waiters.
     fn front(&self, lookahead: usize) -> impl Iterator<Item = &Caller> {
         let queued = self.queued.values().take(lookahead);
-        (self.senders.values()).chain(queued.map(|queued| &queued.caller))
+        self.senders
+            .values()
+            .chain(queued.map(|queued| &queued.caller))
     }
 
     /// Returns the callers to probe. A probe preempts one only if another has proved to be polled more
@@ -130,8 +132,9 @@ impl Contended for Mutex<Queue> {
             queue.stalled_at = queue.last_stall(now);
         }
         // A series of calls with short timeouts may have none in the queue at this moment.
-        let has_recent_call =
-            (queue.newest_call).is_some_and(|at| now.since(at) < IDLE_PROBE_INTERVAL);
+        let has_recent_call = queue
+            .newest_call
+            .is_some_and(|at| now.since(at) < IDLE_PROBE_INTERVAL);
         let is_needed = queue.has_dependent_waiter() || has_recent_call;
         let Some(mut watch) = queue.watch.take().filter(|_| is_needed) else {
             return Visit::End;
@@ -139,7 +142,9 @@ impl Contended for Mutex<Queue> {
         let is_late = |caller: &&Caller| caller.overdue_by(now) >= STALL_TIME;
         let late = queue.front(watch.lookahead).filter(is_late).count();
         watch.lookahead = late * PROBES_PER_LATE_WAITER;
-        let rest_end = (queue.idle_probe_time(&watch)).filter(|at| late == 0 && now < *at);
+        let rest_end = queue
+            .idle_probe_time(&watch)
+            .filter(|at| late == 0 && now < *at);
         watch.is_resting = rest_end.is_some();
         let visit = if let Some(end) = rest_end {
             watch.due = end;

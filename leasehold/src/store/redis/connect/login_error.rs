@@ -168,7 +168,10 @@ fn refusal_of(error: &Error) -> Option<Arc<dyn std::error::Error + Send + Sync>>
 fn quotes(message: &str, password: &str) -> bool {
     let length = password.len().clamp(1, MIN_QUOTE_LENGTH);
     let parts: HashSet<_> = password.as_bytes().windows(length).collect();
-    (message.as_bytes().windows(length)).any(|window| parts.contains(window))
+    message
+        .as_bytes()
+        .windows(length)
+        .any(|window| parts.contains(window))
 }
 
 #[cfg(test)]

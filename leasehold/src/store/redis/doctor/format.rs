@@ -6,7 +6,10 @@ use crate::model::{Finding, Severity, Topic};
 /// Returns the fix that gives each setting its value, now and after a restart.
 pub(super) fn settings_fix(server: &ServerInfo, settings: &[(&str, &str)]) -> String {
     let list = |format: fn(&str, &str) -> String, separator| {
-        let items: Vec<_> = (settings.iter().map(|(name, value)| format(name, value))).collect();
+        let items: Vec<_> = settings
+            .iter()
+            .map(|(name, value)| format(name, value))
+            .collect();
         items.join(separator)
     };
     let assignments = list(|name, value| format!("{name} to {value}"), " and ");
@@ -15,7 +18,10 @@ pub(super) fn settings_fix(server: &ServerInfo, settings: &[(&str, &str)]) -> St
         return format!("set {assignments} on each server behind Envoy");
     }
     // Managed services remove `CONFIG`, or support only some of its parameters.
-    if (settings.iter()).any(|(name, _)| server.setting(name).is_none()) {
+    if settings
+        .iter()
+        .any(|(name, _)| server.setting(name).is_none())
+    {
         return format!(
             "set {assignments} in the provider's console or parameter group, or in the server's \
              configuration"

@@ -443,7 +443,8 @@ fn skipped_checks(info: &ServerInfo, access: &Access, discovery: Discovery) -> O
         ("appendonly", "yes"),
         ("appendfsync", "always"),
     ];
-    let to_confirm: Vec<_> = (safe_settings.iter())
+    let to_confirm: Vec<_> = safe_settings
+        .iter()
         .filter(|(setting, _)| unknown.contains(setting))
         .map(|(setting, value)| format!("{setting} is {value}"))
         .collect();

@@ -16,7 +16,10 @@ impl<'a> Shard<'a> {
     /// Returns the shard of `master`, which is one of `all`.
     pub(super) fn of(master: &'a ServerInfo, all: &[&'a ServerInfo]) -> Self {
         let id = master.field("master_replid");
-        let nodes = (all.iter().copied()).filter(|node| node.field("master_replid") == id);
+        let nodes = all
+            .iter()
+            .copied()
+            .filter(|node| node.field("master_replid") == id);
         Self {
             master,
             nodes: nodes.collect(),

@@ -250,7 +250,9 @@ fn role_from_info(info: &BTreeMap<String, String>) -> Role {
 
 /// Returns the replicas that are online, as `ROLE` does, or `None` if `INFO` does not list them.
 fn replicas_from_info(info: &BTreeMap<String, String>) -> Option<Vec<Address>> {
-    let has_none = (info.get("connected_slaves")).is_some_and(|count| count == "0");
+    let has_none = info
+        .get("connected_slaves")
+        .is_some_and(|count| count == "0");
     let replicas = replica_entries(info).filter_map(|entry| {
         let field = |name| replica_field(entry, name);
         parse_address(field("ip"), field("port")).filter(|_| field("state").is_some_and(is_online))

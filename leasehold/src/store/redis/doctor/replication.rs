@@ -76,7 +76,9 @@ fn check_role(server: &ServerInfo, all: &[&ServerInfo], discovery: Discovery) ->
         Some(Finding::new(Severity::Error, Topic::Role, seen, why).with_fix(fix))
     };
     let masters = all.iter().filter(|other| other.is_master()).count();
-    let only_replicas = (all.iter()).all(|other| matches!(other.role, Role::Replica(_)));
+    let only_replicas = all
+        .iter()
+        .all(|other| matches!(other.role, Role::Replica(_)));
     if discovery != Discovery::Listed {
         return match &server.role {
             Role::Replica(_) if only_replicas => error(

@@ -87,9 +87,10 @@ async fn race_once<F: Future<Output = Result<ProbeConnection>> + Send>(
     };
     match replies.await.map(|replies| replies.concat()) {
         Ok(replies) if replies.contains(&Value::Int(1)) => Race::Interleaved,
-        Ok(replies) => {
-            (replies.iter().find_map(error_message)).map_or(Race::Isolated, Race::Failed)
-        }
+        Ok(replies) => replies
+            .iter()
+            .find_map(error_message)
+            .map_or(Race::Isolated, Race::Failed),
         Err(error) => Race::Failed(error.to_string()),
     }
 }

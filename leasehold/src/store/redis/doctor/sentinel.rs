@@ -104,8 +104,9 @@ pub(super) async fn check<'a>(group: &'a Group, url: &StoreUrl) -> Result<Checke
     let name = format!("the sentinels of {}", group.service);
     let what = format!("{} of {} replied", reports.len(), group.sentinels.len());
     let timeouts = reports.iter().filter_map(|report| report.down_after_millis);
-    let timeout =
-        (timeouts.max()).map(|millis| FailureTimeout::of_sentinels(&group.service, millis));
+    let timeout = timeouts
+        .max()
+        .map(|millis| FailureTimeout::of_sentinels(&group.service, millis));
     Ok(Checked {
         summary: Examined::new(name, what, findings),
         master,

@@ -67,7 +67,9 @@ fn max_memory(server: &ServerInfo) -> Option<u64> {
 
 fn eviction_policy(server: &ServerInfo) -> Option<&str> {
     let policy = server.setting("maxmemory-policy");
-    (policy.or_else(|| server.field("maxmemory_policy"))).filter(|policy| !policy.is_empty())
+    policy
+        .or_else(|| server.field("maxmemory_policy"))
+        .filter(|policy| !policy.is_empty())
 }
 
 fn eviction(server: &ServerInfo) -> Option<Finding> {
@@ -118,7 +120,10 @@ fn memory(server: &ServerInfo) -> Option<Finding> {
 }
 
 fn aof_enabled(server: &ServerInfo) -> Option<bool> {
-    match (server.field("aof_enabled")).or_else(|| server.setting("appendonly"))? {
+    match server
+        .field("aof_enabled")
+        .or_else(|| server.setting("appendonly"))?
+    {
         "1" | "yes" => Some(true),
         "0" | "no" => Some(false),
         _ => None,
@@ -177,7 +182,9 @@ fn connection_usage(server: &ServerInfo) -> Option<(u64, u64)> {
         return None;
     }
     // Dragonfly uses the second name.
-    let limit = (server.number("maxclients")).or_else(|| server.number("max_clients"));
+    let limit = server
+        .number("maxclients")
+        .or_else(|| server.number("max_clients"));
     server.number("connected_clients").zip(limit)
 }
 

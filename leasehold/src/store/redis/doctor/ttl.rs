@@ -80,7 +80,9 @@ impl<'a> FailureTimeout<'a> {
                 detector: Detector::Cluster(node),
             })
         });
-        (timeouts.max_by_key(|timeout| timeout.millis)).filter(|_| nodes.iter().any(has_replica))
+        timeouts
+            .max_by_key(|timeout| timeout.millis)
+            .filter(|_| nodes.iter().any(has_replica))
     }
 
     pub(super) fn failover_secs(&self) -> u64 {

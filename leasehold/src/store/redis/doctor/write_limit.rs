@@ -22,7 +22,9 @@ pub(super) fn min_replicas(server: &ServerInfo) -> Option<&str> {
     // setting, and also `second_repl_offset`.
     let is_disabled = server.field("second_repl_offset").is_some()
         && server.field("min_slaves_good_slaves").is_none();
-    (server.setting(TO_WRITE)).or_else(|| is_disabled.then_some("0"))
+    server
+        .setting(TO_WRITE)
+        .or_else(|| is_disabled.then_some("0"))
 }
 
 /// Returns the highest value of any node.
@@ -69,7 +71,10 @@ pub(super) fn enabling_fix(shard: &Shard<'_>, in_sync: usize) -> String {
                     sync, as after each failover until another node follows it; locks need a TTL \
                     that outlasts that time too"
         .to_owned();
-    if (nodes.clone()).any(|node| matches!(node.setting(MAX_LAG), None | Some("0"))) {
+    if nodes
+        .clone()
+        .any(|node| matches!(node.setting(MAX_LAG), None | Some("0")))
+    {
         // This comes second, or a higher `min-replicas-to-write` would take effect for a moment.
         settings.push((MAX_LAG, &max_lag));
     }

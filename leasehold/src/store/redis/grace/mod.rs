@@ -75,7 +75,9 @@ impl State {
     /// client queued this query. It is zero for a new ID.
     fn age_of_id(&mut self, id: &[u8], queued_at: Timestamp) -> Duration {
         self.known_id.take_if(|(known, _)| known != id);
-        let (_, since) = (self.known_id).get_or_insert_with(|| (id.to_vec(), Clock::Boot.now()));
+        let (_, since) = self
+            .known_id
+            .get_or_insert_with(|| (id.to_vec(), Clock::Boot.now()));
         queued_at.since(*since)
     }
 }
@@ -401,7 +403,10 @@ impl FailoverGrace {
     }
 
     fn unconfirmed(&self, Master { name, run_id }: Master<'_>) -> Error {
-        let states = (self.sentinels.as_ref()).map(|it| it.witnesses.borrow().describe());
+        let states = self
+            .sentinels
+            .as_ref()
+            .map(|it| it.witnesses.borrow().describe());
         let run_id = run_id.unwrap_or("unknown");
         Error::unavailable(format!(
             "too few sentinels confirm that {name} (run ID {run_id:.8}) is the master, which \

@@ -31,7 +31,10 @@ impl FailoverGrace {
 
     /// Starts each era as early as the witnesses allow.
     async fn start_eras(&self, session: &Session) -> Infallible {
-        let mut witnesses = (self.sentinels.as_ref()).map(|sentinels| sentinels.witnesses.clone());
+        let mut witnesses = self
+            .sentinels
+            .as_ref()
+            .map(|sentinels| sentinels.witnesses.clone());
         let mut answered = None;
         loop {
             let args = Some(self.query_args(session));

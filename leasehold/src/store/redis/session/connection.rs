@@ -135,7 +135,9 @@ impl Connection {
         deadline: Timestamp,
     ) -> Result<Reply> {
         let reply = Clock::Boot.timeout_at(deadline, self.handle.receive(pending));
-        let reply = (reply.await).ok_or_else(|| Error::Timeout(deadline.since(queued_at)))?;
+        let reply = reply
+            .await
+            .ok_or_else(|| Error::Timeout(deadline.since(queued_at)))?;
         reply.map_err(|cause| {
             // The task may still be ending, and a retry must not find the connection open.
             self.close();

@@ -129,8 +129,7 @@ fn date(time: UnixTime) -> String {
 
 fn describe_wrong_name(details: &Details, expected: &[ServerName<'_>]) -> String {
     let expected: Vec<String> = expected.iter().map(|name| name.to_str().into()).collect();
-    let is_expected =
-        |name: &&String| (expected.iter()).any(|host| host.eq_ignore_ascii_case(name));
+    let is_expected = |name: &&String| expected.iter().any(|host| host.eq_ignore_ascii_case(name));
     let reissue = format!("reissue it with a subjectAltName extension for this host, or {PIN}");
     let only_in_common_name = details.common_name.as_ref().filter(is_expected);
     let reason = match (details.names.as_slice(), only_in_common_name) {

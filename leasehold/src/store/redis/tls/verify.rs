@@ -66,11 +66,15 @@ impl ServerCertVerifier for Verifier {
         let key = webpki::RawPublicKeyEntity::try_from(&key);
         let key = key.map_err(|_| CertificateError::BadEncoding)?;
         // In TLS 1.2, an ECDSA scheme does not name the curve, so it has several algorithms.
-        let is_valid = (self.algorithms.mapping.iter())
+        let is_valid = self
+            .algorithms
+            .mapping
+            .iter()
             .filter(|(scheme, _)| *scheme == signed.scheme)
             .flat_map(|(_, algorithms)| *algorithms)
             .any(|algorithm| {
-                (key.verify_signature(*algorithm, message, signed.signature())).is_ok()
+                key.verify_signature(*algorithm, message, signed.signature())
+                    .is_ok()
             });
         if is_valid {
             Ok(HandshakeSignatureValid::assertion())

@@ -46,7 +46,10 @@ impl Servers {
                 let mut listed = BTreeSet::new();
                 sentinels.retain(|sentinel| listed.insert(sentinel.address()));
                 let names = sentinels.iter().map(Endpoint::to_string);
-                let witnesses = (settings.failover_grace.as_ref()).map(|_| Witnesses::new(names));
+                let witnesses = settings
+                    .failover_grace
+                    .as_ref()
+                    .map(|_| Witnesses::new(names));
                 let witnesses = witnesses.transpose()?;
                 let mut server = sentinels.first().ok_or_else(no_server)?.clone();
                 server.needs_run_id = witnesses.is_some();

@@ -137,7 +137,9 @@ impl Cluster {
         loop {
             let now = Clock::Boot.now();
             let retry_at = now.after(MIN_REFRESH_DELAY).min(deadline);
-            let session = (routes.borrow_and_update().server(slot))
+            let session = routes
+                .borrow_and_update()
+                .server(slot)
                 .map(|master| Self::wait_for_master(master, retry_at));
             let error = match session {
                 Some(session) => match session.await {
@@ -240,7 +242,11 @@ impl Cluster {
             self.shared
                 .wake_waiters_on_migrating_slots(&routes.layout.slots);
         }
-        let session = (self.shared.routes().servers.get(at))
+        let session = self
+            .shared
+            .routes()
+            .servers
+            .get(at)
             .map(|master| Self::wait_for_master(master, deadline));
         session.ok_or_else(topology_is_changing)?.await
     }
@@ -283,7 +289,9 @@ impl ClusterState {
         let refreshed_at = *self.refreshed_at.lock();
         let routes = self.routes();
         let slots = &routes.layout.slots;
-        let is_silent = (slots.server(slot)).is_some_and(|at| slots.silent.contains_key(at));
+        let is_silent = slots
+            .server(slot)
+            .is_some_and(|at| slots.silent.contains_key(at));
         let rejects_since = routes.server(slot).and_then(|it| it.node.rejects_since());
         !is_silent && (rejects_since.is_none() || rejects_since < refreshed_at)
     }
@@ -414,7 +422,10 @@ impl ClusterState {
     fn start_node(&self, address: &Address) -> Result<Arc<Node>> {
         let endpoint = Arc::new(self.template.at(address)?);
         let masters = watch::channel(vec![Arc::clone(&endpoint)]).1;
-        let grace = (self.failover_grace.clone()).map(|grace| FailoverGrace::new(grace, None));
+        let grace = self
+            .failover_grace
+            .clone()
+            .map(|grace| FailoverGrace::new(grace, None));
         let stale = Arc::clone(&self.stale);
         let context = SessionContext::new(&self.runtimes, &self.events, stale, grace);
         Ok(Arc::new(Node::lazy(endpoint, masters, context)))

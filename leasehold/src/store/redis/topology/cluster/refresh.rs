@@ -165,7 +165,11 @@ impl Refresher {
             }
         }
         let first = round.finish(&routes.layout.slots).await;
-        if (first.views.iter()).any(|view| view.is_conclusive(&routes.layout.slots)) {
+        if first
+            .views
+            .iter()
+            .any(|view| view.is_conclusive(&routes.layout.slots))
+        {
             return first;
         }
         let mut views = first.views;

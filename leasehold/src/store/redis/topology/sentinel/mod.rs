@@ -140,7 +140,8 @@ impl SentinelMonitor {
         let chosen = view.choice.as_ref().map(Choice::master);
         let contacts = view.contacts.values();
         let contacts = contacts.filter(|(master, _)| Some(master) == chosen);
-        let doubts = (contacts.clone())
+        let doubts = contacts
+            .clone()
             .filter(|(_, it)| {
                 it.is_silent || rejects_since.is_some_and(|since| it.heard_at <= since)
             })
@@ -312,7 +313,8 @@ impl SentinelState {
         if view.contacts.is_empty() {
             view.reachable_since = Some(now);
         }
-        (view.contacts).insert(index, (report.master.clone(), contact));
+        view.contacts
+            .insert(index, (report.master.clone(), contact));
         view.rejecting.remove(&index);
         view.tally.on_report(index, report, now);
         let master = view.master();

@@ -50,7 +50,9 @@ impl Contact {
         let is_overdue = last_success.is_some_and(|age| age > POLL_INTERVAL * 2);
         let is_silent = is_overdue
             || last_success > age("last-ping-reply")
-            || (fields.get("flags")).is_some_and(|flags| flags.contains("disconnected"));
+            || fields
+                .get("flags")
+                .is_some_and(|flags| flags.contains("disconnected"));
         Self {
             run_id: parse_run_id(reply, master),
             is_unidentified: is_overdue && fields.get("runid").is_some_and(String::is_empty),
