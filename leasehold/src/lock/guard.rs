@@ -290,8 +290,7 @@ impl<S: Side> Guard<S> {
         self,
         work: impl AsyncFnOnce(Lease) -> T,
     ) -> impl Future<Output = Result<T>> {
-        self.lease()
-            .run(work, self.release().boxed(), Scoped::into_result)
+        self.lease().run(work, self.release(), Scoped::into_result)
     }
 
     /// Returns the name of the lock, without the client's prefix.

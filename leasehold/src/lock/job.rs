@@ -13,7 +13,7 @@ use super::active_run::ActiveRun;
 use super::guard::MutexGuard;
 use super::lease::Lease;
 use super::options::{LockOptions, WAIT_ENDED};
-use super::outcome::WorkOutcome;
+use super::outcome::{Scoped, WorkOutcome};
 use super::repeated_work::{WorkResult, catch, outcome_of};
 use super::setters::setters;
 use crate::engine::job::{self, JobLoop, Reported, Skipped};
@@ -470,7 +470,10 @@ impl Job {
     /// Same as [`try_run`](Self::try_run).
     pub async fn run_next<T>(&self, work: impl AsyncFnOnce(Period, Lease) -> T) -> Result<T> {
         let (run, guard) = self.start_next(&self.start_loop(Stop::default())).await?;
-        guard.scope(|lease| call(&run, lease, work)).await
+        let work = |lease| call(&run, lease, work);
+        // `Guard::scope` would nest `work` too deeply for the recursion limit of the user's crate.
+        let lease = guard.lease();
+        lease.run(work, guard.release(), Scoped::into_result).await
     }
 
     /// Runs `work` in every period that this caller claims, until the client is closed.
