@@ -1,6 +1,7 @@
 //! Closed-loop benchmarks for Leasehold. See this crate's README for the method.
 
 mod beside;
+mod build_cost;
 mod chart;
 mod cluster_cost;
 mod contender;
@@ -153,6 +154,12 @@ enum What {
         #[arg(long, default_value = "target/interop")]
         drivers: PathBuf,
     },
+    /// Measure what Leasehold and rslock add to the build time and the size of a program.
+    Build {
+        /// Replace the "Building" section of this Markdown file with the results.
+        #[arg(long)]
+        page: Option<PathBuf>,
+    },
     /// Measure how the traffic and the first lock of a client grow with the masters of a cluster.
     ClusterCost,
     /// Measure the cost of 10,000 tasks waiting for one lock.
@@ -253,6 +260,7 @@ async fn measure(
         #[cfg(feature = "rivals")]
         What::Grace { page } => (page, "Failover grace"),
         What::Command { page, .. } => (page, "Command line"),
+        What::Build { page } => (page, "Building"),
         What::All { page } => (page, "Single server"),
         What::Beside { page, .. } => (page, "Other libraries"),
         What::Crash { page, .. } => (page, "Crash recovery"),
@@ -324,6 +332,7 @@ async fn run_scenarios(what: &What, run: &Run, report: &mut Report) -> Result<()
             readers::measure(run, report).await?;
             beside::measure_targets(run, report, drivers).await
         }
+        What::Build { .. } => build_cost::measure(run, report),
         What::ClusterCost => cluster_cost::measure(report).await,
         What::Waiters => waiters::measure(run, report).await,
         What::Idle => idle::measure(run, report).await,

@@ -1,5 +1,7 @@
 //! Resource usage and limits of processes.
 
+use nix::sys::resource::{UsageWho, getrusage};
+use nix::sys::time::TimeValLike;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use rustix::time::{ClockId, clock_gettime};
 
@@ -9,6 +11,13 @@ use crate::run::BoxError;
 pub(crate) fn cpu_time() -> f64 {
     let time = clock_gettime(ClockId::ProcessCPUTime);
     time.tv_sec as f64 * 1e6 + time.tv_nsec as f64 / 1e3
+}
+
+/// Returns the total CPU time of the child processes that have exited, in seconds.
+pub(crate) fn cpu_time_of_children() -> Result<f64, BoxError> {
+    let usage = getrusage(UsageWho::RUSAGE_CHILDREN)?;
+    let time = usage.user_time() + usage.system_time();
+    Ok(time.num_microseconds() as f64 / 1e6)
 }
 
 /// Returns the resident set size (RSS) in bytes.
