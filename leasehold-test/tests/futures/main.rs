@@ -3,6 +3,7 @@
 //! rustc caches what it has proved about a type, so each method gets a program of its own.
 
 mod error_types;
+mod generated_code;
 mod methods;
 mod rustc;
 

@@ -1,6 +1,6 @@
 //! Checks small programs against the libraries that this test was built with.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::LazyLock;
 
@@ -56,17 +56,27 @@ fn describes_this_package(variable: &str) -> bool {
 /// Returns the compiler's errors, if `program` has any.
 pub(crate) fn check(program: &str) -> Result<(), String> {
     let directory = tempfile::tempdir().expect("there is a temporary directory");
-    let file = directory.path().join("program.rs");
+    compile(program, directory.path(), &["--emit=metadata"])
+}
+
+/// Returns the size of the code that a release build generates for `program`, before it is optimized.
+pub(crate) fn lines_of_ir(program: &str) -> usize {
+    let directory = tempfile::tempdir().expect("there is a temporary directory");
+    // At a lower level, the compiler would reuse the library's instances of generic functions.
+    let options = ["--emit=llvm-ir", "-Copt-level=3", "-Cno-prepopulate-passes"];
+    assert_eq!(compile(program, directory.path(), &options), Ok(()));
+    let ir = std::fs::read_to_string(directory.path().join("program.ll"));
+    ir.expect("rustc has written the file").lines().count()
+}
+
+fn compile(program: &str, directory: &Path, options: &[&str]) -> Result<(), String> {
+    let file = directory.join("program.rs");
     std::fs::write(&file, program).expect("the directory is writable");
     let output = Command::new("rustc")
-        .args([
-            "--edition=2024",
-            "--crate-type=lib",
-            "--emit=metadata",
-            "-Awarnings",
-            "--out-dir",
-        ])
-        .args([directory.path(), &file])
+        .args(["--edition=2024", "--crate-type=lib", "-Awarnings"])
+        .args(options)
+        .arg("--out-dir")
+        .args([directory, &file])
         .args(&*LINK_ARGUMENTS)
         .output()
         .expect("rustc starts");
