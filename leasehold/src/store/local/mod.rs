@@ -37,7 +37,6 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use self::file_name::lock_file_name;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use tokio::task::AbortHandle;
@@ -45,6 +44,7 @@ use tokio::task::AbortHandle;
 use self::batch::{Batches, CONNECTION_ID, Request};
 use self::call::{AnyReply, Call};
 use self::file::{CommitError, LockAttempt, LockedFile, MAX_IMMEDIATE_RETRIES};
+use self::file_name::lock_file_name;
 use self::results::RequestResults;
 use self::shared::{FILE_LOCK_TIMEOUT, LocalState};
 use self::sweep::Sweeper;

@@ -1,7 +1,6 @@
 //! Access to the credentials in a URL, for programs that read their URL again after a rotation.
 
-use super::protection::Protection;
-use super::types::{Credentials, Options, StoreUrl};
+use super::types::{Credentials, Options, Protection, StoreUrl};
 
 impl StoreUrl {
     /// Returns the decoded user name for the servers.

@@ -18,8 +18,7 @@ mod scheme;
 mod syntax;
 mod types;
 
-pub(crate) use protection::Protection;
 #[cfg(feature = "tls-no-provider")]
 pub(crate) use types::Options;
 pub use types::StoreUrl;
-pub(crate) use types::{Credentials, Host, Target};
+pub(crate) use types::{Credentials, Host, Protection, Target};

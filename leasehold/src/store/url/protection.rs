@@ -3,16 +3,8 @@
 use std::time::Duration;
 
 use super::render;
-use super::types::StoreUrl;
+use super::types::{Protection, StoreUrl};
 use crate::model::Ttl;
-
-/// `None` leaves a setting to the builder.
-#[derive(Clone, Copy, Default, PartialEq, Eq)]
-pub(crate) struct Protection {
-    pub(crate) failover_grace: Option<Duration>,
-    pub(crate) lock_ttl: Option<Duration>,
-    pub(crate) replicas: Option<u32>,
-}
 
 impl StoreUrl {
     /// Returns the parameter `failover_grace`.
@@ -67,11 +59,4 @@ pub(super) fn parse_duration(text: &str) -> Option<Duration> {
     let duration = humantime::parse_duration(text).ok();
     let duration = duration.filter(|_| text.chars().all(is_plain))?;
     Ttl::renewed(duration).ok().map(Ttl::as_duration)
-}
-
-pub(super) fn format_duration(duration: Duration) -> String {
-    match duration.subsec_millis() {
-        0 => format!("{}s", duration.as_secs()),
-        _ => format!("{}ms", duration.as_millis()),
-    }
 }

@@ -7,8 +7,8 @@ use percent_encoding::{CONTROLS, utf8_percent_encode};
 
 use super::component::{self, absolute, decode, invalid};
 use super::host::{SERVER_PORT, host, hosts};
-use super::protection::{self, Protection};
-use super::types::{Options, StoreUrl, Target};
+use super::protection;
+use super::types::{Options, Protection, StoreUrl, Target};
 use crate::error::Result;
 
 #[derive(Clone, Copy, PartialEq, Eq)]

@@ -2,11 +2,11 @@
 
 use std::fmt;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_encode};
 
 use super::component::invalid;
-use super::protection::format_duration;
 use super::types::{Host, Options, StoreUrl, Target};
 use crate::error::Error;
 
@@ -120,6 +120,13 @@ fn parameters(options: &Options, with_placeholders: bool) -> Vec<String> {
     ];
     let pair = |(name, value): (&str, Option<String>)| Some(format!("{name}={}", value?));
     all.into_iter().filter_map(pair).collect()
+}
+
+fn format_duration(duration: Duration) -> String {
+    match duration.subsec_millis() {
+        0 => format!("{}s", duration.as_secs()),
+        _ => format!("{}ms", duration.as_millis()),
+    }
 }
 
 impl Target {

@@ -3,8 +3,7 @@
 use std::ffi::{OsStr, OsString};
 use std::fmt;
 use std::path::PathBuf;
-
-use super::protection::Protection;
+use std::time::Duration;
 
 /// A parsed store URL. The [manual](crate::manual::connecting) describes the syntax.
 ///
@@ -143,6 +142,14 @@ pub(crate) struct Options {
     /// The name that server certificates must be valid for, instead of the host.
     pub(crate) server_name: Option<String>,
     pub(crate) protection: Protection,
+}
+
+/// The settings against failovers. `None` leaves a setting to the builder.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) struct Protection {
+    pub(crate) failover_grace: Option<Duration>,
+    pub(crate) lock_ttl: Option<Duration>,
+    pub(crate) replicas: Option<u32>,
 }
 
 #[derive(Clone, Default, PartialEq, Eq)]
