@@ -53,14 +53,24 @@ fn imports<'a>(module: &Module, text: &str, all: &'a [Module]) -> BTreeSet<&'a M
     paths.iter().filter_map(owner).collect()
 }
 
+/// Whether an import from an enclosing module counts as a dependency.
+#[derive(Clone, Copy, PartialEq)]
+enum Ancestors {
+    Counted,
+    Ignored,
+}
+
 /// Returns each set of more than [`MAX_CYCLE`] files that all depend on each other.
-fn large_cycles(sources: &[(String, String)]) -> BTreeSet<Vec<String>> {
+fn large_cycles(sources: &[(String, String)], ancestors: Ancestors) -> BTreeSet<Vec<String>> {
     let all = Vec::from_iter(sources.iter().map(|(path, _)| module_path(path)));
-    let direct: BTreeMap<_, _> = all
-        .iter()
-        .zip(sources)
-        .map(|(module, (_, text))| (module, imports(module, text, &all)))
-        .collect();
+    let mut direct = BTreeMap::new();
+    for (module, (_, text)) in all.iter().zip(sources) {
+        let mut used = imports(module, text, &all);
+        if ancestors == Ancestors::Ignored {
+            used.retain(|other| !module.starts_with(other));
+        }
+        direct.insert(module, used);
+    }
     let reachable = |start| {
         let (mut seen, mut next) = (BTreeSet::new(), vec![start]);
         while let Some(module) = next.pop() {
@@ -79,10 +89,19 @@ fn large_cycles(sources: &[(String, String)]) -> BTreeSet<Vec<String>> {
 }
 
 #[test]
+fn the_redis_store_has_no_large_import_cycle() {
+    let mut sources = files("leasehold/src", "rs");
+    sources.retain(|(path, _)| path.starts_with("store/redis/"));
+    assert!(!sources.is_empty());
+    assert_eq!(large_cycles(&sources, Ancestors::Counted), BTreeSet::new());
+}
+
+/// Elsewhere, a module may export the items of its files, and share its own with them.
+#[test]
 fn the_library_has_no_large_import_cycle() {
     let sources = files("leasehold/src", "rs");
     assert!(!sources.is_empty());
-    assert_eq!(large_cycles(&sources), BTreeSet::new());
+    assert_eq!(large_cycles(&sources, Ancestors::Ignored), BTreeSet::new());
 }
 
 #[test]
@@ -95,6 +114,9 @@ fn a_cycle_of_three_files_is_found_but_not_one_of_two() {
         ];
         texts.map(|(path, text)| (path.to_owned(), text.to_owned()))
     };
-    assert_eq!(large_cycles(&sources("use super::a::*;")).len(), 1);
-    assert_eq!(large_cycles(&sources("use super::b::*;")).len(), 0);
+    for ancestors in [Ancestors::Counted, Ancestors::Ignored] {
+        let cycles = |last| large_cycles(&sources(last), ancestors).len();
+        assert_eq!(cycles("use super::a::*;"), 1);
+        assert_eq!(cycles("use super::b::*;"), 0);
+    }
 }
