@@ -77,6 +77,22 @@ fn a_lock_takes_one_round_trip_after_the_first() {
     });
 }
 
+#[test]
+fn a_lock_takes_one_round_trip_again_after_an_outage_on_a_link_that_has_become_slower() {
+    simulate(async {
+        let (_, replica, app) = start().await;
+        acquire(&app.client, "mutex").await.unwrap();
+        replica.set_paused(true);
+        timeout(secs(3), acquire(&app.client, "mutex")).await;
+        replica.set_paused(false);
+        let _link = app.impair(Effect::Delay(ROUND_TRIP));
+        sleep(secs(3)).await;
+        acquire(&app.client, "mutex").await.unwrap();
+        let elapsed = acquire(&app.client, "mutex").await.unwrap();
+        assert!(elapsed < ROUND_TRIP * 3 / 2, "{elapsed:?}");
+    });
+}
+
 /// On Redis 7.0, `WAIT` also covers the writes of other connections.
 #[test]
 fn no_kind_is_granted_once_the_replica_has_stopped_even_after_a_lost_reply() {
@@ -181,8 +197,6 @@ async fn assert_lag_is_still_known_after(calls: impl AsyncFnOnce(&App)) {
     let rival = App::connect(Client::builder(), &master.url()).await;
     let _held = rival.client.mutex("busy").lock().await.unwrap();
     let _replicas = wire::impair(Scope::BetweenServers, Effect::Delay(millis(300)));
-    // After this, the connection writes no early `WAIT`.
-    acquire(&app.client, "mutex").await.unwrap();
     calls(&app).await;
     let (busy, started) = (app.client.mutex("busy"), now());
     for _ in 0..2 {
@@ -194,6 +208,7 @@ async fn assert_lag_is_still_known_after(calls: impl AsyncFnOnce(&App)) {
 #[test]
 fn a_grant_that_has_waited_behind_another_does_not_make_a_lagging_replica_seem_prompt() {
     simulate(assert_lag_is_still_known_after(async |app| {
+        acquire(&app.client, "mutex").await.unwrap();
         let behind_wait = async {
             sleep(millis(5)).await;
             acquire(&app.client, "mutex").await
@@ -203,16 +218,34 @@ fn a_grant_that_has_waited_behind_another_does_not_make_a_lagging_replica_seem_p
     }));
 }
 
+/// Reads the reply to an acquire only after the replica has acknowledged it.
+async fn acquire_slowly(app: &App) {
+    let mut call = pin!(acquire(&app.client, "mutex"));
+    let link = app.impair(Effect::Delay(ROUND_TRIP));
+    assert!(timeout(ROUND_TRIP / 4, &mut call).await.is_none());
+    // Without a `WAIT`, a replica acknowledges once a second.
+    sleep(secs(2)).await;
+    drop(link);
+    call.await.unwrap();
+}
+
 #[test]
 fn a_slow_caller_does_not_make_a_lagging_replica_seem_prompt() {
     simulate(assert_lag_is_still_known_after(async |app| {
-        let mut call = pin!(acquire(&app.client, "mutex"));
-        let link = app.impair(Effect::Delay(ROUND_TRIP));
-        assert!(timeout(ROUND_TRIP / 4, &mut call).await.is_none());
-        // Without a `WAIT`, a replica acknowledges once a second.
-        sleep(secs(2)).await;
-        drop(link);
-        call.await.unwrap();
+        acquire(&app.client, "mutex").await.unwrap();
+        acquire_slowly(app).await;
+    }));
+}
+
+#[test]
+fn callers_that_are_all_slow_do_not_make_a_lagging_replica_seem_prompt() {
+    simulate(assert_lag_is_still_known_after(async |app| {
+        // The new connection has no prompt caller.
+        wire::cut(Scope::Host(app.host));
+        sleep(secs(3)).await;
+        app.client.mutex("mutex").is_locked().await.unwrap();
+        acquire_slowly(app).await;
+        acquire_slowly(app).await;
     }));
 }
 

@@ -8,7 +8,7 @@ use bytes::BytesMut;
 use smallvec::{SmallVec, smallvec};
 use tokio::sync::mpsc;
 
-use super::early_wait::{Acknowledgment, EarlyWait};
+use super::early_wait::{Acknowledgment, EarlyWait, Wait};
 use super::merge::{Entry, Mergeable, Merger};
 use super::queue::{self, Queued, Ticket};
 use crate::model::Timestamp;
@@ -25,17 +25,16 @@ pub(crate) struct Request {
     /// One command that must follow the request. A batch ends with only the last of its trailers,
     /// so they must be interchangeable.
     pub(crate) trailer: Option<Arc<Commands>>,
-    /// Unless this is 0, a `WAIT` for that many replicas should follow the batch and its trailer.
-    pub(crate) replicas: u32,
+    pub(crate) wait: Wait,
 }
 
 impl Request {
-    pub(super) fn new(commands: Commands) -> Self {
+    pub(crate) fn new(commands: Commands) -> Self {
         Self {
             commands,
             merge: None,
             trailer: None,
-            replicas: 0,
+            wait: Wait::None,
         }
     }
 
@@ -126,7 +125,7 @@ pub(super) struct Codec {
     awaiting_trailer: Vec<(Option<Ticket>, Reply)>,
     /// The replies that the task has yet to deliver.
     pub(super) complete: Vec<(Option<Ticket>, Reply)>,
-    pub(super) early_wait: EarlyWait,
+    early_wait: EarlyWait,
     /// Set when the reply to an early `WAIT` arrives. The task clears it.
     pub(super) has_ended_wait: bool,
     merger: Merger,
@@ -147,6 +146,8 @@ enum Content {
     Requests(usize),
     Trailer,
     EarlyWait,
+    /// One request that ends with a `WAIT` for this many replicas.
+    SharedWait(u32),
 }
 
 impl Run {
@@ -194,7 +195,13 @@ impl Codec {
                 }
                 _ => &last.commands,
             };
-            let content = Content::Requests(run.len());
+            let content = match last.wait {
+                Wait::Shared(replicas) => {
+                    self.early_wait.on_shared_start();
+                    Content::SharedWait(replicas)
+                }
+                Wait::None | Wait::Early(_) => Content::Requests(run.len()),
+            };
             self.runs.push_back(Run::write(content, commands, output));
         }
         if let Some(trailer) = trailer {
@@ -236,6 +243,9 @@ impl Codec {
             return Err(io::Error::new(io::ErrorKind::InvalidData, message));
         };
         if self.partial.values.len() < run.commands {
+            if let Content::SharedWait(_) = run.content {
+                self.early_wait.on_reply_before_shared();
+            }
             return Ok(());
         }
         self.runs.pop_front();
@@ -244,6 +254,11 @@ impl Codec {
             Content::EarlyWait => {
                 self.early_wait.on_reply(&reply.into_last());
                 self.has_ended_wait = true;
+            }
+            Content::SharedWait(replicas) => {
+                let count = &reply.values[run.commands - 1];
+                self.early_wait.on_shared_reply(count, replicas);
+                self.answer(reply);
             }
             Content::Trailer => {
                 let trailer = Arc::new(reply.into_last());

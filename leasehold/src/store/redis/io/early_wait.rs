@@ -1,10 +1,11 @@
 //! Writes `WAIT` behind a batch of acquires, so that their callers need no second round trip.
 //!
 //! `WAIT` blocks the connection, even if every lock in the batch is busy. The connection therefore
-//! writes one only with a [`Permission`], which each prompt `WAIT` renews.
+//! writes an early one only if its last `WAIT`, early or shared, has succeeded promptly.
+//!
+//! A `WAIT` blocks from the reply before it until its own. That time depends neither on the link's
+//! round trip nor on when a caller polls.
 
-use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use tokio::sync::watch;
@@ -12,24 +13,18 @@ use tokio::sync::watch;
 use crate::model::Timestamp;
 use crate::store::Clock;
 use crate::store::redis::resp::{Commands, Value, cmd};
-use crate::sync::AtomicBool;
 
 /// For how long a prompt `WAIT` may block its connection.
-pub(crate) const PROMPT: Duration = Duration::from_millis(20);
+const PROMPT: Duration = Duration::from_millis(20);
 
-/// Allows one early `WAIT`.
-#[derive(Clone, Default)]
-pub(crate) struct Permission(Arc<AtomicBool>);
-
-impl Permission {
-    pub(crate) fn grant(&self) {
-        self.0.store(true, Ordering::Relaxed);
-    }
-
-    /// Removes the permission, and returns `true` if there was one.
-    pub(crate) fn take(&self) -> bool {
-        self.0.swap(false, Ordering::Relaxed)
-    }
+/// How a request waits for a number of replicas.
+#[derive(Clone, Copy)]
+pub(crate) enum Wait {
+    None,
+    /// An early `WAIT` should follow the request's batch and its trailer.
+    Early(u32),
+    /// The request's last command is the shared `WAIT`.
+    Shared(u32),
 }
 
 /// The result of a `WAIT` that was written after a request, on the same connection.
@@ -45,8 +40,11 @@ impl Acknowledgment {
 /// The state of one connection.
 #[derive(Default)]
 pub(super) struct EarlyWait {
-    pub(super) permission: Permission,
+    /// The last `WAIT` to start or end has succeeded promptly.
+    is_allowed: bool,
     in_flight: Option<InFlight>,
+    /// The arrival of the latest reply to a write that precedes the shared `WAIT`.
+    shared_blocks_since: Option<Timestamp>,
 }
 
 struct InFlight {
@@ -59,9 +57,10 @@ struct InFlight {
 impl EarlyWait {
     /// Returns the command to write, if one is allowed now.
     pub(super) fn start(&mut self, replicas: u32) -> Option<Commands> {
-        if self.in_flight.is_some() || !self.permission.take() {
+        if self.in_flight.is_some() || !self.is_allowed {
             return None;
         }
+        self.is_allowed = false;
         self.in_flight = Some(InFlight {
             replicas,
             blocks_since: Clock::Boot.now(),
@@ -80,14 +79,34 @@ impl EarlyWait {
     }
 
     pub(super) fn on_reply(&mut self, reply: &Value) {
-        if let Some(wait) = self.in_flight.take()
-            && matches!(reply, Value::Int(count) if *count >= i64::from(wait.replicas))
-        {
-            // An idle server notices the timeout up to 100 ms late.
-            if Clock::Boot.is_before(wait.blocks_since.after(PROMPT)) {
-                self.permission.grant();
-            }
-            wait.is_enough.send_replace(true);
+        if let Some(wait) = self.in_flight.take() {
+            let is_enough = counts_at_least(reply, wait.replicas);
+            self.is_allowed = is_enough && is_prompt(wait.blocks_since);
+            wait.is_enough.send_replace(is_enough);
         }
     }
+
+    /// The replicas may have become slow, which only the end of the shared `WAIT` shows.
+    pub(super) fn on_shared_start(&mut self) {
+        self.is_allowed = false;
+    }
+
+    pub(super) fn on_reply_before_shared(&mut self) {
+        self.shared_blocks_since = Some(Clock::Boot.now());
+    }
+
+    /// A `WAIT` without a write before it is never prompt, because the replicas had a head start.
+    pub(super) fn on_shared_reply(&mut self, reply: &Value, replicas: u32) {
+        let blocks_since = self.shared_blocks_since.take();
+        self.is_allowed = counts_at_least(reply, replicas) && blocks_since.is_some_and(is_prompt);
+    }
+}
+
+fn counts_at_least(reply: &Value, replicas: u32) -> bool {
+    matches!(reply, Value::Int(count) if *count >= i64::from(replicas))
+}
+
+/// The timeout of an early `WAIT` does not show this: an idle server notices it up to 100 ms late.
+fn is_prompt(blocks_since: Timestamp) -> bool {
+    Clock::Boot.is_before(blocks_since.after(PROMPT))
 }

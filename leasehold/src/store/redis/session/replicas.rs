@@ -21,34 +21,29 @@ use crate::error::{Error, Refusal, Result};
 use crate::model::Timestamp;
 use crate::op::KeyList;
 use crate::store::redis::error;
-use crate::store::redis::io::early_wait::{Acknowledgment, PROMPT};
+use crate::store::redis::io::codec::Request;
+use crate::store::redis::io::early_wait::Wait;
 use crate::store::redis::io::lanes::Priority;
 use crate::store::redis::resp::{Commands, Value};
 use crate::store::redis::script;
 use crate::store::redis::script::ScriptMode;
 use crate::store::redis::wait;
 use crate::store::{Clock, RequestOptions};
-use crate::sync::Mutex;
 
 /// The queue of the task that sends `WAIT` on one connection.
 pub(crate) struct Replication {
     connection: Arc<Connection>,
     waiters: mpsc::UnboundedSender<Waiter>,
-    /// The shortest time that a request has taken. A longer one may include another's `WAIT`.
-    round_trip: Mutex<Duration>,
 }
 
-/// The write that `WAIT` must cover.
-pub(crate) enum Write<'a> {
-    /// The request itself has written. It has an acknowledgment if an early `WAIT` has followed it.
-    Done(Option<Acknowledgment>),
-    /// The request may have written nothing.
-    Needed {
-        keys: KeyList<'a>,
-        /// The no-op write ends the tracking of its key, so this follows it, ahead of `WAIT`.
-        tracking_read: Option<Commands>,
-        is_asking: bool,
-    },
+/// The no-op write that follows a request.
+pub(crate) struct NoOp<'a> {
+    pub(crate) keys: KeyList<'a>,
+    /// The write ends the tracking of its key, so this follows it, ahead of `WAIT`.
+    pub(crate) tracking_read: Option<Commands>,
+    pub(crate) is_asking: bool,
+    /// The request itself has written.
+    pub(crate) is_optional: bool,
 }
 
 /// A caller that waits for replicas.
@@ -56,6 +51,7 @@ struct Waiter {
     write: Commands,
     /// The node is importing the slot, so the write must follow `ASKING`.
     is_asking: bool,
+    is_optional: bool,
     is_written: bool,
     /// The same for all callers of a client.
     replicas: u32,
@@ -77,71 +73,22 @@ impl Replication {
         Self {
             connection,
             waiters,
-            round_trip: Mutex::new(Duration::MAX),
         }
     }
 
-    /// Waits until `replicas` replicas have everything that the master did up to the request from
-    /// `queued_at`. `on_shortfall` gets the error for each `WAIT` that ends with too few acknowledgments.
+    /// Waits until `replicas` replicas have everything that the master has done so far.
+    /// `on_shortfall` gets the error for each `WAIT` that ends with too few acknowledgments.
     pub(crate) async fn wait(
         &self,
-        write: Write<'_>,
-        queued_at: Timestamp,
+        no_op: NoOp<'_>,
         replicas: u32,
         options: &RequestOptions,
         on_shortfall: impl Fn(Error),
     ) -> Result<()> {
-        let handle = &self.connection.handle;
-        let round_trip = self.update_round_trip(queued_at);
-        let (mut no_op, mut needs_asking) = (Commands::default(), false);
-        match write {
-            Write::Done(None) => {}
-            Write::Done(Some(early)) => {
-                let early = handle.is_acknowledged(early);
-                if Clock::Boot
-                    .timeout_at(options.reply_deadline(), early)
-                    .await
-                    == Some(true)
-                {
-                    return Ok(());
-                }
-            }
-            Write::Needed {
-                keys,
-                tracking_read,
-                is_asking,
-            } => {
-                wait::no_op().call(self.connection.capabilities.scripts, &keys, &mut no_op);
-                no_op.append(&tracking_read.unwrap_or_default());
-                needs_asking = is_asking;
-            }
-        }
-        // A later start would make a lagging replica seem prompt: it can catch up while the caller
-        // does not poll, or during an early `WAIT` that then times out.
-        let prompt_until = queued_at.after(round_trip * 2 + PROMPT);
-        self.wait_in_task(no_op, needs_asking, replicas, options, on_shortfall)
-            .await?;
-        if Clock::Boot.is_before(prompt_until) {
-            handle.early_wait.grant();
-        }
-        Ok(())
-    }
-
-    fn update_round_trip(&self, queued_at: Timestamp) -> Duration {
-        let mut shortest = self.round_trip.lock();
-        *shortest = Clock::Boot.now().since(queued_at).min(*shortest);
-        *shortest
-    }
-
-    /// Makes the task send `write`, which may be empty, and `WAIT` until enough replicas acknowledge.
-    async fn wait_in_task(
-        &self,
-        write: Commands,
-        is_asking: bool,
-        replicas: u32,
-        options: &RequestOptions,
-        on_shortfall: impl Fn(Error),
-    ) -> Result<()> {
+        let scripts = self.connection.capabilities.scripts;
+        let mut write = Commands::default();
+        wait::no_op().call(scripts, &no_op.keys, &mut write);
+        write.append(&no_op.tracking_read.unwrap_or_default());
         // After a late reply, the replicas get half of the time that is left. The other half is for
         // the round trip.
         let halfway = Clock::Boot.now().halfway_to(options.reply_deadline());
@@ -149,9 +96,10 @@ impl Replication {
         let (acknowledged, mut progress) = watch::channel(Ok(None));
         // If the connection has ended, this drops the sender, which ends the loop below.
         let _ = self.waiters.send(Waiter {
-            is_written: write.count() == 0,
             write,
-            is_asking,
+            is_asking: no_op.is_asking,
+            is_optional: no_op.is_optional,
+            is_written: false,
             replicas,
             deadline,
             acknowledged,
@@ -232,13 +180,20 @@ async fn write_and_wait(
     let Some(latest) = waiters.iter().max_by_key(|waiter| waiter.deadline) else {
         return Ok(());
     };
+    let (replicas, deadline) = (latest.replicas, latest.deadline);
     let mut pipeline = Commands::default();
     let was_loaded = std::mem::replace(is_loaded, true);
     if !was_loaded && connection.capabilities.scripts == ScriptMode::Hash {
         pipeline.append(&wait::no_op().load());
     }
     let mut positions = vec![];
-    for waiter in waiters.iter().filter(|waiter| !waiter.is_written) {
+    for waiter in waiters.iter_mut().filter(|waiter| !waiter.is_written) {
+        // The first write is always sent, because only a `WAIT` directly behind a write shows
+        // whether an early one would be prompt.
+        if waiter.is_optional && !positions.is_empty() {
+            waiter.is_written = true;
+            continue;
+        }
         if waiter.is_asking {
             pipeline.cmd(&["ASKING"]);
         }
@@ -248,15 +203,17 @@ async fn write_and_wait(
     // Other commands advance the offset that the next `WAIT` requires, so a single one must cover
     // the replicas' lag.
     let max_timeout = wait::max_timeout(connection.response_timeout());
-    let timeout = latest.deadline.since(Clock::Boot.now()).min(max_timeout);
-    pipeline.append(&wait::command(latest.replicas, timeout));
+    let timeout = deadline.since(Clock::Boot.now()).min(max_timeout);
+    pipeline.append(&wait::command(replicas, timeout));
     // A renewal may need the next `WAIT`, which cannot start before this one has ended.
     let priority = Priority::Urgent;
-    // The replicas may have become slow, which only the end of this `WAIT` shows.
-    connection.handle.early_wait.take();
-    let mut replies = connection
-        .send_pipeline(&pipeline, priority, Timestamp::NEVER)
-        .await?;
+    let request = Request {
+        wait: Wait::Shared(replicas),
+        ..Request::new(pipeline)
+    };
+    let mut pending = connection.handle.submit_request(request, priority, false);
+    let reply = connection.receive(&mut pending, Clock::Boot.now(), Timestamp::NEVER);
+    let mut replies = reply.await?.values;
     let count = wait::finish(&connection.handle, replies.pop().unwrap_or_default());
     if let Err(Error::Protocol(_)) = count {
         // A server that has become a replica rejects or interrupts `WAIT`.
