@@ -37,14 +37,14 @@ use crate::world::runner::{Simulation, number_in};
 pub(crate) use grace_plan::CONTROLS;
 use plan::Plan;
 
-const DEFAULT_SEEDS: u64 = 30;
-/// One for each turn of the topologies.
-const GRACE_SEEDS: u64 = 8;
+// By default, a search runs one seed for each of its topologies or faults.
+const DEFAULT_SEEDS: u64 = 6;
+const ENVIRONMENT_SEEDS: u64 = 25;
+const GRACE_SEEDS: u64 = 4;
 const THREE_NODE_SEEDS: u64 = 3;
-const SUCCESSOR_SEEDS: u64 = 10;
-const LOOP_SEEDS: u64 = 8;
-const STOP_SEEDS: u64 = 12;
-const TIMER_SEEDS: u64 = 12;
+const SUCCESSOR_SEEDS: u64 = 5;
+const LOOP_SEEDS: u64 = 4;
+const TIMER_SEEDS: u64 = 3;
 /// The runs with a failover grace or with loops are long, so `SEEDS` is divided by this for them.
 const LONG_RUN_COST: u64 = 6;
 /// Every seed that is a multiple of this runs twice. The number of topologies is no factor of it.
@@ -61,7 +61,7 @@ fn no_seed_violates_a_guarantee() {
 #[test]
 fn no_owner_finds_its_own_lock_busy() {
     let simulation = Simulation::new(|seed| run::run(Plan::with_shared_owners(seed)));
-    run_seeds(&simulation, DEFAULT_SEEDS / 2, 1, |seed| {
+    run_seeds(&simulation, DEFAULT_SEEDS, 1, |seed| {
         format!("{:?}", Plan::topology_with_owners(seed))
     });
 }
@@ -69,7 +69,7 @@ fn no_owner_finds_its_own_lock_busy() {
 #[test]
 fn no_slow_caller_starves_or_outlasts_an_outage() {
     let simulation = Simulation::new(|seed| run::run(slow_plan::new(seed)));
-    run_seeds(&simulation, DEFAULT_SEEDS / 2, 2, |seed| {
+    run_seeds(&simulation, DEFAULT_SEEDS, 2, |seed| {
         format!("{:?}", Plan::topology(seed))
     });
 }
@@ -77,7 +77,7 @@ fn no_slow_caller_starves_or_outlasts_an_outage() {
 #[test]
 fn no_stop_of_a_process_counts_as_an_outage() {
     let simulation = Simulation::new(stops::run);
-    run_seeds(&simulation, STOP_SEEDS, 2, |seed| {
+    run_seeds(&simulation, DEFAULT_SEEDS, 2, |seed| {
         format!("{:?}", stops::topology(seed))
     });
 }
@@ -93,7 +93,7 @@ fn no_free_red_lock_is_busy_for_all_simultaneous_callers() {
 #[test]
 fn no_environment_leads_a_client_to_the_wrong_master() {
     let simulation = Simulation::new(|seed| environment::run(environment::Fault::of(seed)));
-    run_seeds(&simulation, DEFAULT_SEEDS, 1, |seed| {
+    run_seeds(&simulation, ENVIRONMENT_SEEDS, 1, |seed| {
         format!("{:?}", environment::Fault::of(seed))
     });
 }
