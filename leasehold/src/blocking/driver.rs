@@ -1,10 +1,10 @@
 //! The blocking client's runtime thread, which shuts down only after all active calls have
 //! returned.
 
-use std::pin::{Pin, pin};
 use std::sync::{Arc, RwLock};
 use std::thread::JoinHandle;
 
+use futures_util::future::LocalBoxFuture;
 use tokio::runtime::{Builder, Handle, Runtime};
 use tokio::sync::{SetOnce, oneshot, watch};
 
@@ -124,13 +124,15 @@ impl Driver {
     #[track_caller]
     pub(super) fn call<T>(&self, future: impl Future<Output = Result<T>>) -> Result<T> {
         let mut result = Err(CLOSED);
-        self.block_on(pin!(async { result = future.await }));
+        self.block_on(Box::pin(async { result = future.await }));
         result
     }
 
     /// Returns early after shutdown. It is not generic, so that all calls share its code.
+    ///
+    /// It owns the future, because an unfinished one must be dropped before the runtime shuts down.
     #[track_caller]
-    fn block_on(&self, future: Pin<&mut dyn Future<Output = ()>>) {
+    fn block_on(&self, future: LocalBoxFuture<'_, ()>) {
         exit_hook::install();
         let _call = self.calls.running.read();
         self.handle.block_on(async {
