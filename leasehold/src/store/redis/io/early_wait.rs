@@ -40,7 +40,7 @@ impl Acknowledgment {
 /// The state of one connection.
 #[derive(Default)]
 pub(super) struct EarlyWait {
-    /// The last `WAIT` to start or end has succeeded promptly.
+    /// Set if the latest `WAIT` to end was prompt, and none has started since.
     is_allowed: bool,
     in_flight: Option<InFlight>,
     /// The arrival of the latest reply to a write that precedes the shared `WAIT`.
@@ -86,7 +86,7 @@ impl EarlyWait {
         }
     }
 
-    /// The replicas may have become slow, which only the end of the shared `WAIT` shows.
+    /// Forbids an early `WAIT`, because the replicas may have become slow.
     pub(super) fn on_shared_start(&mut self) {
         self.is_allowed = false;
     }
@@ -106,7 +106,8 @@ fn counts_at_least(reply: &Value, replicas: u32) -> bool {
     matches!(reply, Value::Int(count) if *count >= i64::from(replicas))
 }
 
-/// The timeout of an early `WAIT` does not show this: an idle server notices it up to 100 ms late.
+/// Returns `true` if a `WAIT` has ended within [`PROMPT`]. Its timeout does not ensure that, because
+/// an idle server notices a timeout up to 100 ms late.
 fn is_prompt(blocks_since: Timestamp) -> bool {
     Clock::Boot.is_before(blocks_since.after(PROMPT))
 }

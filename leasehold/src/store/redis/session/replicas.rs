@@ -6,6 +6,7 @@
 //! `WAIT` blocks its connection, so all pending requests share one. A task of the connection sends
 //! it: no caller depends on another caller's future being polled. A request that has written skips
 //! that task if an [early `WAIT`](crate::store::redis::io::early_wait) has succeeded after it.
+//! Otherwise its no-op is optional, and only serves to time the shared `WAIT`.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -142,8 +143,8 @@ impl Replication {
 
 impl Waiter {
     fn is_waiting(&self) -> bool {
-        let required = Some(u64::from(self.replicas));
-        matches!(*self.acknowledged.borrow(), Ok(count) if count < required)
+        let is_too_few = |count| count < u64::from(self.replicas);
+        matches!(*self.acknowledged.borrow(), Ok(count) if count.is_none_or(is_too_few))
             && !self.acknowledged.is_closed()
             && Clock::Boot.is_before(self.deadline)
     }
@@ -224,7 +225,11 @@ async fn write_and_wait(
     for (waiter, position) in unwritten.zip(positions) {
         match replies.get(position).unwrap_or(&Value::Nil) {
             Value::Int(1) => waiter.is_written = true,
-            reply if was_loaded && script::is_missing(reply) => *is_loaded = false,
+            reply if was_loaded && script::is_missing(reply) => {
+                *is_loaded = false;
+                waiter.is_written = waiter.is_optional;
+            }
+            _ if waiter.is_optional => waiter.is_written = true,
             reply => waiter.report(Err(write_failed(connection, reply))),
         }
     }
