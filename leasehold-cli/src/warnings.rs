@@ -84,7 +84,8 @@ struct Printer {
 
 impl Printer {
     fn is_logged(&self, metadata: &Metadata<'_>) -> bool {
-        metadata.target().starts_with("leasehold") && Some(*metadata.level()) <= self.log
+        metadata.target().starts_with("leasehold")
+            && self.log.is_some_and(|max| *metadata.level() <= max)
     }
 }
 

@@ -48,8 +48,11 @@ impl Contact {
         let last_success = age("last-ok-ping-reply");
         // A sentinel also pings once per second.
         let is_overdue = last_success.is_some_and(|age| age > POLL_INTERVAL * 2);
+        let last_reply = age("last-ping-reply");
+        let is_last_reply_an_error =
+            last_success.is_some_and(|success| last_reply.is_none_or(|reply| success > reply));
         let is_silent = is_overdue
-            || last_success > age("last-ping-reply")
+            || is_last_reply_an_error
             || fields
                 .get("flags")
                 .is_some_and(|flags| flags.contains("disconnected"));
