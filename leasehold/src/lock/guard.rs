@@ -9,6 +9,8 @@ use std::marker::PhantomData;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::FutureExt;
+
 use super::lease::Lease;
 use super::outcome::{Scoped, WorkOutcome};
 use crate::engine::{self, Hold, OwnedHold};
@@ -81,7 +83,6 @@ impl Named for Writing {
     const NAME: &'static str = "WriteGuard";
 }
 
-use futures_util::FutureExt;
 use sealed::Named;
 
 #[expect(unnameable_types, reason = "this seals the trait")]

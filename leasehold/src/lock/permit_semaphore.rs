@@ -14,8 +14,7 @@ use super::options::{LockOptions, WAIT_ENDED};
 use super::setters::setters;
 use super::status::{Holder, Status};
 use super::try_with::try_with;
-use crate::engine::SingleRequest;
-use crate::engine::{self, Engine, Kind, WaitLimit, admin};
+use crate::engine::{self, Engine, Kind, SingleRequest, WaitLimit, admin};
 use crate::error::{Error, Result};
 #[cfg(doc)]
 use crate::model::Wait;

@@ -1,7 +1,8 @@
 //! `join_all` and `try_join_all`, with one copy of the code that polls the futures.
 //!
 //! The functions of `futures_util` are compiled again for each type of future and of output. These
-//! erase both types: each future is boxed, and writes its output to its own cell.
+//! erase both types: each future is boxed, and writes its output to its own cell. They use
+//! loops, because an iterator's adapters would also be compiled for each type.
 
 use futures_util::future::{self, BoxFuture};
 

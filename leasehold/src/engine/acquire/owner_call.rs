@@ -282,7 +282,7 @@ impl<'a> OwnerCall<'a> {
         })
     }
 
-    /// Gives up the IDs that would make the request fail, and makes this call the sender of the owner's state's
+    /// Gives up the IDs that would make the request fail, and makes this call the sender of the owner's
     /// ID. Returns the `Releasing` IDs.
     fn become_sender(&mut self, options: SendOptions) -> Vec<Arc<Releasing>> {
         let ids = &mut *self.state.ids.lock();

@@ -131,7 +131,7 @@ pub(crate) fn force_unlock_any<'a>(
             LockKind::Number => {
                 return Err(Error::protocol(format!(
                     "cannot force-unlock {name:?}: the key contains a number (a semaphore, latch or \
-                 counter) and has no recorded holders"
+                     counter) and has no recorded holders"
                 )));
             }
         };

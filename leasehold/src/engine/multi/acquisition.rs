@@ -65,7 +65,7 @@ pub(super) struct MultiAcquisition {
     pub(super) budget: Budget,
     failed_rounds: u32,
     /// For each client, the outage that ends first, among the requests that have failed since the last
-    /// reply to a try. The next round's wait continues it.
+    /// reply to a non-waiting acquire. The next round's waiting acquire continues it.
     pub(super) outages: HashMap<EngineAddress, Outage>,
     pub(super) held: Held,
 }
@@ -326,8 +326,9 @@ impl MultiAcquisition {
         if let Some(Ok(RoundFailure::Unavailable(index, error))) = &first_failure
             && error.grace_remaining().is_none()
         {
-            // A try is one request, so its outage began when it was sent. A wait sends several, and
-            // the store may have answered all but the last. Counting from its start would end the call early.
+            // A non-waiting acquire is one request, so its outage began when it was sent. A waiting
+            // one sends several, and the store may have answered all but the last. Counting from its
+            // start would end the call early.
             let since = if waits { self.clock.now() } else { sent_at };
             self.on_failure(*index, since);
         } else {

@@ -10,7 +10,7 @@ use crate::model::Timestamp;
 pub(super) struct Outage {
     /// The index of its step.
     pub(super) step: usize,
-    /// The start of the outage: when a try was sent, or when a wait for the lock returned its error.
+    /// The start of the outage: when a non-waiting acquire was sent, or when a waiting one failed.
     pub(super) since: Timestamp,
 }
 

@@ -36,7 +36,7 @@ pub(in crate::engine) enum Count {
     Doubted,
 }
 
-/// A hold of an owner, with the state whose `Held` entry has the counts.
+/// A hold of an owner, and the `OwnerState` that counts its entries.
 #[derive(Clone)]
 pub(in crate::engine) struct ReentrantHold {
     pub(in crate::engine) hold: Arc<Hold>,

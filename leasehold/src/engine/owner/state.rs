@@ -121,7 +121,7 @@ impl Drop for OwnerState {
     }
 }
 
-/// The hold IDs of an owner's state. A mode that has none is idle.
+/// The hold IDs of one owner for one name. A mode that has none is idle.
 #[derive(Default)]
 pub(in crate::engine) struct Ids {
     states: Vec<State>,
