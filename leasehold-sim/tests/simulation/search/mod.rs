@@ -40,7 +40,7 @@ use plan::Plan;
 // By default, a search runs one seed for each of its topologies or faults.
 const DEFAULT_SEEDS: u64 = 6;
 const ENVIRONMENT_SEEDS: u64 = 25;
-const GRACE_SEEDS: u64 = 4;
+const GRACE_SEEDS: u64 = 8;
 const THREE_NODE_SEEDS: u64 = 3;
 const SUCCESSOR_SEEDS: u64 = 5;
 const LOOP_SEEDS: u64 = 4;
