@@ -607,14 +607,9 @@ impl Job {
         })
     }
 
-    pub(crate) fn start_next<'a>(
-        &'a self,
-        job_loop: &'a JobLoop,
-    ) -> BoxFuture<'a, Result<(ActiveRun, MutexGuard)>> {
-        Box::pin(async move {
-            let started = self.start_before_stop(job_loop).await?;
-            started.ok_or(WAIT_ENDED)
-        })
+    pub(crate) async fn start_next(&self, job_loop: &JobLoop) -> Result<(ActiveRun, MutexGuard)> {
+        let started = self.start_before_stop(job_loop).await?;
+        started.ok_or(WAIT_ENDED)
     }
 
     fn validate(&self) -> Result<job::Job<'_>> {

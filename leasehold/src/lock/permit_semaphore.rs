@@ -542,6 +542,7 @@ impl PermitSemaphore {
         self.execute(Delete).await
     }
 
+    /// The future is erased, so that its callers stay within the compiler's recursion limit.
     fn inspect(&self) -> BoxFuture<'_, Result<Inspected>> {
         Box::pin(async move {
             let hold = None;
