@@ -104,6 +104,40 @@ fn a_replicated_master_is_a_warning_and_a_replica_is_an_error() {
 }
 
 #[test]
+fn a_shared_finding_is_printed_once_and_a_summary_lists_each_problem() {
+    let fixture = Fixture::redis_with(&["--repl-diskless-sync-delay", "0"]);
+    let port = fixture.server().port();
+    let dir = fixture.file("");
+    let role = [
+        "--dir",
+        dir.to_str().unwrap(),
+        "--replicaof",
+        "127.0.0.1",
+        &port,
+    ];
+    let eviction = ["--maxmemory", "1gb", "--maxmemory-policy", "volatile-lru"];
+    let replica = Server::start(&[&role[..], &eviction].concat());
+    eventually("a replica", || {
+        let role = fixture.server().command("ROLE");
+        role.contains(&replica.port()) && replica.command("ROLE").contains("connected")
+    });
+    let text = fixture.exec(&["doctor"]).stdout;
+    let (details, summary) = text.split_once("summary:\n").expect("no summary");
+    let both = format!("127.0.0.1:{port}, 127.0.0.1:{}", replica.port());
+    assert_eq!(details.matches("warning: persistence").count(), 1, "{text}");
+    assert!(details.contains(&format!("servers: {both}\n")), "{text}");
+    assert!(details.contains(": 1 finding is listed above\n"), "{text}");
+
+    let report = parse_json(&fixture.exec(&["doctor", "--json"]));
+    assert_eq!(severity(&report, 1, "persistence"), Some("warning"));
+    let line_about = |topic| summary.lines().find(|line| line.contains(topic)).unwrap();
+    assert_eq!(summary.lines().count(), 3, "{text}");
+    assert!(line_about("persistence: ").ends_with(&format!("[{both}]")));
+    assert!(line_about("failover: ").ends_with(&format!("[127.0.0.1:{port}]")));
+    assert!(line_about("eviction: ").ends_with(&format!(":{}]", replica.port())));
+}
+
+#[test]
 fn missing_acl_permissions_are_listed() {
     let fixture = Fixture::redis_with(&DURABLE[2..]);
     let server = fixture.server();

@@ -1,5 +1,7 @@
 //! `leasehold doctor`.
 
+mod report;
+
 use leasehold::{Answer, Error, Examined, Finding, Severity};
 use serde_json::json;
 
@@ -10,7 +12,7 @@ use crate::error::CommandError;
 use crate::exit::Exit;
 use crate::locking::red_lock::{self, reply_timeout};
 use crate::locking::snapshot::Snapshot;
-use crate::output::{escaped, json_text, print_line, print_stderr};
+use crate::output::{json_text, print_line, print_stderr};
 
 /// The name that `doctor` reads. It never creates the key.
 const PROBE_NAME: &str = "leasehold:doctor";
@@ -53,9 +55,7 @@ pub(super) async fn doctor(store: &StoreConfig, as_json: bool) -> Result<Exit, C
         let servers = json!(reports);
         print_line(&json_text(&servers))?;
     } else {
-        for server in &reports {
-            print_line(&report_text(server))?;
-        }
+        print_line(&report::lines(&reports).join("\n"))?;
     }
     Ok(match reports.iter().filter_map(Examined::worst).max() {
         Some(worst) if worst >= Severity::Error => Exit::ServerConfig,
@@ -67,28 +67,6 @@ pub(super) async fn doctor(store: &StoreConfig, as_json: bool) -> Result<Exit, C
 fn advises_grace(finding: &Finding) -> bool {
     let starts = ["the URL with protection", "repl-backlog-ttl"];
     starts.iter().any(|start| finding.seen.starts_with(start))
-}
-
-/// Formats a report as a heading followed by the observation, impact and fix of each finding.
-fn report_text(server: &Examined) -> String {
-    let head = format!("{}: {}", escaped(&server.name), escaped(&server.what));
-    if server.findings.is_empty() {
-        return format!("{head}: no problems found");
-    }
-    let row = |finding: &Finding| {
-        let Finding {
-            severity,
-            topic,
-            seen,
-            why,
-            ..
-        } = finding;
-        let fix = finding.cure.as_ref();
-        let fix = fix.map_or_else(String::new, |fix| format!("\n    fix: {}", escaped(fix)));
-        let (seen, why) = (escaped(seen), escaped(why));
-        format!("\n  {severity}: {topic}: {seen}\n    impact: {why}{fix}")
-    };
-    head + &server.findings.iter().map(row).collect::<String>()
 }
 
 /// Checks whether the servers make a RedLock that tolerates the failure of one.

@@ -1,0 +1,87 @@
+//! Formats the findings of `doctor` as text.
+
+use leasehold::{Examined, Finding, Severity};
+
+use crate::output::escaped;
+
+/// A finding, and the names of all servers that have it.
+struct Shared<'a> {
+    finding: &'a Finding,
+    servers: Vec<&'a str>,
+}
+
+/// Returns a heading for each server, each finding under its first server, and a summary.
+pub(super) fn lines(reports: &[Examined]) -> Vec<String> {
+    let mut lines = vec![];
+    let mut printed: Vec<Shared<'_>> = vec![];
+    for server in reports {
+        let is_new = |finding: &&Finding| printed.iter().all(|it| it.finding != *finding);
+        let new = server.findings.iter().filter(is_new);
+        let new = Vec::from_iter(new.map(|finding| Shared::new(finding, reports)));
+        lines.push(heading(server, new.len()));
+        lines.extend(new.iter().flat_map(Shared::details));
+        printed.extend(new);
+    }
+    if !printed.is_empty() {
+        lines.extend(summary(printed));
+    }
+    lines
+}
+
+fn heading(server: &Examined, new_findings: usize) -> String {
+    let heading = format!("{}: {}", escaped(&server.name), escaped(&server.what));
+    match server.findings.len() - new_findings {
+        0 if new_findings == 0 => format!("{heading}: no problems found"),
+        0 => heading,
+        1 => format!("{heading}: 1 finding is listed above"),
+        count => format!("{heading}: {count} findings are listed above"),
+    }
+}
+
+/// Returns one line for each error, and then for each warning.
+fn summary(mut findings: Vec<Shared<'_>>) -> Vec<String> {
+    findings.retain(|shared| shared.finding.severity >= Severity::Warning);
+    if findings.is_empty() {
+        return vec!["summary: no errors or warnings".to_owned()];
+    }
+    findings.sort_by_key(|shared| std::cmp::Reverse(shared.finding.severity));
+    let mut lines = vec!["summary:".to_owned()];
+    for shared in findings {
+        lines.push(format!("{} [{}]", shared.title(), shared.names()));
+    }
+    lines
+}
+
+impl<'a> Shared<'a> {
+    fn new(finding: &'a Finding, reports: &'a [Examined]) -> Self {
+        let affected = reports.iter().filter(|it| it.findings.contains(finding));
+        let servers = affected.map(|server| server.name.as_str()).collect();
+        Self { finding, servers }
+    }
+
+    fn title(&self) -> String {
+        let Finding {
+            severity,
+            topic,
+            seen,
+            ..
+        } = self.finding;
+        format!("  {severity}: {topic}: {}", escaped(seen))
+    }
+
+    fn names(&self) -> String {
+        escaped(&self.servers.join(", "))
+    }
+
+    fn details(&self) -> Vec<String> {
+        let mut lines = vec![self.title()];
+        if self.servers.len() > 1 {
+            lines.push(format!("    servers: {}", self.names()));
+        }
+        lines.push(format!("    impact: {}", escaped(&self.finding.why)));
+        if let Some(fix) = &self.finding.cure {
+            lines.push(format!("    fix: {}", escaped(fix)));
+        }
+        lines
+    }
+}
