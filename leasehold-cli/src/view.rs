@@ -9,6 +9,9 @@ use serde_json::{Value, json};
 
 use crate::output::{escaped, format_duration, millis};
 
+/// A client has recorded a hold and its renewals once that hold is this old.
+const RECORDED_AGE: Duration = Duration::from_secs(3);
+
 /// Formats a lock for `ls` and `status`: a summary line, then one line per waiter and, if the lock
 /// is shared, per holder.
 pub(crate) fn text(status: &Status) -> String {
@@ -20,7 +23,7 @@ pub(crate) fn text(status: &Status) -> String {
     // Renewals matter only for a hold that expires. One with a file ends with its process.
     let is_unknown = |holder: &Holder| {
         let expires = holder.remaining.or(status.remaining).is_some() && holder.hold_file.is_none();
-        expires && holder.stopped_renewing.is_none()
+        expires && holder.stopped_renewing.is_none() && !is_too_young(holder)
     };
     if status.holders.iter().any(is_unknown) {
         text += "; renewal unknown";
@@ -44,6 +47,13 @@ pub(crate) fn text(status: &Status) -> String {
         text += &format!("\n  waiter {}", describe_holder(waiter));
     }
     text
+}
+
+/// Returns `true` if the client has connected so recently that it need not have recorded its hold.
+fn is_too_young(holder: &Holder) -> bool {
+    // The store's clock may be slightly ahead of this one.
+    let age = |since: SystemTime| since.elapsed().unwrap_or_else(|ahead| ahead.duration());
+    holder.held_for.is_none() && holder.since.is_some_and(|since| age(since) < RECORDED_AGE)
 }
 
 fn waiting_clients(status: &Status) -> String {

@@ -279,7 +279,7 @@ pub(crate) struct Global {
     /// Keep locks exclusive through a restart or Sentinel failover
     ///
     /// TIME is the longest lease of any client.
-    /// A new master, or one that is used for the first time, then grants no lock for TIME plus 2s.
+    /// On a new master, or one that is used for the first time, new locks pause for TIME plus 2s.
     /// `run`, `elect` and `acquire` wait for the end of that grace, even with --no-wait or --wait,
     /// and `renew` fails. `wait` waits for it within its --wait. `status`, `leader`, `ls` and `top`
     /// only report it. A longer --ttl or --lease is an error. All clients of a lock need this setting,
@@ -382,8 +382,9 @@ pub(crate) enum Command {
     /// for the release, if the ACL allows PUBSUB NUMSUB.
     ///
     /// A holder that has "stopped renewing" is dead, paused or disconnected. That shows within half
-    /// of its TTL. The renewal is unknown for a new hold, a local lock, a lock of `acquire`, the
-    /// library's minimum hold, and a holder that uses another library or a release before 0.1.2.
+    /// of its TTL. The renewal is unknown for a new hold of a long-running client, a local lock,
+    /// a lock of `acquire`, the library's minimum hold, and a holder that uses another library or a
+    /// release before 0.1.2.
     ///
     /// A local lock that a descendant of CMD has inherited from `run` does not expire. `status`
     /// names its hold file, and `fuser FILE` lists the processes that have it open.

@@ -2,6 +2,7 @@
 
 use std::os::fd::OwnedFd;
 use std::os::unix::net::UnixDatagram;
+use std::time::UNIX_EPOCH;
 
 use serde_json::Value;
 
@@ -241,7 +242,8 @@ fn status_and_ls_show_a_waiter_and_a_holder_that_has_stopped_renewing() {
     let _waiter = fixture.run(&[], "true");
     let text = |line| expect(fixture, line, 0).stdout;
     eventually("the waiter and the holder's record", || {
-        text("status job").ends_with("; 1 client waiting\n")
+        let text = text("status job");
+        text.contains(") for ") && text.ends_with("; 1 client waiting\n")
     });
     assert!(!text("ls").contains("stopped"));
     fixture.server().command("ACL SETUSER default -pubsub");
@@ -251,6 +253,27 @@ fn status_and_ls_show_a_waiter_and_a_holder_that_has_stopped_renewing() {
     for text in [text("status job"), text("ls")] {
         assert!(text.contains("(stopped renewing)"), "{text}");
         assert!(text.contains("; waiters unknown"), "{text}");
+    }
+}
+
+#[test]
+fn status_calls_a_renewal_unknown_unless_the_hold_is_known_to_be_young() {
+    let fixture = &Fixture::redis();
+    let hold = acquire(fixture, "job");
+    let record = format!("leasehold:client:{}", hold.split_once(':').unwrap().0);
+    let connected = |seconds_ago: i64| {
+        let now = i64::try_from(UNIX_EPOCH.elapsed().unwrap().as_millis()).unwrap();
+        let since = now - seconds_ago * 1000;
+        let server = fixture.server();
+        server.command(&format!("HSET {record} since {since}"));
+        server.command(&format!("HDEL {record} ages ttls"));
+        expect(fixture, "status job", 0).stdout
+    };
+    eventually("a young hold", || !connected(0).contains("unknown"));
+    // A negative age means that the server's clock is ahead.
+    for seconds_ago in [4, -3600] {
+        let text = connected(seconds_ago);
+        assert!(text.ends_with("; renewal unknown\n"), "{text}");
     }
 }
 
