@@ -380,10 +380,10 @@ impl ClientBuilder {
     /// Keeps locks exclusive when a restart or failover loses them. It is off by default, unless the
     /// [URL](StoreUrl#parameters) has the parameter `failover_grace`.
     ///
-    /// A new master then grants no lock or permit until every lease that it may have forgotten has
-    /// ended: for `longest_lease` plus 2 s. The first use of a server starts such a grace too. The
-    /// manual describes [which faults this covers](crate::manual::failover), and
-    /// how to choose the TTL.
+    /// On a new master, new locks and permits then pause until every lease that it may have
+    /// forgotten has ended. That takes `longest_lease` plus 2 s. The first use of a server starts
+    /// such a grace too. The manual describes
+    /// [which faults this covers](crate::manual::failover), and how to choose the TTL.
     ///
     /// Every client that shares a lock needs the setting, with a value that covers the leases of
     /// them all. A call with a longer lease fails with [`Error::Config`], so a value below 30 s also

@@ -89,7 +89,7 @@ pub(crate) fn failover_grace(server: &str, cause: &'static str, remaining: Durat
     emit(move || {
         tracing::warn!(
             target: CONFIG_TARGET, event = "failover_grace", server, cause, remaining_ms,
-            "the master is in its failover grace, and grants no lock for {remaining:.1?}"
+            "the master is in its failover grace, so new locks pause for {remaining:.1?}"
         );
     });
 }

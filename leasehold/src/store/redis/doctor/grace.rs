@@ -9,7 +9,7 @@ use crate::model::{Examined, Finding, Severity, Topic};
 
 /// The price of the grace.
 const PAUSE: &str =
-    "no lock is granted for longer than the longest lease after each restart or failover";
+    "after each restart or failover, new locks pause for the longest lease plus at least 2s";
 
 /// What protects the client's locks in a failover.
 #[derive(Clone, Copy)]
