@@ -195,6 +195,44 @@ fn short_locks_resume_soon_after_a_crash_and_a_leader_stays() {
     });
 }
 
+/// Returns `true` if a committed value is lost when the replica that was cut off is promoted.
+async fn loses_a_value(replicas: u32) -> bool {
+    let servers = deploy(Topology::MovingAddress).await;
+    let url = follow_the_steps(&servers).await;
+    let locks = App::connect(Client::builder(), &url).await;
+    let data = App::connect(Client::builder().replicas(replicas), &url).await;
+    let value = data.client.value_mutex("lock:value");
+    value
+        .lock()
+        .await
+        .unwrap()
+        .commit("old".into())
+        .await
+        .unwrap();
+    sleep(secs(1)).await;
+
+    let (master, behind) = shard_of_lock(&servers).await;
+    let behind = behind.unwrap();
+    let guard = value.lock().await.unwrap();
+    let () = behind.query(&["REPLICAOF", "127.0.0.1", "1"]).await;
+    let is_committed = guard.commit("new".into()).await.is_ok();
+    drop(locks.client.mutex("lock:x").lock().await.unwrap());
+    master.kill();
+    servers.promote(behind).await;
+    sleep(secs(5)).await;
+    let stored = value.get().await.unwrap().unwrap();
+    servers.servers().into_iter().for_each(Server::kill);
+    is_committed && stored != b"new"
+}
+
+#[test]
+fn a_second_client_that_waits_for_both_replicas_loses_no_committed_value() {
+    simulate(async {
+        assert!(!loses_a_value(2).await);
+        assert!(loses_a_value(1).await);
+    });
+}
+
 #[test]
 fn the_advised_backlog_keeps_a_master_from_changing_its_id_after_a_replica_has_left() {
     simulate(async {
