@@ -46,6 +46,13 @@ fn assert_output(result: &ProcessOutput, released: &Value) {
 }
 
 #[test]
+fn the_json_of_a_failover_grace_is_unchanged() {
+    let fixture = Fixture::redis();
+    let status = json!({ "name": "k", "held": false, "grace_remaining_ms": "<an hour in ms>" });
+    assert_json(&fixture, "status k --failover-grace 1h", &status);
+}
+
+#[test]
 fn the_json_of_locks_is_unchanged() {
     let fixture = Fixture::redis();
     assert_json(&fixture, "status k", &json!({ "name": "k", "held": false }));

@@ -80,6 +80,12 @@ const RELEASED: &[&[&str]] = &[
         "redis-cluster://h?node=i",
     ],
     &["rediss-cluster://h,i", "valkeys-cluster://h,i"],
+    &[
+        "redis://h?failover_grace=64s",
+        "redis://h?failover_grace=1m4s",
+    ],
+    &["redis://h?lock_ttl=64s", "redis://h?lock_ttl=64000ms"],
+    &["redis://h?replicas=1"],
 ];
 
 #[test]

@@ -31,6 +31,7 @@ mod v0_1_3_blocking;
 mod v0_1_4;
 mod v0_1_4_blocking;
 mod v0_1_5;
+mod v0_1_6;
 mod values;
 
 /// Requires that a future can still be spawned on a multi-threaded runtime.
