@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use leasehold_sim::Client;
 use leasehold_sim::sim::Host;
-use leasehold_sim::sim::time::{now, sleep};
+use leasehold_sim::sim::time::{now, sleep, timeout};
 
 use super::connect;
 use crate::scenarios::support::{App, count_lost, millis, secs};
@@ -17,6 +17,7 @@ use crate::world::logins::{CLUSTER_RULES, USER_INFO, minimal_rules};
 use crate::world::runner::simulate;
 use crate::world::server::Server;
 use crate::world::timeline::count_warnings;
+use crate::world::trap::{Point, Trap};
 use crate::world::wire;
 
 const MASTERS: usize = 5;
@@ -157,6 +158,30 @@ fn a_slot_that_two_masters_claim_goes_to_the_newer_one() {
 #[test]
 fn the_claim_of_a_distant_master_counts() {
     simulate(assert_follows_unheard_claims(millis(200)));
+}
+
+#[test]
+fn a_master_that_stalls_after_its_digest_does_not_delay_a_refresh() {
+    simulate(async {
+        let cluster = start(MASTERS, 1).await;
+        let [old, new] = cluster.shards[0][..].try_into().unwrap();
+        let app = connect(&url_of(cluster.shards[1][0])).await;
+        let mutex = app.client.mutex(NAMES[0]);
+        let request_for_map = vec!["NODES".to_owned()];
+        let trap = Trap::new(
+            Scope::Host(app.host),
+            request_for_map,
+            Point::BeforeExecution,
+        );
+        // The old master must not redirect the client.
+        let link = Scope::Link(app.host, old.port);
+        let _silence = wire::impair(link, Effect::Silence);
+        cluster.switch_over(old, new).await;
+        wire::set(trap).await;
+        sleep(millis(700)).await;
+        let guard = timeout(millis(100), mutex.try_lock()).await;
+        assert!(matches!(guard, Some(Ok(Some(_)))), "{guard:?}");
+    });
 }
 
 #[test]

@@ -117,9 +117,25 @@ impl Round {
     pub(super) async fn finish(mut self, known: &Slots) -> Replies {
         let mut replies = Replies::default();
         let mut digests = BTreeSet::new();
-        let started = Clock::Boot.now();
+        let mut started = Clock::Boot.now();
         let mut deadline = Timestamp::NEVER;
-        while let Some(Some(reply)) = Clock::Boot.timeout_at(deadline, self.0.join_next()).await {
+        // The masters whose digest another one has reported, and when to stop relying on that one.
+        let mut duplicates = vec![];
+        let mut ask_all_at = Timestamp::NEVER;
+        loop {
+            let next = Clock::Boot.timeout_at(deadline.min(ask_all_at), self.0.join_next());
+            let reply = match next.await {
+                Some(Some(reply)) => reply,
+                None if deadline == Timestamp::NEVER => {
+                    for (address, session) in duplicates.drain(..) {
+                        self.ask(address, session, Source::Connected);
+                    }
+                    started = Clock::Boot.now();
+                    ask_all_at = Timestamp::NEVER;
+                    continue;
+                }
+                Some(None) | None => return replies,
+            };
             match reply {
                 Ok(Ok(Reply::Digest {
                     digest,
@@ -130,11 +146,15 @@ impl Round {
                         self.ask(address, session, Source::Connected);
                         // A distant master needs time for this second round trip.
                         deadline = deadline.max(end_of_window(started));
+                    } else if deadline == Timestamp::NEVER {
+                        duplicates.push((address, session));
+                        ask_all_at = ask_all_at.min(end_of_window(started));
                     }
                 }
                 Ok(Ok(Reply::View(view))) => {
                     if view.is_conclusive(known) {
                         deadline = deadline.min(end_of_window(started));
+                        ask_all_at = Timestamp::NEVER;
                     }
                     replies.views.push(view);
                 }
@@ -142,7 +162,6 @@ impl Round {
                 Err(_) => {}
             }
         }
-        replies
     }
 }
 
