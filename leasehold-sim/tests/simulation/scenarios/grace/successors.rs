@@ -145,6 +145,25 @@ fn replicas_that_restart_or_lag_move_no_client() {
 }
 
 #[test]
+fn a_search_does_not_restart_the_wait_for_a_lagging_replica() {
+    simulate(async {
+        let (_, url, [master, ..]) = start(Topology::MovingAddress).await;
+        let app = connect(Client::builder().replicas(1), &url).await;
+        // On Redis 7.0, `WAIT` also covers the writes of other connections, so one must outlast the lag.
+        let version = master.info("server", "redis_version").await;
+        let lag = if version.starts_with("7.0.") {
+            1400
+        } else {
+            3200
+        };
+        let _lag = wire::impair(Scope::BetweenServers, Effect::Delay(millis(lag)));
+        for name in ["a", "b", "c", "d"] {
+            assert!(app.client.mutex(name).try_lock().await.unwrap().is_some());
+        }
+    });
+}
+
+#[test]
 fn clients_settle_behind_a_balancer_that_reaches_two_masters() {
     simulate(async {
         let (servers, url, [old, new, _]) = start(Topology::MovingAddress).await;

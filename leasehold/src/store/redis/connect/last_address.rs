@@ -5,7 +5,7 @@
 use std::net::{IpAddr, SocketAddr};
 
 use super::dial::{Destination, Endpoint};
-use super::temporary_key::temporary_key;
+use super::temporary_key::TemporaryKey;
 use crate::store::redis::error;
 use crate::store::redis::io::dialect::Dialect;
 use crate::store::redis::io::handle::Handle;
@@ -73,7 +73,8 @@ impl LastAddress {
         if self.is_same_process(other).await {
             return self.is_same_process(own).await;
         }
-        let (create, delete) = temporary_key(None);
+        let key = TemporaryKey::new(None);
+        let (create, delete) = (key.create(), key.delete());
         own.send(&create).await.is_ok() && matches!(other.send(&delete).await, Ok(Value::Int(1)))
     }
 

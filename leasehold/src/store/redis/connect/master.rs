@@ -15,7 +15,7 @@ use super::login_error::combine;
 use super::negotiation::RawConnection;
 use super::replication_state::ReplicationState;
 use super::role::{is_replica, reports_master};
-use super::temporary_key::temporary_key;
+use super::temporary_key::TemporaryKey;
 use crate::error::{Error, Refusal, Result};
 use crate::model::Timestamp;
 use crate::store::Clock;
@@ -191,7 +191,8 @@ async fn select_unique(mut candidates: Vec<Dialled>) -> Result<Dialled> {
     if candidates.len() == 1 {
         return Ok(candidates.remove(0));
     }
-    let (mut probe, delete) = temporary_key(None);
+    let key = TemporaryKey::new(None);
+    let (mut probe, delete) = (key.create(), key.delete());
     probe.cmd(&["ROLE"]).cmd(&["INFO", "replication"]);
     let (mut masters, mut undetermined) = (Vec::<WritableHost>::new(), None);
     for dialled in candidates {

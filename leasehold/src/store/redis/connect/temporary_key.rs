@@ -6,11 +6,25 @@ use crate::store::redis::resp::{Commands, cmd};
 /// The lifetime of the temporary key in seconds, in case the client cannot delete it.
 const PROBE_KEY_TTL_SECS: &str = "60";
 
-/// Returns the commands that create and delete a new key, optionally with a hash tag.
-pub(crate) fn temporary_key(tag: Option<&str>) -> (Commands, Commands) {
-    // The documented ACL allows this prefix, for client records.
-    let tag = tag.map(|tag| format!("{{{tag}}}:")).unwrap_or_default();
-    let key = format!("leasehold:client:{tag}{}", ClientId::random());
-    let create = cmd(&["SET", &key, "1", "NX", "EX", PROBE_KEY_TTL_SECS]);
-    (create, cmd(&["DEL", &key]))
+pub(crate) struct TemporaryKey(String);
+
+impl TemporaryKey {
+    /// Chooses a new name, optionally with a hash tag.
+    pub(crate) fn new(tag: Option<&str>) -> Self {
+        // The documented ACL allows this prefix, for client records.
+        let tag = tag.map(|tag| format!("{{{tag}}}:")).unwrap_or_default();
+        Self(format!("leasehold:client:{tag}{}", ClientId::random()))
+    }
+
+    pub(crate) fn create(&self) -> Commands {
+        cmd(&["SET", &self.0, "1", "NX", "EX", PROBE_KEY_TTL_SECS])
+    }
+
+    pub(crate) fn delete(&self) -> Commands {
+        cmd(&["DEL", &self.0])
+    }
+
+    pub(crate) fn exists(&self) -> Commands {
+        cmd(&["EXISTS", &self.0])
+    }
 }

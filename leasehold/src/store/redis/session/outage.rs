@@ -8,7 +8,7 @@ use std::time::Duration;
 use super::connection::Connection;
 use crate::model::Timestamp;
 use crate::store::Clock;
-use crate::store::redis::connect::temporary_key::temporary_key;
+use crate::store::redis::connect::temporary_key::TemporaryKey;
 use crate::store::redis::error::{self, Subject};
 use crate::store::redis::io::lanes::Priority;
 use crate::store::redis::resp::Value;
@@ -53,7 +53,7 @@ impl OutageDetector {
             }
             *probed_at = Clock::Boot.now();
         }
-        let (_, delete) = temporary_key(Some(hash_tag(failure.key)));
+        let delete = TemporaryKey::new(Some(hash_tag(failure.key))).delete();
         let Ok(reply) = connection.send(&delete, Priority::High, deadline).await else {
             return true;
         };

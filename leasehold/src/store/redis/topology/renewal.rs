@@ -15,7 +15,7 @@ use crate::error::{Error, Result};
 use crate::model::{Backoff, Timestamp};
 use crate::store::redis::connect::dial::Endpoint;
 use crate::store::redis::connect::master;
-use crate::store::redis::connect::temporary_key::temporary_key;
+use crate::store::redis::connect::temporary_key::TemporaryKey;
 use crate::store::redis::io::lanes::Priority;
 use crate::store::redis::resp::{Commands, Value, cmd};
 use crate::store::redis::session::connection::Connection;
@@ -147,7 +147,8 @@ impl RenewalConnection {
         let dialled = master::dial(&[Arc::new(server.without_client_record())]).await?;
         let active = Session::start(dialled, context);
         let (own, key) = (&active.session.connection, self.key.lock().clone());
-        let (create, delete) = temporary_key(Some(hash_tag(&key)));
+        let temporary = TemporaryKey::new(Some(hash_tag(&key)));
+        let (create, delete) = (temporary.create(), temporary.delete());
         let created = send(own, &create).await?;
         let expected = Clock::Boot.now().since(started).max(MIN_PROOF_TIME);
         let is_stalled = async {

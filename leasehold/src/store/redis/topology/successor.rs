@@ -10,7 +10,7 @@ use crate::store::Clock;
 use crate::store::redis::connect::dial::Endpoint;
 use crate::store::redis::connect::master::{Dialled, dial_unique};
 use crate::store::redis::connect::replication_state::ReplicationState;
-use crate::store::redis::connect::temporary_key::temporary_key;
+use crate::store::redis::connect::temporary_key::TemporaryKey;
 use crate::store::redis::resp::Value;
 use crate::store::redis::session::demotion::SUCCESSOR_POLL_INTERVAL;
 use crate::store::redis::session::state::Session;
@@ -71,22 +71,29 @@ impl Search<'_> {
     /// Each test asks the connected master last. Otherwise the end of its fault would look like a failover.
     async fn is_successor(&self, dialled: &Dialled, which: Hosts) -> Option<bool> {
         let (new, old) = (&dialled.connection.handle, &self.session.connection.handle);
-        let (create, delete) = temporary_key(None);
-        let accepts_writes = matches!(new.send(&delete).await.ok()?, Value::Int(_));
+        // This key never exists. A real write on the old connection would restart its callers' wait for replicas.
+        let empty_write = TemporaryKey::new(None).delete();
+        let accepts_writes = matches!(new.send(&empty_write).await.ok()?, Value::Int(_));
         let is_refusal = |reply: &Value| {
             accepts_writes && which == Hosts::Same && matches!(reply, Value::ServerError(_))
         };
         if !self.session.follows_acknowledgments {
-            return Some(accepts_writes && is_refusal(&old.send(&delete).await.ok()?));
+            return Some(accepts_writes && is_refusal(&old.send(&empty_write).await.ok()?));
         }
-        new.send(&create).await.ok()?;
-        // Each request to the old master can wait behind a caller's `WAIT`, so both tests run together.
-        let (deleted, has_replicas) =
-            join(old.send(&delete), self.has_taken_replicas(dialled, which)).await;
-        new.send(&delete).await.ok()?;
-        let deleted = deleted.ok()?;
-        let is_same_server = deleted == Value::Int(1);
-        Some(is_refusal(&deleted) || (has_replicas? && !is_same_server))
+        let key = TemporaryKey::new(None);
+        new.send(&key.create()).await.ok()?;
+        let mut tests = key.exists();
+        tests.append(&empty_write);
+        // Each request to the old master can wait behind a caller's `WAIT`, so all tests run together.
+        let (replies, has_replicas) = join(
+            old.send_pipeline(&tests),
+            self.has_taken_replicas(dialled, which),
+        )
+        .await;
+        new.send(&key.delete()).await.ok()?;
+        let replies = replies.ok()?;
+        let is_same_server = replies == [Value::Int(1), Value::Int(0)];
+        Some(is_refusal(replies.last()?) || (has_replicas? && !is_same_server))
     }
 
     /// Returns `true` if the replicas and the histories of both masters show a failover.
