@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use crate::output::{escaped, format_duration, millis};
 
 /// A client has recorded a hold and its renewals once that hold is this old.
-const RECORDED_AGE: Duration = Duration::from_secs(3);
+const MAX_UNRECORDED_AGE: Duration = Duration::from_secs(3);
 
 /// Formats a lock for `ls` and `status`: a summary line, then one line per waiter and, if the lock
 /// is shared, per holder.
@@ -53,7 +53,10 @@ pub(crate) fn text(status: &Status) -> String {
 fn is_too_young(holder: &Holder) -> bool {
     // The store's clock may be slightly ahead of this one.
     let age = |since: SystemTime| since.elapsed().unwrap_or_else(|ahead| ahead.duration());
-    holder.held_for.is_none() && holder.since.is_some_and(|since| age(since) < RECORDED_AGE)
+    holder.held_for.is_none()
+        && holder
+            .since
+            .is_some_and(|since| age(since) < MAX_UNRECORDED_AGE)
 }
 
 fn waiting_clients(status: &Status) -> String {

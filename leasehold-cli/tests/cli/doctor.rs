@@ -126,7 +126,7 @@ fn a_shared_finding_is_printed_once_and_a_summary_lists_each_problem() {
     let both = format!("127.0.0.1:{port}, 127.0.0.1:{}", replica.port());
     assert_eq!(details.matches("warning: persistence").count(), 1, "{text}");
     assert!(details.contains(&format!("servers: {both}\n")), "{text}");
-    assert!(details.contains(": 1 finding is listed above\n"), "{text}");
+    assert!(details.contains(": shares 1 finding above\n"), "{text}");
 
     let report = parse_json(&fixture.exec(&["doctor", "--json"]));
     assert_eq!(severity(&report, 1, "persistence"), Some("warning"));
@@ -135,6 +135,15 @@ fn a_shared_finding_is_printed_once_and_a_summary_lists_each_problem() {
     assert!(line_about("persistence: ").ends_with(&format!("[{both}]")));
     assert!(line_about("failover: ").ends_with(&format!("[127.0.0.1:{port}]")));
     assert!(line_about("eviction: ").ends_with(&format!(":{}]", replica.port())));
+}
+
+#[test]
+fn the_summary_names_a_skipped_check() {
+    let fixture = Fixture::redis();
+    fixture.server().command("ACL SETUSER default -config");
+    let text = fixture.exec(&["doctor"]).stdout;
+    let (_, summary) = text.split_once("summary:\n").expect(&text);
+    assert!(summary.contains("  note: unseen: "), "{text}");
 }
 
 #[test]

@@ -1,6 +1,6 @@
 //! Formats the findings of `doctor` as text.
 
-use leasehold::{Examined, Finding, Severity};
+use leasehold::{Examined, Finding, Severity, Topic};
 
 use crate::output::escaped;
 
@@ -33,14 +33,17 @@ fn heading(server: &Examined, new_findings: usize) -> String {
     match server.findings.len() - new_findings {
         0 if new_findings == 0 => format!("{heading}: no problems found"),
         0 => heading,
-        1 => format!("{heading}: 1 finding is listed above"),
-        count => format!("{heading}: {count} findings are listed above"),
+        1 => format!("{heading}: shares 1 finding above"),
+        count => format!("{heading}: shares {count} findings above"),
     }
 }
 
-/// Returns one line for each error, and then for each warning.
+/// Returns one line for each error, then for each warning, and then for each skipped check.
 fn summary(mut findings: Vec<Shared<'_>>) -> Vec<String> {
-    findings.retain(|shared| shared.finding.severity >= Severity::Warning);
+    findings.retain(|Shared { finding, .. }| {
+        finding.severity >= Severity::Warning
+            || matches!(finding.topic, Topic::Unseen | Topic::Reach)
+    });
     if findings.is_empty() {
         return vec!["summary: no errors or warnings".to_owned()];
     }
