@@ -7,7 +7,7 @@ use super::grace::Protection;
 use super::probe::{Role, ServerInfo};
 use super::write_limit::min_replicas;
 use crate::model::finding::priced;
-use crate::model::{Finding, Severity, Topic, Ttl};
+use crate::model::{Finding, Severity, Topic};
 
 /// The seconds from a promotion until a renewal counts, even with the failover grace.
 const RENEWAL_SECS: u64 = 3;
@@ -102,12 +102,12 @@ impl<'a> FailureTimeout<'a> {
         let Self { millis, detector } = self;
         let failover = detector.failover_secs(*millis);
         let [library, cli] = [0, COMMAND_SECS].map(|stop| least_ttl_secs(failover, stop));
-        let default = Ttl::DEFAULT.as_duration().as_secs();
+        let default = client.ttl.as_secs();
         let setting = detector.setting();
         let seen = format!("{setting} is {millis}, so a failover can take about {failover}s");
         let mut why = format!(
             "a holder outlasts a failover with a TTL of at least {cli}s for the CLI, or {library}s \
-             for the library; the default is {default}s"
+             for the library; this client's default is {default}s"
         );
         let needs_replicas =
             |node: &&ServerInfo| min_replicas(node).is_some_and(|count| count != "0");
