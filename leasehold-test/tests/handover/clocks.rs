@@ -8,13 +8,11 @@ use leasehold_test::Cluster;
 use tokio::time::Instant;
 
 use crate::script::{Script, assert_only_refused_by};
-use crate::shard::{NO_PINGS, backdate_markers, settings, start_era, wait_for_replicas};
+use crate::shard::{NO_PINGS, settings, start_old_era};
 
 async fn start() -> (Cluster, Script) {
     let cluster = Cluster::with_clocks(1, 1, &NO_PINGS).await;
-    start_era(settings(), &cluster.url()).await;
-    backdate_markers(&cluster.servers[0]).await;
-    wait_for_replicas(&cluster.servers[0], 1).await;
+    start_old_era(settings(), &cluster.url(), &cluster.servers[0], 1).await;
     let script = Script::new(&cluster.servers[0], 1);
     (cluster, script)
 }

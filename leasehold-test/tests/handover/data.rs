@@ -1,17 +1,18 @@
 //! The script is no worse for the data than the plain failover command.
 
-use std::collections::HashMap;
-
 use leasehold_test::group::SERVICE;
 use leasehold_test::{Port, Server, eventually};
 
-use crate::load::{Load, writes_on};
+use crate::load::Load;
 use crate::script::{Script, address};
-use crate::shard::{Shard, Topology, follow, info, promote, set, wait_for_replicas};
+use crate::shard::{
+    Shard, Topology, follow, info, promote, replicas_known_to, set, wait_for_replicas,
+};
 
-async fn start_load(shard: &Shard) -> Load {
-    let urls = shard.nodes.iter().map(Server::url).collect();
-    Load::start(shard.client().await, urls).await
+async fn restart_as_empty_master(replica: &mut Server) {
+    let unused = Port::reserve();
+    replica.restart_as_replica_of(unused.number()).await;
+    promote(replica).await;
 }
 
 /// Adds a user for the script that lacks one command.
@@ -37,9 +38,7 @@ async fn the_master_is_not_demoted_to_a_replica_that_has_restarted_empty() {
     // The sentinels would erase the master themselves, after ten seconds.
     shard.sentinels.iter_mut().for_each(Server::kill);
     shard.nodes[2].kill();
-    let unused = Port::reserve();
-    shard.nodes[1].restart_as_replica_of(unused.number()).await;
-    promote(&shard.nodes[1]).await;
+    restart_as_empty_master(&mut shard.nodes[1]).await;
     run.finish()
         .await
         .assert(1, "no replica has become the master");
@@ -51,7 +50,7 @@ async fn the_master_is_not_demoted_to_a_replica_that_has_restarted_empty() {
 #[tokio::test]
 async fn writes_resume_if_the_master_cannot_reach_its_successor() {
     let shard = Shard::start(Topology::Endpoint, 1).await;
-    let load = start_load(&shard).await;
+    let load = Load::on(&shard).await;
     let run = shard.script().run_until("fail_over").await;
     let other = Port::reserve();
     set(&shard.nodes[1], "port", &other.number().to_string()).await;
@@ -76,19 +75,14 @@ async fn a_stalled_successor_does_not_become_a_second_master() {
 #[tokio::test]
 async fn no_write_is_lost_if_the_leading_sentinel_dies_after_the_promotion() {
     let mut shard = Shard::start(Topology::Sentinel, 1).await;
-    let mut load = start_load(&shard).await;
+    let mut load = Load::on(&shard).await;
     let run = shard.script().run_until("wait_for_successor").await;
     shard.sentinels[0].kill();
     promote(&shard.nodes[1]).await;
     load.wait_for_write().await;
     run.finish().await.assert(1, "(condition 2)");
-    load.wait_for_write().await;
-    load.stop().await;
+    load.assert_no_write_is_lost(&shard.nodes[0]).await;
     assert_eq!(info(&shard.nodes[0], "role").await, "master");
-    assert!(
-        load.acknowledged()
-            .is_subset(&writes_on(&shard.nodes[0]).await)
-    );
 }
 
 #[tokio::test]
@@ -98,9 +92,7 @@ async fn the_master_is_not_demoted_to_a_successor_that_has_restarted_empty() {
     let run = script
         .run_until("most_sentinels_announce_the_successor")
         .await;
-    let unused = Port::reserve();
-    shard.nodes[1].restart_as_replica_of(unused.number()).await;
-    promote(&shard.nodes[1]).await;
+    restart_as_empty_master(&mut shard.nodes[1]).await;
     run.finish()
         .await
         .assert(1, "has failed since its promotion");
@@ -131,14 +123,11 @@ async fn a_failover_waits_for_a_replica_that_is_still_loading() {
 #[tokio::test]
 async fn a_silent_sentinel_does_not_make_the_failover_outlast_the_pause() {
     let shard = Shard::start(Topology::Sentinel, 1).await;
-    let mut load = start_load(&shard).await;
+    let mut load = Load::on(&shard).await;
     let run = shard.script().run_until("fail_over").await;
     shard.sentinels[1].pause();
     run.finish().await.assert_handed_over();
-    load.wait_for_write().await;
-    load.stop().await;
-    let writes = writes_on(&shard.nodes[1]).await;
-    assert!(load.acknowledged().is_subset(&writes));
+    load.assert_no_write_is_lost(&shard.nodes[1]).await;
 }
 
 /// Such a sentinel would demote the node as soon as it is promoted again.
@@ -147,8 +136,7 @@ async fn a_failover_waits_while_a_sentinel_remembers_a_replica_as_a_master() {
     let shard = Shard::start(Topology::Sentinel, 1).await;
     let remembers_master = async || {
         for sentinel in &shard.sentinels {
-            let replicas: Vec<HashMap<String, String>> =
-                sentinel.query(&["SENTINEL", "REPLICAS", SERVICE]).await;
+            let replicas = replicas_known_to(sentinel).await;
             if replicas.iter().any(|it| it["role-reported"] == "master") {
                 return true;
             }
@@ -213,7 +201,7 @@ async fn sentinels_that_would_fail_over_during_the_pause_prevent_it() {
     let hasty = [
         "SENTINEL",
         "SET",
-        "locks",
+        SERVICE,
         "down-after-milliseconds",
         "3000",
     ];
@@ -241,15 +229,10 @@ async fn in_a_cluster_the_second_replica_takes_over_if_the_first_has_stopped() {
 async fn a_user_who_may_not_save_the_role_loses_no_write() {
     let shard = Shard::start(Topology::Sentinel, 1).await;
     deny(&shard, "-config").await;
-    let mut load = start_load(&shard).await;
+    let mut load = Load::on(&shard).await;
     let outcome = script_of_user(&shard).run().await;
     outcome.assert(0, "has not saved its new role");
-    load.wait_for_write().await;
-    load.stop().await;
-    assert!(
-        load.acknowledged()
-            .is_subset(&writes_on(&shard.nodes[1]).await)
-    );
+    load.assert_no_write_is_lost(&shard.nodes[1]).await;
 }
 
 #[tokio::test]
@@ -275,16 +258,11 @@ async fn a_missing_permission_is_found_before_the_failover() {
 #[tokio::test]
 async fn with_force_a_missing_replica_costs_only_the_grace() {
     let mut shard = Shard::start(Topology::Sentinel, 2).await;
-    let mut load = start_load(&shard).await;
+    let mut load = Load::on(&shard).await;
     shard.nodes[2].kill();
     let outcome = shard.script().options(&["-f"]).run().await;
     outcome.assert(1, "(condition 1)");
-    load.wait_for_write().await;
-    load.stop().await;
-    assert!(
-        load.acknowledged()
-            .is_subset(&writes_on(&shard.nodes[1]).await)
-    );
+    load.assert_no_write_is_lost(&shard.nodes[1]).await;
     assert!(shard.is_in_grace().await);
 }
 

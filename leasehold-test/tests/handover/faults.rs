@@ -1,6 +1,6 @@
 //! Injects one fault at each step of the script, under load.
 
-use leasehold_test::{Server, eventually, within};
+use leasehold_test::{eventually, within};
 
 use crate::load::{Load, writes_on};
 use crate::shard::{Shard, Topology, wait_for_replicas};
@@ -38,8 +38,7 @@ async fn inject_at(step: &str, topology: Topology, fault: Fault) {
     for node in &shard.nodes {
         node.query::<()>(&["SAVE"]).await;
     }
-    let urls = shard.nodes.iter().map(Server::url).collect();
-    let mut load = Load::start(shard.client().await, urls).await;
+    let mut load = Load::on(&shard).await;
     let replicated = load.acknowledged();
     wait_for_replicas(&shard.nodes[0], 2).await;
 

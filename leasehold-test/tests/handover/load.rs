@@ -10,7 +10,7 @@ use redis::AsyncConnectionConfig;
 use redis::aio::MultiplexedConnection;
 use tokio::time::{Instant, interval};
 
-use crate::shard::GRACE;
+use crate::shard::{GRACE, Shard};
 
 /// The set that receives the writes.
 const WRITES: &str = "writes";
@@ -32,6 +32,11 @@ pub(crate) struct Load {
 }
 
 impl Load {
+    /// Starts a load on a shard whose nodes need no password.
+    pub(crate) async fn on(shard: &Shard) -> Self {
+        Self::start(shard.client().await, shard.node_urls()).await
+    }
+
     /// `urls` are those of the nodes. The writer stays with a node for as long as it accepts writes.
     pub(crate) async fn start(client: Client, urls: Vec<String>) -> Self {
         let record = Arc::default();
@@ -70,6 +75,14 @@ impl Load {
 
     pub(crate) fn errors(&self) -> Vec<leasehold::Error> {
         self.record.lock().unwrap().errors.clone()
+    }
+
+    /// Waits for a further write, and stops. Panics if `master` lacks an acknowledged write.
+    pub(crate) async fn assert_no_write_is_lost(&mut self, master: &Server) {
+        self.wait_for_write().await;
+        self.stop().await;
+        let writes = writes_on(master).await;
+        assert_eq!(self.acknowledged().difference(&writes).next(), None);
     }
 
     /// Panics if `rival` gets a lock that is still held. Returns how many it has found busy.

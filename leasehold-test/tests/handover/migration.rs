@@ -3,7 +3,7 @@
 use leasehold_test::{Cluster, Server};
 
 use crate::script::{Script, assert_only_refused_by};
-use crate::shard::{NO_PINGS, backdate_markers, settings, start_era, wait_for_replicas};
+use crate::shard::{NO_PINGS, settings, start_old_era};
 
 /// A key of the first master.
 const KEY: &str = "{b}";
@@ -12,9 +12,7 @@ const KEY: &str = "{b}";
 async fn start() -> (Cluster, Script) {
     let args = [&NO_PINGS[..], &["--cluster-allow-replica-migration", "no"]].concat();
     let cluster = Cluster::with_replicas(2, 1, &args).await;
-    start_era(settings(), &cluster.url()).await;
-    backdate_markers(&cluster.servers[0]).await;
-    wait_for_replicas(&cluster.servers[0], 1).await;
+    start_old_era(settings(), &cluster.url(), &cluster.servers[0], 1).await;
     let script = Script::new(&cluster.servers[0], 1).options(&["-p", ""]);
     (cluster, script)
 }

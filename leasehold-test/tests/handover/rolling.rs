@@ -68,7 +68,7 @@ async fn restart(shard: &mut Shard, node: usize, master: usize) {
 async fn restart_all(topology: Topology, replicas: usize) {
     let shard = Shard::start_without_era(topology, replicas).await;
     shard.start_old_era().await;
-    let urls = shard.nodes.iter().map(Server::url).collect();
+    let urls = shard.node_urls();
     let restart = assert_lossless(shard, urls, Shard::script_on);
     within("the rolling restart", Box::pin(restart)).await;
 }

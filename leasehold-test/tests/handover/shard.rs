@@ -77,8 +77,7 @@ impl Shard {
         // A sentinel that has forgotten the replicas reads their `INFO` at once.
         leader.query::<()>(&["SENTINEL", "RESET", SERVICE]).await;
         eventually("the leader knows the priority", async || {
-            let replicas: Vec<BTreeMap<String, String>> =
-                leader.query(&["SENTINEL", "REPLICAS", SERVICE]).await;
+            let replicas = replicas_known_to(leader).await;
             replicas.iter().any(|it| it["slave-priority"] == priority)
         })
         .await;
@@ -90,9 +89,12 @@ impl Shard {
     }
 
     pub(crate) async fn start_old_era(&self) {
-        start_era(self.settings.clone(), &self.url).await;
-        backdate_markers(&self.nodes[0]).await;
-        wait_for_replicas(&self.nodes[0], self.nodes.len() - 1).await;
+        let replicas = self.nodes.len() - 1;
+        start_old_era(self.settings.clone(), &self.url, &self.nodes[0], replicas).await;
+    }
+
+    pub(crate) fn node_urls(&self) -> Vec<String> {
+        self.nodes.iter().map(Server::url).collect()
     }
 
     pub(crate) async fn client(&self) -> Client {
@@ -157,6 +159,18 @@ pub(crate) async fn start_era(settings: ClientBuilder, url: &str) {
     client.close().await;
 }
 
+/// Starts an era whose grace is over, and waits until the replicas have its marker.
+pub(crate) async fn start_old_era(
+    settings: ClientBuilder,
+    url: &str,
+    master: &Server,
+    replicas: usize,
+) {
+    start_era(settings, url).await;
+    backdate_markers(master).await;
+    wait_for_replicas(master, replicas).await;
+}
+
 /// Moves the start of each era in database 0 an hour back.
 pub(crate) async fn backdate_markers(master: &Server) {
     for key in master
@@ -183,6 +197,10 @@ pub(crate) async fn wait_for_replicas(master: &Server, replicas: usize) {
         offsets.filter(|&offset| offset >= written).count() == replicas
     })
     .await;
+}
+
+pub(crate) async fn replicas_known_to(sentinel: &Server) -> Vec<BTreeMap<String, String>> {
+    sentinel.query(&["SENTINEL", "REPLICAS", SERVICE]).await
 }
 
 pub(crate) async fn info(server: &Server, field: &str) -> String {
