@@ -15,6 +15,7 @@ mod faults;
 mod hooks;
 mod load;
 mod migration;
+mod pause;
 mod reports;
 mod rolling;
 mod script;

@@ -2,7 +2,7 @@
 
 use std::process::Stdio;
 
-use leasehold_test::{Server, within};
+use leasehold_test::{LONG, Proxy, Server, within};
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, BufReader};
 use tokio::process::{Child, ChildStderr, Command};
 
@@ -68,6 +68,16 @@ impl Script {
         } else {
             self.replace(&format!("|{condition}"), "")
         }
+    }
+
+    /// Makes one of the script's limits outlast the test, so that only an event can end the wait.
+    pub(crate) fn unlimited(self, limit: &str) -> Self {
+        let value = if limit.ends_with("_ms") {
+            LONG.as_millis()
+        } else {
+            LONG.as_secs().into()
+        };
+        self.replace(&format!("\n{limit}="), &format!("\n{limit}={value} # "))
     }
 
     fn replace(mut self, old: &str, new: &str) -> Self {
@@ -150,6 +160,10 @@ impl Outcome {
 
 pub(crate) fn address(server: &Server) -> String {
     format!("127.0.0.1:{}", server.secure_port())
+}
+
+pub(crate) fn address_of_proxy(proxy: &Proxy) -> String {
+    format!("127.0.0.1:{}", proxy.port())
 }
 
 /// Runs `scenario` twice. The script must refuse with this exit code and reason, and must hand over if it lacks

@@ -72,7 +72,8 @@ impl Shard {
         }
     }
 
-    async fn wait_for_priority(&self, priority: &str) {
+    /// Waits until the first sentinel knows a replica with this priority.
+    pub(crate) async fn wait_for_priority(&self, priority: &str) {
         let leader = &self.sentinels[0];
         // A sentinel that has forgotten the replicas reads their `INFO` at once.
         leader.query::<()>(&["SENTINEL", "RESET", SERVICE]).await;
