@@ -1,10 +1,14 @@
 //! The script is no worse for the data than the plain failover command.
 
+use std::pin::pin;
+
 use leasehold_test::group::SERVICE;
-use leasehold_test::{Port, Server, eventually};
+use leasehold_test::proxy::{Action, Point, Trigger};
+use leasehold_test::{Port, Proxy, Server, WAIT, eventually, step};
+use tokio::time::timeout;
 
 use crate::load::Load;
-use crate::script::{Script, address};
+use crate::script::{Script, address, address_of_proxy};
 use crate::shard::{
     Shard, Topology, follow, info, promote, replicas_known_to, set, wait_for_replicas,
 };
@@ -13,6 +17,24 @@ async fn restart_as_empty_master(replica: &mut Server) {
     let unused = Port::reserve();
     replica.restart_as_replica_of(unused.number()).await;
     promote(replica).await;
+}
+
+/// Returns the flags of `node` if `sentinel` lists it as a replica, but has last seen it as a master.
+async fn flags_of_former_master(sentinel: &Server, node: &Server) -> Option<String> {
+    let mut replicas = replicas_known_to(sentinel).await.into_iter();
+    let replica = replicas.find(|it| it["port"] == node.port().to_string())?;
+    (replica["role-reported"] == "master").then(|| replica["flags"].clone())
+}
+
+async fn set_down_after(sentinel: &Server, millis: &str) {
+    let set = [
+        "SENTINEL",
+        "SET",
+        SERVICE,
+        "down-after-milliseconds",
+        millis,
+    ];
+    sentinel.query::<()>(&set).await;
 }
 
 /// Adds a user for the script that lacks one command.
@@ -150,6 +172,35 @@ async fn a_failover_waits_while_a_sentinel_remembers_a_replica_as_a_master() {
     assert!(!remembers_master().await);
 }
 
+/// A node whose link is merely closed may be working, so a sentinel could still demote it.
+#[tokio::test]
+async fn a_failover_waits_for_a_disconnected_former_master_only_until_it_is_down() {
+    let mut shard = Shard::start_without_era(Topology::Sentinel, 2).await;
+    let _first = shard.script().run_until("demote_old_master").await;
+    let leader = &shard.sentinels[0];
+    eventually("the leader has seen two masters", async || {
+        flags_of_former_master(leader, &shard.nodes[0])
+            .await
+            .is_some()
+    })
+    .await;
+    shard.nodes[0].kill();
+    let successor = shard.masters().await[0];
+    wait_for_replicas(&shard.nodes[successor], 1).await;
+    let mut script = shard.script_on(successor).unlimited("settle_timeout");
+    script.args[1] = "1".into();
+
+    let mut settled = pin!(script.run_until("record_nodes"));
+    let early = timeout(WAIT, &mut settled).await;
+    assert!(early.is_err(), "the script has not waited");
+    for sentinel in &shard.sentinels {
+        set_down_after(sentinel, "4000").await;
+    }
+    let _second = step("the end of the wait", settled).await;
+    let flags = flags_of_former_master(leader, &shard.nodes[0]).await;
+    assert!(flags.unwrap().contains("s_down"));
+}
+
 #[tokio::test]
 async fn a_client_that_connects_during_the_pause_reaches_the_successor() {
     let shard = Shard::start(Topology::Sentinel, 1).await;
@@ -196,16 +247,31 @@ async fn a_replication_ping_costs_no_grace() {
 }
 
 #[tokio::test]
+async fn pings_resume_if_the_script_is_terminated_while_it_suspends_them() {
+    let shard = Shard::start(Topology::Sentinel, 1).await;
+    let master = &shard.nodes[0];
+    let get_period = ["CONFIG", "GET", "repl-ping-replica-period"];
+    let period = async || master.query::<(String, String)>(&get_period).await.1;
+    let original = period().await;
+    let proxy = Proxy::start(master.port()).await;
+    let suspend = Trigger::matching(|args| args.starts_with(&["CONFIG".into(), "SET".into()]));
+    let reply = proxy.inject(suspend, Point::AfterExecution, Action::Stall);
+    let mut script = shard.script().unlimited("call_timeout");
+    script.args[0] = address_of_proxy(&proxy);
+    let run = script.spawn();
+    reply.fired().await;
+    assert_ne!(period().await, original);
+    run.terminate();
+    reply.resume();
+    let outcome = run.finish().await;
+    assert_eq!(period().await, original, "{outcome:#?}");
+    assert_eq!(shard.masters().await, [0]);
+}
+
+#[tokio::test]
 async fn sentinels_that_would_fail_over_during_the_pause_prevent_it() {
     let shard = Shard::start(Topology::Sentinel, 1).await;
-    let hasty = [
-        "SENTINEL",
-        "SET",
-        SERVICE,
-        "down-after-milliseconds",
-        "3000",
-    ];
-    shard.sentinels[0].query::<()>(&hasty).await;
+    set_down_after(&shard.sentinels[0], "3000").await;
     shard
         .script()
         .run()

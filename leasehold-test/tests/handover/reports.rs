@@ -1,8 +1,9 @@
 //! The script's arguments, reports and exit codes.
 
-use leasehold_test::Server;
+use leasehold_test::proxy::{Action, Point, Trigger};
+use leasehold_test::{Proxy, Server, step};
 
-use crate::script::{Script, address};
+use crate::script::{Script, address, address_of_proxy};
 use crate::shard::{Shard, Topology, backdate_markers, settings, start_era};
 
 #[tokio::test]
@@ -50,6 +51,21 @@ async fn a_master_without_markers_fails_over_and_exits_with_1() {
     let shard = Shard::start_without_era(Topology::Endpoint, 1).await;
     shard.script().run().await.assert(1, "no client has used");
     assert_eq!(shard.masters().await, [1]);
+}
+
+/// A caller that reads the output to its end would otherwise wait for that sentinel.
+#[tokio::test]
+async fn the_output_closes_while_a_query_of_a_slow_sentinel_is_still_running() {
+    let shard = Shard::start(Topology::Sentinel, 1).await;
+    let slow = &shard.sentinels[2];
+    let proxy = Proxy::start(slow.port()).await;
+    let vote = Trigger::matching(|args| args == ["SENTINEL", "MYID"]);
+    let query = proxy.inject(vote, Point::BeforeExecution, Action::Stall);
+    let mut script = shard.script().unlimited("call_timeout");
+    script.args[2] = script.args[2].replace(&address(slow), &address_of_proxy(&proxy));
+    let outcome = step("the end of the output", script.run()).await;
+    outcome.assert_handed_over();
+    query.fired().await;
 }
 
 #[tokio::test]

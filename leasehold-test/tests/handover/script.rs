@@ -3,6 +3,8 @@
 use std::process::Stdio;
 
 use leasehold_test::{LONG, Proxy, Server, within};
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, BufReader};
 use tokio::process::{Child, ChildStderr, Command};
 
@@ -106,7 +108,7 @@ impl Script {
         run
     }
 
-    fn spawn(self) -> Run {
+    pub(crate) fn spawn(self) -> Run {
         let mut child = Command::new("sh")
             .args(["-c", &self.source, "planned-failover.sh"])
             .args(self.options)
@@ -129,6 +131,11 @@ impl Script {
 impl Run {
     pub(crate) async fn kill(&mut self) {
         self.child.kill().await.unwrap();
+    }
+
+    pub(crate) fn terminate(&self) {
+        let pid = Pid::from_raw(self.child.id().unwrap().try_into().unwrap());
+        kill(pid, Signal::SIGTERM).unwrap();
     }
 
     /// Resumes the script, and waits until it has ended.
