@@ -126,12 +126,13 @@ fn a_shared_finding_is_printed_once_and_a_summary_lists_each_problem() {
     let both = format!("127.0.0.1:{port}, 127.0.0.1:{}", replica.port());
     assert_eq!(details.matches("warning: persistence").count(), 1, "{text}");
     assert!(details.contains(&format!("servers: {both}\n")), "{text}");
-    assert!(details.contains(": shares 1 finding above\n"), "{text}");
+    assert!(details.contains("has 1 finding listed above\n"), "{text}");
 
     let report = parse_json(&fixture.exec(&["doctor", "--json"]));
     assert_eq!(severity(&report, 1, "persistence"), Some("warning"));
     let line_about = |topic| summary.lines().find(|line| line.contains(topic)).unwrap();
-    assert_eq!(summary.lines().count(), 3, "{text}");
+    assert_eq!(summary.lines().count(), 4, "{text}");
+    assert!(line_about("note: ").contains("the URL with protection"));
     assert!(line_about("persistence: ").ends_with(&format!("[{both}]")));
     assert!(line_about("failover: ").ends_with(&format!("[127.0.0.1:{port}]")));
     assert!(line_about("eviction: ").ends_with(&format!(":{}]", replica.port())));
@@ -142,8 +143,24 @@ fn the_summary_names_a_skipped_check() {
     let fixture = Fixture::redis();
     fixture.server().command("ACL SETUSER default -config");
     let text = fixture.exec(&["doctor"]).stdout;
-    let (_, summary) = text.split_once("summary:\n").expect(&text);
+    let (_, summary) = text.split_once("summary:").expect(&text);
     assert!(summary.contains("  note: unseen: "), "{text}");
+}
+
+#[test]
+fn the_summary_names_settings_that_do_not_suit_the_grace() {
+    let fixture = Fixture::redis();
+    let url = fixture.server().url();
+    for (query, expected) in [
+        ("?failover_grace=10s", "so locks with that TTL fail"),
+        ("", "but these settings lack it"),
+    ] {
+        let text = fixture
+            .exec(&["doctor", "--url", &format!("{url}{query}")])
+            .stdout;
+        let (_, summary) = text.split_once("summary:").expect(&text);
+        assert!(summary.contains(expected), "{text}");
+    }
 }
 
 #[test]

@@ -33,26 +33,33 @@ fn heading(server: &Examined, new_findings: usize) -> String {
     match server.findings.len() - new_findings {
         0 if new_findings == 0 => format!("{heading}: no problems found"),
         0 => heading,
-        1 => format!("{heading}: shares 1 finding above"),
-        count => format!("{heading}: shares {count} findings above"),
+        1 => format!("{heading}: also has 1 finding listed above"),
+        count => format!("{heading}: also has {count} findings listed above"),
     }
 }
 
-/// Returns one line for each error, then for each warning, and then for each skipped check.
+/// Returns one line for each problem, most severe first.
 fn summary(mut findings: Vec<Shared<'_>>) -> Vec<String> {
-    findings.retain(|Shared { finding, .. }| {
-        finding.severity >= Severity::Warning
-            || matches!(finding.topic, Topic::Unseen | Topic::Reach)
-    });
-    if findings.is_empty() {
-        return vec!["summary: no errors or warnings".to_owned()];
-    }
+    findings.retain(|shared| is_problem(shared.finding));
     findings.sort_by_key(|shared| std::cmp::Reverse(shared.finding.severity));
-    let mut lines = vec!["summary:".to_owned()];
+    let heading = match findings.first() {
+        Some(worst) if worst.finding.severity >= Severity::Warning => "summary:",
+        _ => "summary: no errors or warnings",
+    };
+    let mut lines = vec![heading.to_owned()];
     for shared in findings {
         lines.push(format!("{} [{}]", shared.title(), shared.names()));
     }
     lines
+}
+
+/// Returns `true` for an error, a warning, a skipped check, or advice on failovers.
+///
+/// A setting that does not suit the deployment is a note, so that it changes no exit code.
+fn is_problem(finding: &Finding) -> bool {
+    finding.severity >= Severity::Warning
+        || matches!(finding.topic, Topic::Unseen | Topic::Reach)
+        || (finding.topic == Topic::Failover && finding.cure.is_some())
 }
 
 impl<'a> Shared<'a> {

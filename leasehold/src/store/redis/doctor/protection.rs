@@ -218,10 +218,10 @@ impl Deployment<'_> {
 fn check_default_ttl(client: Protection) -> Option<Finding> {
     let grace = client.longest_lease.filter(|&grace| grace < client.ttl)?;
     let seen = format!(
-        "the default TTL ({:?}) exceeds `failover_grace` ({grace:?})",
+        "the default TTL ({:?}) exceeds `failover_grace` ({grace:?}), so locks with that TTL fail",
         client.ttl
     );
-    let why = "every lock without a shorter TTL of its own fails";
+    let why = "only a lock with a shorter TTL of its own can be acquired";
     Some(
         Finding::new(Severity::Note, Topic::Failover, seen, why).with_fix(priced(
             "set lock_ttl in the URL to at most that time",
