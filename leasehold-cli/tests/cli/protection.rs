@@ -42,7 +42,7 @@ fn run_doctor_twice(fixture: &Fixture, url: &str) -> String {
     let (_, advised) = advised.unwrap_or_else(|| panic!("{report}"));
     let report = exec(fixture, advised, "doctor").stdout;
     assert!(report.contains("the current grace ends in"), "{report}");
-    assert!(!report.contains("use that TTL"), "{report}");
+    assert!(!report.contains("use a TTL of"), "{report}");
     advised.to_owned()
 }
 

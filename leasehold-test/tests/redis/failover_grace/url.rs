@@ -165,6 +165,16 @@ async fn the_advised_url_lists_every_sentinel_and_outlasts_a_restart_in_place() 
 }
 
 #[tokio::test]
+async fn a_short_ttl_is_not_advised_a_timeout_that_a_stall_exceeds() {
+    let group = Group::start_with(&[], &[("down-after-milliseconds", "30000")]).await;
+    let url = format!("{}?lock_ttl=20s", group.url());
+    let reports = Client::builder().examine(&url).await.unwrap();
+    let finding = find(&reports, "down-after-milliseconds").unwrap();
+    let fix = finding.cure.as_ref().unwrap();
+    assert!(fix.starts_with("use a TTL of 64s"), "{fix}");
+}
+
+#[tokio::test]
 async fn only_three_nodes_are_advised_to_wait_for_a_replica() {
     for (group, expected) in [(Group::pair().await, None), (Group::trio().await, Some(1))] {
         group.servers[0]

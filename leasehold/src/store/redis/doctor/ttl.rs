@@ -7,7 +7,7 @@ use super::grace::Protection;
 use super::probe::{Role, ServerInfo};
 use super::write_limit::min_replicas;
 use crate::model::finding::priced;
-use crate::model::{Finding, Severity, Topic};
+use crate::model::{Finding, Severity, Topic, Ttl};
 
 /// The seconds from a promotion until a renewal counts, even with the failover grace.
 const RENEWAL_SECS: u64 = 3;
@@ -127,13 +127,18 @@ impl<'a> FailureTimeout<'a> {
             .rev()
             .map(|secs| secs * 1000)
             .find(suits_default);
+        // A TTL below the usual one would need a timeout that an ordinary stall exceeds.
+        let shorter = shorter.filter(|_| client.ttl >= Ttl::DEFAULT.as_duration());
         let shorter = shorter.map(|millis| {
             let cost = "a master that stalls for that long is replaced, which interrupts all its \
                         users and can lose their last writes";
             priced(&detector.fix(millis), cost)
         });
         let longer = priced(
-            "use that TTL, after raising `failover_grace` to it in every client that has that setting",
+            &format!(
+                "use a TTL of {cli}s, after raising `failover_grace` to it in every client that has \
+                 that setting"
+            ),
             "a crashed holder keeps its lock for that long, and each grace lasts as long",
         );
         finding.with_fix(Vec::from_iter(shorter.into_iter().chain([longer])).join("; or "))
