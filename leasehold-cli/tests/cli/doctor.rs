@@ -131,8 +131,7 @@ fn a_shared_finding_is_printed_once_and_a_summary_lists_each_problem() {
     let report = parse_json(&fixture.exec(&["doctor", "--json"]));
     assert_eq!(severity(&report, 1, "persistence"), Some("warning"));
     let line_about = |topic| summary.lines().find(|line| line.contains(topic)).unwrap();
-    assert_eq!(summary.lines().count(), 4, "{text}");
-    assert!(line_about("note: ").contains("the URL with protection"));
+    assert_eq!(summary.lines().count(), 3, "{text}");
     assert!(line_about("persistence: ").ends_with(&format!("[{both}]")));
     assert!(line_about("failover: ").ends_with(&format!("[127.0.0.1:{port}]")));
     assert!(line_about("eviction: ").ends_with(&format!(":{}]", replica.port())));

@@ -43,6 +43,8 @@ fn run_doctor_twice(fixture: &Fixture, url: &str) -> String {
     let report = exec(fixture, advised, "doctor").stdout;
     assert!(report.contains("the current grace ends in"), "{report}");
     assert!(!report.contains("use a TTL of"), "{report}");
+    let (_, summary) = report.split_once("summary:").expect(&report);
+    assert!(!summary.contains("note: failover"), "{report}");
     advised.to_owned()
 }
 
@@ -114,6 +116,16 @@ async fn the_advised_url_protects_an_endpoint() {
     group.servers[0].wait_for_replicas(2).await;
     let endpoint = Proxy::start(group.servers[0].port()).await;
     assert_protects(&endpoint.url(), &mut group.servers[0]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_summary_of_doctor_names_a_ttl_that_a_failover_outlasts() {
+    let (group, cluster) = tokio::join!(Group::start(), Cluster::trio(&[]));
+    for url in [group.url(), cluster.url()] {
+        let report = exec(&Fixture::local(), &format!("{url}?lock_ttl=10s"), "doctor").stdout;
+        let (_, summary) = report.split_once("summary:").expect(&report);
+        assert!(summary.contains("so a failover can take"), "{report}");
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -53,13 +53,24 @@ fn summary(mut findings: Vec<Shared<'_>>) -> Vec<String> {
     lines
 }
 
-/// Returns `true` for an error, a warning, a skipped check, or advice on failovers.
-///
-/// A setting that does not suit the deployment is a note, so that it changes no exit code.
+/// Returns `true` for an error, a warning, a skipped check, or an unsuitable setting of the client.
 fn is_problem(finding: &Finding) -> bool {
     finding.severity >= Severity::Warning
         || matches!(finding.topic, Topic::Unseen | Topic::Reach)
-        || (finding.topic == Topic::Failover && finding.cure.is_some())
+        || is_unsuitable_setting(finding)
+}
+
+/// Returns `true` if the client's TTL or failover grace does not suit the deployment.
+///
+/// Such a finding is a note, so that it changes no exit code. Other notes can remain after their fix.
+fn is_unsuitable_setting(finding: &Finding) -> bool {
+    let starts = [
+        "the default TTL",
+        "a client has used a failover grace",
+        "down-after-milliseconds",
+        "cluster-node-timeout",
+    ];
+    finding.cure.is_some() && starts.iter().any(|start| finding.seen.starts_with(start))
 }
 
 impl<'a> Shared<'a> {
