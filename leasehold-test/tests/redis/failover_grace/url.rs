@@ -171,7 +171,7 @@ async fn a_short_ttl_is_not_advised_a_timeout_that_a_stall_exceeds() {
     let reports = Client::builder().examine(&url).await.unwrap();
     let finding = find(&reports, "down-after-milliseconds").unwrap();
     let fix = finding.cure.as_ref().unwrap();
-    assert!(fix.starts_with("use a TTL of 64s"), "{fix}");
+    assert!(fix.starts_with("use a TTL of at least 64s"), "{fix}");
 }
 
 #[tokio::test]

@@ -127,7 +127,7 @@ impl<'a> FailureTimeout<'a> {
             .rev()
             .map(|secs| secs * 1000)
             .find(suits_default);
-        // A TTL below the usual one would need a timeout that an ordinary stall exceeds.
+        // For a TTL below the usual one, that timeout can be shorter than an ordinary stall.
         let shorter = shorter.filter(|_| client.ttl >= Ttl::DEFAULT.as_duration());
         let shorter = shorter.map(|millis| {
             let cost = "a master that stalls for that long is replaced, which interrupts all its \
@@ -136,8 +136,8 @@ impl<'a> FailureTimeout<'a> {
         });
         let longer = priced(
             &format!(
-                "use a TTL of {cli}s, after raising `failover_grace` to it in every client that has \
-                 that setting"
+                "use a TTL of at least {cli}s, after raising `failover_grace` to it in every client \
+                 that has a shorter one"
             ),
             "a crashed holder keeps its lock for that long, and each grace lasts as long",
         );
