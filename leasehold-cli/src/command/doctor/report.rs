@@ -62,7 +62,8 @@ fn is_problem(finding: &Finding) -> bool {
 
 /// Returns `true` if the client's TTL or failover grace does not suit the deployment.
 ///
-/// Such a finding is a note, so that it changes no exit code. Other notes can remain after their fix.
+/// Such a finding is a note, so that it changes no exit code. The summary omits other advice,
+/// because that can remain after the user has followed it.
 fn is_unsuitable_setting(finding: &Finding) -> bool {
     let starts = [
         "the default TTL",

@@ -222,12 +222,17 @@ fn check_default_ttl(client: Protection) -> Option<Finding> {
         client.ttl
     );
     let why = "only a lock with a shorter TTL of its own can be acquired";
-    Some(
-        Finding::new(Severity::Note, Topic::Failover, seen, why).with_fix(priced(
-            "set lock_ttl in the URL to at most that time",
+    let fixes = [
+        priced(
+            "raise `failover_grace` to that TTL in every client",
+            "each grace lasts longer",
+        ),
+        priced(
+            "set lock_ttl in the URL to at most the grace",
             "holders outlast only a shorter outage",
-        )),
-    )
+        ),
+    ];
+    Some(Finding::new(Severity::Note, Topic::Failover, seen, why).with_fix(fixes.join("; or ")))
 }
 
 fn missing_setting() -> Finding {
