@@ -68,27 +68,29 @@ impl Workload {
         holds
     }
 
-    /// Checks the smallest share, and the holds relative to those of clients that never pause.
     fn check(self, has_leases: bool) {
-        simulate(async move {
-            let server = Server::start("").await;
-            let mut round_trips = vec![self.round_trip; self.near_clients];
-            round_trips.extend(vec![self.round_trip + millis(50); self.distant_clients]);
-            let clients = round_trips
-                .iter()
-                .map(|time| self.run_client(server, has_leases, *time));
-            let holds = join_all(clients).await;
-            let total = f64::from(holds.iter().sum::<u32>());
-            let count = u32::try_from(holds.len()).unwrap();
-            let share = f64::from(holds.iter().min().unwrap() * count) / total;
-            // Such a client needs one round trip to acquire, and one to release.
-            let ideal = self.run.div_duration_f64(self.hold + self.round_trip * 2)
-                * f64::from(self.permits);
-            let used = total / ideal;
-            let result = format!("use {used:.2}, smallest share {share:.2}: {holds:?}");
-            note!("{result}");
-            assert!(used >= self.min_use && share >= self.min_share, "{result}");
-        });
+        simulate(self.run_and_check(has_leases));
+    }
+
+    /// Checks the smallest share, and the holds relative to those of clients that never pause.
+    async fn run_and_check(self, has_leases: bool) {
+        let server = Server::start("").await;
+        let mut round_trips = vec![self.round_trip; self.near_clients];
+        round_trips.extend(vec![self.round_trip + millis(50); self.distant_clients]);
+        let clients = round_trips
+            .iter()
+            .map(|time| self.run_client(server, has_leases, *time));
+        let holds = join_all(clients).await;
+        let total = f64::from(holds.iter().sum::<u32>());
+        let count = u32::try_from(holds.len()).unwrap();
+        let share = f64::from(holds.iter().min().unwrap() * count) / total;
+        // Such a client needs one round trip to acquire, and one to release.
+        let ideal =
+            self.run.div_duration_f64(self.hold + self.round_trip * 2) * f64::from(self.permits);
+        let used = total / ideal;
+        let result = format!("use {used:.2}, smallest share {share:.2}: {holds:?}");
+        note!("{result}");
+        assert!(used >= self.min_use && share >= self.min_share, "{result}");
     }
 }
 
@@ -169,12 +171,17 @@ fn five_clients_with_short_holds_use_four_permits() {
 
 #[test]
 fn a_distant_client_gets_a_permit_in_the_first_cycles() {
-    Workload {
+    let workload = Workload {
         run: secs(6),
         min_share: 0.3,
         ..LONG_HOLDS
-    }
-    .check(false);
+    };
+    // In a single run, every client can get an early permit by chance.
+    simulate(async move {
+        for _ in 0..5 {
+            workload.run_and_check(false).await;
+        }
+    });
 }
 
 #[test]
