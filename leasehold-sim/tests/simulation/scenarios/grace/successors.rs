@@ -147,18 +147,42 @@ fn replicas_that_restart_or_lag_move_no_client() {
 #[test]
 fn a_search_does_not_restart_the_wait_for_a_lagging_replica() {
     simulate(async {
-        let (_, url, [master, ..]) = start(Topology::MovingAddress).await;
-        let app = connect(Client::builder().replicas(1), &url).await;
-        // On Redis 7.0, `WAIT` also covers the writes of other connections, so one must outlast the lag.
-        let version = master.info("server", "redis_version").await;
-        let lag = if version.starts_with("7.0.") {
-            1400
-        } else {
-            3200
-        };
-        let _lag = wire::impair(Scope::BetweenServers, Effect::Delay(millis(lag)));
-        for name in ["a", "b", "c", "d"] {
-            assert!(app.client.mutex(name).try_lock().await.unwrap().is_some());
+        for lag in [1400, 1700, 2900, 3200] {
+            let (_, url, _) = start(Topology::MovingAddress).await;
+            let app = connect(Client::builder().replicas(1), &url).await;
+            let _lag = wire::impair(Scope::BetweenServers, Effect::Delay(millis(lag)));
+            for name in ["a", "b", "c", "d"] {
+                let result = app.client.mutex(name).try_lock().await;
+                assert!(matches!(result, Ok(Some(_))), "{lag} ms: {result:?}");
+            }
+        }
+    });
+}
+
+#[test]
+fn a_client_follows_although_its_callers_cancel() {
+    simulate(async {
+        let (servers, url, [_, new, _]) = start(Topology::MovingAddress).await;
+        let app = App::connect(Client::builder().replicas(1), &url).await;
+        servers.promote(new).await;
+        for _ in 0..20 {
+            let _ = timeout(millis(200), app.client.mutex("x").lock()).await;
+        }
+        assert_eq!(server_of(&app), new.port);
+    });
+}
+
+#[test]
+fn a_holder_without_the_grace_follows_before_its_lease_ends() {
+    simulate(async {
+        for ttl in [secs(6), secs(30)] {
+            let (servers, url, [old, new, _]) = start(Topology::MovingAddress).await;
+            let app = App::connect(Client::builder().replicas(1).ttl(ttl), &url).await;
+            let guards = app.hold(1).await;
+            let _partition = partition(&servers, &[old]);
+            servers.promote(new).await;
+            sleep(ttl * 2).await;
+            assert_eq!((count_lost(&guards), server_of(&app)), (0, new.port));
         }
     });
 }

@@ -17,7 +17,7 @@ use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 
 use super::connection::Connection;
-use super::demotion;
+use super::demotion::{self, Doubts};
 use crate::error::{Error, Refusal, Result};
 use crate::model::Timestamp;
 use crate::op::KeyList;
@@ -63,13 +63,16 @@ struct Waiter {
 }
 
 impl Replication {
+    /// Notifies `doubts` whenever a caller has given up without enough acknowledgments.
     pub(crate) fn start(
         connection: &Arc<Connection>,
+        doubts: Option<Doubts>,
         tasks: &mut JoinSet<()>,
         runtime: &Handle,
     ) -> Self {
         let (waiters, receiver) = mpsc::unbounded_channel();
-        tasks.spawn_on(run(Arc::clone(connection), receiver).boxed(), runtime);
+        let task = run(Arc::clone(connection), receiver, doubts);
+        tasks.spawn_on(task.boxed(), runtime);
         let connection = Arc::clone(connection);
         Self {
             connection,
@@ -142,19 +145,26 @@ impl Replication {
 }
 
 impl Waiter {
-    fn is_waiting(&self) -> bool {
+    fn lacks_replicas(&self) -> bool {
         let is_too_few = |count| count < u64::from(self.replicas);
         matches!(*self.acknowledged.borrow(), Ok(count) if count.is_none_or(is_too_few))
-            && !self.acknowledged.is_closed()
-            && Clock::Boot.is_before(self.deadline)
+    }
+
+    fn is_waiting(&self) -> bool {
+        !self.acknowledged.is_closed() && Clock::Boot.is_before(self.deadline)
     }
 
     fn report(&self, result: Result<u64>) {
-        let _ = self.acknowledged.send(result.map(Some));
+        // Unlike `send`, this keeps the result after the caller has given up.
+        let _ = self.acknowledged.send_replace(result.map(Some));
     }
 }
 
-async fn run(connection: Arc<Connection>, mut receiver: mpsc::UnboundedReceiver<Waiter>) {
+async fn run(
+    connection: Arc<Connection>,
+    mut receiver: mpsc::UnboundedReceiver<Waiter>,
+    doubts: Option<Doubts>,
+) {
     let (mut waiters, mut is_loaded) = (vec![], false);
     while let Some(first) = receiver.recv().await {
         waiters.push(first);
@@ -167,7 +177,16 @@ async fn run(connection: Arc<Connection>, mut receiver: mpsc::UnboundedReceiver<
                     waiter.report(Err(error.clone()));
                 }
             }
+            waiters.retain(Waiter::lacks_replicas);
+            let unacknowledged = waiters.len();
             waiters.retain(Waiter::is_waiting);
+            // An earlier doubt could fail a caller whose replicas only lag. On Redis 7.0, the writes of
+            // the search for a successor raise the offset that the next `WAIT` requires.
+            if waiters.len() < unacknowledged
+                && let Some(doubts) = &doubts
+            {
+                doubts.send_replace(());
+            }
         }
     }
 }

@@ -135,10 +135,14 @@ impl Session {
         if let Some(peer) = dialled.peer {
             context.peers.insert(connection.id, peer);
         }
+        let follows_acknowledgments =
+            endpoint.failover.follows_acknowledgments && !dialled.capabilities.is_cluster_node;
+        let doubts = follows_acknowledgments.then(|| context.role_doubted.clone());
         let _runtime = supervisor.enter();
         let session = Arc::new(Self {
-            replication: [client, supervisor]
-                .map(|runtime| Replication::start(&connection, &mut tasks, runtime)),
+            replication: [client, supervisor].map(|runtime| {
+                Replication::start(&connection, doubts.clone(), &mut tasks, runtime)
+            }),
             delete_if_equal: DeleteIfEqualProbe::default(),
             tracking: Tracking::start(
                 dialled.capabilities.dialect,
@@ -149,8 +153,7 @@ impl Session {
             outages: OutageDetector::default(),
             map_digest: MapDigest::default(),
             may_be_misjudged: may_be_misjudged(&connection, &endpoint, context),
-            follows_acknowledgments: endpoint.failover.follows_acknowledgments
-                && !dialled.capabilities.is_cluster_node,
+            follows_acknowledgments,
             role_doubted: context.role_doubted.clone(),
             checks: Arc::new(Semaphore::new(MAX_CHECKED_HOLDS.into())),
             is_for_renewals: context.is_for_renewals,
