@@ -37,7 +37,7 @@ use crate::world::runner::{Simulation, number_in};
 pub(crate) use grace_plan::CONTROLS;
 use plan::Plan;
 
-// By default, a search runs one seed for each of its topologies or faults.
+// By default, a search runs just enough seeds to cover each of its topologies or faults.
 const DEFAULT_SEEDS: u64 = 6;
 const ENVIRONMENT_SEEDS: u64 = 25;
 const GRACE_SEEDS: u64 = 8;
@@ -47,7 +47,7 @@ const LOOP_SEEDS: u64 = 4;
 const TIMER_SEEDS: u64 = 3;
 /// The runs with a failover grace or with loops are long, so `SEEDS` is divided by this for them.
 const LONG_RUN_COST: u64 = 6;
-/// Every seed that is a multiple of this runs twice. The number of topologies is no factor of it.
+/// Seed 1 runs twice, and so do later seeds at this interval. The number of topologies is no factor of it.
 const REPEAT_EVERY: u64 = 7;
 
 #[test]
@@ -187,7 +187,7 @@ struct Summary {
 
 fn run_seed(simulation: &Simulation, seed: u64) -> Result<(), String> {
     let digest = simulation.run(seed)?;
-    if seed.is_multiple_of(REPEAT_EVERY) && simulation.run(seed)? != digest {
+    if seed % REPEAT_EVERY == 1 && simulation.run(seed)? != digest {
         return Err("determinism: a second run has another trace".to_owned());
     }
     Ok(())
