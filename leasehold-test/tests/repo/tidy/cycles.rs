@@ -120,3 +120,15 @@ fn a_cycle_of_three_files_is_found_but_not_one_of_two() {
         assert_eq!(cycles("use super::b::*;"), 0);
     }
 }
+
+#[test]
+fn a_cycle_through_an_enclosing_module_is_found_only_if_ancestors_count() {
+    let texts = [
+        ("x/mod.rs", "use self::a::A;"),
+        ("x/a.rs", "use super::b::B;"),
+        ("x/b.rs", "use super::Shared;"),
+    ];
+    let sources = texts.map(|(path, text)| (path.to_owned(), text.to_owned()));
+    assert_eq!(large_cycles(&sources, Ancestors::Counted).len(), 1);
+    assert_eq!(large_cycles(&sources, Ancestors::Ignored).len(), 0);
+}
