@@ -64,6 +64,7 @@ pub(super) async fn doctor(store: &StoreConfig, as_json: bool) -> Result<Exit, C
     })
 }
 
+/// The CLI's tests in `protection.rs` fail if the library rewords one of these findings.
 fn advises_grace(finding: &Finding) -> bool {
     let starts = ["the URL with protection", "repl-backlog-ttl"];
     starts.iter().any(|start| finding.seen.starts_with(start))

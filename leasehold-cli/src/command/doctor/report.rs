@@ -64,6 +64,9 @@ fn is_problem(finding: &Finding) -> bool {
 ///
 /// Such a finding is a note, so that it changes no exit code. The summary omits other advice,
 /// because that can remain after the user has followed it.
+///
+/// No public field tells these notes from the others. The CLI's tests in `doctor.rs` and
+/// `protection.rs` fail if the library rewords one.
 fn is_unsuitable_setting(finding: &Finding) -> bool {
     let starts = [
         "the default TTL",

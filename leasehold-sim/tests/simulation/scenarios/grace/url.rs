@@ -1,7 +1,7 @@
 //! The manual's steps and recipes, for clients that get their protection from the URL.
 
 use leasehold_sim::sim::time::{now, sleep};
-use leasehold_sim::{Client, StoreUrl};
+use leasehold_sim::{Client, Error, StoreUrl};
 
 use super::shard_of_lock;
 use crate::scenarios::support::{App, millis, secs};
@@ -273,5 +273,35 @@ fn a_client_warns_if_its_default_ttl_exceeds_its_grace() {
         App::connect(Client::builder(), &url).await;
         Client::builder().connect_lazy(&url).unwrap();
         assert_eq!(warnings(), 2);
+    });
+}
+
+#[test]
+fn either_advised_fix_for_a_default_ttl_above_the_grace_makes_locks_work() {
+    simulate(async {
+        let server = Server::start("").await;
+        let advice = async |url: &str| {
+            let reports = Client::builder().examine(url).await.unwrap();
+            let mut findings = reports.iter().flat_map(|report| &report.findings);
+            let finding = findings.find(|it| it.seen.starts_with("the default TTL"));
+            finding.map(|it| it.cure.clone().unwrap())
+        };
+        let lock = async |url: &str| {
+            let app = App::connect(Client::builder(), url).await;
+            app.client.mutex("x").lock().await?.release().await
+        };
+        let url = format!("{}?failover_grace=10s", server.url());
+        assert!(matches!(lock(&url).await, Err(Error::Config(_))));
+        let cure = advice(&url).await.unwrap();
+        assert_eq!(cure.matches("cost:").count(), 2, "{cure}");
+        for (fix, parameters) in [
+            ("set lock_ttl in the URL", "failover_grace=10s&lock_ttl=10s"),
+            ("raise `failover_grace` to that TTL", "failover_grace=30s"),
+        ] {
+            assert!(cure.contains(fix), "{cure}");
+            let url = format!("{}?{parameters}", server.url());
+            assert_eq!(advice(&url).await, None);
+            lock(&url).await.unwrap();
+        }
     });
 }
