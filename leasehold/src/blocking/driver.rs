@@ -194,3 +194,34 @@ impl ActiveCalls {
         drop(self.running.write());
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::cell::Cell;
+
+    use super::*;
+
+    /// Records whether it was dropped within a runtime.
+    struct Rollback<'a>(&'a Cell<bool>);
+
+    impl Drop for Rollback<'_> {
+        fn drop(&mut self) {
+            self.0.set(Handle::try_current().is_ok());
+        }
+    }
+
+    #[test]
+    fn an_unfinished_call_is_dropped_within_the_runtime() {
+        let thread = RuntimeThread::start().unwrap();
+        let client = thread.handle().block_on(async { Client::memory() });
+        let driver = thread.into_driver(client);
+        let had_runtime = Cell::new(false);
+        let result: Result<()> = driver.call(async {
+            let _rollback = Rollback(&had_runtime);
+            driver.request_close(false);
+            std::future::pending().await
+        });
+        assert!(matches!(result, Err(Error::Closed(_))));
+        assert!(had_runtime.get());
+    }
+}
