@@ -166,6 +166,19 @@ fn a_wait_before_the_acquire_does_not_count_for_it() {
 }
 
 #[test]
+fn a_grant_that_has_written_does_not_need_its_no_op() {
+    simulate(async {
+        let (master, _, app) = start().await;
+        let _lag = wire::impair(Scope::BetweenServers, Effect::Delay(millis(60)));
+        let () = master
+            .query(&["ACL", "SETUSER", "default", "-evalsha", "-eval"])
+            .await;
+        let guard = app.client.mutex("x").wire(Wire::Plain).try_lock().await;
+        assert!(matches!(guard, Ok(Some(_))), "{guard:?}");
+    });
+}
+
+#[test]
 fn slow_replicas_delay_busy_calls_and_releases_only_once() {
     simulate(async {
         for effect in [Effect::Silence, Effect::Delay(millis(60))] {

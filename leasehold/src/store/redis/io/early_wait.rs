@@ -40,10 +40,10 @@ impl Acknowledgment {
 /// The state of one connection.
 #[derive(Default)]
 pub(super) struct EarlyWait {
-    /// Set if the latest `WAIT` to end was prompt, and none has started since.
+    /// Set if the latest `WAIT` to end has succeeded promptly, and none has started since.
     is_allowed: bool,
     in_flight: Option<InFlight>,
-    /// The arrival of the latest reply to a write that precedes the shared `WAIT`.
+    /// The arrival of the latest reply to the no-op writes before the shared `WAIT`, even if it is an error.
     shared_blocks_since: Option<Timestamp>,
 }
 
@@ -95,7 +95,7 @@ impl EarlyWait {
         self.shared_blocks_since = Some(Clock::Boot.now());
     }
 
-    /// A `WAIT` without a write before it is never prompt, because the replicas had a head start.
+    /// A `WAIT` without a no-op before it is never prompt, because the replicas had a head start.
     pub(super) fn on_shared_reply(&mut self, reply: &Value, replicas: u32) {
         let blocks_since = self.shared_blocks_since.take();
         self.is_allowed = counts_at_least(reply, replicas) && blocks_since.is_some_and(is_prompt);
