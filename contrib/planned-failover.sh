@@ -71,7 +71,6 @@ newline='
 # ---------------------------------------------------------------------------------------------
 
 read_arguments() {
-    owns_pause=no
     is_forced=no
     named_markers=
     while getopts fhp: option; do
@@ -272,17 +271,12 @@ listed_replicas() {
 # Sets `leader` to the first sentinel that reports the master as up, and has no failover in progress.
 choose_leader() {
     for leader in $sentinels; do
-        if sees_a_stable_master "$leader"; then
+        report=$(sentinel "$leader" SENTINEL MASTER "$service")
+        if is_about_master "$report" && has_line 'master\(,disconnected\)*' "$(entry flags "$report")"; then
             return 0
         fi
     done
     return 1
-}
-
-# Sets `report` to the sentinel's reply. Further flags show that the master is down or being replaced.
-sees_a_stable_master() {
-    report=$(sentinel "$1" SENTINEL MASTER "$service")
-    is_about_master "$report" && has_line 'master\(,disconnected\)*' "$(entry flags "$report")"
 }
 
 # The leader repoints only the replicas that it knows.
@@ -518,27 +512,9 @@ resume_pings() {
     ping_period=
 }
 
-# The master may pause writes even if its reply never arrives.
+# The pause also stays if the script gives up. A master has only one, on which others may rely.
 pause_writes() {
-    owns_pause=yes
     [ "$(node "$master" CLIENT PAUSE "$pause_ms" WRITE)" = OK ]
-}
-
-# A master has only one pause, on which a concurrent run of this script may rely.
-lift_pause() {
-    if no_failover_is_running; then
-        reply=$(node "$master" CLIENT UNPAUSE)
-        [ "$reply" = OK ] || say "$master has not lifted its pause of writes: ${reply:-no reply}"
-    else
-        say "the pause of writes lasts for up to $pause_ms ms, because another failover may be running"
-    fi
-}
-
-# At first, only the sentinel that leads a failover knows of it, so each one must answer.
-no_failover_is_running() {
-    for address in $sentinels; do
-        sees_a_stable_master "$address" || return 1
-    done
 }
 
 replicas_catch_up() {
@@ -630,14 +606,9 @@ has_not_reached_the_successor() {
 start_failover() {
     reply=$("$@")
     case $reply in
-    OK | '')
-        has_started=yes
-        return
-        ;;
-    # The failover that is in progress needs the pause.
-    INPROG*) owns_pause=no ;;
+    OK | '') has_started=yes ;;
+    *) give_up "$2 refused the failover: $reply" ;;
     esac
-    give_up "$2 refused the failover: $reply"
 }
 
 wait_for_successor() {
@@ -900,9 +871,6 @@ add_doubt() {
 
 give_up() {
     say "no failover was started: $1"
-    if [ "$owns_pause" = yes ]; then
-        lift_pause
-    fi
     exit 2
 }
 

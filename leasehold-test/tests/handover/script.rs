@@ -72,13 +72,9 @@ impl Script {
         }
     }
 
-    /// Makes one of the script's limits outlast the test, so that only an event can end the wait.
+    /// Makes one of the script's limits in seconds outlast the test, so that only an event can end the wait.
     pub(crate) fn unlimited(self, limit: &str) -> Self {
-        let value = if limit.ends_with("_ms") {
-            LONG.as_millis()
-        } else {
-            LONG.as_secs().into()
-        };
+        let value = LONG.as_secs();
         self.replace(&format!("\n{limit}="), &format!("\n{limit}={value} # "))
     }
 
