@@ -498,7 +498,7 @@ suspend_pings() {
 set_ping_period() {
     ping_period=$period
     trap resume_pings EXIT
-    trap 'exit 1' HUP INT TERM
+    trap 'exit 1' HUP INT PIPE TERM
     case $(node "$master" CONFIG SET repl-ping-replica-period "$never") in
     OK | '') ;;
     *) ping_period= && return 1 ;;

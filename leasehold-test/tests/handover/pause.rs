@@ -1,4 +1,4 @@
-//! A script that gives up lets its pause of writes expire, because others may rely on a pause too.
+//! What a script leaves behind if it gives up during its pause of writes.
 
 use leasehold_test::{LONG, WAIT, step};
 use tokio::time::timeout;
@@ -31,4 +31,21 @@ async fn a_run_that_gives_up_keeps_the_pause_of_another_client() {
     run.finish().await.assert(2, "NOGOODSLAVE");
     let written = timeout(WAIT, master.query::<()>(&["SET", "data", ""])).await;
     assert!(written.is_err(), "the master has accepted a write");
+}
+
+#[tokio::test]
+async fn pings_resume_if_nobody_reads_why_the_script_gives_up() {
+    let shard = Shard::start(Topology::Sentinel, 1).await;
+    let get_period = ["CONFIG", "GET", "repl-ping-replica-period"];
+    let period = async || {
+        shard.nodes[0]
+            .query::<(String, String)>(&get_period)
+            .await
+            .1
+    };
+    let original = period().await;
+    let run = run_until_refusal(&shard).await;
+    assert_ne!(period().await, original);
+    run.finish_without_reader().await;
+    assert_eq!(period().await, original);
 }

@@ -134,6 +134,13 @@ impl Run {
         kill(pid, Signal::SIGTERM).unwrap();
     }
 
+    /// Like [`finish`](Self::finish), but first closes the pipe to which the script reports.
+    pub(crate) async fn finish_without_reader(mut self) {
+        drop(self.stderr);
+        drop(self.child.stdin.take());
+        within("the script", self.child.wait()).await.unwrap();
+    }
+
     /// Resumes the script, and waits until it has ended.
     pub(crate) async fn finish(mut self) -> Outcome {
         drop(self.child.stdin.take());
