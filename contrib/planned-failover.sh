@@ -512,7 +512,7 @@ resume_pings() {
     ping_period=
 }
 
-# The pause also stays if the script gives up. A master has only one, on which others may rely.
+# The script does not lift the pause if it gives up. A master has only one, on which others may rely.
 pause_writes() {
     [ "$(node "$master" CLIENT PAUSE "$pause_ms" WRITE)" = OK ]
 }
