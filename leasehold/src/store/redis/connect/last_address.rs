@@ -5,25 +5,16 @@
 use std::net::{IpAddr, SocketAddr};
 
 use super::dial::{Destination, Endpoint};
+use super::run_id::RunId;
 use super::temporary_key::TemporaryKey;
-use crate::store::redis::error;
 use crate::store::redis::io::dialect::Dialect;
 use crate::store::redis::io::handle::Handle;
-use crate::store::redis::reply::info_fields;
 use crate::store::redis::resp::{Value, cmd};
 
 #[derive(Clone, Debug)]
 pub(super) struct LastAddress {
     pub(super) address: SocketAddr,
     run_id: RunId,
-}
-
-#[derive(Clone, PartialEq, Eq, Debug)]
-enum RunId {
-    Known(String),
-    Unknown,
-    /// The client does not ask again, because each denied `INFO` is an entry in the ACL log.
-    Refused,
 }
 
 impl LastAddress {
@@ -42,7 +33,7 @@ impl LastAddress {
         let is_useful = !endpoint.expected.is_node() && handle.dialect == Dialect::Resp3;
         let run_id = match endpoint.last_address().map(|last| last.run_id) {
             Some(RunId::Refused) => RunId::Refused,
-            _ if is_useful => read_run_id(handle).await,
+            _ if is_useful => RunId::read(handle).await,
             _ => RunId::Unknown,
         };
         Some(Self { address, run_id })
@@ -55,7 +46,7 @@ impl LastAddress {
         if endpoint.expected.is_node() {
             return true;
         }
-        if self.is_same_process(handle).await {
+        if self.run_id.is_reported_by(handle).await {
             return true;
         }
         let Some(record) = &endpoint.record_key else {
@@ -70,28 +61,11 @@ impl LastAddress {
     /// Returns `true` if `other` reaches the same server as `own`, a connection to this address.
     /// A former replica also has the client record, so this uses a new key instead.
     pub(super) async fn is_same_server(&self, own: &Handle, other: &Handle) -> bool {
-        if self.is_same_process(other).await {
-            return self.is_same_process(own).await;
+        if self.run_id.is_reported_by(other).await {
+            return self.run_id.is_reported_by(own).await;
         }
         let key = TemporaryKey::new(None);
         let (create, delete) = (key.create(), key.delete());
         own.send(&create).await.is_ok() && matches!(other.send(&delete).await, Ok(Value::Int(1)))
-    }
-
-    async fn is_same_process(&self, handle: &Handle) -> bool {
-        matches!(self.run_id, RunId::Known(_)) && read_run_id(handle).await == self.run_id
-    }
-}
-
-async fn read_run_id(handle: &Handle) -> RunId {
-    match handle
-        .send(&cmd(&["INFO", "server"]))
-        .await
-        .unwrap_or_default()
-    {
-        Value::ServerError(rejection) if error::refuses_command(&rejection) => RunId::Refused,
-        info => info_fields(&info)
-            .remove("run_id")
-            .map_or(RunId::Unknown, RunId::Known),
     }
 }

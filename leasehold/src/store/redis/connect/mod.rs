@@ -18,6 +18,7 @@ pub(super) mod reauth;
 pub(super) mod replication_state;
 mod resolver;
 pub(super) mod role;
+pub(super) mod run_id;
 pub(super) mod settings;
 pub(super) mod size_warnings;
 pub(super) mod temporary_key;
