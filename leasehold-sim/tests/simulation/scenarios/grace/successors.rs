@@ -144,18 +144,52 @@ fn replicas_that_restart_or_lag_move_no_client() {
     });
 }
 
+/// Checks that locks take only as long as the replicas lag.
+async fn assert_locks_take_only_the_lag(app: &App, lag: Duration) {
+    let _lag = wire::impair(Scope::BetweenServers, Effect::Delay(lag));
+    let time_lock = async |name| {
+        let started = now();
+        let guard = app.client.mutex(name).try_lock().await;
+        assert!(matches!(guard, Ok(Some(_))), "{lag:?}: {guard:?}");
+        now() - started
+    };
+    // Until a `WAIT` has shown the lag, the client's periodic reads can delay a lock.
+    time_lock("first").await;
+    // On Redis 7.0, a third `WAIT` needs a later offset even without a search.
+    let slack = if lag > secs(3) { secs(1) } else { millis(250) };
+    for name in ["a", "b", "c"] {
+        let elapsed = time_lock(name).await;
+        assert!(elapsed < lag + slack, "{lag:?}, {name}: {elapsed:?}");
+    }
+}
+
 #[test]
 fn a_search_does_not_restart_the_wait_for_a_lagging_replica() {
     simulate(async {
-        for lag in [1400, 1700, 2900, 3200] {
-            let (_, url, _) = start(Topology::MovingAddress).await;
-            let app = connect(Client::builder().replicas(1), &url).await;
-            let _lag = wire::impair(Scope::BetweenServers, Effect::Delay(millis(lag)));
-            for name in ["a", "b", "c", "d"] {
-                let result = app.client.mutex(name).try_lock().await;
-                assert!(matches!(result, Ok(Some(_))), "{lag} ms: {result:?}");
+        for lag in [1400, 1700, 2500, 3200] {
+            let (_servers, url, _) = start(Topology::MovingAddress).await;
+            let with_grace = builder(TTL * 4).replicas(1);
+            for builder in [Client::builder().ttl(TTL * 4).replicas(1), with_grace] {
+                let app = connect(builder, &url).await;
+                assert_locks_take_only_the_lag(&app, millis(lag)).await;
+                app.client.close().await;
+                sleep(secs(5)).await;
             }
         }
+    });
+}
+
+#[test]
+fn a_search_does_not_restart_the_wait_of_a_single_caller_that_may_not_run_info() {
+    simulate(async {
+        let (_servers, url, [master, ..]) = start(Topology::MovingAddress).await;
+        let user = ["ACL", "SETUSER", "app", "on", ">secret", "~*", "&*"];
+        let () = master
+            .query(&[&user[..], &["+@all", "-info"]].concat())
+            .await;
+        let url = url.replace("://", "://app:secret@");
+        let app = App::connect(Client::builder().ttl(TTL * 4).replicas(1), &url).await;
+        assert_locks_take_only_the_lag(&app, millis(2500)).await;
     });
 }
 
@@ -173,16 +207,21 @@ fn a_client_follows_although_its_callers_cancel() {
 }
 
 #[test]
-fn a_holder_without_the_grace_follows_before_its_lease_ends() {
+fn a_holder_with_a_short_ttl_follows_before_its_lease_ends() {
     simulate(async {
-        for ttl in [secs(6), secs(30)] {
-            let (servers, url, [old, new, _]) = start(Topology::MovingAddress).await;
-            let app = App::connect(Client::builder().replicas(1).ttl(ttl), &url).await;
-            let guards = app.hold(1).await;
-            let _partition = partition(&servers, &[old]);
-            servers.promote(new).await;
-            sleep(ttl * 2).await;
-            assert_eq!((count_lost(&guards), server_of(&app)), (0, new.port));
+        let ttl = secs(10);
+        for since_renewal in [0, 700, 1400, 2100, 2800] {
+            for builder in [Client::builder().ttl(ttl), builder(ttl)] {
+                let (servers, url, [old, new, _]) = start(Topology::MovingAddress).await;
+                let app = connect(builder.replicas(1), &url).await;
+                let guard = app.client.mutex("x").lock().await.unwrap();
+                sleep(ttl / 3 + millis(since_renewal)).await;
+                let _partition = partition(&servers, &[old]);
+                servers.promote(new).await;
+                sleep(ttl * 2).await;
+                assert!(guard.lease().is_held(), "{since_renewal} ms");
+                assert_eq!(server_of(&app), new.port);
+            }
         }
     });
 }

@@ -17,6 +17,7 @@ use super::login_error::LoginError;
 use super::membership::Expected;
 use super::negotiation::{Failure, Negotiation, RawConnection};
 use super::reauth::Reauthentication;
+use super::run_id::RunId;
 use super::settings::{FailoverSettings, Settings};
 use crate::error::{Error, Refusal, Result};
 use crate::model::Timestamp;
@@ -57,6 +58,8 @@ pub(crate) struct Endpoint {
     pub(crate) expected: Expected,
     /// Whether the handshake reads the server's run ID, for a comparison with the sentinels' reports.
     pub(crate) needs_run_id: bool,
+    /// A command connection that reaches this process fails before its handshake has written anything.
+    pub(crate) excluded: RunId,
     /// Empty unless the URL lists the server as a possible master.
     pub(crate) failover: FailoverSettings,
     pub(crate) unknown_errors: UnknownErrors,
@@ -128,6 +131,7 @@ impl Endpoint {
             was_selected: Arc::default(),
             expected: Expected::AnyMaster,
             needs_run_id: false,
+            excluded: RunId::Unknown,
             failover: FailoverSettings::default(),
             addresses: AddressChoice::All,
             unknown_errors: settings.unknown_errors.clone(),

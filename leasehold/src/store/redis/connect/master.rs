@@ -143,9 +143,17 @@ async fn dial_after(
 ) -> Result<Dialled, (Arc<Endpoint>, Error)> {
     Clock::Boot.sleep(delay).await;
     let (sender, pushes) = mpsc::unbounded_channel();
-    let handshake: Handshake<_> = |endpoint, handle| Box::pin(handshake(endpoint, handle));
+    // An error would make the client try the other addresses of the host name.
+    let handshake: Handshake<_> = |endpoint, handle| {
+        Box::pin(async {
+            if endpoint.excluded.is_reported_by(handle).await {
+                return Ok(None);
+            }
+            handshake(endpoint, handle).await.map(Some)
+        })
+    };
     match endpoint.dial(Pushes::Resp3(sender), handshake).await {
-        Ok((connection, greeting)) => Ok(Dialled {
+        Ok((connection, Some(greeting))) => Ok(Dialled {
             capabilities: greeting.capabilities,
             endpoint,
             connection,
@@ -153,6 +161,10 @@ async fn dial_after(
             run_id: greeting.run_id,
             pushes,
         }),
+        Ok((_, None)) => Err((
+            endpoint,
+            Error::unavailable("the client already uses this server"),
+        )),
         Err(error) => Err((endpoint, error)),
     }
 }

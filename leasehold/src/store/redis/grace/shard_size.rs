@@ -20,18 +20,26 @@ impl FailoverGrace {
             return pending().await;
         }
         let request = cmd(&["INFO", "replication"]);
+        let mut shortfalls = session.shortfalls();
         loop {
             let info = session.connection.handle.send(&request).await;
             if let Ok(info @ Value::Bytes(_)) = info {
                 let (online, responsive) = count_links(&info);
-                if responsive < required {
-                    session.doubt_acknowledgments();
+                if responsive < required && session.follows_acknowledgments {
+                    session.doubt_role();
                 }
                 if online > most_replicas(required) && self.settings.size_warnings.admit() {
                     warn_of_size(&session.connection.server, online, required);
                 }
             }
-            Clock::Boot.sleep(SUCCESSOR_POLL_INTERVAL).await;
+            // A shortfall starts a search by itself, and a poll would restart its caller's wait for replicas.
+            loop {
+                let poll_at = Clock::Boot.now().after(SUCCESSOR_POLL_INTERVAL);
+                let shortfall = Clock::Boot.timeout_at(poll_at, shortfalls.changed());
+                if shortfall.await.is_none() {
+                    break;
+                }
+            }
         }
     }
 }

@@ -63,15 +63,15 @@ struct Waiter {
 }
 
 impl Replication {
-    /// Notifies `doubts` whenever a caller has given up without enough acknowledgments.
+    /// Notifies `shortfalls` of each `WAIT` that counts too few replicas, even if its callers have left.
     pub(crate) fn start(
         connection: &Arc<Connection>,
-        doubts: Option<Doubts>,
+        shortfalls: &Doubts,
         tasks: &mut JoinSet<()>,
         runtime: &Handle,
     ) -> Self {
         let (waiters, receiver) = mpsc::unbounded_channel();
-        let task = run(Arc::clone(connection), receiver, doubts);
+        let task = run(Arc::clone(connection), receiver, shortfalls.clone());
         tasks.spawn_on(task.boxed(), runtime);
         let connection = Arc::clone(connection);
         Self {
@@ -145,25 +145,22 @@ impl Replication {
 }
 
 impl Waiter {
-    fn lacks_replicas(&self) -> bool {
+    fn is_waiting(&self) -> bool {
         let is_too_few = |count| count < u64::from(self.replicas);
         matches!(*self.acknowledged.borrow(), Ok(count) if count.is_none_or(is_too_few))
-    }
-
-    fn is_waiting(&self) -> bool {
-        !self.acknowledged.is_closed() && Clock::Boot.is_before(self.deadline)
+            && !self.acknowledged.is_closed()
+            && Clock::Boot.is_before(self.deadline)
     }
 
     fn report(&self, result: Result<u64>) {
-        // Unlike `send`, this keeps the result after the caller has given up.
-        let _ = self.acknowledged.send_replace(result.map(Some));
+        let _ = self.acknowledged.send(result.map(Some));
     }
 }
 
 async fn run(
     connection: Arc<Connection>,
     mut receiver: mpsc::UnboundedReceiver<Waiter>,
-    doubts: Option<Doubts>,
+    shortfalls: Doubts,
 ) {
     let (mut waiters, mut is_loaded) = (vec![], false);
     while let Some(first) = receiver.recv().await {
@@ -172,21 +169,13 @@ async fn run(
             // Lets the callers whose replies arrived together share the next `WAIT`.
             tokio::task::yield_now().await;
             waiters.extend(std::iter::from_fn(|| receiver.try_recv().ok()));
-            if let Err(error) = write_and_wait(&connection, &mut waiters, &mut is_loaded).await {
+            let result = write_and_wait(&connection, &mut waiters, &mut is_loaded, &shortfalls);
+            if let Err(error) = result.await {
                 for waiter in &waiters {
                     waiter.report(Err(error.clone()));
                 }
             }
-            waiters.retain(Waiter::lacks_replicas);
-            let unacknowledged = waiters.len();
             waiters.retain(Waiter::is_waiting);
-            // An earlier doubt could fail a caller whose replicas only lag. On Redis 7.0, the writes of
-            // the search for a successor raise the offset that the next `WAIT` requires.
-            if waiters.len() < unacknowledged
-                && let Some(doubts) = &doubts
-            {
-                doubts.send_replace(());
-            }
         }
     }
 }
@@ -196,6 +185,7 @@ async fn write_and_wait(
     connection: &Connection,
     waiters: &mut [Waiter],
     is_loaded: &mut bool,
+    shortfalls: &Doubts,
 ) -> Result<()> {
     let Some(latest) = waiters.iter().max_by_key(|waiter| waiter.deadline) else {
         return Ok(());
@@ -240,6 +230,9 @@ async fn write_and_wait(
         demotion::verify(connection, priority, Timestamp::NEVER).await?;
     }
     let count = count?;
+    if count < u64::from(replicas) {
+        shortfalls.send_replace(());
+    }
     let unwritten = waiters.iter_mut().filter(|waiter| !waiter.is_written);
     for (waiter, position) in unwritten.zip(positions) {
         match replies.get(position).unwrap_or(&Value::Nil) {

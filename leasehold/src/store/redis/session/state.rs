@@ -48,6 +48,7 @@ pub(crate) struct Session {
     /// The client looks for a successor while too few replicas acknowledge this master.
     pub(crate) follows_acknowledgments: bool,
     role_doubted: Doubts,
+    shortfalls: Doubts,
     checks: Arc<Semaphore>,
     is_for_renewals: bool,
     /// Notified when a renewal on this connection has waited too long for its reply.
@@ -72,6 +73,8 @@ pub(crate) struct SessionContext {
     /// Notified when the connection is slow, lost or replaced.
     pub(crate) on_trouble: Arc<Notify>,
     pub(crate) role_doubted: Doubts,
+    /// Notified when a `WAIT` has counted too few replicas.
+    shortfalls: Doubts,
     /// Set if the client has a failover grace.
     pub(crate) grace: Option<Arc<FailoverGrace>>,
     peers: Arc<Peers>,
@@ -90,6 +93,7 @@ impl SessionContext {
             events: Arc::clone(events),
             on_trouble,
             role_doubted: Doubts::default(),
+            shortfalls: Doubts::default(),
             grace,
             peers: Arc::default(),
             is_for_renewals: false,
@@ -135,13 +139,10 @@ impl Session {
         if let Some(peer) = dialled.peer {
             context.peers.insert(connection.id, peer);
         }
-        let follows_acknowledgments =
-            endpoint.failover.follows_acknowledgments && !dialled.capabilities.is_cluster_node;
-        let doubts = follows_acknowledgments.then(|| context.role_doubted.clone());
         let _runtime = supervisor.enter();
         let session = Arc::new(Self {
             replication: [client, supervisor].map(|runtime| {
-                Replication::start(&connection, doubts.clone(), &mut tasks, runtime)
+                Replication::start(&connection, &context.shortfalls, &mut tasks, runtime)
             }),
             delete_if_equal: DeleteIfEqualProbe::default(),
             tracking: Tracking::start(
@@ -153,8 +154,10 @@ impl Session {
             outages: OutageDetector::default(),
             map_digest: MapDigest::default(),
             may_be_misjudged: may_be_misjudged(&connection, &endpoint, context),
-            follows_acknowledgments,
+            follows_acknowledgments: endpoint.failover.follows_acknowledgments
+                && !dialled.capabilities.is_cluster_node,
             role_doubted: context.role_doubted.clone(),
+            shortfalls: context.shortfalls.clone(),
             checks: Arc::new(Semaphore::new(MAX_CHECKED_HOLDS.into())),
             is_for_renewals: context.is_for_renewals,
             became_overdue: Notify::new(),
@@ -203,15 +206,12 @@ impl Session {
         self.role_doubted.send_replace(());
     }
 
-    /// Reports that the master has too few replicas. Sentinel and Cluster clients ignore that.
-    pub(crate) fn doubt_acknowledgments(&self) {
-        if self.follows_acknowledgments {
-            self.doubt_role();
-        }
-    }
-
     pub(crate) fn doubts(&self) -> watch::Receiver<()> {
         self.role_doubted.subscribe()
+    }
+
+    pub(crate) fn shortfalls(&self) -> watch::Receiver<()> {
+        self.shortfalls.subscribe()
     }
 
     pub(crate) fn is_overdue(&self) -> bool {

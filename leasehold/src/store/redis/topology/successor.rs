@@ -10,6 +10,7 @@ use crate::store::Clock;
 use crate::store::redis::connect::dial::Endpoint;
 use crate::store::redis::connect::master::{Dialled, dial_unique};
 use crate::store::redis::connect::replication_state::ReplicationState;
+use crate::store::redis::connect::run_id::RunId;
 use crate::store::redis::connect::temporary_key::TemporaryKey;
 use crate::store::redis::resp::Value;
 use crate::store::redis::session::demotion::SUCCESSOR_POLL_INTERVAL;
@@ -22,6 +23,40 @@ enum Hosts {
     /// The one that has led to the connected master.
     Same,
     Others,
+}
+
+/// What has started a search.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Doubt {
+    /// The connected master has refused a write, or lists too few replicas.
+    Role,
+    /// A `WAIT` has counted too few replicas, which may only lag.
+    Shortfall,
+}
+
+#[derive(Clone)]
+struct DoubtReceiver {
+    role: watch::Receiver<()>,
+    shortfalls: watch::Receiver<()>,
+    follows_acknowledgments: bool,
+}
+
+impl DoubtReceiver {
+    fn new(session: &Session) -> Self {
+        Self {
+            role: session.doubts(),
+            shortfalls: session.shortfalls(),
+            follows_acknowledgments: session.follows_acknowledgments,
+        }
+    }
+
+    async fn next(&mut self) -> Doubt {
+        tokio::select! {
+            biased;
+            _ = self.role.changed() => Doubt::Role,
+            _ = self.shortfalls.changed(), if self.follows_acknowledgments => Doubt::Shortfall,
+        }
+    }
 }
 
 /// The search for the successor of the master of `session`.
@@ -40,23 +75,43 @@ impl Search<'_> {
         }
         let may_leave_host =
             self.session.follows_acknowledgments && self.candidates.borrow().len() > 1;
+        let doubts = DoubtReceiver::new(self.session);
+        // After a shortfall, this request would restart a caller's wait for replicas.
+        let run_id = if self.session.follows_acknowledgments {
+            RunId::read(&self.session.connection.handle).await
+        } else {
+            RunId::Unknown
+        };
         tokio::select! {
-            dialled = self.dial_after_doubts(Hosts::Same) => dialled,
-            dialled = self.dial_after_doubts(Hosts::Others), if may_leave_host => dialled,
+            dialled = self.dial_after_doubts(Hosts::Same, &run_id, doubts.clone()) => dialled,
+            dialled = self.dial_after_doubts(Hosts::Others, &run_id, doubts), if may_leave_host => dialled,
         }
     }
 
-    async fn dial_after_doubts(&self, which: Hosts) -> Dialled {
-        let mut doubts = self.session.doubts();
+    /// `run_id` is that of the connected master.
+    async fn dial_after_doubts(
+        &self,
+        which: Hosts,
+        run_id: &RunId,
+        mut doubts: DoubtReceiver,
+    ) -> Dialled {
         loop {
-            let _ = doubts.changed().await;
+            let doubt = doubts.next().await;
             let next_at = Clock::Boot.now().after(SUCCESSOR_POLL_INTERVAL);
             let mut hosts = self.candidates.borrow().clone();
             hosts.retain(|host| host.is_at(self.server) == (which == Hosts::Same));
-            // A server that the client rejects must not become the last address of its host.
-            let copies = Vec::from_iter(hosts.iter().map(|it| Arc::new(it.with_own_history())));
+            let copies = hosts.iter().map(|host| {
+                // A server that the client rejects must not become the last address of its host.
+                let mut copy = host.with_own_history();
+                // On Redis 7.0 or earlier, a write on any connection can restart a caller's wait for replicas.
+                if doubt == Doubt::Shortfall {
+                    copy.excluded = run_id.clone();
+                }
+                Arc::new(copy)
+            });
+            let copies = Vec::from_iter(copies);
             if let Ok(new) = dial_unique(&copies).await
-                && self.is_successor(&new, which).await == Some(true)
+                && self.is_successor(&new, which, doubt).await == Some(true)
                 && let Some(endpoint) = hosts.into_iter().find(|it| it.is_at(&new.endpoint))
             {
                 endpoint.adopt_history(&new.endpoint);
@@ -69,7 +124,7 @@ impl Search<'_> {
     /// Returns `None` if either connection fails.
     ///
     /// Each test asks the connected master last. Otherwise the end of its fault would look like a failover.
-    async fn is_successor(&self, dialled: &Dialled, which: Hosts) -> Option<bool> {
+    async fn is_successor(&self, dialled: &Dialled, which: Hosts, doubt: Doubt) -> Option<bool> {
         let (new, old) = (&dialled.connection.handle, &self.session.connection.handle);
         // This key never exists. A real write on the old connection would restart its callers' wait for replicas.
         let empty_write = TemporaryKey::new(None).delete();
@@ -77,9 +132,15 @@ impl Search<'_> {
         let is_refusal = |reply: &Value| {
             accepts_writes && which == Hosts::Same && matches!(reply, Value::ServerError(_))
         };
-        if !self.session.follows_acknowledgments {
-            return Some(accepts_writes && is_refusal(&old.send(&empty_write).await.ok()?));
-        }
+        let Some(state) = self.state_if_acknowledged(dialled).await else {
+            return match doubt {
+                Doubt::Role => {
+                    Some(accepts_writes && is_refusal(&old.send(&empty_write).await.ok()?))
+                }
+                // On Redis 7.0 or earlier, even a read on the old connection would restart that wait.
+                Doubt::Shortfall => Some(false),
+            };
+        };
         let key = TemporaryKey::new(None);
         new.send(&key.create()).await.ok()?;
         let mut tests = key.exists();
@@ -87,7 +148,7 @@ impl Search<'_> {
         // Each request to the old master can wait behind a caller's `WAIT`, so all tests run together.
         let (replies, has_replicas) = join(
             old.send_pipeline(&tests),
-            self.has_taken_replicas(dialled, which),
+            self.has_taken_replicas(&state, which),
         )
         .await;
         new.send(&key.delete()).await.ok()?;
@@ -96,17 +157,23 @@ impl Search<'_> {
         Some(is_refusal(replies.last()?) || (has_replicas? && !is_same_server))
     }
 
-    /// Returns `true` if the replicas and the histories of both masters show a failover.
-    async fn has_taken_replicas(&self, dialled: &Dialled, which: Hosts) -> Option<bool> {
-        let timeout = wait::max_timeout(self.server.response_timeout);
-        let new = dialled.replication_state(timeout).await?;
-        if !new.is_acknowledged {
-            return Some(false);
+    /// Returns `None` unless the client follows acknowledgments, and the `dialled` master gets them.
+    async fn state_if_acknowledged(&self, dialled: &Dialled) -> Option<ReplicationState> {
+        if !self.session.follows_acknowledgments {
+            return None;
         }
+        let timeout = wait::max_timeout(self.server.response_timeout);
+        let state = dialled.replication_state(timeout).await?;
+        state.is_acknowledged.then_some(state)
+    }
+
+    /// Returns `true` if the replicas and the histories of both masters show a failover.
+    async fn has_taken_replicas(&self, new: &ReplicationState, which: Hosts) -> Option<bool> {
         let (client, old) = (&self.server.failover, &self.session.connection);
         let old = (&old.handle, old.capabilities.scripts);
         // The old master has already missed an acknowledgment, and the client's leases are expiring.
-        let old = ReplicationState::read(client, old, timeout / 4).await?;
+        let timeout = wait::max_timeout(self.server.response_timeout) / 4;
+        let old = ReplicationState::read(client, old, timeout).await?;
         Some(match which {
             Hosts::Same => new.replaces_at_address(&old, client),
             Hosts::Others => new.replaces_listed(&old),
