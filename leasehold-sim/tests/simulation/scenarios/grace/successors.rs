@@ -167,7 +167,13 @@ async fn assert_locks_take_only_the_lag(app: &App, lag: Duration) {
 fn a_search_does_not_restart_the_wait_for_a_lagging_replica() {
     simulate(async {
         for lag in [1400, 1700, 2500, 3200] {
-            let (_servers, url, _) = start(Topology::MovingAddress).await;
+            let (_servers, url, nodes) = start(Topology::MovingAddress).await;
+            for node in nodes {
+                // A ping of the replicas would raise the offset too.
+                for setting in ["repl-ping-replica-period", "repl-timeout"] {
+                    let () = node.query(&["CONFIG", "SET", setting, "3600"]).await;
+                }
+            }
             let with_grace = builder(TTL * 4).replicas(1);
             for builder in [Client::builder().ttl(TTL * 4).replicas(1), with_grace] {
                 let app = connect(builder, &url).await;
