@@ -32,6 +32,7 @@ impl LastAddress {
         }
         let is_useful = !endpoint.expected.is_node() && handle.dialect == Dialect::Resp3;
         let run_id = match endpoint.last_address().map(|last| last.run_id) {
+            // Asking again would add another entry to the ACL log.
             Some(RunId::Refused) => RunId::Refused,
             _ if is_useful => RunId::read(handle).await,
             _ => RunId::Unknown,

@@ -9,7 +9,7 @@ use crate::store::redis::resp::{Value, cmd};
 pub(crate) enum RunId {
     Known(String),
     Unknown,
-    /// The client does not ask again, because each denied `INFO` is an entry in the ACL log.
+    /// The server has denied `INFO`, and added an entry to its ACL log.
     Refused,
 }
 

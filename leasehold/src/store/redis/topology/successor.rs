@@ -76,7 +76,7 @@ impl Search<'_> {
         let may_leave_host =
             self.session.follows_acknowledgments && self.candidates.borrow().len() > 1;
         let doubts = DoubtReceiver::new(self.session);
-        // After a shortfall, this request would restart a caller's wait for replicas.
+        // The search reads this in advance, because a later request could restart a caller's wait for replicas.
         let run_id = if self.session.follows_acknowledgments {
             RunId::read(&self.session.connection.handle).await
         } else {
@@ -126,13 +126,15 @@ impl Search<'_> {
     /// Each test asks the connected master last. Otherwise the end of its fault would look like a failover.
     async fn is_successor(&self, dialled: &Dialled, which: Hosts, doubt: Doubt) -> Option<bool> {
         let (new, old) = (&dialled.connection.handle, &self.session.connection.handle);
+        // This can take long, so it precedes both writes. A refusal that began between them would look like a failover.
+        let state = self.state_if_acknowledged(dialled).await;
         // This key never exists. A real write on the old connection would restart its callers' wait for replicas.
         let empty_write = TemporaryKey::new(None).delete();
         let accepts_writes = matches!(new.send(&empty_write).await.ok()?, Value::Int(_));
         let is_refusal = |reply: &Value| {
             accepts_writes && which == Hosts::Same && matches!(reply, Value::ServerError(_))
         };
-        let Some(state) = self.state_if_acknowledged(dialled).await else {
+        let Some(state) = state else {
             return match doubt {
                 Doubt::Role => {
                     Some(accepts_writes && is_refusal(&old.send(&empty_write).await.ok()?))
