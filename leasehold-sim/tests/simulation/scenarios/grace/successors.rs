@@ -147,19 +147,15 @@ fn replicas_that_restart_or_lag_move_no_client() {
 /// Checks that locks take only as long as the replicas lag.
 async fn assert_locks_take_only_the_lag(app: &App, lag: Duration) {
     let _lag = wire::impair(Scope::BetweenServers, Effect::Delay(lag));
-    let time_lock = async |name| {
-        let started = now();
-        let guard = app.client.mutex(name).try_lock().await;
-        assert!(matches!(guard, Ok(Some(_))), "{lag:?}: {guard:?}");
-        now() - started
-    };
-    // Until a `WAIT` has shown the lag, the client's periodic reads can delay a lock.
-    time_lock("first").await;
     // On Redis 7.0, a third `WAIT` needs a later offset even without a search.
     let slack = if lag > secs(3) { secs(1) } else { millis(250) };
-    for name in ["a", "b", "c"] {
-        let elapsed = time_lock(name).await;
-        assert!(elapsed < lag + slack, "{lag:?}, {name}: {elapsed:?}");
+    for pause in [0, 0, 1000, 2000, 2500] {
+        sleep(millis(pause)).await;
+        let started = now();
+        let guard = app.client.mutex("x").try_lock().await;
+        let elapsed = now() - started;
+        assert!(elapsed < lag + slack, "{lag:?}, {pause}: {elapsed:?}");
+        guard.unwrap().unwrap().release().await.unwrap();
     }
 }
 
@@ -177,6 +173,8 @@ fn a_search_does_not_restart_the_wait_for_a_lagging_replica() {
             let with_grace = builder(TTL * 4).replicas(1);
             for builder in [Client::builder().ttl(TTL * 4).replicas(1), with_grace] {
                 let app = connect(builder, &url).await;
+                // The client reads the era once more after the grace.
+                sleep(secs(2)).await;
                 assert_locks_take_only_the_lag(&app, millis(lag)).await;
                 app.client.close().await;
                 sleep(secs(5)).await;
@@ -196,6 +194,25 @@ fn a_search_does_not_restart_the_wait_of_a_single_caller_that_may_not_run_info()
         let url = url.replace("://", "://app:secret@");
         let app = App::connect(Client::builder().ttl(TTL * 4).replicas(1), &url).await;
         assert_locks_take_only_the_lag(&app, millis(2500)).await;
+    });
+}
+
+#[test]
+fn a_master_that_starts_to_refuse_writes_is_not_its_own_successor() {
+    simulate(async {
+        let (_servers, url, [master, replicas @ ..]) = start(Topology::MovingAddress).await;
+        let app = connect(protected(), &url).await;
+        let connection = app.connection(0);
+        for replica in replicas {
+            replica.set_paused(true);
+        }
+        // Some of these changes happen while a search waits for the replicas.
+        for required in ["1", "0"].repeat(8) {
+            sleep(millis(1700)).await;
+            let set = ["CONFIG", "SET", "min-replicas-to-write", required];
+            let () = master.query(&set).await;
+        }
+        assert_eq!(app.connection(0), connection);
     });
 }
 

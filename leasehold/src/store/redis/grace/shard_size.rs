@@ -20,10 +20,9 @@ impl FailoverGrace {
             return pending().await;
         }
         let request = cmd(&["INFO", "replication"]);
-        let mut shortfalls = session.shortfalls();
         loop {
-            let info = session.connection.handle.send(&request).await;
-            if let Ok(info @ Value::Bytes(_)) = info {
+            let info = session.send_between_waits(&request).await;
+            if let Some(info @ Value::Bytes(_)) = info {
                 let (online, responsive) = count_links(&info);
                 if responsive < required && session.follows_acknowledgments {
                     session.doubt_role();
@@ -32,14 +31,7 @@ impl FailoverGrace {
                     warn_of_size(&session.connection.server, online, required);
                 }
             }
-            // A shortfall starts a search by itself, and a poll would restart its caller's wait for replicas.
-            loop {
-                let poll_at = Clock::Boot.now().after(SUCCESSOR_POLL_INTERVAL);
-                let shortfall = Clock::Boot.timeout_at(poll_at, shortfalls.changed());
-                if shortfall.await.is_none() {
-                    break;
-                }
-            }
+            Clock::Boot.sleep(SUCCESSOR_POLL_INTERVAL).await;
         }
     }
 }

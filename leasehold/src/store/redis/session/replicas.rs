@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 use tokio::runtime::Handle;
-use tokio::sync::{mpsc, watch};
+use tokio::sync::{Mutex, MutexGuard, mpsc, watch};
 use tokio::task::JoinSet;
 
 use super::connection::Connection;
@@ -35,6 +35,8 @@ use crate::store::{Clock, RequestOptions};
 pub(crate) struct Replication {
     connection: Arc<Connection>,
     waiters: mpsc::UnboundedSender<Waiter>,
+    /// The task holds this while it has waiters.
+    busy: Arc<Mutex<()>>,
 }
 
 /// The no-op write that follows a request.
@@ -71,13 +73,25 @@ impl Replication {
         runtime: &Handle,
     ) -> Self {
         let (waiters, receiver) = mpsc::unbounded_channel();
-        let task = run(Arc::clone(connection), receiver, shortfalls.clone());
+        let busy = Arc::default();
+        let task = run(
+            Arc::clone(connection),
+            receiver,
+            Arc::clone(&busy),
+            shortfalls.clone(),
+        );
         tasks.spawn_on(task.boxed(), runtime);
         let connection = Arc::clone(connection);
         Self {
             connection,
             waiters,
+            busy,
         }
+    }
+
+    /// Waits until the task has no waiters. It sends no `WAIT` while the guard exists.
+    pub(super) async fn idle(&self) -> MutexGuard<'_, ()> {
+        self.busy.lock().await
     }
 
     /// Waits until `replicas` replicas have everything that the master has done so far.
@@ -160,10 +174,12 @@ impl Waiter {
 async fn run(
     connection: Arc<Connection>,
     mut receiver: mpsc::UnboundedReceiver<Waiter>,
+    busy: Arc<Mutex<()>>,
     shortfalls: Doubts,
 ) {
     let (mut waiters, mut is_loaded) = (vec![], false);
     while let Some(first) = receiver.recv().await {
+        let _busy = busy.lock().await;
         waiters.push(first);
         while !waiters.is_empty() {
             // Lets the callers whose replies arrived together share the next `WAIT`.

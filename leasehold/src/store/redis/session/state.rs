@@ -25,7 +25,7 @@ use crate::store::redis::connect::master::Dialled;
 use crate::store::redis::connect::settings::Runtimes;
 use crate::store::redis::grace::FailoverGrace;
 use crate::store::redis::io::lanes::Priority;
-use crate::store::redis::resp::Commands;
+use crate::store::redis::resp::{Commands, Value};
 use crate::store::redis::script;
 use crate::store::redis::script::ScriptMode;
 use crate::store::{Clock, EventHandler};
@@ -178,6 +178,18 @@ impl Session {
     /// Returns the queue for `WAIT` whose task runs whenever the caller does.
     pub(crate) fn replication(&self) -> &Replication {
         &self.replication[usize::from(is_renewal_thread())]
+    }
+
+    /// Sends a command once no caller waits for replicas. Returns `None` if the connection fails.
+    ///
+    /// On Redis 7.0 or earlier, a command between two `WAIT`s raises the offset that the second requires.
+    pub(crate) async fn send_between_waits(&self, command: &Commands) -> Option<Value> {
+        let ([of_callers, _], handle) = (&self.replication, &self.connection.handle);
+        let mut pending = {
+            let _idle = of_callers.idle().await;
+            handle.submit(command, Priority::Urgent)
+        };
+        handle.receive(&mut pending).await.ok()?.values.pop()
     }
 
     pub(crate) fn tracking_read(&self, keys: &[&str]) -> Option<Commands> {
