@@ -200,19 +200,30 @@ fn a_search_does_not_restart_the_wait_of_a_single_caller_that_may_not_run_info()
 #[test]
 fn a_master_that_starts_to_refuse_writes_is_not_its_own_successor() {
     simulate(async {
-        let (_servers, url, [master, replicas @ ..]) = start(Topology::MovingAddress).await;
-        let app = connect(protected(), &url).await;
-        let connection = app.connection(0);
-        for replica in replicas {
-            replica.set_paused(true);
+        for is_busy in [false, true] {
+            let (_servers, url, [master, replicas @ ..]) = start(Topology::MovingAddress).await;
+            let app = connect(protected(), &url).await;
+            let (connection, mutex) = (app.connection(0), app.client.mutex("x"));
+            for replica in replicas {
+                replica.set_paused(true);
+            }
+            // A search's request to the old master then waits behind a `WAIT`.
+            let work = is_busy.then(|| {
+                app.host.spawn(async move {
+                    loop {
+                        drop(mutex.try_lock().await);
+                        sleep(millis(50)).await;
+                    }
+                })
+            });
+            for required in ["1", "0"].repeat(16) {
+                sleep(millis(1700)).await;
+                let set = ["CONFIG", "SET", "min-replicas-to-write", required];
+                let () = master.query(&set).await;
+            }
+            work.inspect(|work| work.abort());
+            assert_eq!(app.connection(0), connection);
         }
-        // Some of these changes happen while a search waits for the replicas.
-        for required in ["1", "0"].repeat(8) {
-            sleep(millis(1700)).await;
-            let set = ["CONFIG", "SET", "min-replicas-to-write", required];
-            let () = master.query(&set).await;
-        }
-        assert_eq!(app.connection(0), connection);
     });
 }
 

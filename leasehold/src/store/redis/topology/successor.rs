@@ -121,27 +121,26 @@ impl Search<'_> {
         }
     }
 
-    /// Returns `None` if either connection fails.
+    /// Returns `None` or `false` if either connection fails.
     ///
-    /// Each test asks the connected master last. Otherwise the end of its fault would look like a failover.
+    /// Each test asks the new master before the connected one. Otherwise the end of a fault would look like a failover.
     async fn is_successor(&self, dialled: &Dialled, which: Hosts, doubt: Doubt) -> Option<bool> {
         let (new, old) = (&dialled.connection.handle, &self.session.connection.handle);
-        // This can take long, so it precedes both writes. A refusal that began between them would look like a failover.
         let state = self.state_if_acknowledged(dialled).await;
-        // This key never exists. A real write on the old connection would restart its callers' wait for replicas.
+        // On Redis 7.0 or earlier, even a read on the old connection would restart its callers' wait for replicas.
+        if state.is_none() && doubt == Doubt::Shortfall {
+            return Some(false);
+        }
+        // This key never exists. A real write on the old connection would restart that wait on any server.
         let empty_write = TemporaryKey::new(None).delete();
-        let accepts_writes = matches!(new.send(&empty_write).await.ok()?, Value::Int(_));
-        let is_refusal = |reply: &Value| {
-            accepts_writes && which == Hosts::Same && matches!(reply, Value::ServerError(_))
+        let accepts_writes = async || matches!(new.send(&empty_write).await, Ok(Value::Int(_)));
+        let may_replace = which == Hosts::Same && accepts_writes().await;
+        // The second write rules out a refusal that has begun since the first.
+        let is_refusal = async |reply: &Value| {
+            may_replace && matches!(reply, Value::ServerError(_)) && accepts_writes().await
         };
         let Some(state) = state else {
-            return match doubt {
-                Doubt::Role => {
-                    Some(accepts_writes && is_refusal(&old.send(&empty_write).await.ok()?))
-                }
-                // On Redis 7.0 or earlier, even a read on the old connection would restart that wait.
-                Doubt::Shortfall => Some(false),
-            };
+            return Some(may_replace && is_refusal(&old.send(&empty_write).await.ok()?).await);
         };
         let key = TemporaryKey::new(None);
         new.send(&key.create()).await.ok()?;
@@ -156,7 +155,7 @@ impl Search<'_> {
         new.send(&key.delete()).await.ok()?;
         let replies = replies.ok()?;
         let is_same_server = replies == [Value::Int(1), Value::Int(0)];
-        Some(is_refusal(replies.last()?) || (has_replicas? && !is_same_server))
+        Some(is_refusal(replies.last()?).await || (has_replicas? && !is_same_server))
     }
 
     /// Returns `None` unless the client follows acknowledgments, and the `dialled` master gets them.
