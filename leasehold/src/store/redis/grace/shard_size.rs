@@ -21,8 +21,9 @@ impl FailoverGrace {
         }
         let request = cmd(&["INFO", "replication"]);
         loop {
-            let info = session.send_between_waits(&request).await;
-            if let Some(info @ Value::Bytes(_)) = info {
+            session.waits_settled().await;
+            let info = session.connection.handle.send(&request).await;
+            if let Ok(info @ Value::Bytes(_)) = info {
                 let (online, responsive) = count_links(&info);
                 if responsive < required && session.follows_acknowledgments {
                     session.doubt_role();

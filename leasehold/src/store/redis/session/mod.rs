@@ -10,3 +10,4 @@ pub(super) mod peers;
 pub(super) mod replicas;
 pub(super) mod state;
 pub(super) mod tracking;
+mod wait_progress;

@@ -13,11 +13,12 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 use tokio::runtime::Handle;
-use tokio::sync::{Mutex, MutexGuard, mpsc, watch};
+use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 
 use super::connection::Connection;
-use super::demotion::{self, Doubts};
+use super::demotion;
+use super::wait_progress::WaitProgress;
 use crate::error::{Error, Refusal, Result};
 use crate::model::Timestamp;
 use crate::op::KeyList;
@@ -35,8 +36,6 @@ use crate::store::{Clock, RequestOptions};
 pub(crate) struct Replication {
     connection: Arc<Connection>,
     waiters: mpsc::UnboundedSender<Waiter>,
-    /// The task holds this while it has waiters.
-    busy: Arc<Mutex<()>>,
 }
 
 /// The no-op write that follows a request.
@@ -65,33 +64,20 @@ struct Waiter {
 }
 
 impl Replication {
-    /// Notifies `shortfalls` of each `WAIT` that counts too few replicas, even if its callers have left.
-    pub(crate) fn start(
+    pub(super) fn start(
         connection: &Arc<Connection>,
-        shortfalls: &Doubts,
+        progress: &WaitProgress,
         tasks: &mut JoinSet<()>,
         runtime: &Handle,
     ) -> Self {
         let (waiters, receiver) = mpsc::unbounded_channel();
-        let busy = Arc::default();
-        let task = run(
-            Arc::clone(connection),
-            receiver,
-            Arc::clone(&busy),
-            shortfalls.clone(),
-        );
+        let task = run(Arc::clone(connection), receiver, progress.clone());
         tasks.spawn_on(task.boxed(), runtime);
         let connection = Arc::clone(connection);
         Self {
             connection,
             waiters,
-            busy,
         }
-    }
-
-    /// Waits until the task has no waiters. It sends no `WAIT` while the guard exists.
-    pub(super) async fn idle(&self) -> MutexGuard<'_, ()> {
-        self.busy.lock().await
     }
 
     /// Waits until `replicas` replicas have everything that the master has done so far.
@@ -174,18 +160,16 @@ impl Waiter {
 async fn run(
     connection: Arc<Connection>,
     mut receiver: mpsc::UnboundedReceiver<Waiter>,
-    busy: Arc<Mutex<()>>,
-    shortfalls: Doubts,
+    progress: WaitProgress,
 ) {
     let (mut waiters, mut is_loaded) = (vec![], false);
     while let Some(first) = receiver.recv().await {
-        let _busy = busy.lock().await;
         waiters.push(first);
         while !waiters.is_empty() {
             // Lets the callers whose replies arrived together share the next `WAIT`.
             tokio::task::yield_now().await;
             waiters.extend(std::iter::from_fn(|| receiver.try_recv().ok()));
-            let result = write_and_wait(&connection, &mut waiters, &mut is_loaded, &shortfalls);
+            let result = write_and_wait(&connection, &mut waiters, &mut is_loaded, &progress);
             if let Err(error) = result.await {
                 for waiter in &waiters {
                     waiter.report(Err(error.clone()));
@@ -201,7 +185,7 @@ async fn write_and_wait(
     connection: &Connection,
     waiters: &mut [Waiter],
     is_loaded: &mut bool,
-    shortfalls: &Doubts,
+    progress: &WaitProgress,
 ) -> Result<()> {
     let Some(latest) = waiters.iter().max_by_key(|waiter| waiter.deadline) else {
         return Ok(());
@@ -237,6 +221,7 @@ async fn write_and_wait(
         wait: Wait::Shared(replicas),
         ..Request::new(pipeline)
     };
+    progress.on_start(connection.response_timeout());
     let mut pending = connection.handle.submit_request(request, priority, false);
     let reply = connection.receive(&mut pending, Clock::Boot.now(), Timestamp::NEVER);
     let mut replies = reply.await?.values;
@@ -246,9 +231,7 @@ async fn write_and_wait(
         demotion::verify(connection, priority, Timestamp::NEVER).await?;
     }
     let count = count?;
-    if count < u64::from(replicas) {
-        shortfalls.send_replace(());
-    }
+    progress.on_end(count >= u64::from(replicas));
     let unwritten = waiters.iter_mut().filter(|waiter| !waiter.is_written);
     for (waiter, position) in unwritten.zip(positions) {
         match replies.get(position).unwrap_or(&Value::Nil) {

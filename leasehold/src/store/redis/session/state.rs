@@ -14,6 +14,7 @@ use super::outage::OutageDetector;
 use super::peers::Peers;
 use super::replicas::Replication;
 use super::tracking::Tracking;
+use super::wait_progress::WaitProgress;
 use crate::error::Result;
 use crate::model::witnesses::Master;
 use crate::model::{ServerEpoch, Timestamp};
@@ -25,7 +26,7 @@ use crate::store::redis::connect::master::Dialled;
 use crate::store::redis::connect::settings::Runtimes;
 use crate::store::redis::grace::FailoverGrace;
 use crate::store::redis::io::lanes::Priority;
-use crate::store::redis::resp::{Commands, Value};
+use crate::store::redis::resp::Commands;
 use crate::store::redis::script;
 use crate::store::redis::script::ScriptMode;
 use crate::store::{Clock, EventHandler};
@@ -48,7 +49,7 @@ pub(crate) struct Session {
     /// The client looks for a successor while too few replicas acknowledge this master.
     pub(crate) follows_acknowledgments: bool,
     role_doubted: Doubts,
-    shortfalls: Doubts,
+    wait_progress: WaitProgress,
     checks: Arc<Semaphore>,
     is_for_renewals: bool,
     /// Notified when a renewal on this connection has waited too long for its reply.
@@ -139,10 +140,11 @@ impl Session {
         if let Some(peer) = dialled.peer {
             context.peers.insert(connection.id, peer);
         }
+        let wait_progress = WaitProgress::new(context.shortfalls.clone());
         let _runtime = supervisor.enter();
         let session = Arc::new(Self {
             replication: [client, supervisor].map(|runtime| {
-                Replication::start(&connection, &context.shortfalls, &mut tasks, runtime)
+                Replication::start(&connection, &wait_progress, &mut tasks, runtime)
             }),
             delete_if_equal: DeleteIfEqualProbe::default(),
             tracking: Tracking::start(
@@ -157,7 +159,7 @@ impl Session {
             follows_acknowledgments: endpoint.failover.follows_acknowledgments
                 && !dialled.capabilities.is_cluster_node,
             role_doubted: context.role_doubted.clone(),
-            shortfalls: context.shortfalls.clone(),
+            wait_progress,
             checks: Arc::new(Semaphore::new(MAX_CHECKED_HOLDS.into())),
             is_for_renewals: context.is_for_renewals,
             became_overdue: Notify::new(),
@@ -180,16 +182,11 @@ impl Session {
         &self.replication[usize::from(is_renewal_thread())]
     }
 
-    /// Sends a command once no caller waits for replicas. Returns `None` if the connection fails.
+    /// Waits until a command would not come between a `WAIT` and its repetition.
     ///
-    /// On Redis 7.0 or earlier, a command between two `WAIT`s raises the offset that the second requires.
-    pub(crate) async fn send_between_waits(&self, command: &Commands) -> Option<Value> {
-        let ([of_callers, _], handle) = (&self.replication, &self.connection.handle);
-        let mut pending = {
-            let _idle = of_callers.idle().await;
-            handle.submit(command, Priority::Urgent)
-        };
-        handle.receive(&mut pending).await.ok()?.values.pop()
+    /// On Redis 7.0 or earlier, such a command raises the offset that the repetition requires.
+    pub(crate) async fn waits_settled(&self) {
+        self.wait_progress.settled().await;
     }
 
     pub(crate) fn tracking_read(&self, keys: &[&str]) -> Option<Commands> {
@@ -223,7 +220,7 @@ impl Session {
     }
 
     pub(crate) fn shortfalls(&self) -> watch::Receiver<()> {
-        self.shortfalls.subscribe()
+        self.wait_progress.shortfalls.subscribe()
     }
 
     pub(crate) fn is_overdue(&self) -> bool {
