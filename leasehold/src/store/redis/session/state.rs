@@ -182,7 +182,7 @@ impl Session {
         &self.replication[usize::from(is_renewal_thread())]
     }
 
-    /// Waits until a command would not come between a `WAIT` and its repetition.
+    /// Waits until a command is unlikely to come between a `WAIT` and its repetition.
     ///
     /// On Redis 7.0 or earlier, such a command raises the offset that the repetition requires.
     pub(crate) async fn waits_settled(&self) {

@@ -24,7 +24,7 @@ impl WaitProgress {
         }
     }
 
-    /// The `WAIT` ends within `response_timeout`, and so does the time until it is repeated.
+    /// Unless it is queued behind another, a `WAIT` succeeds or is repeated within `response_timeout`.
     pub(super) fn on_start(&self, response_timeout: Duration) {
         self.pending_until.send_if_modified(|until| {
             *until = Clock::Boot.now().after(response_timeout);

@@ -121,7 +121,7 @@ impl Search<'_> {
         }
     }
 
-    /// Returns `None` or `false` if either connection fails.
+    /// Returns `None` if a failed connection has prevented the tests.
     ///
     /// Each test asks the new master before the connected one. Otherwise the end of a fault would look like a failover.
     async fn is_successor(&self, dialled: &Dialled, which: Hosts, doubt: Doubt) -> Option<bool> {
