@@ -228,6 +228,34 @@ fn a_master_that_starts_to_refuse_writes_is_not_its_own_successor() {
 }
 
 #[test]
+fn a_refusal_that_begins_during_a_wait_moves_no_client() {
+    simulate(async {
+        let (_servers, url, [master, replicas @ ..]) = start(Topology::MovingAddress).await;
+        let app = connect(protected(), &url).await;
+        let (connection, mutex) = (app.connection(0), app.client.mutex("x"));
+        for replica in replicas {
+            replica.set_paused(true);
+        }
+        let require = async |replicas| {
+            let set = ["CONFIG", "SET", "min-replicas-to-write", replicas];
+            master.query::<()>(&set).await;
+        };
+        // Each call starts at another point of the search that the poll of the replicas has begun.
+        for round in 0..6 {
+            sleep(secs(12) + millis(500) * round).await;
+            let refuse = async {
+                sleep(millis(1400)).await;
+                require("3").await;
+            };
+            assert!(tokio::join!(mutex.try_lock(), refuse).0.is_err());
+            sleep(secs(6)).await;
+            require("0").await;
+        }
+        assert_eq!(app.connection(0), connection);
+    });
+}
+
+#[test]
 fn a_client_follows_although_its_callers_cancel() {
     simulate(async {
         let (servers, url, [_, new, _]) = start(Topology::MovingAddress).await;
