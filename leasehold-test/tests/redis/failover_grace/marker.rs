@@ -84,7 +84,13 @@ fn record_scripts(proxy: &Proxy) -> Arc<Mutex<Vec<String>>> {
 async fn the_query_needs_no_round_trip_and_follows_only_an_acquire() {
     let server = Server::start().await;
     let proxy = Proxy::start(server.port()).await;
-    let client = connect_after_grace(&server, &proxy.url()).await;
+    connect_after_grace(&server, &server.url())
+        .await
+        .close()
+        .await;
+    // The supervisor queries the era once. On another thread, it could do so during the recording.
+    let builder = builder().renewal_thread(false);
+    let client = builder.connect(&proxy.url()).await.unwrap();
     let mutex = client.mutex("x");
     mutex.lock().await.unwrap().release().await.unwrap();
     let keys = record_scripts(&proxy);
