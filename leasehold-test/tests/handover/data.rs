@@ -10,7 +10,7 @@ use tokio::time::timeout;
 use crate::load::Load;
 use crate::script::{Script, address, address_of_proxy};
 use crate::shard::{
-    Shard, Topology, follow, info, promote, replicas_known_to, set, wait_for_replicas,
+    Shard, Topology, follow, info, ping_period, promote, replicas_known_to, set, wait_for_replicas,
 };
 
 async fn restart_as_empty_master(replica: &mut Server) {
@@ -250,9 +250,7 @@ async fn a_replication_ping_costs_no_grace() {
 async fn pings_resume_if_the_script_is_terminated_while_it_suspends_them() {
     let shard = Shard::start(Topology::Sentinel, 1).await;
     let master = &shard.nodes[0];
-    let get_period = ["CONFIG", "GET", "repl-ping-replica-period"];
-    let period = async || master.query::<(String, String)>(&get_period).await.1;
-    let original = period().await;
+    let original = ping_period(master).await;
     let proxy = Proxy::start(master.port()).await;
     let suspend = Trigger::matching(|args| args.starts_with(&["CONFIG".into(), "SET".into()]));
     let reply = proxy.inject(suspend, Point::AfterExecution, Action::Stall);
@@ -260,11 +258,11 @@ async fn pings_resume_if_the_script_is_terminated_while_it_suspends_them() {
     script.args[0] = address_of_proxy(&proxy);
     let run = script.spawn();
     reply.fired().await;
-    assert_ne!(period().await, original);
+    assert_ne!(ping_period(master).await, original);
     run.terminate();
     reply.resume();
     let outcome = run.finish().await;
-    assert_eq!(period().await, original, "{outcome:#?}");
+    assert_eq!(ping_period(master).await, original, "{outcome:#?}");
     assert_eq!(shard.masters().await, [0]);
 }
 

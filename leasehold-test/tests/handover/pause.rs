@@ -4,7 +4,7 @@ use leasehold_test::{LONG, WAIT, step};
 use tokio::time::timeout;
 
 use crate::script::Run;
-use crate::shard::{Shard, Topology, set};
+use crate::shard::{Shard, Topology, ping_period, set};
 
 /// Stops a run that has paused writes, and whose sentinel will refuse the failover.
 async fn run_until_refusal(shard: &Shard) -> Run {
@@ -36,16 +36,10 @@ async fn a_run_that_gives_up_keeps_the_pause_of_another_client() {
 #[tokio::test]
 async fn pings_resume_if_nobody_reads_why_the_script_gives_up() {
     let shard = Shard::start(Topology::Sentinel, 1).await;
-    let get_period = ["CONFIG", "GET", "repl-ping-replica-period"];
-    let period = async || {
-        shard.nodes[0]
-            .query::<(String, String)>(&get_period)
-            .await
-            .1
-    };
-    let original = period().await;
+    let master = &shard.nodes[0];
+    let original = ping_period(master).await;
     let run = run_until_refusal(&shard).await;
-    assert_ne!(period().await, original);
+    assert_ne!(ping_period(master).await, original);
     run.finish_without_reader().await;
-    assert_eq!(period().await, original);
+    assert_eq!(ping_period(master).await, original);
 }

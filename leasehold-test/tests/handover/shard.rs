@@ -215,6 +215,11 @@ pub(crate) async fn set(server: &Server, setting: &str, value: &str) {
     server.query::<()>(&["CONFIG", "SET", setting, value]).await;
 }
 
+pub(crate) async fn ping_period(server: &Server) -> String {
+    let get = ["CONFIG", "GET", "repl-ping-replica-period"];
+    server.query::<(String, String)>(&get).await.1
+}
+
 pub(crate) async fn follow(replica: &Server, master: &Server) {
     let port = master.secure_port().to_string();
     replica
