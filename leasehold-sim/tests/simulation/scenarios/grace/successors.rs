@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use leasehold_sim::sim::dns;
 use leasehold_sim::sim::time::{now, sleep, timeout};
 use leasehold_sim::{Client, ClientBuilder, Error};
 
@@ -160,6 +161,25 @@ async fn assert_locks_take_only_the_lag(app: &App, lag: Duration) {
 }
 
 #[test]
+fn a_search_does_not_restart_the_wait_with_default_settings() {
+    simulate(async {
+        let (_, url, [master, ..]) = start(Topology::MovingAddress).await;
+        let app = connect(Client::builder().replicas(1), &url).await;
+        // On Redis 7.0, `WAIT` also covers the writes of other connections, so one must outlast the lag.
+        let version = master.info("server", "redis_version").await;
+        let lag = if version.starts_with("7.0.") {
+            1400
+        } else {
+            3200
+        };
+        let _lag = wire::impair(Scope::BetweenServers, Effect::Delay(millis(lag)));
+        for name in ["a", "b", "c", "d"] {
+            assert!(app.client.mutex(name).try_lock().await.unwrap().is_some());
+        }
+    });
+}
+
+#[test]
 fn a_search_does_not_restart_the_wait_for_a_lagging_replica() {
     simulate(async {
         for lag in [1400, 1700, 2500, 3200] {
@@ -187,13 +207,45 @@ fn a_search_does_not_restart_the_wait_for_a_lagging_replica() {
 fn a_search_does_not_restart_the_wait_of_a_single_caller_that_may_not_run_info() {
     simulate(async {
         let (_servers, url, [master, ..]) = start(Topology::MovingAddress).await;
-        let user = ["ACL", "SETUSER", "app", "on", ">secret", "~*", "&*"];
-        let () = master
-            .query(&[&user[..], &["+@all", "-info"]].concat())
-            .await;
+        set_user_without_info(master).await;
         let url = url.replace("://", "://app:secret@");
         let app = App::connect(Client::builder().ttl(TTL * 4).replicas(1), &url).await;
         assert_locks_take_only_the_lag(&app, millis(2500)).await;
+    });
+}
+
+async fn set_user_without_info(server: Server) {
+    let user = ["ACL", "SETUSER", "app", "on", ">secret", "~*", "&*"];
+    let rules = ["+@all", "-info"];
+    server.query(&[&user[..], &rules].concat()).await
+}
+
+#[test]
+fn a_search_does_not_restart_the_wait_behind_a_host_name() {
+    simulate(async {
+        let (_servers, ..) = start(Topology::MovingAddress).await;
+        dns::set_name("locks.test", &[FLOATING_PORT]);
+        let builder = Client::builder().ttl(TTL * 4).replicas(1);
+        let app = App::connect(builder, "redis://locks.test").await;
+        assert_locks_take_only_the_lag(&app, millis(2500)).await;
+    });
+}
+
+#[test]
+fn a_client_of_a_host_name_is_denied_info_only_once() {
+    simulate(async {
+        let (_servers, _, [master, ..]) = start(Topology::MovingAddress).await;
+        set_user_without_info(master).await;
+        dns::set_name("locks.test", &[FLOATING_PORT]);
+        let url = "redis://app:secret@locks.test";
+        let app = App::connect(Client::builder().replicas(1), url).await;
+        for _ in 0..3 {
+            sleep(secs(5)).await;
+            wire::cut(Scope::Host(app.host));
+        }
+        app.hold(1).await;
+        let calls = master.info("commandstats", "cmdstat_info").await;
+        assert!(calls.contains("rejected_calls=1,"), "{calls}");
     });
 }
 

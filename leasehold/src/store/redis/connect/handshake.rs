@@ -5,6 +5,7 @@ use super::dial::Endpoint;
 use super::identity::Identity;
 use super::membership::Expected;
 use super::role::check_role;
+use super::run_id::RunId;
 use crate::error::{Error, Refusal, Result};
 use crate::op::Operation;
 use crate::op::record::WriteRecord;
@@ -12,7 +13,7 @@ use crate::store::SharedClientInfo;
 use crate::store::redis::error;
 use crate::store::redis::io::handle::Handle;
 use crate::store::redis::pubsub_mode::PubSubMode;
-use crate::store::redis::reply::{info_fields, string};
+use crate::store::redis::reply::string;
 use crate::store::redis::resp::{Commands, Value};
 use crate::store::redis::script;
 use crate::store::redis::script::ScriptMode;
@@ -29,8 +30,8 @@ pub(crate) struct Peer {
 pub(super) struct Greeting {
     pub(super) capabilities: Capabilities,
     pub(super) peer: Option<Peer>,
-    /// `None` unless the endpoint needs it, and the server reports one.
-    pub(super) run_id: Option<String>,
+    /// `None` unless the endpoint needs it.
+    pub(super) run_id: Option<RunId>,
 }
 
 /// Runs the handshake of a command connection. On Redis, it is one pipeline.
@@ -65,7 +66,7 @@ pub(super) async fn handshake(endpoint: &Endpoint, handle: &Handle) -> Result<Gr
         check_role(Some(&server.role), endpoint, capabilities.is_cluster_node)?;
     }
     let run_id = match replies.get(run_id_at) {
-        Some(info) if endpoint.needs_run_id => parse_run_id(info, endpoint)?,
+        Some(info) if endpoint.needs_run_id => Some(require_run_id(info, endpoint)?),
         _ => None,
     };
     if let Some(record) = &record {
@@ -86,10 +87,10 @@ pub(super) async fn handshake(endpoint: &Endpoint, handle: &Handle) -> Result<Gr
     })
 }
 
-fn parse_run_id(info: &Value, server: &Endpoint) -> Result<Option<String>> {
+/// Fails if the server has rejected `INFO`.
+fn require_run_id(info: &Value, server: &Endpoint) -> Result<RunId> {
     let Value::ServerError(rejection) = info else {
-        let run_id = info_fields(info).remove("run_id");
-        return Ok(run_id.filter(|id| !id.is_empty()));
+        return Ok(RunId::parse(info));
     };
     let refused = format!(
         "`failover_grace` needs the run ID of {server} ({}); allow the command INFO",

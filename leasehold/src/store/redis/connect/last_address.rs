@@ -14,7 +14,7 @@ use crate::store::redis::resp::{Value, cmd};
 #[derive(Clone, Debug)]
 pub(super) struct LastAddress {
     pub(super) address: SocketAddr,
-    run_id: RunId,
+    pub(super) run_id: RunId,
 }
 
 impl LastAddress {

@@ -76,12 +76,11 @@ impl Search<'_> {
         let may_leave_host =
             self.session.follows_acknowledgments && self.candidates.borrow().len() > 1;
         let doubts = DoubtReceiver::new(self.session);
+        let mut run_id = self.session.run_id.clone();
         // The search reads this in advance, because a later request could restart a caller's wait for replicas.
-        let run_id = if self.session.follows_acknowledgments {
-            RunId::read(&self.session.connection.handle).await
-        } else {
-            RunId::Unknown
-        };
+        if self.session.follows_acknowledgments && run_id == RunId::Unknown {
+            run_id = RunId::read(&self.session.connection.handle).await;
+        }
         tokio::select! {
             dialled = self.dial_after_doubts(Hosts::Same, &run_id, doubts.clone()) => dialled,
             dialled = self.dial_after_doubts(Hosts::Others, &run_id, doubts), if may_leave_host => dialled,
