@@ -10,7 +10,8 @@ use leasehold_test::{
 use tokio::time::Instant;
 
 use super::{
-    GRACE, MARKER, add_age, builder, connect, connect_after_grace, in_grace, promote_again,
+    GRACE, MARKER, add_age, builder, connect, connect_after_grace, connect_in_order, in_grace,
+    promote_again,
 };
 
 /// Tries the lock kind with this number, and keeps what it gets. Returns `None` after the last kind.
@@ -50,7 +51,7 @@ async fn try_kind(client: &Client, kind: usize) -> Option<Result<bool, Error>> {
 async fn no_kind_of_lock_is_granted_after_a_flush_and_each_is_rolled_back() {
     let server = Server::start().await;
     for kind in 0.. {
-        let client = connect_after_grace(&server, &server.url()).await;
+        let client = connect_in_order(&server, &server.url()).await;
         server.query::<()>(&["FLUSHALL"]).await;
         let Some(result) = try_kind(&client, kind).await else {
             break;
@@ -112,7 +113,7 @@ async fn a_timed_wait_fails_if_a_grace_has_begun_since_it_saw_the_lock_busy() {
 #[tokio::test]
 async fn a_renewal_counts_only_after_two_seconds() {
     let server = Server::start().await;
-    let client = connect_after_grace(&server, &server.url()).await;
+    let client = connect_in_order(&server, &server.url()).await;
     let held = client.mutex("x").fixed_lease(LONG).lock().await.unwrap();
     promote_again(&server).await;
     let started = Instant::now();

@@ -9,8 +9,8 @@ use leasehold_test::{Cluster, LONG, Proxy, Server, eventually, long_timeouts};
 use tokio::time::Instant;
 
 use super::{
-    GRACE, MARKER, add_age, assert_outage, builder, connect, connect_after_grace, in_grace,
-    promote_again,
+    GRACE, MARKER, add_age, assert_outage, builder, connect, connect_after_grace, connect_in_order,
+    in_grace, promote_again,
 };
 
 async fn cause(server: &Server) -> String {
@@ -84,13 +84,7 @@ fn record_scripts(proxy: &Proxy) -> Arc<Mutex<Vec<String>>> {
 async fn the_query_needs_no_round_trip_and_follows_only_an_acquire() {
     let server = Server::start().await;
     let proxy = Proxy::start(server.port()).await;
-    connect_after_grace(&server, &server.url())
-        .await
-        .close()
-        .await;
-    // The supervisor queries the era once. On another thread, it could do so during the recording.
-    let builder = builder().renewal_thread(false);
-    let client = builder.connect(&proxy.url()).await.unwrap();
+    let client = connect_in_order(&server, &proxy.url()).await;
     let mutex = client.mutex("x");
     mutex.lock().await.unwrap().release().await.unwrap();
     let keys = record_scripts(&proxy);
@@ -121,7 +115,7 @@ async fn a_client_without_the_setting_neither_writes_nor_obeys_the_marker() {
 #[tokio::test]
 async fn a_query_that_fails_is_repeated_before_its_grant_counts() {
     let server = Server::start().await;
-    let client = connect_after_grace(&server, &server.url()).await;
+    let client = connect_in_order(&server, &server.url()).await;
     server.query::<()>(&["SCRIPT", "FLUSH"]).await;
     let guard = client.mutex("x").try_lock().await.unwrap().unwrap();
     guard.release().await.unwrap();
@@ -139,7 +133,9 @@ async fn each_master_of_a_cluster_has_a_marker_in_a_slot_that_it_owns() {
         assert_eq!(markers.len(), 1, "{markers:?}");
         add_age(server, &markers[0], GRACE).await;
     }
-    let client = connect(&cluster.url()).await;
+    // On the renewal thread, a supervisor could first look for its marker after the migration.
+    let builder = builder().renewal_thread(false);
+    let client = builder.connect(&cluster.url()).await.unwrap();
     let owner = cluster.master_of("0", None).await;
     let (mut near, mut far) = (None, None);
     for name in (1..100).map(|number| format!("x{number}")) {

@@ -47,6 +47,14 @@ async fn connect_after_grace(server: &Server, url: &str) -> Client {
     connect(url).await
 }
 
+/// Like [`connect_after_grace`], but the supervisor's first query precedes every call. On the
+/// renewal thread, that query can follow a later step of the test.
+async fn connect_in_order(server: &Server, url: &str) -> Client {
+    connect(url).await.close().await;
+    add_age(server, MARKER, GRACE).await;
+    builder().renewal_thread(false).connect(url).await.unwrap()
+}
+
 /// Demotes and promotes `server`. It keeps its process, its data and its connections.
 async fn promote_again(server: &Server) {
     let closed = Port::reserve();
