@@ -17,7 +17,7 @@ Usage: planned-failover.sh [-f] [-p PREFIX]... HOST:PORT REPLICAS ['SENTINEL:POR
 
   HOST:PORT      The master. The script does nothing if this is a replica.
   REPLICAS       The number of its replicas. Count every node that anyone could promote.
-  SENTINEL:PORT  Every sentinel, in one argument. The first that answers leads the failover.
+  SENTINEL:PORT  Every sentinel, in one argument. The first that sees a working master leads.
   NAME           The name under which the sentinels monitor the master.
   -p PREFIX      A key prefix of your clients, or '' for those without one. Repeat it for each.
                  Without it, the script scans all keys for at most 10 seconds.
