@@ -145,6 +145,13 @@ fn replicas_that_restart_or_lag_move_no_client() {
     });
 }
 
+/// A ping of the replicas would raise the offset that a `WAIT` requires.
+async fn turn_off_pings(server: Server) {
+    for setting in ["repl-ping-replica-period", "repl-timeout"] {
+        let () = server.query(&["CONFIG", "SET", setting, "3600"]).await;
+    }
+}
+
 /// Checks that locks take only as long as the replicas lag.
 async fn assert_locks_take_only_the_lag(app: &App, lag: Duration) {
     let _lag = wire::impair(Scope::BetweenServers, Effect::Delay(lag));
@@ -165,7 +172,7 @@ fn a_search_does_not_restart_the_wait_with_default_settings() {
     simulate(async {
         let (_, url, [master, ..]) = start(Topology::MovingAddress).await;
         let app = connect(Client::builder().replicas(1), &url).await;
-        // On Redis 7.0, `WAIT` also covers the writes of other connections, so one must outlast the lag.
+        // On Redis 7.0, `WAIT` also covers the writes of other connections, so the lag must be shorter than one `WAIT`.
         let version = master.info("server", "redis_version").await;
         let lag = if version.starts_with("7.0.") {
             1400
@@ -185,10 +192,7 @@ fn a_search_does_not_restart_the_wait_for_a_lagging_replica() {
         for lag in [1400, 1700, 2500, 3200] {
             let (_servers, url, nodes) = start(Topology::MovingAddress).await;
             for node in nodes {
-                // A ping of the replicas would raise the offset too.
-                for setting in ["repl-ping-replica-period", "repl-timeout"] {
-                    let () = node.query(&["CONFIG", "SET", setting, "3600"]).await;
-                }
+                turn_off_pings(node).await;
             }
             let with_grace = builder(TTL * 4).replicas(1);
             for builder in [Client::builder().ttl(TTL * 4).replicas(1), with_grace] {
@@ -221,31 +225,18 @@ async fn set_user_without_info(server: Server) {
 }
 
 #[test]
-fn a_search_does_not_restart_the_wait_behind_a_host_name() {
-    simulate(async {
-        let (_servers, ..) = start(Topology::MovingAddress).await;
-        dns::set_name("locks.test", &[FLOATING_PORT]);
-        let builder = Client::builder().ttl(TTL * 4).replicas(1);
-        let app = App::connect(builder, "redis://locks.test").await;
-        assert_locks_take_only_the_lag(&app, millis(2500)).await;
-    });
-}
-
-#[test]
-fn a_client_of_a_host_name_is_denied_info_only_once() {
+fn a_search_does_not_restart_the_wait_once_a_named_server_allows_info() {
     simulate(async {
         let (_servers, _, [master, ..]) = start(Topology::MovingAddress).await;
         set_user_without_info(master).await;
         dns::set_name("locks.test", &[FLOATING_PORT]);
-        let url = "redis://app:secret@locks.test";
-        let app = App::connect(Client::builder().replicas(1), url).await;
-        for _ in 0..3 {
-            sleep(secs(5)).await;
-            wire::cut(Scope::Host(app.host));
-        }
-        app.hold(1).await;
-        let calls = master.info("commandstats", "cmdstat_info").await;
-        assert!(calls.contains("rejected_calls=1,"), "{calls}");
+        let builder = Client::builder().ttl(TTL * 4).replicas(1);
+        let app = App::connect(builder, "redis://app:secret@locks.test").await;
+        turn_off_pings(master).await;
+        let () = master.query(&["ACL", "SETUSER", "app", "+info"]).await;
+        wire::cut(Scope::Host(app.host));
+        sleep(secs(2)).await;
+        assert_locks_take_only_the_lag(&app, millis(3200)).await;
     });
 }
 

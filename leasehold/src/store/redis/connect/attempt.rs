@@ -203,8 +203,8 @@ impl<T> Attempt<'_, T> {
             {
                 return Err(Error::unavailable("the address may lead to another store"));
             }
-            let reply = self.run_handshake(destination, &mut connection).await?;
-            connection.handle.silence.limit(endpoint.response_timeout);
+            let reply = self.run_handshake(destination, handle).await?;
+            handle.silence.limit(endpoint.response_timeout);
             Ok((connection, reply))
         };
         let result = Clock::Boot.timeout_at(self.deadline, Box::pin(setup)).await;
@@ -221,21 +221,14 @@ impl<T> Attempt<'_, T> {
     }
 
     /// Also records what later connections to the endpoint rely on.
-    async fn run_handshake(
-        &self,
-        destination: Destination<'_>,
-        connection: &mut RawConnection,
-    ) -> Result<T> {
-        let (endpoint, handle) = (self.endpoint, &connection.handle);
+    async fn run_handshake(&self, destination: Destination<'_>, handle: &Handle) -> Result<T> {
+        let endpoint = self.endpoint;
         let handshake = (self.handshake)(endpoint, handle);
         if self.pushes.is_pubsub() {
             return handshake.await;
         }
         endpoint.set_dialect(handle.dialect);
         let (reply, last) = join(handshake, LastAddress::read(endpoint, destination, handle)).await;
-        if let Some(last) = &last {
-            connection.run_id = last.run_id.clone();
-        }
         reply.inspect(|_| endpoint.set_last_address(last))
     }
 

@@ -5,7 +5,7 @@ use super::dial::Endpoint;
 use super::identity::Identity;
 use super::membership::Expected;
 use super::role::check_role;
-use super::run_id::RunId;
+use super::run_id;
 use crate::error::{Error, Refusal, Result};
 use crate::op::Operation;
 use crate::op::record::WriteRecord;
@@ -30,8 +30,8 @@ pub(crate) struct Peer {
 pub(super) struct Greeting {
     pub(super) capabilities: Capabilities,
     pub(super) peer: Option<Peer>,
-    /// `None` unless the endpoint needs it.
-    pub(super) run_id: Option<RunId>,
+    /// `None` unless the endpoint needs it, and the server reports one.
+    pub(super) run_id: Option<String>,
 }
 
 /// Runs the handshake of a command connection. On Redis, it is one pipeline.
@@ -66,7 +66,7 @@ pub(super) async fn handshake(endpoint: &Endpoint, handle: &Handle) -> Result<Gr
         check_role(Some(&server.role), endpoint, capabilities.is_cluster_node)?;
     }
     let run_id = match replies.get(run_id_at) {
-        Some(info) if endpoint.needs_run_id => Some(require_run_id(info, endpoint)?),
+        Some(info) if endpoint.needs_run_id => parse_run_id(info, endpoint)?,
         _ => None,
     };
     if let Some(record) = &record {
@@ -87,10 +87,9 @@ pub(super) async fn handshake(endpoint: &Endpoint, handle: &Handle) -> Result<Gr
     })
 }
 
-/// Fails if the server has rejected `INFO`.
-fn require_run_id(info: &Value, server: &Endpoint) -> Result<RunId> {
+fn parse_run_id(info: &Value, server: &Endpoint) -> Result<Option<String>> {
     let Value::ServerError(rejection) = info else {
-        return Ok(RunId::parse(info));
+        return Ok(run_id::from_info(info));
     };
     let refused = format!(
         "`failover_grace` needs the run ID of {server} ({}); allow the command INFO",

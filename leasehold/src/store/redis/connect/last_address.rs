@@ -14,7 +14,7 @@ use crate::store::redis::resp::{Value, cmd};
 #[derive(Clone, Debug)]
 pub(super) struct LastAddress {
     pub(super) address: SocketAddr,
-    pub(super) run_id: RunId,
+    run_id: RunId,
 }
 
 impl LastAddress {

@@ -35,6 +35,8 @@ pub(crate) struct Dialled {
     pub(crate) connection: RawConnection,
     pub(crate) capabilities: Capabilities,
     pub(crate) peer: Option<Peer>,
+    /// `None` unless the endpoint needs it.
+    pub(crate) run_id: Option<String>,
     pub(crate) pushes: mpsc::UnboundedReceiver<Vec<Value>>,
 }
 
@@ -151,18 +153,14 @@ async fn dial_after(
         })
     };
     match endpoint.dial(Pushes::Resp3(sender), handshake).await {
-        Ok((mut connection, Some(greeting))) => {
-            if let Some(run_id) = greeting.run_id {
-                connection.run_id = run_id;
-            }
-            Ok(Dialled {
-                capabilities: greeting.capabilities,
-                endpoint,
-                connection,
-                peer: greeting.peer,
-                pushes,
-            })
-        }
+        Ok((connection, Some(greeting))) => Ok(Dialled {
+            capabilities: greeting.capabilities,
+            endpoint,
+            connection,
+            peer: greeting.peer,
+            run_id: greeting.run_id,
+            pushes,
+        }),
         Ok((_, None)) => Err((
             endpoint,
             Error::unavailable("the client already uses this server"),

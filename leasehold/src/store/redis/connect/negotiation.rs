@@ -11,7 +11,6 @@ use tokio::task::JoinSet;
 use super::identity::{Identity, Introduction};
 use super::login_error::LoginError;
 use super::reauth::auth;
-use super::run_id::RunId;
 use crate::error::{Error, Refusal, Result};
 use crate::store::credentials::Credentials;
 use crate::store::redis::error;
@@ -31,8 +30,6 @@ pub(crate) struct RawConnection {
     pub(crate) tasks: JoinSet<()>,
     /// `None` for a Unix socket.
     pub(super) address: Option<SocketAddr>,
-    /// Unknown unless the setup of this connection has read it.
-    pub(crate) run_id: RunId,
 }
 
 /// Why a negotiation failed.
@@ -229,7 +226,6 @@ impl Negotiation<'_> {
             handle,
             tasks,
             address: None,
-            run_id: RunId::Unknown,
         };
         Ok((connection, refusals))
     }

@@ -21,21 +21,7 @@ impl RunId {
             .unwrap_or_default()
         {
             Value::ServerError(rejection) if error::refuses_command(&rejection) => Self::Refused,
-            info => Self::parse(&info),
-        }
-    }
-
-    /// Extracts the ID from the reply to `INFO server`. An empty one would make all such servers equal.
-    pub(super) fn parse(info: &Value) -> Self {
-        let id = info_fields(info).remove("run_id");
-        id.filter(|id| !id.is_empty())
-            .map_or(Self::Unknown, Self::Known)
-    }
-
-    pub(crate) fn known(&self) -> Option<&str> {
-        match self {
-            Self::Known(id) => Some(id),
-            Self::Unknown | Self::Refused => None,
+            info => from_info(&info).map_or(Self::Unknown, Self::Known),
         }
     }
 
@@ -45,15 +31,21 @@ impl RunId {
     }
 }
 
+/// Extracts the ID from the reply to `INFO server`. An empty one would make all such servers equal.
+pub(super) fn from_info(info: &Value) -> Option<String> {
+    let id = info_fields(info).remove("run_id");
+    id.filter(|id| !id.is_empty())
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
     fn an_empty_id_identifies_no_server() {
-        let parse = |info: &'static str| RunId::parse(&Value::Bytes(info.into()));
-        assert_eq!(parse("run_id:a1\r\n").known(), Some("a1"));
-        assert_eq!(parse("run_id:\r\n"), RunId::Unknown);
-        assert_eq!(parse("tcp_port:6379\r\n"), RunId::Unknown);
+        let parse = |info: &'static str| from_info(&Value::Bytes(info.into()));
+        assert_eq!(parse("run_id:a1\r\n").as_deref(), Some("a1"));
+        assert_eq!(parse("run_id:\r\n"), None);
+        assert_eq!(parse("tcp_port:6379\r\n"), None);
     }
 }

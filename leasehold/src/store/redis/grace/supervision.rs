@@ -99,7 +99,7 @@ impl FailoverGrace {
         while witnesses.wait_for(|all| all.contradict(own)).await.is_ok() {
             let server = Arc::new(server.without_client_record().with_own_history());
             if let Ok(dialled) = dial(&[server]).await {
-                let run_id = dialled.connection.run_id.known();
+                let run_id = dialled.run_id.as_deref();
                 let (all, reached) = (witnesses.borrow(), Master { run_id, ..own });
                 if all.contradict(own) && all.may_start(reached, all.epoch_of(reached)) {
                     return;

@@ -23,7 +23,6 @@ use crate::store::redis::connect::capabilities::ScriptSupport;
 use crate::store::redis::connect::dial::Endpoint;
 use crate::store::redis::connect::identity::Identity;
 use crate::store::redis::connect::master::Dialled;
-use crate::store::redis::connect::run_id::RunId;
 use crate::store::redis::connect::settings::Runtimes;
 use crate::store::redis::grace::FailoverGrace;
 use crate::store::redis::io::lanes::Priority;
@@ -61,8 +60,8 @@ pub(crate) struct Session {
     reloaded_at: Mutex<[Option<Timestamp>; SCRIPTS.len()]>,
     pub(crate) peers: Arc<Peers>,
     pub(crate) grace: Option<Arc<FailoverGrace>>,
-    /// Unknown unless the server has a host name, or the grace has witnesses.
-    pub(crate) run_id: RunId,
+    /// `None` unless the grace has witnesses.
+    run_id: Option<String>,
     /// Set if only a new connection can have another epoch.
     epoch: OnceLock<ServerEpoch>,
 }
@@ -169,7 +168,7 @@ impl Session {
             connection,
             peers: Arc::clone(&context.peers),
             grace: context.grace.clone(),
-            run_id: raw.run_id,
+            run_id: dialled.run_id,
             epoch: OnceLock::new(),
         });
         ActiveSession {
@@ -259,7 +258,7 @@ impl Session {
     pub(crate) fn master(&self) -> Master<'_> {
         Master {
             name: &self.connection.server,
-            run_id: self.run_id.known(),
+            run_id: self.run_id.as_deref(),
         }
     }
 

@@ -76,11 +76,13 @@ impl Search<'_> {
         let may_leave_host =
             self.session.follows_acknowledgments && self.candidates.borrow().len() > 1;
         let doubts = DoubtReceiver::new(self.session);
-        let mut run_id = self.session.run_id.clone();
         // The search reads this in advance, because a later request could restart a caller's wait for replicas.
-        if self.session.follows_acknowledgments && run_id == RunId::Unknown {
-            run_id = RunId::read(&self.session.connection.handle).await;
-        }
+        // It asks on every connection, because a later server may allow what an earlier one has denied.
+        let run_id = if self.session.follows_acknowledgments {
+            RunId::read(&self.session.connection.handle).await
+        } else {
+            RunId::Unknown
+        };
         tokio::select! {
             dialled = self.dial_after_doubts(Hosts::Same, &run_id, doubts.clone()) => dialled,
             dialled = self.dial_after_doubts(Hosts::Others, &run_id, doubts), if may_leave_host => dialled,
@@ -120,7 +122,7 @@ impl Search<'_> {
         }
     }
 
-    /// Returns `None` if a failed connection has prevented the tests.
+    /// Returns `Some(true)` if `dialled` has replaced the connected master.
     ///
     /// Each test asks the new master before the connected one. Otherwise the end of a fault would look like a failover.
     async fn is_successor(&self, dialled: &Dialled, which: Hosts, doubt: Doubt) -> Option<bool> {
