@@ -5,7 +5,7 @@ use leasehold_test::{Server, within};
 use tokio::process::{Child, Command};
 
 use crate::script::address;
-use crate::shard::{Shard, Topology, info};
+use crate::shard::{Shard, Topology, repoint_if_stranded};
 
 pub(crate) const MANUAL: &str = include_str!("../../../leasehold/src/manual/planned_failovers.md");
 const CONTRIB: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../contrib/");
@@ -47,17 +47,6 @@ async fn assert_succeeds(mut hook: Child) {
     assert!(within("the hook", hook.wait()).await.unwrap().success());
 }
 
-/// Applies the manual's remedy if Redis has left a replica attached to the old master.
-async fn repoint_stranded_replica(shard: &Shard) {
-    let successor = &shard.nodes[shard.masters().await[0]];
-    let id: String = successor.query(&["CLUSTER", "MYID"]).await;
-    let mut others = shard.nodes[1..].iter();
-    let replica = others.find(|it| it.port() != successor.port()).unwrap();
-    if info(replica, "master_port").await == shard.nodes[0].port().to_string() {
-        replica.query::<()>(&["CLUSTER", "REPLICATE", &id]).await;
-    }
-}
-
 #[tokio::test]
 async fn a_pod_with_a_master_and_a_sentinel_stops_without_a_grace() {
     let mut shard = start_shard(Topology::Sentinel).await;
@@ -77,6 +66,9 @@ async fn a_pod_with_a_cluster_master_stops_without_a_grace() {
     let [.., hook] = hooks();
     assert_succeeds(start_hook(&hook, &shard)).await;
     shard.nodes[0].kill();
-    repoint_stranded_replica(&shard).await;
+    let successor = &shard.nodes[shard.masters().await[0]];
+    let mut others = shard.nodes[1..].iter();
+    let replica = others.find(|it| it.port() != successor.port()).unwrap();
+    repoint_if_stranded(replica, successor).await;
     assert!(!shard.is_in_grace().await);
 }

@@ -4,7 +4,7 @@ use leasehold_test::{Server, within};
 
 use crate::load::{Load, writes_on};
 use crate::script::Script;
-use crate::shard::{Shard, Topology, follow, wait_for_replicas};
+use crate::shard::{Shard, Topology, follow, repoint_if_stranded, wait_for_replicas};
 
 /// Restarts the master twice, and every other node at least once. `hook` returns the script for a node.
 #[expect(clippy::print_stdout, reason = "the manual quotes the longest wait")]
@@ -58,6 +58,10 @@ async fn restart(shard: &mut Shard, node: usize, master: usize) {
     }
     if shard.topology == Topology::Cluster {
         shard.nodes[node].restart().await;
+        let others = shard.nodes.iter().enumerate();
+        for (_, other) in others.filter(|&(index, _)| index != node && index != master) {
+            repoint_if_stranded(other, &shard.nodes[master]).await;
+        }
     } else {
         let port = shard.nodes[master].secure_port();
         shard.nodes[node].restart_as_replica_of(port).await;

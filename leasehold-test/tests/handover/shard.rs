@@ -200,6 +200,20 @@ pub(crate) async fn wait_for_replicas(master: &Server, replicas: usize) {
     .await;
 }
 
+/// Applies the manual's remedy if Redis has left `replica` on the predecessor of a cluster's `master`.
+pub(crate) async fn repoint_if_stranded(replica: &Server, master: &Server) {
+    let id: String = master.query(&["CLUSTER", "MYID"]).await;
+    eventually("the replica knows the new master", async || {
+        let nodes: String = replica.query(&["CLUSTER", "NODES"]).await;
+        let is_master = |line: &str| line.starts_with(&id) && line.contains(" master ");
+        nodes.lines().any(is_master)
+    })
+    .await;
+    if info(replica, "master_port").await != master.secure_port().to_string() {
+        replica.query::<()>(&["CLUSTER", "REPLICATE", &id]).await;
+    }
+}
+
 pub(crate) async fn replicas_known_to(sentinel: &Server) -> Vec<BTreeMap<String, String>> {
     sentinel.query(&["SENTINEL", "REPLICAS", SERVICE]).await
 }
