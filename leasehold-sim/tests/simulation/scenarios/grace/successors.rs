@@ -172,7 +172,7 @@ fn a_search_does_not_restart_the_wait_with_default_settings() {
     simulate(async {
         let (_, url, [master, ..]) = start(Topology::MovingAddress).await;
         let app = connect(Client::builder().replicas(1), &url).await;
-        // On Redis 7.0, `WAIT` also covers the writes of other connections, so the lag must be shorter than one `WAIT`.
+        // On Redis 7.0, a ping of the replicas can restart a repeated `WAIT`, so the lag must be shorter than one.
         let version = master.info("server", "redis_version").await;
         let lag = if version.starts_with("7.0.") {
             1400

@@ -122,7 +122,7 @@ impl Search<'_> {
         }
     }
 
-    /// Returns `Some(true)` if `dialled` has replaced the connected master.
+    /// Returns whether `dialled` has replaced the connected master, or `None` if a failed request has interrupted the tests.
     ///
     /// Each test asks the new master before the connected one. Otherwise the end of a fault would look like a failover.
     async fn is_successor(&self, dialled: &Dialled, which: Hosts, doubt: Doubt) -> Option<bool> {
