@@ -104,8 +104,11 @@ async fn hand_over(deployment: &Deployment) -> Aftermath {
         let (master, replica) = deployment.roles(0).await;
         let fail_over = async {
             sleep(lag).await;
-            // The replicas must first catch up with this.
-            let () = master.query(&["SET", "data", "1"]).await;
+            // The replicas must first catch up with this. If the previous failover is still
+            // waiting for them, it blocks the write, and then refuses it.
+            if let Err(error) = master.try_query::<()>(&["SET", "data", "1"]).await {
+                assert!(error.contains("read only replica"), "{error}");
+            }
             deployment.switch_over(master, replica.unwrap()).await;
         };
         let clients = (0..4).map(|_| start_client(url, up_to(lag * 3)));
