@@ -221,7 +221,7 @@ fn a_search_does_not_restart_the_wait_of_a_single_caller_that_may_not_run_info()
 async fn set_user_without_info(server: Server) {
     let user = ["ACL", "SETUSER", "app", "on", ">secret", "~*", "&*"];
     let rules = ["+@all", "-info"];
-    server.query(&[&user[..], &rules].concat()).await
+    let () = server.query(&[&user[..], &rules].concat()).await;
 }
 
 #[test]
