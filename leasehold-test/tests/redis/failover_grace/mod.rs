@@ -47,12 +47,13 @@ async fn connect_after_grace(server: &Server, url: &str) -> Client {
     connect(url).await
 }
 
-/// Like [`connect_after_grace`], but the supervisor's first query precedes every call. On the
-/// renewal thread, that query can follow a later step of the test.
+/// Like [`connect_after_grace`], but the first query of each supervisor precedes every call. On the
+/// renewal thread, that query can follow a later step of the test, even after `close`.
 async fn connect_in_order(server: &Server, url: &str) -> Client {
-    connect(url).await.close().await;
+    let connect = async || builder().renewal_thread(false).connect(url).await.unwrap();
+    connect().await.close().await;
     add_age(server, MARKER, GRACE).await;
-    builder().renewal_thread(false).connect(url).await.unwrap()
+    connect().await
 }
 
 /// Demotes and promotes `server`. It keeps its process, its data and its connections.
