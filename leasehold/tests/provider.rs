@@ -24,6 +24,10 @@ async fn rustls_can_still_select_the_applications_provider() {
     assert!(CryptoProvider::get_default().is_none());
 
     // This panics if the features of two providers are enabled.
+    #[allow(
+        deprecated,
+        reason = "applications and their dependencies still call it"
+    )]
     ClientConfig::builder();
     assert!(CryptoProvider::get_default().is_some());
 }

@@ -7,6 +7,7 @@ use leasehold_test::test_ca::{CertifiedKey, TestCa};
 use leasehold_test::{Cluster, Group, Port};
 use tokio::net::TcpListener;
 use tokio_rustls::TlsAcceptor;
+use tokio_rustls::rustls::crypto::ring;
 use tokio_rustls::rustls::pki_types::pem::PemObject;
 use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use tokio_rustls::rustls::{ServerConfig, SupportedProtocolVersion, sign, version};
@@ -69,7 +70,9 @@ async fn handshake(
     (certificate, key): (&str, &str),
     version: &'static SupportedProtocolVersion,
 ) -> (leasehold::Result<Client>, Option<String>) {
-    let config = ServerConfig::builder_with_protocol_versions(&[version]);
+    #[allow(deprecated, reason = "the tests are built with ring")]
+    let config = ServerConfig::builder_with_provider(Arc::new(ring::default_provider()));
+    let config = config.with_protocol_versions(&[version]).unwrap();
     let key = PrivateKeyDer::from_pem_slice(key.as_bytes()).unwrap();
     let key = config.crypto_provider().key_provider.load_private_key(key);
     let chain = vec![CertificateDer::from_pem_slice(certificate.as_bytes()).unwrap()];
@@ -234,7 +237,7 @@ async fn invalid_tls_settings_are_reported_with_cause_and_fix() {
     ];
     for (builder, url, part) in cases {
         match builder.connect(url).await {
-            Err(Error::Config(message)) => assert_contains(&message, &[part]),
+            Err(Error::Config(invalid)) => assert_contains(&invalid.to_string(), &[part]),
             other => panic!("{part}: {other:?}"),
         }
     }
