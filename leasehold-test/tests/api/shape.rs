@@ -2,96 +2,10 @@
 
 use std::time::Duration;
 
-use leasehold::{
-    Backoff, Client, ClientBuilder, CloseReport, Counter, Error, Examined, Finding, FloatCounter,
-    HoldId, Holder, Latch, Lease, LeaseState, Member, Memory, MultiGuard, MultiHold, MultiLock,
-    Mutex, MutexGuard, Owner, Permit, PermitSemaphore, Refusal, Semaphore, Status, Wait, blocking,
-};
+use leasehold::{Client, Error, Lease, LeaseState, Refusal, blocking};
 use leasehold_test::{isolated, spawn};
 
-fn whole<T: Send + Sync + Unpin + 'static>() {}
-fn debug<T: std::fmt::Debug>() {}
-fn cloned<T: Clone>() {}
 fn send<T: Send>(_: &T) {}
-
-#[test]
-fn public_types_are_send_sync_unpin_and_static() {
-    whole::<Client>();
-    whole::<ClientBuilder>();
-    whole::<CloseReport>();
-    whole::<Mutex>();
-    whole::<MutexGuard>();
-    whole::<PermitSemaphore>();
-    whole::<Permit>();
-    whole::<MultiLock>();
-    whole::<Member>();
-    whole::<MultiGuard>();
-    whole::<MultiHold>();
-    whole::<Lease>();
-    whole::<LeaseState>();
-    whole::<HoldId>();
-    whole::<Owner>();
-    whole::<Holder>();
-    whole::<Status>();
-    whole::<Examined>();
-    whole::<Finding>();
-    whole::<Memory>();
-    whole::<Wait>();
-    whole::<Backoff>();
-    whole::<Error>();
-    whole::<Refusal>();
-    whole::<Semaphore>();
-    whole::<Latch>();
-    whole::<Counter>();
-    whole::<FloatCounter>();
-    whole::<blocking::Semaphore>();
-    whole::<blocking::Latch>();
-    whole::<blocking::Counter>();
-    whole::<blocking::FloatCounter>();
-    whole::<blocking::Client>();
-    whole::<blocking::ClientBuilder>();
-    whole::<blocking::Mutex>();
-    whole::<blocking::MutexGuard>();
-    whole::<blocking::PermitSemaphore>();
-    whole::<blocking::Permit>();
-    whole::<blocking::MultiLock>();
-    whole::<blocking::MultiGuard>();
-    whole::<blocking::Lease>();
-    whole::<blocking::Interrupt>();
-}
-
-#[test]
-fn public_types_implement_debug() {
-    debug::<Client>();
-    debug::<ClientBuilder>();
-    debug::<Mutex>();
-    debug::<MutexGuard>();
-    debug::<PermitSemaphore>();
-    debug::<Permit>();
-    debug::<MultiLock>();
-    debug::<MultiGuard>();
-    debug::<Lease>();
-    debug::<Memory>();
-    debug::<Owner>();
-    debug::<Semaphore>();
-    debug::<Latch>();
-    debug::<Counter>();
-    debug::<FloatCounter>();
-    debug::<blocking::Semaphore>();
-    debug::<blocking::Latch>();
-    debug::<blocking::Counter>();
-    debug::<blocking::FloatCounter>();
-    debug::<blocking::Client>();
-    debug::<blocking::ClientBuilder>();
-    debug::<blocking::Mutex>();
-    debug::<blocking::MutexGuard>();
-    debug::<blocking::PermitSemaphore>();
-    debug::<blocking::Permit>();
-    debug::<blocking::MultiLock>();
-    debug::<blocking::MultiGuard>();
-    debug::<blocking::Lease>();
-    debug::<blocking::Interrupt>();
-}
 
 /// `#[tracing::instrument]` records the `Debug` output of every argument.
 #[tokio::test(start_paused = true)]
@@ -138,17 +52,6 @@ fn creating_a_client_without_a_runtime_panics_at_the_call_site() {
         assert!(made.is_err());
         assert_eq!(seen.recv().unwrap().as_deref(), Some(file!()));
     });
-}
-
-#[test]
-fn handles_implement_clone() {
-    cloned::<Client>();
-    cloned::<Mutex>();
-    cloned::<Lease>();
-    cloned::<HoldId>();
-    cloned::<Owner>();
-    cloned::<Memory>();
-    cloned::<Error>();
 }
 
 #[test]

@@ -1,6 +1,6 @@
 //! Compatibility with the releases. See `docs/compatibility.md`.
 
-mod api;
+mod auto_traits;
 mod custody_keys;
 mod era_marker;
 mod escaped_names;
@@ -13,5 +13,6 @@ mod new_records;
 mod optional_fields;
 mod recovery_file;
 mod serialized;
+mod spawning;
 mod urls;
 mod values_and_runs;

@@ -1,7 +1,8 @@
 //! Spawns the future of each released generic method, which requires it to be `Send`.
 //!
-//! Whether such a future is `Send` depends on its arguments, so a forwarding function cannot check
-//! it. The closures here borrow from the task across an `await`, as those of a program do.
+//! Whether such a future is `Send` depends on its arguments, so the closures here borrow from the
+//! task across an `await`, as those of a program do.
+#![allow(dead_code, reason = "this code is only type-checked")]
 
 use std::time::Duration;
 
