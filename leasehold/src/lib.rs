@@ -18,8 +18,6 @@ mod lock;
 pub mod manual;
 mod model;
 mod op;
-#[cfg(feature = "planted-faults")]
-pub mod planted;
 mod platform;
 mod store;
 mod sync;

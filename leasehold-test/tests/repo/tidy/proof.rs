@@ -101,7 +101,7 @@ fn detects_misplaced_code_in_the_command_folder() {
 #[test]
 fn detects_a_forbidden_dependency_on_a_lower_layer() {
     assert!(may_use("lock", "engine") && !may_use("lock", "store") && !may_use("lock", "sync"));
-    assert!(!may_use("engine", "planted"));
+    assert!(!may_use("engine", "testing"));
 }
 
 #[test]

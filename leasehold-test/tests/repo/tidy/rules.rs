@@ -18,10 +18,9 @@ pub(crate) const LAYERS: [&str; 8] = [
 ];
 
 /// Modules outside the layers. [`may_use`] defines their permitted dependencies.
-pub(crate) const UNLAYERED: [&str; 8] = [
+pub(crate) const UNLAYERED: [&str; 7] = [
     "error",
     "manual",
-    "planted",
     "platform",
     "sync",
     "telemetry",
@@ -42,8 +41,8 @@ pub(crate) fn may_use(from: &str, to: &str) -> bool {
         ("testing", _) => true,
         ("blocking" | "engine" | "store", "sync") => true,
         ("store", "platform") => true,
-        (_, "testing" | "manual" | "planted" | "platform" | "sync") => false,
-        ("manual" | "planted" | "platform" | "sync", _) => false,
+        (_, "testing" | "manual" | "platform" | "sync") => false,
+        ("manual" | "platform" | "sync", _) => false,
         _ => level(from) < level(to),
     }
 }
