@@ -22,7 +22,7 @@ mod platform;
 mod store;
 mod sync;
 mod telemetry;
-#[cfg(feature = "test-util")]
+#[cfg(feature = "__test-util")]
 #[doc(hidden)]
 pub mod testing;
 mod threads;
@@ -52,7 +52,7 @@ pub use model::token::Token;
 pub use model::wait::{Backoff, Wait};
 pub use model::wire::Wire;
 pub use store::credentials::Credentials;
-#[cfg(all(unix, feature = "test-util"))]
+#[cfg(all(unix, feature = "__test-util"))]
 #[doc(hidden)]
 pub use store::fuzz;
 pub use store::memory::Memory;

@@ -24,7 +24,7 @@ mod context;
 pub(crate) mod election;
 mod hold;
 mod incident;
-#[cfg(feature = "test-util")]
+#[cfg(feature = "__test-util")]
 pub(crate) mod introspect;
 pub(crate) mod job;
 pub(crate) mod multi;

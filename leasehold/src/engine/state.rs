@@ -79,7 +79,7 @@ pub(crate) struct Engine {
     pub(super) default_wire: Wire,
     next_serial: AtomicU64,
     /// The default kind and fencing mode of mutexes, so that one test suite can cover them all.
-    #[cfg(feature = "test-util")]
+    #[cfg(feature = "__test-util")]
     pub(super) test_defaults: std::sync::OnceLock<(Kind, bool)>,
 }
 
@@ -159,7 +159,7 @@ impl Engine {
             has_url_ttl: config.has_url_ttl,
             default_wire: config.default_wire,
             next_serial: AtomicU64::new(1),
-            #[cfg(feature = "test-util")]
+            #[cfg(feature = "__test-util")]
             test_defaults: std::sync::OnceLock::new(),
         })
     }
@@ -329,7 +329,7 @@ impl Engine {
 
     /// Returns the kind and fencing mode of a new mutex handle.
     pub(crate) fn mutex_defaults(&self) -> (Kind, bool) {
-        #[cfg(feature = "test-util")]
+        #[cfg(feature = "__test-util")]
         if let Some(defaults) = self.test_defaults.get() {
             return *defaults;
         }

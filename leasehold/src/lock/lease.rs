@@ -71,7 +71,7 @@ impl Lease {
         }
     }
 
-    #[cfg(feature = "test-util")]
+    #[cfg(feature = "__test-util")]
     pub(crate) fn deadline(&self) -> crate::model::Timestamp {
         delegate!(self, holds => holds.deadline())
     }

@@ -323,7 +323,7 @@ impl Keyspace {
 
     /// Moves every expiry by `delta_ms` towards the past.
     #[cfg_attr(
-        not(feature = "test-util"),
+        not(feature = "__test-util"),
         expect(dead_code, reason = "tests age keys")
     )]
     pub(crate) fn age(&mut self, delta_ms: u64) {

@@ -1,5 +1,5 @@
 //! Helpers with which Leasehold's own tests run raw operations and inspect stores and clients.
-//! Requires the `test-util` feature.
+//! Requires the `__test-util` feature.
 
 mod acquire;
 mod call;

@@ -147,6 +147,6 @@ impl Shared {
 
 /// Returns `false` if a test suite has turned the slow poll off for the whole process.
 fn slow_poll_default() -> bool {
-    !cfg!(feature = "test-util")
+    !cfg!(feature = "__test-util")
         || std::env::var_os("LEASEHOLD_TEST_SLOW_POLL").is_none_or(|value| value != "off")
 }

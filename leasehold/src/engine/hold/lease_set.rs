@@ -74,7 +74,7 @@ impl LeaseSet {
         self.quorum_value(Hold::remaining).unwrap_or_default()
     }
 
-    #[cfg(feature = "test-util")]
+    #[cfg(feature = "__test-util")]
     pub(crate) fn deadline(&self) -> crate::model::Timestamp {
         let deadline = self.quorum_value(Hold::deadline);
         deadline.unwrap_or(crate::model::Timestamp::NEVER)

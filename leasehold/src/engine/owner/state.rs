@@ -65,7 +65,7 @@ impl OwnerTable {
         state
     }
 
-    #[cfg(feature = "test-util")]
+    #[cfg(feature = "__test-util")]
     pub(in crate::engine) fn len(&self) -> usize {
         self.0.lock().len()
     }

@@ -189,7 +189,7 @@ impl Heartbeats {
         self.successors.lock().remove(&hold.serial()?)
     }
 
-    #[cfg(feature = "test-util")]
+    #[cfg(feature = "__test-util")]
     pub(crate) fn len(&self) -> usize {
         self.queues.lock().by_key.len()
     }

@@ -169,7 +169,7 @@ impl Subscriptions {
     }
 
     /// Returns the number of channels, and the number of those whose subscription is active.
-    #[cfg(feature = "test-util")]
+    #[cfg(feature = "__test-util")]
     pub(in crate::engine) fn counts(&self) -> (usize, usize) {
         let channels = self.channels.lock();
         let is_active = |channel: &&Channel| channel.state.borrow().active;

@@ -17,7 +17,7 @@ mod dir;
 mod file;
 mod file_name;
 mod format;
-#[cfg(feature = "test-util")]
+#[cfg(feature = "__test-util")]
 pub(super) mod fuzz;
 mod hold;
 mod notify;

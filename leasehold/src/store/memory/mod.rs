@@ -237,11 +237,11 @@ pub(crate) struct MemoryStore {
     /// The subscriptions that a test is delaying, as a slow server would.
     delayed: Mutex<Option<Vec<String>>>,
     /// A test's callback, which runs between the next operation and its reply.
-    #[cfg(feature = "test-util")]
+    #[cfg(feature = "__test-util")]
     before_reply: Mutex<Option<Callback>>,
 }
 
-#[cfg(feature = "test-util")]
+#[cfg(feature = "__test-util")]
 type Callback = Box<dyn FnOnce() + Send>;
 
 impl MemoryStore {
@@ -253,7 +253,7 @@ impl MemoryStore {
             memory: memory.clone(),
             events,
             delayed: Mutex::default(),
-            #[cfg(feature = "test-util")]
+            #[cfg(feature = "__test-util")]
             before_reply: Mutex::default(),
         }
     }
@@ -284,7 +284,7 @@ impl MemoryStore {
             }
             op.apply(keyspace, now)
         });
-        #[cfg(feature = "test-util")]
+        #[cfg(feature = "__test-util")]
         if let Some(callback) = { self.before_reply.lock().take() } {
             callback();
         }
@@ -359,7 +359,7 @@ impl MemoryStore {
     }
 }
 
-#[cfg(feature = "test-util")]
+#[cfg(feature = "__test-util")]
 impl MemoryStore {
     pub(crate) fn memory(&self) -> &Memory {
         &self.memory

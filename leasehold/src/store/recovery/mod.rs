@@ -6,7 +6,7 @@
 
 mod directory;
 mod format;
-#[cfg(feature = "test-util")]
+#[cfg(feature = "__test-util")]
 pub(super) mod fuzz;
 mod own_file;
 

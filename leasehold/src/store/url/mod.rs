@@ -7,7 +7,7 @@
 mod component;
 mod credentials;
 mod foreign;
-#[cfg(feature = "test-util")]
+#[cfg(feature = "__test-util")]
 pub(super) mod fuzz;
 mod host;
 mod parse;

@@ -148,7 +148,7 @@ impl WaitQueues {
         waiter
     }
 
-    #[cfg(feature = "test-util")]
+    #[cfg(feature = "__test-util")]
     pub(crate) fn len(&self) -> usize {
         self.entries.lock().len()
     }
