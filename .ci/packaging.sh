@@ -34,7 +34,7 @@ part_oldest() (
     cargo remove --quiet --dev axum metrics-exporter-prometheus rusqlite
     RUSTC_BOOTSTRAP=1 cargo generate-lockfile -Z direct-minimal-versions
     CARGO_PROFILE_DEV_DEBUG=false cargo test --locked --target-dir "$target" \
-        --features calendar,metrics,metrics-0_25,serde --test platform
+        --features calendar,metrics-0_24,metrics-0_25,serde --test platform
 )
 
 # Runs the tests of "Assumptions about tokio" in ARCHITECTURE.md with the newest tokio.

@@ -49,7 +49,7 @@ part_cross() (
     use_cross_toolchain
     for target in aarch64-apple-darwin x86_64-pc-windows-msvc; do
         clippy_for "$target" -p leasehold --lib --examples --test platform \
-            --features __test-util,calendar,metrics,serde
+            --features __test-util,calendar,metrics-0_25,serde
     done
 )
 

@@ -3,13 +3,13 @@
 //! Without either feature, a handle is empty and its methods do nothing.
 
 #![cfg_attr(
-    not(any(feature = "metrics", feature = "metrics-0_25")),
+    not(any(feature = "metrics-0_24", feature = "metrics-0_25")),
     allow(unused_variables, clippy::unused_self, reason = "no version uses them")
 )]
 
 use std::time::Duration;
 
-pub(crate) const HAS_METRICS: bool = cfg!(any(feature = "metrics", feature = "metrics-0_25"));
+pub(crate) const HAS_METRICS: bool = cfg!(any(feature = "metrics-0_24", feature = "metrics-0_25"));
 
 #[derive(Clone, Copy)]
 pub(super) enum Unit {
@@ -38,7 +38,7 @@ macro_rules! handle {
     ($name:ident, $register:ident, $describe:ident, $($method:ident($value:ty)),+) => {
         #[derive(Clone, Debug)]
         pub(super) struct $name {
-            #[cfg(feature = "metrics")]
+            #[cfg(feature = "metrics-0_24")]
             v0_24: metrics::$name,
             #[cfg(feature = "metrics-0_25")]
             v0_25: metrics_0_25::$name,
@@ -47,7 +47,7 @@ macro_rules! handle {
         impl $name {
             pub(super) fn new(name: &'static str, labels: &[(&'static str, &str)]) -> Self {
                 Self {
-                    #[cfg(feature = "metrics")]
+                    #[cfg(feature = "metrics-0_24")]
                     v0_24: metrics::$register!(name, convert!(metrics, labels labels)),
                     #[cfg(feature = "metrics-0_25")]
                     v0_25: metrics_0_25::$register!(name, convert!(metrics_0_25, labels labels)),
@@ -55,14 +55,14 @@ macro_rules! handle {
             }
 
             pub(super) fn describe(name: &'static str, unit: Unit, text: &'static str) {
-                #[cfg(feature = "metrics")]
+                #[cfg(feature = "metrics-0_24")]
                 metrics::$describe!(name, convert!(metrics, unit unit), text);
                 #[cfg(feature = "metrics-0_25")]
                 metrics_0_25::$describe!(name, convert!(metrics_0_25, unit unit), text);
             }
 
             $(pub(super) fn $method(&self, value: $value) {
-                #[cfg(feature = "metrics")]
+                #[cfg(feature = "metrics-0_24")]
                 self.v0_24.$method(value);
                 #[cfg(feature = "metrics-0_25")]
                 self.v0_25.$method(value);
