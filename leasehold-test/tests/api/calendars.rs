@@ -83,18 +83,6 @@ async fn runs(job: &Job) -> bool {
     outcome == JobOutcome::Ran(())
 }
 
-/// Claims the current day in UTC as the second release does, without a run record.
-async fn runs_as_released(world: &World) -> bool {
-    let claim = world.client.counter("{x}:leasehold_job");
-    let now = i64::try_from(since_epoch(world.now().await).as_millis()).unwrap();
-    let start = now - now % 86_400_000;
-    let is_due = start >= claim.load().await.unwrap();
-    if is_due {
-        claim.store(start + 86_400_000).await.unwrap();
-    }
-    is_due
-}
-
 /// Has three replicas call around each firing, early and late, and requires one run from then on.
 async fn assert_one_run_per_firing(
     calendar: &Calendar,
@@ -156,21 +144,22 @@ async fn weekly_and_monthly_jobs_run_once_per_firing_for_two_years() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_time_zone_can_be_added_beside_a_released_client() {
+async fn a_time_zone_can_be_added_beside_a_client_in_utc() {
     let times = [("Europe/London", 0, 5), ("Europe/Berlin", 1, 30)];
     let others = [("America/Sao_Paulo", 22, 0), ("Asia/Kathmandu", 12, 0)];
     for time in times.into_iter().chain(others) {
         let world = World::new();
         let calendar = Calendar::days(1, time.0).unwrap();
         let job = world.client().calendar_job("x", calendar);
+        let in_utc = world.client().job("x", DAY);
         let firings = world.firings(time, 760, |_| true).await;
         for (day, firing) in firings.into_iter().enumerate() {
             world.sleep_until(firing).await;
-            // For a year the released client calls first. Then they alternate, and then it is gone.
+            // For a year the client in UTC calls first. Then they alternate, and then it is gone.
             let count = match day {
-                ..370 => [runs_as_released(&world).await, runs(&job).await],
-                370..740 if day % 3 == 0 => [runs(&job).await, runs_as_released(&world).await],
-                370..740 => [runs_as_released(&world).await, runs(&job).await],
+                ..370 => [runs(&in_utc).await, runs(&job).await],
+                370..740 if day % 3 == 0 => [runs(&job).await, runs(&in_utc).await],
+                370..740 => [runs(&in_utc).await, runs(&job).await],
                 _ => [runs(&job).await, runs(&job).await],
             };
             assert!(count[0] != count[1], "{time:?} on day {day}: {count:?}");

@@ -46,9 +46,9 @@ use crate::op::job_record::{Inspect, Keys, Reset};
 /// 1. If the claim ends exactly when the period does, the period counts as claimed.
 /// 2. If the claim ends after the period, the period has no run.
 /// 3. If the claim's recorded run started within the period, the period has had its run.
-/// 4. If the claim is known to predate the period, and covers at most half of it, the period is due
-///    from its start.
-/// 5. If the claim's age is unknown, and the new schedule is a fixed period without an offset, the
+/// 4. If that run started before the period, and the claim covers at most half of the period, the
+///    period is due from its start.
+/// 5. If the claim has no recorded run, and the new schedule is a fixed period without an offset, the
 ///    period has no run.
 /// 6. If the claim covers at most half of the period, the period is due when the claim ends.
 /// 7. Otherwise, only the `try_` methods and the CLI run the period, once the claim has ended. A

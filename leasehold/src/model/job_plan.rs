@@ -150,12 +150,6 @@ impl<'a> Planner<'a> {
         })
     }
 
-    /// Returns `true` if the claim reaches into a later period, and nothing tells yet that its run
-    /// started before that one.
-    pub(crate) fn must_observe_claim(&self) -> bool {
-        self.progress.claimed_until > self.period.end && self.claimed_by().is_none()
-    }
-
     /// Returns `true` if the job has run before, but not in the previous period.
     pub(crate) fn has_missed_period(&self) -> bool {
         let previous = self
@@ -168,7 +162,7 @@ impl<'a> Planner<'a> {
     /// Returns `true` if the last claim ends within the period, and its run may have started there.
     pub(crate) fn may_repeat_run(&self) -> bool {
         let (claim, Period { start, end }) = (self.progress.claimed_until, self.period);
-        (start + 1..end).contains(&claim) && self.claimed_by().is_none_or(|time| time >= start)
+        (start + 1..end).contains(&claim) && self.claimed_at().is_none_or(|time| time >= start)
     }
 
     /// Returns the next period if cron has started the caller for that one, by a clock that is
@@ -272,7 +266,7 @@ impl<'a> Planner<'a> {
             return None;
         }
         let is_mostly_free = claim - period.start <= period.end - claim;
-        match self.claimed_by() {
+        match self.claimed_at() {
             Some(time) if time < period.start && is_mostly_free => Some(period.start),
             // Aligned schedules differ only in length, so the run may well have been in `period`.
             None if self.rules.schedule.is_aligned() => None,
@@ -329,13 +323,6 @@ impl<'a> Planner<'a> {
 
     fn has_run_in(&self, period: Period) -> bool {
         self.claimed_at().is_some_and(|time| time >= period.start)
-    }
-
-    /// Returns a time by which the current claim had been made.
-    fn claimed_by(&self) -> Option<u64> {
-        let is_current = |(claim, _): &(u64, u64)| *claim == self.progress.claimed_until;
-        let observed = self.record.observed.filter(is_current);
-        self.claimed_at().or_else(|| observed.map(|(_, time)| time))
     }
 }
 

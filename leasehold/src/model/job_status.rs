@@ -128,6 +128,4 @@ pub(crate) struct RunRecord {
     pub(crate) last: Option<JobRun>,
     pub(crate) previous: Option<JobRun>,
     pub(crate) success: Option<JobRun>,
-    /// A claim that no recorded run has made, and the time at which a client first saw it.
-    pub(crate) observed: Option<(u64, u64)>,
 }

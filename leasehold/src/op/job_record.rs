@@ -14,7 +14,7 @@ use crate::model::schedule::Progress;
 use crate::model::{HoldId, Name, Now};
 
 /// The fields of the record, in the order in which `job_inspect.lua` returns them.
-const FIELDS: [&str; 4] = ["last", "previous", "success", "observed"];
+const FIELDS: [&str; 3] = ["last", "previous", "success"];
 /// No more of a value is read, as in `job_inspect.lua`.
 const MAX_VALUE_LEN: usize = 4096;
 
@@ -135,22 +135,20 @@ impl Keys {
 #[derive(Clone, Debug)]
 pub(crate) struct Inspect(pub(crate) Keys);
 
-fn run_record([last, previous, success, observed]: [String; 4], has_lock: bool) -> RunRecord {
-    let observed = observed.split_once(' ');
+fn run_record([last, previous, success]: [String; 3], has_lock: bool) -> RunRecord {
     RunRecord {
         last: decode(&last, has_lock),
         previous: decode(&previous, false),
         success: decode(&success, false),
-        observed: observed.and_then(|(claim, time)| claim.parse().ok().zip(time.parse().ok())),
     }
 }
 
 impl Reply for (Progress, RunRecord) {
     fn parse(raw: Raw) -> Result<Self> {
-        let [now, claim, has_lock, runs @ ..] = raw.array::<7>()?;
+        let [now, claim, has_lock, runs @ ..] = raw.array::<6>()?;
         let progress = Progress::new(now.int()?, parse_integer(&claim.text()?)?);
-        let [last, previous, success, observed] = runs.map(String::parse);
-        let runs = [last?, previous?, success?, observed?];
+        let [last, previous, success] = runs.map(String::parse);
+        let runs = [last?, previous?, success?];
         Ok((progress, run_record(runs, has_lock.parse()?)))
     }
 }
@@ -192,7 +190,6 @@ enum UpdateKind {
     Success,
     Failure,
     Interruption,
-    Observed,
 }
 
 impl Update {
@@ -206,15 +203,6 @@ impl Update {
                 _ => UpdateKind::Failure,
             },
             value: encode(hold, run),
-        }
-    }
-
-    /// Records when the claim was first seen.
-    pub(crate) fn observed(name: &Name, progress: Progress) -> Self {
-        Self {
-            record: name.runs_key(),
-            kind: UpdateKind::Observed,
-            value: format!("{} {}", progress.claimed_until, progress.now),
         }
     }
 }
@@ -231,7 +219,6 @@ impl Operation for Update {
         out.text(match self.kind {
             UpdateKind::Success => "success",
             UpdateKind::Failure | UpdateKind::Interruption => "failure",
-            UpdateKind::Observed => "observed",
         });
         out.text(&self.value);
     }
@@ -244,11 +231,7 @@ impl Operation for Update {
     fn apply(&self, state: &mut Keyspace, _now: Now) -> Result<()> {
         let (record, value) = (&self.record, &self.value);
         state.record(record)?;
-        if self.kind == UpdateKind::Observed {
-            if !has_id_of(state, record, "observed", value)? {
-                state.set_field(record, "observed", value)?;
-            }
-        } else if has_id_of(state, record, "last", value)? {
+        if has_id_of(state, record, "last", value)? {
             state.set_field(record, "last", value)?;
             if self.kind == UpdateKind::Success {
                 state.set_field(record, "success", value)?;

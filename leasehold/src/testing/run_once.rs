@@ -45,12 +45,6 @@ pub enum RunOnceCall {
         hold: HoldId,
         outcome: RunOutcome,
     },
-    /// Records that the claim `period_end` was seen at `time`.
-    Observe {
-        name: String,
-        period_end: u64,
-        time: u64,
-    },
     /// Reads the claim and the run record.
     Inspect { name: String },
     /// Deletes both.
@@ -148,15 +142,6 @@ pub async fn call_run_once(client: &Client, call: &RunOnceCall) -> Result<Reply>
         } => {
             let end = Update::end_of(&Name::new(name)?, hold, &job_run(1, Some(outcome.clone())));
             run(client, &end, debug_reply).await
-        }
-        RunOnceCall::Observe {
-            name,
-            period_end,
-            time,
-        } => {
-            let (now, claimed_until) = (*time, *period_end);
-            let seen = Update::observed(&Name::new(name)?, Progress { now, claimed_until });
-            run(client, &seen, debug_reply).await
         }
         RunOnceCall::Inspect { name } => {
             let read =

@@ -147,15 +147,10 @@ fn job_call(random: &mut Random, name: String, hold: HoldId, ttl: Duration) -> R
             hold,
             period_end,
         },
-        12..16 => RunOnceCall::End {
+        12..17 => RunOnceCall::End {
             name,
             hold,
             outcome: random.one_of(&outcomes).clone(),
-        },
-        16 => RunOnceCall::Observe {
-            name,
-            period_end,
-            time: random.between(0, 9),
         },
         17 => RunOnceCall::Reset { name },
         18..21 => RunOnceCall::Inspect { name },

@@ -10,7 +10,6 @@ use serde_json::{Value, json};
 
 use super::fixture::Store;
 use super::holder_records::BINARY;
-use super::local_records;
 
 /// The first period of this length ends in 2069.
 const CENTURY: Duration = Duration::from_secs(36_500 * 86_400);
@@ -22,11 +21,7 @@ const NAMES: [(&str, &str); 2] = [
 ];
 
 /// The local store's file for each hash tag.
-const FILES: [(&str, &str); 3] = [
-    ("{value}", "value-1d775834"),
-    ("{tag}", "tag-0389b783"),
-    ("{claimed}", "claimed-a822c283"),
-];
+const FILES: [(&str, &str); 2] = [("{value}", "value-1d775834"), ("{tag}", "tag-0389b783")];
 
 /// A store that the test reads without the library.
 enum RawStore {
@@ -244,22 +239,25 @@ async fn a_run_without_a_result_is_still_stored_as_finished() {
 }
 
 #[tokio::test]
-async fn an_observed_claim_has_the_released_format() {
+async fn a_run_record_with_the_field_observed_still_opens() {
     let server = Server::start().await;
-    let claim = ["SET", "{claimed}:leasehold_job", "3153600000000"];
+    let record = "{claimed}:leasehold_runs";
+    let observed = ["HSET", record, "observed", "86400000 3600000"];
+    server.query::<()>(&observed).await;
+    let claim = ["SET", "{claimed}:leasehold_job", "86400000"];
     server.query::<()>(&claim).await;
-    for store in [
-        RawStore::Local(local_records::FIXTURE.in_same_boot()),
-        RawStore::Redis(Box::new(server)),
-    ] {
-        let hour = Duration::from_secs(3600);
-        let job = store.connect().await.job("claimed", hour);
-        let _ = job.try_run(async |_, _| ()).await.unwrap();
-        let record = store.hash("{claimed}:leasehold_runs").await;
-        let (claim, seen_at) = record.text("observed").split_once(' ').unwrap();
-        assert_eq!(claim, "3153600000000");
-        assert_unix_ms(seen_at.parse().unwrap());
-    }
+    let client = Client::connect(&server.url()).await.unwrap();
+    let job = client.job("claimed", CENTURY);
+    let status = job.status().await.unwrap();
+    let day = Duration::from_secs(86_400);
+    assert_eq!(status.claimed_until, Some(UNIX_EPOCH + day));
+    assert_eq!(status.last_run, None);
+
+    let job = client.job("claimed", day);
+    let _ = job.try_run(async |_, _| ()).await.unwrap();
+    assert!(job.status().await.unwrap().last_success.is_some());
+    assert!(job.reset().await.unwrap());
+    assert!(!server.query::<bool>(&["EXISTS", record]).await);
 }
 
 #[tokio::test]

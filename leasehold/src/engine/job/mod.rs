@@ -424,10 +424,6 @@ impl<'a> Job<'a> {
         }
         let planner = plan(progress, record);
         self.report().zone_data(&planner);
-        if planner.must_observe_claim() {
-            // Without this, a later period waits for the end of the claim.
-            let _ = engine.execute(Update::observed(name, progress)).await;
-        }
         Ok(planner)
     }
 

@@ -3,7 +3,7 @@
 -- KEYS[2]  the run record
 -- KEYS[3]  the lock
 -- reply    an array: Unix time in ms; the claim, '0' if there is none; 1 if the last run has the
---          lock, else 0; the fields last, previous, success and observed, empty if missing
+--          lock, else 0; the fields last, previous and success, empty if missing
 local claim, record, lock = KEYS[1], KEYS[2], KEYS[3]
 
 local claimed_until = read_number(claim, true)
@@ -15,7 +15,7 @@ if time['err'] then
     return time
 end
 local reply = {to_millis(time), claimed_until or '0', 0}
-for _, field in ipairs({'last', 'previous', 'success', 'observed'}) do
+for _, field in ipairs({'last', 'previous', 'success'}) do
     local value = redis.pcall('hget', record, field)
     if is_error(value) then
         return blame(record, value)

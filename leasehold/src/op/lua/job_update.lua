@@ -1,9 +1,8 @@
--- Records how a job's run ended, or when a claim without a run was first seen. Idempotent.
+-- Records how a job's run ended. Idempotent.
 -- It does not check the lock, which the run may have lost.
 -- KEYS[1]  the run record
--- ARGV[1]  success or failure: replace the run with the value's ID | observed: keep the first value
---          with this ID
--- ARGV[2]  the value: an ID and a payload, separated by a space
+-- ARGV[1]  success or failure
+-- ARGV[2]  the value that replaces the run with the same ID: that ID, a space and a payload
 -- reply    1
 local record, kind, value = KEYS[1], ARGV[1], ARGV[2]
 
@@ -17,12 +16,7 @@ local function id_in(field)
     return id_of(redis.call('hget', record, field))
 end
 local id, last = id_of(value), id_in('last')
-local field
-if kind == 'observed' then
-    field = id_in(kind) ~= id and kind
-else
-    field = last == id and 'last' or id_in('previous') == id and 'previous'
-end
+local field = last == id and 'last' or id_in('previous') == id and 'previous'
 if not field then
     return 1
 end
