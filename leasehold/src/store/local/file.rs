@@ -44,10 +44,6 @@ pub(super) struct Record {
         skip_serializing_if = "BTreeMap::is_empty"
     )]
     pub(super) waiters: BTreeMap<String, BTreeSet<String>>,
-    /// Whether only clients that read the token floor have written the file. Stored as a newline
-    /// after the JSON, which clients of the first release accept and omit when they write.
-    #[serde(skip)]
-    pub(super) uses_floor: bool,
 }
 
 impl Record {
@@ -70,10 +66,8 @@ impl Record {
         boot_id: &str,
         check_has_ended: impl FnOnce(&Self) -> Result<()>,
     ) -> Result<Self> {
-        let uses_floor = payload.last().is_none_or(|last| *last == b'\n');
         let fresh = || Self {
             boot_id: boot_id.to_owned(),
-            uses_floor,
             ..Self::default()
         };
         if payload.is_empty() {
@@ -82,10 +76,7 @@ impl Record {
         let record: Self =
             serde_json::from_slice(payload).map_err(|error| Error::protocol(error.to_string()))?;
         Ok(if record.boot_id == boot_id {
-            Self {
-                uses_floor,
-                ..record
-            }
+            record
         } else {
             let state = record.state.clone().after_reboot();
             if state != record.state {
@@ -98,9 +89,8 @@ impl Record {
     fn encode(&self) -> Result<Vec<u8>> {
         let mut payload =
             serde_json::to_vec(self).map_err(|error| Error::protocol(error.to_string()))?;
-        if self.uses_floor {
-            payload.push(b'\n');
-        }
+        // Without a final newline, a client of 0.1.6 never collects the file's tokens.
+        payload.push(b'\n');
         Ok(payload)
     }
 

@@ -77,7 +77,6 @@ pub(crate) fn lock_record(input: &[u8]) {
     let encoded = serde_json::to_vec(&record).unwrap_or_default();
     let decoded = Record::decode(&encoded, BOOT_ID, |_| Ok(()));
     assert!(decoded.is_ok_and(|decoded| decoded.state == record.state));
-    record.uses_floor = true;
     tokens::idle(&record, NOW);
     let state = &mut record.state;
     for key in state.names().map(str::to_owned).collect::<Vec<_>>() {

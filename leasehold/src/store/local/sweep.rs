@@ -357,12 +357,11 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn keeps_held_future_and_legacy_tokens() {
-        let cases: [fn(&mut Record); 4] = [
+    async fn keeps_held_and_future_tokens() {
+        let cases: [fn(&mut Record); 3] = [
             |record| record.state.set_field("x", "holder", 1).unwrap(),
             |record| record.state.set_field("{x}", "holder", 1).unwrap(),
             |record| record.state.set_string(TOKEN_KEY, &i64::MAX.to_string()),
-            |record| record.uses_floor = false,
         ];
         for case in cases {
             let (_dir, sweeper, path) = sweeper_with(|record| {

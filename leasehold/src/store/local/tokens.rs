@@ -12,7 +12,7 @@ use crate::error::{Error, Result};
 use crate::model::{Name, Now};
 use crate::op::{Keyspace, fence};
 
-/// Not a valid lock file name, so listings, sweeps and the first release ignore it.
+/// Not a valid lock file name, so listings and sweeps ignore it.
 const FLOOR_FILE: &str = "token.floor";
 const FLOOR_KEY: &str = "floor";
 
@@ -92,12 +92,9 @@ impl TokenFloor {
 
 /// Returns the keys and values of the tokens that the floor can replace.
 ///
-/// The first release does not read the floor, but never issues a token below the clock. Tokens that
-/// the clock has not passed are therefore excluded.
+/// A token that the clock has not passed is excluded. Through the floor, it would raise the tokens
+/// of every other name, and a damaged one would leave no token to issue.
 pub(super) fn idle(record: &Record, now: Now) -> Vec<(String, u64)> {
-    if !record.uses_floor {
-        return vec![];
-    }
     let (state, clock) = (&record.state, fence::clock_floor(now));
     let idle = state.names().filter_map(|key| {
         let lock = lock_for_token_key(key)?;
