@@ -101,8 +101,8 @@ impl Calendar {
     /// `0 0 */2 * MON` matches the Mondays with an odd date. Otherwise, or if they can never match
     /// together, either one is enough.
     ///
-    /// If cron, Kubernetes, Quartz, Spring or Leasehold 0.1.1 would choose other days,
-    /// `calendar_job` logs a warning that says how the expression is read, and how to rewrite it.
+    /// If cron, Kubernetes, Quartz or Spring would choose other days, `calendar_job` logs a warning
+    /// that says how the expression is read, and how to rewrite it.
     ///
     /// # Errors
     ///

@@ -54,7 +54,7 @@ pub(super) fn parse(expression: &str, dialect: Dialect) -> Result<(Cron, Option<
         weekday: weekday.replace('?', "*"),
         has_seconds: fields.len() == FIELDS.len(),
     };
-    // 0.1.1 accepts an expression whose fields never match together, so that one keeps its meaning.
+    // If the two fields never match together, either one is enough, so that the job still runs.
     let both = compile(&text, true).filter(|both| days.needs_both(dialect) && matches_a_date(both));
     let doubts = [days.combination_doubt(both.is_some()), days.weekday_doubt()];
     let doubts: Vec<_> = doubts.into_iter().flatten().collect();
@@ -151,11 +151,9 @@ impl DayFields {
 
     /// Names the schedulers that combine the two fields differently.
     fn combination_doubt(&self, needs_both: bool) -> Option<String> {
-        let released = self.needs_both_if(|field| field.split(',').next() == Some("*"));
         let mut others = vec![
             ("cron", self.needs_both_in_cron()),
             ("Kubernetes", self.needs_both_in_kubernetes()),
-            ("Leasehold 0.1.1", released),
         ];
         if self.has_seconds {
             others.push(("Spring", true));

@@ -20,8 +20,7 @@ async fn only_an_ambiguous_expression_causes_a_warning() {
             capture.traces.warnings().split_off(earlier)
         };
         for (expression, words) in [
-            ("0 0 */2 * 1", ["Both", "Kubernetes and Leasehold 0.1.1."]),
-            ("0 0 */1 * 1", ["Both", "unlike in Leasehold 0.1.1."]),
+            ("0 0 */2 * 1", ["Both", "unlike in Kubernetes."]),
             ("0 0 1,* * 1", ["Either", "unlike in Kubernetes."]),
             ("0 0 30 2 */2", ["Either", "unlike in cron."]),
             ("0 0 12 ? * 2", ["Tuesday", "Quartz"]),
@@ -39,6 +38,7 @@ async fn only_an_ambiguous_expression_causes_a_warning() {
         for expression in [
             "@weekly",
             "0/15 * */2 * *",
+            "0 0 */1 * 1",
             "0 0 */2 * +1",
             "0 0 1-31/2 * 1",
             "0 0 12 ? * FRI#3",
