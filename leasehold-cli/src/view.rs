@@ -1,13 +1,12 @@
-//! Formats the status of a lock as text or JSON.
+//! Formats the status of a lock as text.
 
 use std::time::{Duration, SystemTime};
 
 use leasehold::{Holder, LockKind, Status};
 use rustix::io::Errno;
 use rustix::process::{Pid, test_kill_process};
-use serde_json::{Value, json};
 
-use crate::output::{escaped, format_duration, millis};
+use crate::output::{escaped, format_duration};
 
 /// A client has recorded a hold and its renewals once that hold is this old.
 const MAX_UNRECORDED_AGE: Duration = Duration::from_secs(3);
@@ -217,53 +216,4 @@ pub(crate) fn client_info(holder: &Holder) -> Option<String> {
     ];
     let known: Vec<_> = parts.iter().flatten().map(|part| escaped(part)).collect();
     Some(known.join(", ")).filter(|known| !known.is_empty())
-}
-
-/// Returns the JSON for `status` and `ls`.
-pub(crate) fn json(status: &Status) -> Value {
-    let to_array = |holders: &[Holder]| holders.iter().map(holder_json).collect::<Value>();
-    json!({
-        "name": status.name,
-        "kind": status.kind.as_str(),
-        "held": !status.is_free(),
-        "remaining_ms": status.remaining.map(millis),
-        "holding": status.holding,
-        "holders": to_array(&status.holders),
-        "waiting": status.waiting,
-        "waiters": to_array(&status.waiters),
-        "number": status.number,
-        "waiting_clients": status.waiting_clients,
-    })
-}
-
-fn holder_json(holder: &Holder) -> Value {
-    let since = holder.since;
-    let since = since.and_then(|since| since.duration_since(SystemTime::UNIX_EPOCH).ok());
-    json!({
-        "hold": holder.hold.as_str(),
-        "count": holder.count,
-        "exclusive": holder.exclusive,
-        "remaining_ms": holder.remaining.map(millis),
-        "host": holder.host,
-        "pid": holder.pid,
-        "program": holder.program,
-        "label": holder.label,
-        "since_ms": since.map(millis),
-        "held_for_ms": holder.held_for.map(millis),
-        "hold_file": holder.hold_file.as_ref().map(|path| path.to_string_lossy()),
-        "stopped_renewing": holder.stopped_renewing,
-    })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[tokio::test]
-    async fn the_json_equals_the_librarys_serde_format() {
-        let lock = leasehold::Client::memory().rw_lock("m");
-        let _reader = lock.read().await.unwrap();
-        let status = lock.status().await.unwrap().unwrap();
-        assert_eq!(json(&status), serde_json::to_value(&status).unwrap());
-    }
 }

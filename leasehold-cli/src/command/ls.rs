@@ -88,7 +88,7 @@ fn print(rows: &[Row], json: bool) -> Result<Exit, CommandError> {
 }
 
 fn json_row(status: &Status) -> String {
-    output::json_text(&view::json(status))
+    output::json_text(&serde_json::json!(status))
 }
 
 async fn collect(

@@ -24,7 +24,7 @@ pub(super) async fn status(
     let claim = job::claim(client, &lock.name).await;
     let line = if json {
         let free = || json!({ "name": &lock.name, "held": false });
-        let mut object = found.as_ref().map_or_else(free, view::json);
+        let mut object = found.as_ref().map_or_else(free, |status| json!(status));
         if let Some(claim) = &claim {
             object["claimed_until_ms"] = job::unix_millis(claim.until).into();
             object["last_run"] = json!(claim.last_run);

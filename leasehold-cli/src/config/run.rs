@@ -16,8 +16,7 @@ use crate::exit::Exit;
 /// The library's limit on the length of a label.
 const MAX_LABEL_BYTES: usize = 100;
 
-/// The ends of the labels of `run -s` and `run -x`. A plain `run` of the second release waits for a
-/// read-write lock only if it finds one of them.
+/// The ends of the labels of `run -s` and `run -x`, which show the mode in `status`.
 const FLOCK_SUFFIXES: [&str; 2] = [" (shared)", " (exclusive)"];
 
 /// A command to run under a lock.

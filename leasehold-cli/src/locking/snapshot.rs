@@ -183,7 +183,7 @@ impl Snapshot {
     /// Returns the JSON for `status`. `held` is `null` if the replies prove neither state.
     pub(crate) fn json(&self, name: &str, sources: &Sources) -> Value {
         let mut value = match self.held() {
-            Some(status) => view::json(status),
+            Some(status) => json!(status),
             None => json!({ "name": name, "held": self.is_free().then_some(false) }),
         };
         value["servers"] = self.servers.iter().map(|s| s.json(sources)).collect();
@@ -266,7 +266,7 @@ impl Server {
         json!({
             "address": self.address,
             "state": state,
-            "status": self.held.as_ref().map(view::json),
+            "status": self.held,
             "counts_in_ms": counts_in,
             "error": error,
         })
