@@ -200,7 +200,7 @@ pub(crate) struct Job {
     /// Fields: name, now_ms, claimed_until_ms, last_run, previous_run and last_success. Each run is
     /// null, or has period_start_ms, period_end_ms, attempt, host, started_ms, ended_ms, outcome,
     /// exit_code, message and interrupted. The outcome is running, succeeded, finished, failed,
-    /// lost or abandoned. An interrupted run has the outcome failed.
+    /// lost, abandoned or interrupted.
     ///
     /// Times are Unix milliseconds on the store's clock, and ended_ms is null until the run reports
     /// its end. Attempts count from 1 in each period. exit_code and message give the cause of a

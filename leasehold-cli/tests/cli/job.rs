@@ -263,7 +263,10 @@ fn only_a_signal_makes_the_interrupted_code_resume_a_run() {
     first.signal("TERM");
     assert_eq!([first.wait().code, standby.wait().code], [9, 9]);
     let record = record(fixture);
-    assert_eq!(summary(&record["previous_run"]), json!([1, "failed", null]));
+    assert_eq!(
+        summary(&record["previous_run"]),
+        json!([1, "interrupted", null])
+    );
     assert_eq!(record["previous_run"]["interrupted"], true);
     assert_eq!(summary(&record["last_run"]), json!([1, "failed", 9]));
     assert_run(fixture, &options, "true", 75);

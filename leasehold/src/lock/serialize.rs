@@ -172,9 +172,9 @@ impl Serialize for JobStatus {
 
 impl Serialize for JobRun {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let (ending, interrupted) = RunOutcome::released_form(self.outcome.as_ref());
-        let outcome = ending.as_ref().map_or("running", RunOutcome::as_str);
-        let (exit_code, message) = match &ending {
+        let interrupted = self.outcome == Some(RunOutcome::Interrupted);
+        let outcome = self.outcome.as_ref().map_or("running", RunOutcome::as_str);
+        let (exit_code, message) = match &self.outcome {
             Some(RunOutcome::Failed { exit_code, message }) => (*exit_code, Some(message)),
             _ => (None, None),
         };

@@ -106,16 +106,6 @@ impl RunOutcome {
         }
     }
 
-    /// Returns the outcome as 0.1.1 can read it, and whether that stands for an interruption.
-    pub(crate) fn released_form(outcome: Option<&Self>) -> (Option<Self>, bool) {
-        match outcome {
-            Some(Self::Interrupted) => {
-                (Some(Self::failed(None, "interrupted by a shutdown")), true)
-            }
-            other => (other.cloned(), false),
-        }
-    }
-
     pub(crate) fn failed(exit_code: Option<i32>, message: &str) -> Self {
         let message = message.chars().take(MAX_MESSAGE_LEN).collect();
         Self::Failed { exit_code, message }

@@ -42,7 +42,14 @@ struct StoredRun {
 
 /// Returns the value that stores `run`.
 pub(super) fn encode(hold: &HoldId, run: &JobRun) -> String {
-    let (outcome, interrupted) = RunOutcome::released_form(run.outcome.as_ref());
+    // The format has no outcome for an interruption, but a flag on a failure.
+    let (outcome, interrupted) = match &run.outcome {
+        Some(RunOutcome::Interrupted) => (
+            Some(RunOutcome::failed(None, "interrupted by a shutdown")),
+            true,
+        ),
+        other => (other.clone(), false),
+    };
     let (exit_code, message) = match &outcome {
         Some(RunOutcome::Failed { exit_code, message }) => (*exit_code, Some(message.clone())),
         _ => (None, None),

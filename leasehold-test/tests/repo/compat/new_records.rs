@@ -280,7 +280,7 @@ async fn an_interrupted_run_of_a_calendar_job_has_the_released_format() {
         let run = job.status().await.unwrap().last_run.unwrap();
         assert_eq!(run.outcome, Some(RunOutcome::Interrupted));
         let serialized = json!(run);
-        assert_eq!(serialized["outcome"], "failed");
+        assert_eq!(serialized["outcome"], "interrupted");
         assert_eq!(serialized["interrupted"], true);
     }
 }
