@@ -16,6 +16,7 @@
 )]
 
 use std::fs::OpenOptions;
+use std::future::pending;
 use std::io::Write;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -53,18 +54,20 @@ async fn main() {
 async fn run(job: &Job, command: &str) {
     if let Some(path) = command.strip_prefix("forever ") {
         let file = OpenOptions::new().append(true).open(path);
-        let mut file = file.expect("failed to open the file");
+        let file = file.expect("failed to open the file");
         let append = async |period: leasehold::Period, _lease| {
             // A single write, so that the lines of different processes do not mix.
             let line = format!("{}\n", unix_millis(period.start()));
-            file.write_all(line.as_bytes()).expect("failed to write");
+            (&file).write_all(line.as_bytes()).expect("failed to write");
         };
-        job.run_forever(append).await.expect("the loop failed");
+        job.run_until(pending::<()>(), append)
+            .await
+            .expect("the loop failed");
     }
     let outcome = job.try_run(async |period, _lease| {
         if command == "hang" {
             println!("running");
-            std::future::pending::<()>().await;
+            pending::<()>().await;
         }
         period
     });

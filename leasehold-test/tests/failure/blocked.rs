@@ -115,9 +115,10 @@ async fn the_outcome_of_a_repeatable_run_needs_neither_the_runtime_nor_the_main_
     let (url, century) = (proxy.url(), Duration::from_secs(100 * 365 * 86_400));
     let claim = app.run(async move {
         let job = Client::connect(&url).await.unwrap().job("x", century);
-        job.ttl(TTL).attempts(2).try_claim().await.unwrap().unwrap()
+        job.ttl(TTL).attempts(2).try_start().await.unwrap().unwrap()
     });
-    let (_, guard) = claim.await;
+    let (run, guard) = claim.await;
+    leasehold::testing::set_outcome(run, leasehold::RunOutcome::Finished);
     assert_outlasts_ttl(&guard.lease()).await;
     let _blocked = app.block().await;
     proxy.set_upstream(0);

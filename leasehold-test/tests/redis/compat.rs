@@ -77,7 +77,7 @@ async fn a_stored_claim_skips_its_period_but_not_a_later_one() {
 async fn a_new_claim_has_the_released_format() {
     let (server, client) = start().await;
     let job = client.job("claimed", CENTURY);
-    let (_period, guard) = job.try_claim().await.unwrap().unwrap();
+    let (_run, guard) = job.try_start().await.unwrap().unwrap();
     assert_eq!(server.query::<String>(&["GET", CLAIM_KEY]).await, CLAIM);
     assert_eq!(server.query::<i64>(&["PTTL", CLAIM_KEY]).await, -1);
     let count = ["HGET", "claimed", guard.hold_id().as_str()];

@@ -3,6 +3,7 @@
 use std::cell::Cell;
 use std::time::Duration;
 
+use leasehold::testing::set_outcome;
 use leasehold::{Client, Credentials, Error, JobOutcome, RunOutcome, Wire};
 use leasehold_test::proxy::{Action, Point, Proxy, Trigger};
 use leasehold_test::{LONG, NO_SYNC_DELAY, Server, TTL, WAIT, eventually, long_timeouts, step};
@@ -168,7 +169,8 @@ async fn a_dropped_guard_keeps_a_repeatable_run_locked_until_its_outcome_is_stor
     let (server, proxy, client) = start().await;
     let other = Client::connect(&server.url()).await.unwrap();
     let [job, standby] = [client, other].map(|client| client.job("x", CENTURY).attempts(2));
-    let (_, guard) = job.try_claim().await.unwrap().unwrap();
+    let (run, guard) = job.try_start().await.unwrap().unwrap();
+    set_outcome(run, RunOutcome::Finished);
     let update = || Trigger::script("job_update");
     let rejected = proxy.reject(update().repeating(), "TRYAGAIN later");
     drop(guard);
@@ -191,7 +193,8 @@ async fn a_guard_that_is_dropped_at_exit_records_its_outcome() {
             let mut runtime = tokio::runtime::Builder::new_current_thread();
             runtime.enable_all().build().unwrap().block_on(async {
                 let job = Client::connect(&url).await.unwrap().job("x", CENTURY);
-                let _claim = job.attempts(attempts).try_claim().await.unwrap().unwrap();
+                let (run, _guard) = job.attempts(attempts).try_start().await.unwrap().unwrap();
+                set_outcome(run, RunOutcome::Finished);
                 if is_cut {
                     // This blocks the runtime, so the client notices the cut only at its exit.
                     let mut admin = redis::Client::open(url).unwrap();
@@ -218,7 +221,8 @@ async fn a_run_that_cannot_be_repeated_is_released_although_its_outcome_is_rejec
         let job = client
             .job("x", CENTURY)
             .ttl(if is_awaited { TTL } else { LONG });
-        let (_, guard) = job.try_claim().await.unwrap().unwrap();
+        let (run, guard) = job.try_start().await.unwrap().unwrap();
+        set_outcome(run, RunOutcome::Finished);
         let _full = proxy.reject(Trigger::script("job_update").repeating(), "OOM no memory");
         if is_awaited {
             guard.release().await.unwrap();

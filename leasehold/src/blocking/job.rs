@@ -8,7 +8,6 @@ use std::time::{Duration, SystemTime};
 
 use super::driver::Driver;
 use super::{ActiveRun, Interrupt, Lease, MutexGuard};
-use crate::engine::Stop;
 use crate::engine::job::JobLoop;
 use crate::error::{Error, Result};
 use crate::lock::repeated_work::{WorkResult, outcome_of, outcome_of_panic};
@@ -205,17 +204,6 @@ impl Job {
             .map(|(run, guard)| (ActiveRun::new(run, driver), MutexGuard::new(guard, driver))))
     }
 
-    /// Like [`try_start`](Self::try_start), but returns the period.
-    ///
-    /// # Errors
-    ///
-    /// Returns the same errors as the async [`try_claim`](crate::Job::try_claim).
-    #[track_caller]
-    pub fn try_claim(&self) -> Result<Result<(Period, MutexGuard), JobOutcome<Infallible>>> {
-        let claim = self.driver.call(self.inner.try_claim())?;
-        Ok(claim.map(|(period, guard)| (period, MutexGuard::new(guard, &self.driver))))
-    }
-
     /// Blocks until this caller claims a period, and then runs `work` once.
     ///
     /// # Errors
@@ -248,28 +236,6 @@ impl Job {
     ) -> Result<T> {
         let started = self.start_before_stop(&self.inner.start_loop(interrupt.flag.clone()))?;
         self.run(started.ok_or(Error::Interrupted)?, work)
-    }
-
-    /// Runs `work` in every period that this caller claims, until the client is closed.
-    ///
-    /// The loop logs and outlasts a panic of `work`. See also [`run_until`](Self::run_until).
-    ///
-    /// # Errors
-    ///
-    /// Returns the same errors as the async [`run_forever`](crate::Job::run_forever).
-    #[track_caller]
-    pub fn run_forever(&self, mut work: impl FnMut(Period, Lease)) -> Result<Infallible> {
-        let job_loop = self.inner.start_loop(Stop::default());
-        loop {
-            self.run_in_loop(
-                &job_loop,
-                self.driver.call(self.inner.start_next(&job_loop))?,
-                |period, lease| {
-                    work(period, lease);
-                    RunOutcome::Finished
-                },
-            );
-        }
     }
 
     /// Queries the store for the job's claim, its last two runs and its last success.

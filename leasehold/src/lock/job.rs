@@ -181,6 +181,8 @@ impl Job {
     /// error or a panic of `work`, a lost mutex and an outage. A claim that was sent before the
     /// shutdown is followed by its run, unless the store is down.
     ///
+    /// For a loop that only the client's `close` ends, pass `std::future::pending::<()>()`.
+    ///
     /// `work` cannot change what it has captured. Keep mutable state behind a mutex.
     ///
     /// `work` must be `Clone` so that the future can be `Send`. Borrow a value that is not
@@ -223,7 +225,7 @@ impl Job {
             let Some(started) = stop.follow(shutdown.as_mut(), start).await? else {
                 return Ok(());
             };
-            let mut run = Box::pin(run_in_loop(&job_loop, started, work.clone(), outcome_of));
+            let mut run = Box::pin(run_in_loop(&job_loop, started, work.clone()));
             stop.follow(shutdown.as_mut(), run.as_mut()).await;
         }
     }
@@ -429,23 +431,6 @@ impl Job {
         self.start_now(wait).await
     }
 
-    /// Like [`try_start`](Self::try_start), but returns the period. The guard's release records the
-    /// run as [finished](RunOutcome::Finished).
-    ///
-    /// # Errors
-    ///
-    /// Returns the same errors as [`try_run`](Self::try_run).
-    ///
-    /// # Cancel safety
-    ///
-    /// Same as [`try_start`](Self::try_start).
-    pub async fn try_claim(&self) -> Result<Result<(Period, MutexGuard), JobOutcome<Infallible>>> {
-        Ok(self.try_start().boxed().await?.map(|(run, guard)| {
-            run.set_outcome(RunOutcome::Finished);
-            (run.period(), guard)
-        }))
-    }
-
     /// Waits until this caller claims a period, and then runs `work` once.
     ///
     /// That is the current period if it is unclaimed, once any run in progress has ended. If other
@@ -474,33 +459,6 @@ impl Job {
         // `Guard::scope` would nest `work` too deeply for the recursion limit of the user's crate.
         let lease = guard.lease();
         lease.run(work, guard.release(), Scoped::into_result).await
-    }
-
-    /// Runs `work` in every period that this caller claims, until the client is closed.
-    ///
-    /// Prefer [`run_until`](Self::run_until), which can also stop between two runs and see an
-    /// error. With a closure that borrows, the compiler cannot prove this method's future to be
-    /// `Send` ("implementation of `Send` is not general enough"), so it cannot be spawned.
-    ///
-    /// # Errors
-    ///
-    /// Returns the same errors as [`run_until`](Self::run_until), and outlasts the same failures.
-    ///
-    /// # Cancel safety
-    ///
-    /// Same as [`try_run`](Self::try_run).
-    pub async fn run_forever(
-        &self,
-        mut work: impl AsyncFnMut(Period, Lease),
-    ) -> Result<Infallible> {
-        let job_loop = self.start_loop(Stop::default());
-        loop {
-            let started = self.start_next(&job_loop).await?;
-            Box::pin(run_in_loop(&job_loop, started, &mut work, |()| {
-                RunOutcome::Finished
-            }))
-            .await;
-        }
     }
 
     /// Queries the store for the job's claim, its last two runs and its last success.
@@ -607,7 +565,7 @@ impl Job {
         })
     }
 
-    pub(crate) async fn start_next(&self, job_loop: &JobLoop) -> Result<(ActiveRun, MutexGuard)> {
+    async fn start_next(&self, job_loop: &JobLoop) -> Result<(ActiveRun, MutexGuard)> {
         let started = self.start_before_stop(job_loop).await?;
         started.ok_or(WAIT_ENDED)
     }
@@ -639,11 +597,10 @@ impl Job {
     }
 }
 
-async fn run_in_loop<R>(
+async fn run_in_loop<R: WorkResult>(
     job_loop: &JobLoop,
     (run, guard): (ActiveRun, MutexGuard),
     work: impl AsyncFnOnce(Period, Lease) -> R,
-    outcome_of: fn(&R) -> RunOutcome,
 ) {
     let lease = guard.lease();
     let scoped = {

@@ -27,7 +27,7 @@ pub use memory::{
     Saved, age, contents, delete, free, hold_back_subscriptions, keys, meanwhile, members, persist,
     plant, records, restore, save, write,
 };
-pub use run_once::{MarkCall, RunOnceCall, call_run_once};
+pub use run_once::{MarkCall, RunOnceCall, call_run_once, set_outcome};
 pub use rw_writer::{WriterCall, call_writer};
 pub use settings::{call_sized, call_with_token_ttl, raise_token};
 pub use value::{ValueCall, call_value};

@@ -5,6 +5,7 @@ use std::time::Duration;
 use super::call::{Reply, debug_reply, released, run};
 use crate::client::Client;
 use crate::error::Result;
+use crate::lock::ActiveRun;
 use crate::model::job_status::{JobRun, RunOutcome};
 use crate::model::period::Period;
 use crate::model::schedule::Progress;
@@ -153,4 +154,10 @@ pub async fn call_run_once(client: &Client, call: &RunOnceCall) -> Result<Reply>
         }
         RunOnceCall::Mark(call) => run(client, &call.to_op()?, debug_reply).await,
     }
+}
+
+/// Leaves `outcome` for the release of the run's guard to record, like a canceled
+/// [`ActiveRun::finish`] whose request was never sent.
+pub fn set_outcome(run: ActiveRun, outcome: RunOutcome) {
+    run.set_outcome(outcome);
 }

@@ -79,7 +79,7 @@ fn replies_to_its_reads_do_not_keep_a_loop_whose_writes_are_denied() {
         let job = app.client.job("j", secs(1));
         let denied_at = now();
         let work = async move |_, _| set_user(server, &["-set"]).await;
-        assert!(is_denied(&job.run_forever(work).await));
+        assert!(is_denied(&job.run_until(pending::<()>(), work).await));
         assert!((secs(30)..secs(33)).contains(&(now() - denied_at)));
     });
 }
@@ -133,7 +133,7 @@ fn a_stop_of_the_process_does_not_count_toward_the_limit_of_a_rejection() {
         let job = app.client.job("j", secs(1));
         let running = app
             .host
-            .spawn(async move { job.run_forever(async |_, _| ()).await });
+            .spawn(async move { job.run_until(pending::<()>(), async |_, _| ()).await });
         sleep(secs(2)).await;
         set_user(server, &["-@scripting"]).await;
         sleep(secs(2)).await;
@@ -153,7 +153,7 @@ fn a_mutex_that_is_lost_in_an_outage_does_not_begin_the_limit_of_a_later_rejecti
         let job = app.client.job("j", secs(10));
         let running = app
             .host
-            .spawn(async move { job.run_forever(async |_, _| ()).await });
+            .spawn(async move { job.run_until(pending::<()>(), async |_, _| ()).await });
         sleep(secs(2)).await;
         // The claim of the second period has its end as an argument.
         let period_end = (START + secs(20)).as_millis();
@@ -242,7 +242,8 @@ fn a_loop_whose_claim_is_denied_leaves_the_period_to_another_replica() {
         let other = App::connect(Client::builder(), &server.url()).await;
         let job = app.client.job("j", secs(10));
         let work = async move |_, _| set_user(server, &["-set"]).await;
-        app.host.spawn(async move { job.run_forever(work).await });
+        app.host
+            .spawn(async move { job.run_until(pending::<()>(), work).await });
         sleep(secs(11)).await;
         let (job, started) = (other.client.job("j", secs(10)), now());
         job.run_next(async |_, _| ()).await.unwrap();

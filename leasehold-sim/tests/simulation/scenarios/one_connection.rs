@@ -52,7 +52,7 @@ async fn run(case: Case, servers: &Deployment) {
     let (_, run) = app
         .client
         .job("job", secs(1))
-        .try_claim()
+        .try_start()
         .await
         .unwrap()
         .unwrap();

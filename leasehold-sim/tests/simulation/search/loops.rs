@@ -206,14 +206,10 @@ impl Loops {
 
 fn start_job(host: Host, job: Job) -> Progress {
     let progress = Progress::default();
-    let (runs, end, has_shutdown) = (progress.clone(), progress.clone(), fastrand::bool());
+    let (runs, end) = (progress.clone(), progress.clone());
     host.spawn(async move {
         let work = async move |_, _| runs.on_work();
-        end.on_end(if has_shutdown {
-            job.run_until(pending::<()>(), work).await.err()
-        } else {
-            job.run_forever(work).await.err()
-        });
+        end.on_end(job.run_until(pending::<()>(), work).await.err());
     });
     progress
 }

@@ -50,7 +50,11 @@ fn blocking_loops_share_the_periods_until_they_are_closed(fixture: &Fixture) {
     let (clients, (sender, runs)) = ([(); 3].map(|()| fixture.client()), mpsc::channel());
     let loops = clients.each_ref().map(|client| {
         let (job, sender) = (client.job("x", ms(20)), sender.clone());
-        spawn(move || job.run_forever(|period, _lease| sender.send(period).unwrap()))
+        spawn(move || {
+            job.run_until(&Interrupt::new(), |period, _lease| {
+                sender.send(period).unwrap()
+            })
+        })
     });
     let periods = [(); 10].map(|()| runs.recv_timeout(HANG).unwrap());
     assert!(periods.is_sorted_by(|a, b| a < b), "{periods:?}");

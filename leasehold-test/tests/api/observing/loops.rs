@@ -68,7 +68,7 @@ async fn a_blocking_loop_reports_an_error_or_a_panic_but_no_interrupt() {
         let loops = spawn_blocking(|| {
             let client = blocking::Client::memory();
             let job = client.job("invalid", LONG).attempts(0);
-            job.run_forever(|_, _| ()).unwrap_err();
+            job.run_until(&Interrupt::new(), |_, _| ()).unwrap_err();
             let lead = AssertUnwindSafe(|| client.election("work").run("", |_| fail()));
             std::panic::catch_unwind(lead).unwrap_err();
             let interrupt = Interrupt::new();

@@ -97,7 +97,7 @@ pub(super) async fn a_lost_mutex_cancels_the_run_and_the_loop_continues(kind: Ki
     let store = Backend::start(kind).await;
     let job = store.client().await.job("x", SHORT).ttl(TTL);
     let (periods, ran_again) = (RefCell::new(vec![]), Notify::new());
-    let run = job.run_forever(async |period, _lease| {
+    let run = job.run_until(pending::<()>(), async |period, _lease| {
         periods.borrow_mut().push(period);
         if periods.borrow().len() == 1 {
             store.remove("x").await;
@@ -154,7 +154,7 @@ pub(super) async fn closing_the_client_ends_the_loop(kind: Kind) {
     let job = client.job("x", CENTURY);
     let (ran, mut runs) = tokio::sync::mpsc::unbounded_channel();
     let work = async move |period, _lease| ran.send(period).unwrap();
-    let task = spawn(async move { job.run_forever(work).await });
+    let task = spawn(async move { job.run_until(pending::<()>(), work).await });
     step("the first run", runs.recv()).await.unwrap();
     client.close().await;
     let result = step("the end of the loop", task).await.unwrap();
@@ -193,7 +193,9 @@ pub(super) async fn invalid_job_settings_are_rejected(kind: Kind) {
     ] {
         let errors = [
             job.try_run(async |_period, _lease| ()).await.err(),
-            job.run_forever(async |_period, _lease| ()).await.err(),
+            job.run_until(pending::<()>(), async |_period, _lease| ())
+                .await
+                .err(),
         ];
         for error in errors {
             assert!(matches!(error, Some(Error::Config(_))), "{error:?}");

@@ -56,21 +56,19 @@ pub(super) async fn the_store_keeps_the_last_runs_and_the_last_success(kind: Kin
 pub(super) async fn a_run_that_does_not_return_is_recorded_as_such(kind: Kind) {
     let store = Backend::start(kind).await;
     let (client, other) = store.clients().await;
-    let [lost, dropped, claimed, panicked] = ["a", "b", "c", "d"].map(|x| client.job(x, CENTURY));
+    let [lost, dropped, panicked] = ["a", "b", "c"].map(|x| client.job(x, CENTURY));
     let hang = async |_period, _lease| {
         other.force_unlock("a").await.unwrap();
         pending::<()>().await;
     };
     lost.clone().ttl(TTL).try_run(hang).await.unwrap_err();
     drop(dropped.try_start().await.unwrap().unwrap());
-    drop(claimed.try_claim().await.unwrap().unwrap());
     let job = panicked.clone();
     let task = spawn(async move { job.try_run(async |_, _| panic!("on purpose")).await });
     assert!(task.await.unwrap_err().is_panic());
     for (job, outcome) in [
         (lost, RunOutcome::Lost),
         (dropped, RunOutcome::Abandoned),
-        (claimed, RunOutcome::Finished),
         (panicked, failed("panicked")),
     ] {
         let is_recorded = async || last_outcome(&job).await.as_ref() == Some(&outcome);
@@ -166,17 +164,6 @@ pub(super) async fn a_loop_outlasts_errors_and_panics(kind: Kind) {
     let (previous, succeeded) = (failed("no database"), Some(RunOutcome::Succeeded));
     assert_eq!(summary(status.previous_run), Some((1, Some(previous))));
     assert_eq!(summary(status.last_success), Some((1, succeeded)));
-
-    let mut calls = 0;
-    let forever = job.run_forever(async |_period, _lease| {
-        calls += 1;
-        assert!(calls > 1, "the first run panics");
-        stop.notify_one();
-    });
-    tokio::select! {
-        result = forever => panic!("{result:?}"),
-        () = step("the second run", stop.notified()) => {}
-    }
 }
 
 pub(super) async fn a_shutdown_lets_the_run_finish_under_a_renewed_lease(kind: Kind) {

@@ -70,7 +70,7 @@ async fn three_loops_run_at_the_start_of_each_of_twenty_periods() {
             runs.borrow_mut().push(period);
             sleep(SECOND).await;
         };
-        job.run_forever(work).await
+        job.run_until(pending::<()>(), work).await
     });
     let ended = timeout(PERIOD * 20 - SECOND, join_all(loops)).await;
     assert!(ended.is_err(), "{ended:?}");

@@ -55,7 +55,7 @@ async fn a_stored_claim_skips_its_period_but_not_a_later_one() {
 async fn a_new_claim_has_the_released_format() {
     let store = Store::empty();
     let job = store.connect().await.job("claimed", CENTURY);
-    let (_period, guard) = job.try_claim().await.unwrap().unwrap();
+    let (_run, guard) = job.try_start().await.unwrap().unwrap();
     let keys = store.keys("claimed-a822c283");
     let claim = json!({ "value": { "text": "3153600000000" } });
     assert_eq!(keys["{claimed}:leasehold_job"], claim);

@@ -4,6 +4,7 @@
 //! task across an `await`, as those of a program do.
 #![allow(dead_code, reason = "this code is only type-checked")]
 
+use std::future::pending;
 use std::time::Duration;
 
 use leasehold as lh;
@@ -52,9 +53,10 @@ fn job(this: lh::Job, data: String) {
         let _ = this
             .run_next(async |period, lease| work(&data, (period, lease)).await)
             .await;
-        // This future is `Send` only if the closure owns what it captures.
         let _ = this
-            .run_forever(async move |period, lease| work(&data, (period, lease)).await)
+            .run_until(pending::<()>(), async |period, lease| {
+                work(&data, (period, lease)).await
+            })
             .await;
     });
 }
