@@ -10,7 +10,7 @@
 mod client;
 #[path = "../../leasehold/src/engine/mod.rs"]
 mod engine;
-#[path = "../../leasehold/src/error.rs"]
+#[path = "../../leasehold/src/error/mod.rs"]
 mod error;
 #[path = "../../leasehold/src/lock/mod.rs"]
 mod lock;

@@ -13,7 +13,7 @@ mod client;
 #[path = "../../leasehold/src/engine/mod.rs"]
 mod engine;
 #[allow(warnings, reason = "checked as part of leasehold")]
-#[path = "../../leasehold/src/error.rs"]
+#[path = "../../leasehold/src/error/mod.rs"]
 mod error;
 #[allow(warnings, reason = "checked as part of leasehold")]
 #[path = "../../leasehold/src/lock/mod.rs"]
@@ -40,7 +40,7 @@ mod sync;
 mod threads;
 
 pub use client::{Client, ClientBuilder};
-pub use error::{Answer, Error, Refusal, Result};
+pub use error::{Answer, Error, Loss, Refusal, Result};
 pub use lock::{
     FairMutex, Job, JobOutcome, Leadership, Lease, Member, MultiLock, Mutex, MutexGuard, OldValue,
     ReadGuard, RedLock, RwLock, WriteGuard, guard,
@@ -49,7 +49,6 @@ pub use model::finding::Topic;
 pub use model::hold::HoldId;
 pub use model::job_status::RunOutcome;
 pub use model::lease::LeaseState;
-pub use model::loss::Loss;
 pub use model::owner::Owner;
 pub use model::period::Period;
 pub use model::token::Token;

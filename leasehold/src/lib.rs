@@ -28,7 +28,7 @@ pub mod testing;
 mod threads;
 
 pub use client::{Client, ClientBuilder, CloseReport};
-pub use error::{Answer, Error, Refusal, Result};
+pub use error::{Answer, Error, Loss, Refusal, Result};
 pub use lock::{ActiveRun, WorkOutcome, WorkResult, fair, guard};
 pub use lock::{
     Counter, FairMutex, FloatCounter, Holder, Latch, Lease, Member, MultiGuard, MultiHold,
@@ -45,7 +45,6 @@ pub use model::job_status::{JobRun, JobStatus, RunOutcome};
 pub use model::kind::LockKind;
 pub use model::leader::Leader;
 pub use model::lease::LeaseState;
-pub use model::loss::Loss;
 pub use model::owner::{Identity, Owner};
 pub use model::period::Period;
 pub use model::token::Token;

@@ -7,10 +7,10 @@ use std::thread;
 use std::time::Duration;
 
 use super::driver::Driver;
-use crate::error::Error;
+use crate::error::{Error, Loss};
 use crate::lock::Scoped;
 use crate::model::lease::LeaseState;
-use crate::model::{HoldId, Loss, Token};
+use crate::model::{HoldId, Token};
 use crate::store::Clock;
 
 /// The interval at which a thread checks a lease after its client has closed.

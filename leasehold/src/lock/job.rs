@@ -18,12 +18,12 @@ use super::repeated_work::{WorkResult, catch, outcome_of};
 use super::setters::setters;
 use crate::engine::job::{self, JobLoop, Reported, Skipped};
 use crate::engine::{Engine, Kind, Stop, WorkLoop, admin};
-use crate::error::{Error, Result};
+use crate::error::{Error, Loss, Result};
 use crate::model::job_plan::{Plan, Rules};
 use crate::model::job_status::{JobStatus, RunOutcome};
+use crate::model::millis;
 use crate::model::period::{Period, system_time};
 use crate::model::schedule::{Periods, Progress, Schedule};
-use crate::model::{Loss, millis};
 use crate::op::job::Read;
 use crate::op::job_record::{Inspect, Keys, Reset};
 

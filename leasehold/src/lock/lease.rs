@@ -11,9 +11,9 @@ use futures_util::FutureExt;
 
 use super::outcome::Scoped;
 use crate::engine::{Hold, Holds, LeaseSet, SyncFuture, Until};
-use crate::error::{Error, Result};
+use crate::error::{Error, Loss, Result};
 use crate::model::lease::{End, LeaseState};
-use crate::model::{HoldId, Loss, Token};
+use crate::model::{HoldId, Token};
 
 /// A read-only view of a lock's lease, for checking its remaining time and detecting its loss.
 ///

@@ -1,7 +1,6 @@
 //! The outcome of work that ran under a lock.
 
-use crate::error::{Error, Result};
-use crate::model::Loss;
+use crate::error::{Error, Loss, Result};
 use crate::model::lease::End;
 
 /// What happened to work that ran under a lock. Returned by [`run`](crate::guard::Guard::run).

@@ -4,7 +4,7 @@ use std::fmt;
 use std::time::Duration;
 
 use super::{Timestamp, Ttl};
-use crate::error::Error;
+use crate::error::{Error, Loss};
 
 /// The state of a lock's lease, as known to the client that acquired it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -101,16 +101,28 @@ impl LossReason {
                 "the lease expired because no renewal succeeded in time (typical causes: a server \
                  outage, a paused process or, without the renewal thread, a blocked runtime)"
             }
-            Self::NotInStore => {
-                "it is no longer in the store (typical causes: a force-unlock, a deleted or \
-                 evicted key, or a server restart or failover)"
-            }
+            Self::NotInStore => Loss::Removed.message(),
             Self::MissingAtRenewal => {
                 "the watchdog found it missing from the store (typical causes: a force-unlock, a \
                  deleted or evicted key, or a server restart or failover)"
             }
             Self::NoMajority => "no longer held on a majority of the servers",
-            Self::ClientClosed => "the client was closed",
+            Self::ClientClosed => Loss::ClientClosed.message(),
+        }
+    }
+}
+
+impl Loss {
+    /// Drops the cause of an expiry, and which request has detected a removal.
+    pub(crate) const fn of(reason: LossReason) -> Self {
+        match reason {
+            LossReason::FixedLeaseEnded | LossReason::MaxHoldReached | LossReason::NotRenewed => {
+                Self::Expired
+            }
+            LossReason::NotInStore | LossReason::MissingAtRenewal | LossReason::NoMajority => {
+                Self::Removed
+            }
+            LossReason::ClientClosed => Self::ClientClosed,
         }
     }
 }

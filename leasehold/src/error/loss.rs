@@ -2,8 +2,7 @@
 
 use std::fmt;
 
-use super::lease::LossReason;
-use crate::error::Error;
+use super::Error;
 
 /// The reason why a lock was lost.
 ///
@@ -30,27 +29,17 @@ pub enum Loss {
 }
 
 impl Loss {
-    const fn message(self) -> &'static str {
+    pub(crate) const fn message(self) -> &'static str {
         match self {
             Self::Expired => {
                 "the lease expired (the work outlasted a fixed lease or `max_hold`, or no renewal \
                  succeeded in time)"
             }
-            Self::Removed => LossReason::NotInStore.message(),
-            Self::ClientClosed => LossReason::ClientClosed.message(),
-        }
-    }
-
-    /// Drops the cause of an expiry, and which request has detected a removal.
-    pub(crate) const fn of(reason: LossReason) -> Self {
-        match reason {
-            LossReason::FixedLeaseEnded | LossReason::MaxHoldReached | LossReason::NotRenewed => {
-                Self::Expired
+            Self::Removed => {
+                "it is no longer in the store (typical causes: a force-unlock, a deleted or \
+                 evicted key, or a server restart or failover)"
             }
-            LossReason::NotInStore | LossReason::MissingAtRenewal | LossReason::NoMajority => {
-                Self::Removed
-            }
-            LossReason::ClientClosed => Self::ClientClosed,
+            Self::ClientClosed => "the client was closed",
         }
     }
 }
