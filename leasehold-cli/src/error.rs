@@ -2,7 +2,7 @@
 
 use std::io::ErrorKind;
 
-use leasehold::{Error, RedLock};
+use leasehold::Error;
 
 use crate::cli::Sources;
 use crate::exit::Exit;
@@ -15,26 +15,13 @@ pub(crate) type UsageError = String;
 #[derive(Debug)]
 pub(crate) enum CommandError {
     Library(Error),
-    /// A quorum error, and its description with the addresses of the servers.
-    NoQuorum(Error, String),
     /// A write to stdout or another system call failed.
     Io(std::io::Error),
 }
 
 impl CommandError {
     pub(crate) fn is_outage(&self) -> bool {
-        matches!(self, Self::Library(error) | Self::NoQuorum(error, _) if error.is_retryable())
-    }
-
-    /// Names the servers of `lock` by address.
-    pub(crate) fn with_addresses(self, lock: &RedLock) -> Self {
-        match self {
-            Self::Library(error @ Error::NoQuorum(_)) => {
-                let description = lock.describe_error(&error);
-                Self::NoQuorum(error, description)
-            }
-            other => other,
-        }
+        matches!(self, Self::Library(error) if error.is_retryable())
     }
 }
 
@@ -68,7 +55,6 @@ pub(crate) fn report(error: CommandError, sources: &Sources) -> Exit {
     }
     let (message, exit) = match error {
         CommandError::Library(error) => (sources.describe(&error), Exit::from(&error)),
-        CommandError::NoQuorum(error, text) => (sources.translate(&text), Exit::from(&error)),
         CommandError::Io(error) => (format!("I/O error: {error}"), Exit::Internal),
     };
     // A RedLock error has one line per server.

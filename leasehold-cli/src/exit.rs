@@ -1,8 +1,9 @@
 //! Exit codes. Errors are grouped by what a script should do next, not by their cause.
 
 use std::process::ExitCode;
+use std::{fmt, io};
 
-use leasehold::{Answer, Error, Refusal};
+use leasehold::{Answer, Error, Refusal, UnavailableKind};
 use rustix::process::Signal;
 use signal_hook::low_level::emulate_default_handler;
 
@@ -126,18 +127,34 @@ impl Exit {
     }
 }
 
+/// The CLI's provider of credentials has met the process limit.
+#[derive(Debug)]
+pub(crate) struct NoThread(pub(crate) io::Error);
+
+impl fmt::Display for NoThread {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "cannot start a thread: {}", self.0)
+    }
+}
+
+impl std::error::Error for NoThread {}
+
 impl From<&Error> for Exit {
     fn from(error: &Error) -> Self {
         match error {
             Error::Config(_) => Self::Usage,
             // A lookup or a read of the URL file has met the process limit, as a failed fork does.
             Error::Unavailable {
+                kind: UnavailableKind::NoThread,
+                ..
+            } => Self::Internal,
+            Error::Unavailable {
                 source: Some(cause),
                 ..
-            } if cause.to_string().starts_with("cannot start a thread") => Self::Internal,
+            } if cause.is::<NoThread>() => Self::Internal,
             Error::Timeout(_) | Error::Unavailable { .. } => Self::Unavailable,
-            Error::NoQuorum(answers) if !error.is_retryable() => {
-                let permanent = answers.iter().find_map(|answer| match answer {
+            Error::NoQuorum(failure) if !error.is_retryable() => {
+                let permanent = failure.answers().iter().find_map(|answer| match answer {
                     Answer::Failed(error) if !error.is_retryable() => Some(Self::from(error)),
                     _ => None,
                 });
@@ -158,25 +175,49 @@ impl From<&Error> for Exit {
 
 #[cfg(test)]
 mod tests {
+    use std::sync::Arc;
     use std::time::Duration;
+
+    use leasehold::Loss;
 
     use super::*;
 
+    /// Returns an error of the store that is unavailable for this reason.
+    fn unavailable(
+        reason: UnavailableKind,
+        cause: impl std::error::Error + Send + Sync + 'static,
+    ) -> Error {
+        let mut error = Error::unavailable(cause.to_string());
+        if let Error::Unavailable { kind, source, .. } = &mut error {
+            *kind = reason;
+            *source = Some(Arc::new(cause));
+        }
+        error
+    }
+
     #[test]
-    fn each_error_maps_to_its_documented_code() {
-        let unavailable = Error::Unavailable {
-            message: String::new(),
-            source: None,
-            outcome_unknown: false,
-        };
-        let refused = |refusal: fn(String) -> Refusal| Error::Refused(refusal(String::new()));
+    fn each_error_maps_to_its_documented_code_whatever_its_message() {
+        for text in ["", "cannot start a thread", "permission denied: the URL"] {
+            assert_codes(text);
+        }
+    }
+
+    fn assert_codes(text: &str) {
+        let cause = || io::Error::other(text);
+        let refused = |refusal: fn(String) -> Refusal| Error::Refused(refusal(text.to_owned()));
+        let everywhere = |error| Error::no_quorum([(text.to_owned(), Answer::Failed(error))]);
         for (error, code) in [
-            (Error::Config(String::new()), 64),
-            (Error::Timeout(Duration::ZERO), 69),
-            (unavailable, 69),
+            (Error::config(text), 64),
+            (Error::timeout(Duration::ZERO), 69),
+            (unavailable(UnavailableKind::Outage, cause()), 69),
+            (unavailable(UnavailableKind::LoginRefused, cause()), 69),
+            (unavailable(UnavailableKind::NoThread, cause()), 70),
+            (unavailable(UnavailableKind::Outage, NoThread(cause())), 70),
+            (everywhere(Error::unavailable(text)), 69),
+            (everywhere(refused(Refusal::Auth)), 77),
             (Error::Closed(""), 70),
-            (Error::Lost(""), 76),
-            (Error::Protocol(String::new()), 65),
+            (Loss::Expired.into(), 76),
+            (Error::Protocol(text.to_owned()), 65),
             (refused(Refusal::ReadOnly), 69),
             (refused(Refusal::OutOfMemory), 69),
             (refused(Refusal::Auth), 77),

@@ -98,7 +98,10 @@ fn is_warning(metadata: &Metadata<'_>) -> bool {
 
 impl Subscriber for Printer {
     fn enabled(&self, metadata: &Metadata<'_>) -> bool {
-        metadata.is_event() && (is_warning(metadata) || self.is_logged(metadata))
+        // Each lock of the CLI has its own TTL.
+        metadata.is_event()
+            && metadata.name() != "long_default_ttl"
+            && (is_warning(metadata) || self.is_logged(metadata))
     }
 
     fn event(&self, event: &Event<'_>) {
@@ -118,10 +121,6 @@ impl Subscriber for Printer {
         });
         // The CLI validates its settings on an in-memory store.
         if fields.iter().any(|field| field == " store=\"memory\"") {
-            return;
-        }
-        // Each of its locks has its own TTL.
-        if message.starts_with("the default TTL") {
             return;
         }
         let text = self.sources.translate(&(message + &fields.concat()));

@@ -40,7 +40,10 @@ mod sync;
 mod threads;
 
 pub use client::{Client, ClientBuilder};
-pub use error::{Answer, Error, Loss, Refusal, Result};
+pub use error::{
+    Answer, ConfigError, Error, Loss, LostError, Pause, QuorumError, Refusal, Result, TimeoutError,
+    UnavailableKind,
+};
 pub use lock::{
     FairMutex, Job, JobOutcome, Leadership, Lease, Member, MultiLock, Mutex, MutexGuard, OldValue,
     ReadGuard, RedLock, RwLock, WriteGuard, guard,

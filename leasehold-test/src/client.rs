@@ -69,7 +69,8 @@ pub async fn flush_retries(client: &Client) {
 /// Asserts that a renewal detected the loss before the lease expired.
 #[track_caller]
 pub fn assert_lost_at_renewal<T: Debug>(result: leasehold::Result<T>) {
-    let detected = matches!(result, Err(Error::Lost(why)) if why.contains("found it missing"));
+    let detected =
+        matches!(result, Err(Error::Lost(why)) if why.to_string().contains("found it missing"));
     assert!(detected, "{result:?}");
 }
 

@@ -28,7 +28,10 @@ pub mod testing;
 mod threads;
 
 pub use client::{Client, ClientBuilder, CloseReport};
-pub use error::{Answer, Error, Loss, Refusal, Result};
+pub use error::{
+    Answer, ConfigError, Error, Loss, LostError, Pause, QuorumError, Refusal, Result, TimeoutError,
+    UnavailableKind,
+};
 pub use lock::{ActiveRun, WorkOutcome, WorkResult, fair, guard};
 pub use lock::{
     Counter, FairMutex, FloatCounter, Holder, Latch, Lease, Member, MultiGuard, MultiHold,

@@ -31,7 +31,7 @@ pub(crate) use job::{Job, JobAction, JobArgs, MONTH, Period};
 pub(crate) use locks::{Acquire, FlockArgs, Format, Kind, LockArgs, RUN_USAGE, Run, WaitArgs};
 pub(crate) use recovery::Recover;
 pub(crate) use redact::{may_contain_password, redacted};
-pub(crate) use sources::Sources;
+pub(crate) use sources::{Sources, without_advice};
 pub(crate) use summary::summary;
 pub(crate) use top::Top;
 pub(crate) use value::{Value, ValueAction};

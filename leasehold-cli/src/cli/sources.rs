@@ -1,75 +1,60 @@
 //! Records which flag or environment variable supplied each setting, for use in messages.
 //!
-//! The library's errors are strings, so the tables here match their text. `tests/cli/errors.rs`
-//! checks them against real errors.
+//! The library's messages write the names of its API in backticks. The tables here know only those
+//! names, and nothing of the wording around them.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use clap::parser::ValueSource;
 use clap::{ArgMatches, Command};
-use leasehold::Error;
+use leasehold::{ConfigError, Error};
 use serde::{Deserialize, Serialize};
 
 use super::redact::redacted;
 use crate::output::split_quoted;
 
-/// How library messages name a setting, and the option that the CLI names instead.
-const SETTINGS: &[(&str, &str)] = &[
-    ("`ca_certificate`", "cacert"),
-    ("`connect_timeout`", "connect-timeout"),
-    ("`failover_grace`", "failover-grace"),
-    ("`label`", "label"),
-    ("`longest_lease`", "longest-lease"),
-    ("`map_addresses`", "map-address"),
-    ("`offset`", "offset"),
-    ("`prefix`", "prefix"),
-    ("`recovery_dir`", "recovery-dir"),
-    ("`replicas`", "replicas"),
-    ("`response_timeout`", "response-timeout"),
-    ("`tls_insecure`", "insecure"),
-    ("`tls_server_name`", "tls-server-name"),
-    ("`ttl`", "ttl"),
-    ("`value_ttl`", "value-ttl"),
-    ("`zone`", "tz"),
-    ("`Client::job`", "once-per"),
-    ("a fixed lease or expiry", "lease"),
-    ("a job's period", "once-per"),
-    ("a leader's value", "value"),
+/// The library's name for a setting, and the option that supplies it.
+const OPTIONS: &[(&str, &str)] = &[
+    ("ca_certificate", "cacert"),
+    ("client_certificate", "cert"),
+    ("client_key", "key"),
+    ("connect_timeout", "connect-timeout"),
+    ("directory", "dir"),
+    ("failover_grace", "failover-grace"),
+    ("label", "label"),
+    ("leader_value", "value"),
+    ("lease", "lease"),
+    ("longest_lease", "longest-lease"),
+    ("map_addresses", "map-address"),
+    ("offset", "offset"),
+    ("period", "once-per"),
+    ("prefix", "prefix"),
+    ("recovery_dir", "recovery-dir"),
+    ("replicas", "replicas"),
+    ("response_timeout", "response-timeout"),
+    ("tls_insecure", "insecure"),
+    ("tls_server_name", "tls-server-name"),
+    ("ttl", "ttl"),
+    ("url", "url"),
+    ("value_ttl", "value-ttl"),
+    ("zone", "tz"),
 ];
 
-/// Advice in library messages, and its equivalent for the CLI.
-const ADVICE: &[(&str, &str)] = &[
-    ("`prefix` or --prefix", "--prefix"),
-    ("a mutex with `Wire::Plain`", "--plain"),
-    ("a reset clears", "`leasehold job NAME reset` clears"),
-    ("; in Rust, pass outside text through `escape_name`", ""),
-    ("`Calendar::started_by_cron`", "--cron"),
-    (", or set `start_within`", " against the scheduler's"),
-    ("`client_certificate`", "--cert and --key"),
-    ("with `ca_certificate`", "with --cacert"),
-    ("with `tls_server_name`", "with --tls-server-name"),
+/// The options whose value comes from the URL if they are not set.
+const IN_URL: [&str; 6] = ["cacert", "cert", "dir", "insecure", "key", "url"];
+
+/// Items of the library that its advice names, and what the CLI advises instead.
+const EQUIVALENTS: &[(&str, &str)] = &[
+    ("Calendar::started_by_cron", "--cron"),
+    ("Client::job", "--once-per"),
+    ("Job::reset", "`leasehold job NAME reset`"),
+    ("Wire::Plain", "--plain"),
+    ("client_certificate", "--cert and --key"),
 ];
 
-/// Subjects of configuration errors that name no setting, and the options that can supply them.
-/// The first match applies. If none of its options is set, the value came from the URL.
-const SUBJECTS: &[(&str, &[&str])] = &[
-    ("lock directory", &["dir"]),
-    ("recovery directory", &["recovery-dir"]),
-    ("the CA certificate", &["cacert"]),
-    ("the client certificate and private key", &["cert", "key"]),
-    ("the client certificate", &["cert"]),
-    ("the client private key", &["key"]),
-    ("a TLS certificate", &["cacert", "cert"]),
-    ("contradicts the certificate", &["url", "cacert", "cert"]),
-    ("is mapped to two", &["map-address"]),
-    ("a RedLock requires", &["url"]),
-    ("the same server", &["url"]),
-    ("database number", &["url"]),
-    ("cluster mode", &["url"]),
-    ("URL parameter", &["url"]),
-    ("the URL", &["url"]),
-];
+/// Items of the library for which the CLI has no equivalent.
+const ONLY_IN_RUST: [&str; 2] = ["escape_name", "start_within"];
 
 /// The source of each global option that is set, by its long name.
 #[derive(Clone, Debug, Default, Deserialize, Serialize)]
@@ -77,8 +62,6 @@ pub(crate) struct Sources {
     by_option: BTreeMap<String, String>,
     /// An enclosing `run` seems to have supplied the URL, so it cannot have a password.
     pub(crate) is_url_inherited: bool,
-    /// The address of the store, which a timeout error lacks.
-    pub(crate) address: Option<String>,
 }
 
 impl Sources {
@@ -127,41 +110,84 @@ impl Sources {
 
     /// Rewrites a library message so that it names flags and variables, not builder methods.
     pub(crate) fn translate(&self, message: &str) -> String {
-        let translate = |(text, quoted): (&str, &str)| {
-            let mut text = text.to_owned();
-            for (library, cli) in ADVICE {
-                text = text.replace(library, cli);
-            }
-            for (setting, long) in SETTINGS {
-                text = text.replace(setting, &self.of(long));
-            }
-            text + quoted
-        };
-        split_quoted(message).map(translate).collect()
+        self.translate_blaming(&[], message)
     }
 
     /// Formats a library error with the source of the offending value.
     pub(crate) fn describe(&self, error: &Error) -> String {
-        if let Error::Config(message) = error
-            && let Some(source) = self.of_subject(message)
-        {
-            return format!("{source}: {}", self.translate(message));
+        match error {
+            Error::Config(invalid) if !self.blame(invalid).is_empty() => self.explain(invalid),
+            other => self.translate(&other.to_string()),
         }
-        if let (Error::Timeout(_), Some(address)) = (error, &self.address) {
-            return format!("{address}: {error}");
-        }
-        self.translate(&error.to_string())
     }
 
-    fn of_subject(&self, message: &str) -> Option<String> {
-        let mentions = |subject| split_quoted(message).any(|(text, _)| text.contains(subject));
-        let (_, options) = SUBJECTS.iter().find(|(subject, _)| mentions(*subject))?;
-        let source = |long: &&str| self.by_option.get(*long).cloned();
-        let sources: Vec<_> = options.iter().filter_map(source).collect();
+    /// Formats the message of `invalid`, after the sources that it does not name itself.
+    pub(crate) fn explain(&self, invalid: &ConfigError) -> String {
+        let mut blamed = self.blame(invalid);
+        let message = self.translate_blaming(&blamed, &invalid.to_string());
+        blamed.retain(|(_, source)| !message.contains(source));
+        let mut sources = Vec::from_iter(blamed.into_iter().map(|(_, source)| source));
+        sources.dedup();
         if sources.is_empty() {
-            source(&"url")
-        } else {
-            Some(sources.join(" and "))
+            return message;
         }
+        format!("{}: {message}", sources.join(" and "))
     }
+
+    /// Returns each setting of `invalid` that the CLI has supplied, and its source.
+    fn blame(&self, invalid: &ConfigError) -> Vec<(&'static str, String)> {
+        let blame = |setting: &&'static str| {
+            let (_, long) = OPTIONS.iter().find(|(name, _)| name == setting)?;
+            let source = if IN_URL.contains(long) {
+                let source = self.by_option.get(*long);
+                source.or_else(|| self.by_option.get("url"))?.clone()
+            } else {
+                self.of(long)
+            };
+            Some((*setting, source))
+        };
+        invalid.settings().iter().filter_map(blame).collect()
+    }
+
+    /// Names the `blamed` settings by their whole source. Advice on another setting omits its file.
+    fn translate_blaming(&self, blamed: &[(&str, String)], message: &str) -> String {
+        let blamed = blamed.iter().cloned();
+        let equivalents = EQUIVALENTS
+            .iter()
+            .map(|(item, text)| (*item, (*text).to_owned()));
+        let options = OPTIONS
+            .iter()
+            .map(|(setting, long)| (*setting, name_of(&self.of(long)).to_owned()));
+        let replacements = Vec::from_iter(blamed.chain(equivalents).chain(options));
+        let translate = |(text, quoted): (&str, &str)| {
+            let replace = |text: String, (item, new): &(&str, String)| {
+                text.replace(&format!("`{item}`"), new)
+            };
+            replacements.iter().fold(text.to_owned(), replace) + quoted
+        };
+        let message = without_advice(message, &ONLY_IN_RUST);
+        split_quoted(&message).map(translate).collect()
+    }
+}
+
+/// Returns the flag or variable of `source`, without its file.
+fn name_of(source: &str) -> &str {
+    source.split_once(" \"").map_or(source, |(name, _)| name)
+}
+
+/// Removes each clause after a semicolon that names one of the library's `items`.
+pub(crate) fn without_advice(message: &str, items: &[&str]) -> String {
+    let mut clauses = vec![String::new()];
+    for (text, quoted) in split_quoted(message) {
+        let mut parts = text.split("; ");
+        let last = clauses.len() - 1;
+        clauses[last].extend(parts.next());
+        clauses.extend(parts.map(str::to_owned));
+        let last = clauses.len() - 1;
+        clauses[last] += quoted;
+    }
+    let is_named = |text: &str| items.iter().any(|item| text.contains(&format!("`{item}`")));
+    let mut advice = clauses.split_off(1);
+    advice.retain(|clause| !split_quoted(clause).any(|(text, _)| is_named(text)));
+    [clauses, advice].concat().join("; ")
 }

@@ -32,8 +32,7 @@ pub(crate) use run::orphaned_locks::release_orphaned_locks;
 
 /// Starts a runtime and runs the subcommand on it.
 pub(crate) fn run(config: Config) -> Exit {
-    let mut sources = config.store.sources.clone();
-    sources.address = (config.store.urls.len() == 1).then(|| config.store.address());
+    let sources = config.store.sources.clone();
     notice::set_quiet(config.quiet);
     warnings::install(sources.clone(), config.log);
     // A plain `run` never blocks on output under its lock, and a thread would slow it down.
@@ -163,10 +162,7 @@ async fn execute_on_red_lock(
         }
         _ => Err(too_many_urls(store).into()),
     };
-    let mut result = red_lock::add_hints(&clients, &request, result).await;
-    if let Some(lock) = request.lock() {
-        result = result.map_err(|error| error.with_addresses(&open(lock)));
-    }
+    let result = red_lock::add_hints(&clients, &request, result).await;
     red_lock::close(clients).await;
     result
 }

@@ -14,7 +14,7 @@ pub(super) async fn recover(store: &StoreConfig, once: bool) -> Result<Exit, Com
     if store.recovery_dir.is_none() || store.is_local() {
         let message = "`recover` requires a server URL, and --recovery-dir or \
                        LEASEHOLD_RECOVERY_DIR";
-        return Err(Error::Config(message.to_owned()).into());
+        return Err(Error::config(message).into());
     }
     let mut signals = Signals::listen()?;
     signals.wait_through_reloads();

@@ -14,7 +14,7 @@ use crate::output::{escaped, print, print_line};
 pub(super) async fn validate(store: &StoreConfig, task: &Value) -> Result<(), CommandError> {
     if store.urls.len() > 1 {
         let source = store.sources.of("url");
-        return Err(Error::Config(format!(
+        return Err(Error::config(format!(
             "{source} supplies several URLs, but a RedLock has no value"
         ))
         .into());

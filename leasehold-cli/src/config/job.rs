@@ -85,7 +85,7 @@ fn periods(period: Period, zone: Option<&str>, offset_months: u32) -> Result<Per
         (Period::Weeks(count), Some(zone), _) => Calendar::weeks(count, zone)?,
         (Period::Fixed(_), Some(zone), Some(days)) => Calendar::days(days, zone)?,
         (_, Some(zone), _) if !matches!(&*zone.to_ascii_uppercase(), "UTC" | "ETC/UTC") => {
-            return Err(Error::Config(format!(
+            return Err(Error::config(format!(
                 "with a --tz other than UTC, --once-per must be whole days, weeks, months or \
                  years, got {}; use --cron with the scheduler's expression",
                 humantime::format_duration(length)
@@ -98,7 +98,7 @@ fn periods(period: Period, zone: Option<&str>, offset_months: u32) -> Result<Per
 
 fn usage_error(error: Error) -> UsageError {
     match error {
-        Error::Config(message) => Sources::default().translate(&message),
+        Error::Config(invalid) => Sources::default().explain(&invalid),
         other => other.to_string(),
     }
 }

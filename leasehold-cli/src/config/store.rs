@@ -156,12 +156,7 @@ impl StoreConfig {
         self.parsed.iter().all(StoreUrl::is_local)
     }
 
-    /// Names the first store in a message. Omits the user name, which may be a misplaced password.
-    pub(crate) fn address(&self) -> String {
-        self.address_of(0)
-    }
-
-    /// Like [`Self::address`], for the URL at `index`.
+    /// Names the store at `index` in a message. Omits the user name, which may be a misplaced password.
     pub(crate) fn address_of(&self, index: usize) -> String {
         let Some(url) = self.parsed.get(index) else {
             return "the local store".to_owned();
@@ -323,7 +318,7 @@ fn parse(urls: &[String]) -> Result<Vec<StoreUrl>, UsageError> {
     let parse = |(url, position): (&String, usize)| {
         url.parse::<StoreUrl>().map_err(|error| {
             let reason = match error {
-                Error::Config(reason) => reason,
+                Error::Config(invalid) => invalid.to_string(),
                 other => other.to_string(),
             };
             match urls.len() {

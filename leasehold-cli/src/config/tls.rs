@@ -116,7 +116,7 @@ impl PemFile {
         }
         let contents = input::read(&self.path, MAX_FILE_MIB).map_err(|error| {
             let source = sources.of(&self.option);
-            Error::Config(if self.is_contents {
+            Error::config(if self.is_contents {
                 format!("{source} must be the name of a file, not its contents or a URL")
             } else {
                 format!("cannot read {source}: {error}")

@@ -75,7 +75,7 @@ pub(crate) async fn connect(store: &StoreConfig, label: &str) -> Result<Client, 
 
 /// Returns the error of a subcommand that supports only one URL.
 pub(crate) fn too_many_urls(store: &StoreConfig) -> Error {
-    Error::Config(format!(
+    Error::config(format!(
         "{} supplies {} URLs, but only the subcommands run, status, wait, unlock, recover and \
          doctor support more than one",
         store.sources.of("url"),

@@ -1,13 +1,15 @@
 //! Takes the credentials for each new connection from the URL file.
 
+use std::error::Error;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, PoisonError};
-use std::{io, thread};
+use std::thread;
 
 use leasehold::{ClientBuilder, Credentials, StoreUrl};
 use tokio::sync::oneshot;
 
 use crate::config::{StoreConfig, url_file};
+use crate::exit::NoThread;
 use crate::warnings::warn;
 
 /// Adds credentials providers for the URL at `index` if it came from a file that can be read again.
@@ -55,12 +57,12 @@ pub(super) fn follow_url_file(
 /// Unlike `spawn_blocking`, this does not panic at the process limit, which would end the job.
 async fn on_own_thread(
     read: impl FnOnce() -> Credentials + Send + 'static,
-) -> io::Result<Credentials> {
+) -> Result<Credentials, Box<dyn Error + Send + Sync>> {
     let (sender, receiver) = oneshot::channel();
     thread::Builder::new()
         .spawn(move || drop(sender.send(read())))
-        .map_err(|cause| io::Error::other(format!("cannot start a thread: {cause}")))?;
-    receiver.await.map_err(io::Error::other)
+        .map_err(NoThread)?;
+    Ok(receiver.await?)
 }
 
 type Field = fn(&StoreUrl) -> Option<&str>;

@@ -3,10 +3,9 @@
 pub(crate) mod client;
 mod credentials;
 
-use std::io;
 use std::time::Duration;
 
-use leasehold::{Client, Error};
+use leasehold::{Client, Error, UnavailableKind};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
@@ -91,13 +90,13 @@ pub(crate) async fn connect_within(
 /// An unbounded wait retries only if a server has replied, as one that is full does. Otherwise the
 /// address may be mistyped.
 fn retry_limit(wait_limit: WaitLimit, error: &Error) -> Duration {
-    let cause = match error {
-        Error::Unavailable { source, .. } => source.as_ref().and_then(|it| it.downcast_ref()),
+    let kind = match error {
+        Error::Unavailable { kind, .. } => Some(kind),
         _ => None,
     };
-    match (wait_limit, cause.map(io::Error::kind)) {
+    match (wait_limit, kind) {
         (WaitLimit::Timeout(wait), _) => wait,
-        (WaitLimit::Unbounded, Some(io::ErrorKind::ResourceBusy)) => OUTAGE_TIMEOUT,
+        (WaitLimit::Unbounded, Some(UnavailableKind::LoginRefused)) => OUTAGE_TIMEOUT,
         (WaitLimit::Unbounded | WaitLimit::NoWait, _) => Duration::ZERO,
     }
 }

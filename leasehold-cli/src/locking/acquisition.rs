@@ -64,11 +64,7 @@ impl Acquisition<'_> {
         if matches!(result, Ok(Ok(_))) {
             cleanup.record_acquired();
         }
-        let attempt = result.map_err(|error| match self.locks {
-            AnyLock::RedLock(lock) => CommandError::from(error).with_addresses(lock),
-            _ => error.into(),
-        })?;
-        Ok(attempt.map_err(|message| {
+        Ok(result?.map_err(|message| {
             notice::print(&message);
             self.busy
         }))

@@ -26,7 +26,7 @@ pub(crate) async fn watch(store: &StoreConfig) -> Vec<Client> {
     }
     let mut clients = vec![];
     for (index, result) in attempts.join_all().await {
-        match result.unwrap_or(Err(Error::Timeout(limit))) {
+        match result.unwrap_or_else(|_| Err(Error::timeout(limit))) {
             Ok(client) => clients.push(client),
             Err(error) => warn_of_failure(store, index, &error),
         }

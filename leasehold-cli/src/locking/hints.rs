@@ -2,6 +2,7 @@
 
 use leasehold::{Client, Error, LockKind, Wire};
 
+use crate::cli::without_advice;
 use crate::config::{Kind, Request};
 use crate::error::CommandError;
 
@@ -47,14 +48,7 @@ pub(crate) async fn add_hints<T>(
         hints.extend(hint(client, name, expected).await);
     }
     // The hints replace the library's general advice.
-    let finding = match message.rsplit_once(". If it is ") {
-        Some((finding, _)) if hints.is_empty() => {
-            format!("{finding}: it stores application data or another kind of lock")
-        }
-        Some((finding, _)) => finding.to_owned(),
-        None => message,
-    };
-    hints.insert(0, finding);
+    hints.insert(0, without_advice(&message, &["Wire::Plain"]));
     Err(Error::Protocol(hints.join("; ")).into())
 }
 

@@ -93,7 +93,7 @@ impl AnyLock {
     ) -> Result<Self, Error> {
         let (Kind::Mutex(wire), [name]) = (spec.kind, spec.names.as_slice()) else {
             let message = "RedLock (several URLs) supports only one lock name and --kind mutex";
-            return Err(Error::Config(message.to_owned()));
+            return Err(Error::config(message));
         };
         let mut lock = super::red_lock::handle(clients, store, name, wire == Wire::Plain);
         if spec.fenced {
@@ -245,7 +245,7 @@ impl AnyGuard {
             Self::Write(guard) => guard.extend(lease).await,
             Self::Permit(guard) => guard.extend(lease).await,
             Self::RedLock(guard) => guard.extend(lease).await,
-            Self::Multi(_) | Self::Leader(_) => Err(Error::Config(
+            Self::Multi(_) | Self::Leader(_) => Err(Error::config(
                 "only a single lock can be renewed".to_owned(),
             )),
         }

@@ -43,11 +43,11 @@ pub(crate) async fn add_hints(
     request: &Request,
     result: Result<Exit, CommandError>,
 ) -> Result<Exit, CommandError> {
-    let Err(CommandError::Library(Error::NoQuorum(answers))) = &result else {
+    let Err(CommandError::Library(Error::NoQuorum(failure))) = &result else {
         return result;
     };
     let (names, expected) = hints::expected_by(request);
-    let mut answers = answers.to_vec();
+    let mut answers = failure.answers().to_vec();
     for (answer, client) in answers.iter_mut().zip(clients) {
         if let Answer::Failed(error) = answer
             && let Err(CommandError::Library(hinted)) =
@@ -56,7 +56,8 @@ pub(crate) async fn add_hints(
             *error = hinted;
         }
     }
-    Err(Error::NoQuorum(answers.into()).into())
+    let addresses = failure.addresses().iter().cloned();
+    Err(Error::no_quorum(addresses.zip(answers)).into())
 }
 
 /// Closes the clients concurrently, because some servers may be unresponsive.

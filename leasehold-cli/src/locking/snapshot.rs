@@ -78,7 +78,8 @@ impl Snapshot {
     }
 
     pub(crate) fn no_quorum(&self) -> Error {
-        Error::NoQuorum(self.servers.iter().map(|s| s.answer.clone()).collect())
+        let answer = |server: &Server| (server.address.clone(), server.answer.clone());
+        Error::no_quorum(self.servers.iter().map(answer))
     }
 
     /// Formats the number of servers on which the lock is known to be free or held.

@@ -278,7 +278,7 @@ mod tests {
     fn count_violations(replies: &[Option<i64>]) -> [usize; 3] {
         let mut task = Task::new(1);
         for reply in replies {
-            let lost = || Err(Error::Timeout(Duration::ZERO));
+            let lost = || Err(Error::timeout(Duration::ZERO));
             task.check_count(reply.map_or_else(lost, |count| Ok(2 * RANGE + count)));
         }
         let Report {

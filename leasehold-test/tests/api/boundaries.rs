@@ -203,7 +203,9 @@ fn connecting_outside_tokio_is_an_error() {
             .unwrap()
             .map(drop);
         for result in [connected, examined] {
-            assert!(matches!(result, Err(Error::Config(text)) if text.contains("tokio runtime")));
+            assert!(
+                matches!(result, Err(Error::Config(text)) if text.to_string().contains("tokio runtime"))
+            );
         }
     }
 }

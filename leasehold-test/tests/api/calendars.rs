@@ -249,7 +249,8 @@ async fn an_invalid_schedule_is_rejected_with_its_cause() {
         (Calendar::weeks(0, "UTC"), "got 0"),
         (Calendar::months(1201, "UTC"), "got 1201"),
     ] {
-        let is_named = matches!(&result, Err(Error::Config(message)) if message.contains(cause));
+        let is_named =
+            matches!(&result, Err(Error::Config(message)) if message.to_string().contains(cause));
         assert!(is_named, "{result:?}");
     }
     let client = Client::memory();
@@ -263,7 +264,8 @@ async fn an_invalid_schedule_is_rejected_with_its_cause() {
     ] {
         let run = job.run_until(pending::<()>(), async |_, _| ());
         let result = timeout(DAY, run).await.unwrap();
-        let is_named = matches!(&result, Err(Error::Config(message)) if message.contains(cause));
+        let is_named =
+            matches!(&result, Err(Error::Config(message)) if message.to_string().contains(cause));
         assert!(is_named, "{result:?}");
     }
     let status = client.job("x", DAY).status().await.unwrap();

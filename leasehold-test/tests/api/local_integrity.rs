@@ -34,7 +34,7 @@ async fn client(dir: &Path) -> Client {
 
 async fn config_error(dir: &Path) -> String {
     match Client::connect(&url(dir)).await {
-        Err(Error::Config(message)) => message,
+        Err(Error::Config(invalid)) => invalid.to_string(),
         other => panic!("{other:?}"),
     }
 }

@@ -78,7 +78,7 @@ async fn a_memory_url_rejects_what_cannot_apply() {
     ] {
         let error = Client::connect(url).await.unwrap_err();
         assert!(
-            matches!(&error, Error::Config(why) if !why.contains("secret")),
+            matches!(&error, Error::Config(why) if !why.to_string().contains("secret")),
             "{error}"
         );
     }
@@ -88,7 +88,7 @@ async fn a_memory_url_rejects_what_cannot_apply() {
     ] {
         let error = builder.connect("memory:settings").await.unwrap_err();
         assert!(
-            matches!(&error, Error::Config(why) if why.contains(setting)),
+            matches!(&error, Error::Config(why) if why.to_string().contains(setting)),
             "{error}"
         );
     }

@@ -59,7 +59,8 @@ fn errors_implement_std_error() {
     fn error<T: std::error::Error + Send + Sync + 'static>() {}
     error::<Error>();
     error::<Refusal>();
-    let boxed: Box<dyn std::error::Error + Send + Sync> = Error::Lost("it is gone").into();
+    let boxed: Box<dyn std::error::Error + Send + Sync> =
+        Error::from(leasehold::Loss::Removed).into();
     assert!(boxed.downcast_ref::<Error>().is_some());
 }
 

@@ -199,7 +199,8 @@ async fn a_scheme_that_does_not_match_cluster_mode_is_a_config_error() {
     for name in ["a", "b", "c", "d", "e", "f"] {
         match client.mutex(name).try_lock().await {
             Ok(guard) => drop(guard),
-            Err(Error::Config(message)) => {
+            Err(Error::Config(invalid)) => {
+                let message = invalid.to_string();
                 assert!(message.contains("redis-cluster:"), "{message}");
                 refused += 1;
             }

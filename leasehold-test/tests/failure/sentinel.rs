@@ -118,7 +118,8 @@ async fn one_sentinel_is_enough_and_an_unknown_service_is_reported() {
         .unwrap();
     let url = group.url().replace("/locks", "/others");
     let error = Client::connect(&url).await.unwrap_err();
-    let is_named = matches!(&error, Error::Config(message) if message.contains("\"others\""));
+    let is_named =
+        matches!(&error, Error::Config(message) if message.to_string().contains("\"others\""));
     assert!(is_named, "{error:?}");
 }
 

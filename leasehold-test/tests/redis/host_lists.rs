@@ -22,7 +22,7 @@ async fn deny(server: &Server, commands: &[&str]) {
 }
 
 fn assert_points_to_red_lock(error: &Error) {
-    let points = matches!(error, Error::Config(message) if message.contains("RedLock"));
+    let points = matches!(error, Error::Config(message) if message.to_string().contains("RedLock"));
     assert!(points, "{error:?}");
 }
 

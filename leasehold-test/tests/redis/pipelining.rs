@@ -328,9 +328,10 @@ async fn an_acl_rejection_is_reported_per_server() {
     for wire in WIRES {
         let lock = red_lock(&clients, "x").wire(wire);
         let refused = lock.try_lock().await.unwrap_err();
-        let Error::NoQuorum(answers) = &refused else {
+        let Error::NoQuorum(failure) = &refused else {
             panic!("{refused}");
         };
+        let answers = failure.answers();
         let is_refusal = |answer: &&Answer| {
             matches!(
                 answer,

@@ -67,9 +67,10 @@ async fn five_servers_tolerate_two_failures_but_not_three() {
     let refused = lock.lock().await.unwrap_err();
     let took = begun.elapsed();
     assert!(took >= SECOND && took < HANG, "{took:?}");
-    let Error::NoQuorum(answers) = &refused else {
+    let Error::NoQuorum(failure) = &refused else {
         panic!("{refused}");
     };
+    let answers = failure.answers();
     let failed = |answer: &&Answer| matches!(answer, Answer::Failed(_) | Answer::Silent);
     assert_eq!(answers.iter().filter(failed).count(), 3, "{refused}");
     assert!(refused.is_retryable());
@@ -113,9 +114,10 @@ async fn a_recently_restarted_server_does_not_count_towards_the_quorum() {
     let lock = lock.ttl(TTL).answer_timeout(WAIT).longest_lease(SECOND * 3);
     servers[0].kill();
     let refused = lock.try_lock().await.unwrap_err();
-    let Error::NoQuorum(answers) = &refused else {
+    let Error::NoQuorum(failure) = &refused else {
         panic!("{refused}");
     };
+    let answers = failure.answers();
     assert!(matches!(answers[2], Answer::Forgetful(_)), "{refused}");
     let guard = within("the restarted server to count", lock.lock())
         .await
@@ -439,7 +441,7 @@ async fn a_wait_that_ends_without_a_quorum_is_an_error_with_addresses() {
     }
     servers[1].kill();
     servers[2].kill();
-    let text = lock.describe_error(&wait.await.unwrap_err());
+    let text = wait.await.unwrap_err().to_string();
     for address in lock.addresses() {
         assert!(text.contains(&format!("\n  {address}: ")), "{text}");
     }

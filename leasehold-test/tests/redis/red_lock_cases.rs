@@ -149,9 +149,10 @@ async fn one_failing_server_is_outvoted_and_two_are_reported() {
     guard.release().await.unwrap();
     servers[1].query::<()>(&["SET", "x", "no lock"]).await;
     let refused = lock.lock().await.unwrap_err();
-    let Error::NoQuorum(answers) = &refused else {
+    let Error::NoQuorum(failure) = &refused else {
         panic!("{refused}");
     };
+    let answers = failure.answers();
     let wrong = |answer: &&Answer| matches!(answer, Answer::Failed(Error::Protocol(_)));
     assert_eq!(answers.iter().filter(wrong).count(), 2, "{refused}");
     assert!(!refused.is_retryable());

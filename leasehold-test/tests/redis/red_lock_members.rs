@@ -17,7 +17,8 @@ async fn lazy_lock(urls: &[String]) -> RedLock {
 
 async fn assert_refused(urls: &[String]) {
     let result = step("try_lock", lazy_lock(urls).await.try_lock()).await;
-    let refused = matches!(&result, Err(Error::Config(why)) if why.contains("same server"));
+    let refused =
+        matches!(&result, Err(Error::Config(why)) if why.to_string().contains("same server"));
     assert!(refused, "{result:?}");
 }
 

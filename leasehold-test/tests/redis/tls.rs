@@ -300,7 +300,7 @@ async fn unusable_certificates_are_configuration_errors() {
     let pair = authority.sign(&["me"]);
     let other = authority.sign(&["me"]);
     let bad = async |builder: ClientBuilder, url: &str| match builder.connect(url).await {
-        Err(Error::Config(message)) => message,
+        Err(Error::Config(invalid)) => invalid.to_string(),
         other => panic!("{other:?}"),
     };
     let closed = Port::reserve();

@@ -39,9 +39,10 @@ async fn a_red_lock_is_refused(kind: Kind) {
     let [client, _] = service.clients().await;
     let lock = RedLock::new(slice::from_ref(&client), "lock:a").answer_timeout(LONG);
     let error = step("the error", lock.try_lock()).await.unwrap_err();
-    let Error::NoQuorum(answers) = &error else {
+    let Error::NoQuorum(failure) = &error else {
         panic!("{error:?}");
     };
+    let answers = failure.answers();
     let [Answer::Failed(error)] = &answers[..] else {
         panic!("the server was not refused: {error}");
     };

@@ -11,7 +11,7 @@ use tokio::sync::{SetOnce, oneshot, watch};
 use super::exit_hook;
 use crate::client::{Client, CloseReport};
 use crate::engine;
-use crate::error::{Error, Result};
+use crate::error::{Error, Result, UnavailableKind};
 use crate::sync::Mutex;
 
 /// The error for calls that start or are still running after shutdown.
@@ -39,10 +39,9 @@ struct CloseRequest {
 
 impl RuntimeThread {
     pub(super) fn start() -> Result<Self> {
-        let start_error = |error: std::io::Error| Error::Unavailable {
-            message: "failed to start the blocking client's background thread".to_owned(),
-            source: Some(Arc::new(error)),
-            outcome_unknown: false,
+        let start_error = |error: std::io::Error| {
+            let message = "failed to start the blocking client's background thread";
+            Error::unavailable_as(UnavailableKind::NoThread, message).with_source(Arc::new(error))
         };
         let runtime = Builder::new_current_thread()
             .enable_all()

@@ -202,14 +202,6 @@ impl RedLock {
         self.inner.addresses()
     }
 
-    /// Formats an error of this lock, and names its servers by address.
-    ///
-    /// See the async [`RedLock::describe_error`](crate::RedLock::describe_error).
-    #[must_use]
-    pub fn describe_error(&self, error: &Error) -> String {
-        self.inner.describe_error(error)
-    }
-
     /// Acquires the lock, waiting until a majority of the servers grant it or `interrupt` is
     /// triggered.
     ///
@@ -275,7 +267,12 @@ impl RedLock {
     fn call<T>(&self, work: impl Future<Output = Result<T>>) -> Result<T> {
         let first = self.drivers.first();
         first.map_or_else(
-            || Err(Error::config("a RedLock requires 1 to 9 servers, got 0")),
+            || {
+                Err(Error::invalid(
+                    &["url"],
+                    "a RedLock requires 1 to 9 servers, got 0",
+                ))
+            },
             |driver| driver.call(work),
         )
     }

@@ -688,11 +688,7 @@ impl ClientBuilder {
     fn warn_of_long_ttl(&self) {
         let ttl = self.default_ttl();
         if let Some(grace) = self.failover_grace.filter(|&grace| grace < ttl) {
-            telemetry::config_warning(&format!(
-                "the default TTL ({ttl:?}) exceeds `failover_grace` ({grace:?}), so every lock \
-                 without a shorter TTL of its own fails; lower `ttl` or the URL's lock_ttl, or raise \
-                 `failover_grace` in every client"
-            ));
+            telemetry::long_default_ttl(ttl, grace);
         }
     }
 
@@ -744,11 +740,14 @@ impl ClientBuilder {
                 Store::Memory(store)
             }
             Target::Local(_) if self.replica_count() > 0 => {
-                return Err(Error::config(format!(
-                    "`replicas` is {}, but the local store has no replicas; remove the setting or \
-                     use a Redis URL",
-                    self.replica_count()
-                )));
+                return Err(Error::invalid(
+                    &["replicas"],
+                    format!(
+                        "`replicas` is {}, but the local store has no replicas; remove the setting \
+                         or use a Redis URL",
+                        self.replica_count()
+                    ),
+                ));
             }
             Target::Local(path) => {
                 let reason = "the local store does not use TLS; remove it or use a rediss:// URL";
@@ -794,11 +793,14 @@ impl ClientBuilder {
         let reason = "the in-memory store does not use TLS; remove it or use a rediss:// URL";
         self.tls.reject_if_set(reason)?;
         if self.replica_count() > 0 {
-            return Err(Error::config(format!(
-                "`replicas` is {}, but the in-memory store has no replicas; remove the setting or \
-                 use a Redis URL",
-                self.replica_count()
-            )));
+            return Err(Error::invalid(
+                &["replicas"],
+                format!(
+                    "`replicas` is {}, but the in-memory store has no replicas; remove the setting \
+                     or use a Redis URL",
+                    self.replica_count()
+                ),
+            ));
         }
         for (setting, is_set) in [
             ("map_addresses", !self.address_map.is_empty()),
@@ -908,37 +910,50 @@ impl ClientBuilder {
             ("call_timeout", self.call_timeout),
         ] {
             if timeout.is_zero() || timeout > hour {
-                return Err(Error::config(format!(
-                    "`{setting}` must be greater than zero and at most 1 hour, got {timeout:?}"
-                )));
+                return Err(Error::invalid(
+                    &[setting],
+                    format!(
+                        "`{setting}` must be greater than zero and at most 1 hour, got {timeout:?}"
+                    ),
+                ));
             }
         }
         if let Some(delay) = self.recovery_delay.filter(|&delay| delay > hour) {
-            return Err(Error::config(format!(
-                "`recovery_delay` must be at most 1 hour, got {delay:?}"
-            )));
+            return Err(Error::invalid(
+                &["recovery_delay"],
+                format!("`recovery_delay` must be at most 1 hour, got {delay:?}"),
+            ));
         }
         Ttl::renewed(self.default_ttl())?;
         self.failover_grace.map(Ttl::of_grace).transpose()?;
         if self.label.len() > MAX_LABEL_BYTES {
-            return Err(Error::config(format!(
-                "`label` must be at most {MAX_LABEL_BYTES} bytes long, got {} bytes",
-                self.label.len()
-            )));
+            return Err(Error::invalid(
+                &["label"],
+                format!(
+                    "`label` must be at most {MAX_LABEL_BYTES} bytes long, got {} bytes",
+                    self.label.len()
+                ),
+            ));
         }
         if self.label.contains(char::is_control) {
-            return Err(Error::config(format!(
-                "`label` must not contain control characters, got {:?}",
-                self.label
-            )));
+            return Err(Error::invalid(
+                &["label"],
+                format!(
+                    "`label` must not contain control characters, got {:?}",
+                    self.label
+                ),
+            ));
         }
         // Append a valid name, so that only the prefix can fail the check.
         if Name::new(&format!("{}x", self.prefix)).is_err() {
-            return Err(Error::config(format!(
-                "`prefix` {:?} has an empty or unbalanced hash tag; remove the braces or use a \
-                 tag such as \"{{app}}:\"",
-                self.prefix
-            )));
+            return Err(Error::invalid(
+                &["prefix"],
+                format!(
+                    "`prefix` {:?} has an empty or unbalanced hash tag; remove the braces or use a \
+                     tag such as \"{{app}}:\"",
+                    self.prefix
+                ),
+            ));
         }
         Ok(())
     }

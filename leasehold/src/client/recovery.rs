@@ -93,7 +93,8 @@ impl Client {
     pub async fn recover(&self) -> Result<u64> {
         match &self.engine.recovery {
             Some(recovery) => recovery.pass().await,
-            None => Err(Error::config(
+            None => Err(Error::invalid(
+                &["recovery_dir"],
                 "recovery requires `recovery_dir` and a Redis URL",
             )),
         }

@@ -8,7 +8,7 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use tokio::sync::oneshot;
 
-use super::context::shared::Shared;
+use super::context::shared::{Shared, SharedConfig};
 use super::context::shutdown::ShutdownReason;
 use super::hold::client_record::RecordRefresher;
 use super::hold::disconnect::disconnect_after_close;
@@ -101,21 +101,24 @@ impl Engine {
         subscriptions: Arc<Subscriptions>,
         config: EngineConfig,
     ) -> Arc<Self> {
-        let shared = Arc::new(Shared::new(
-            store,
-            config.call_timeout,
-            config.min_request_time,
-            config.longest_lease,
-            config.renewal_thread,
-            config.key_tracking,
-            subscriptions.reconnects(),
-        ));
+        let shared = SharedConfig {
+            address: config
+                .url
+                .as_ref()
+                .and_then(StoreUrl::address)
+                .map(Arc::from),
+            call_timeout: config.call_timeout,
+            min_request_time: config.min_request_time,
+            longest_lease: config.longest_lease,
+            renewal_thread: config.renewal_thread,
+            key_tracking: config.key_tracking,
+        };
+        let shared = Arc::new(Shared::new(store, shared, subscriptions.reconnects()));
         let record = RecordRefresher::new(&shared, config.client_info);
         let watchdog = Watchdog::start(&shared, &record, &subscriptions);
         let waits = Waits::new(&shared, &watchdog);
         if HAS_METRICS {
-            let address = config.url.as_ref().and_then(StoreUrl::address);
-            sample_gauges(&shared, &watchdog, &waits, address.as_deref());
+            sample_gauges(&shared, &watchdog, &waits, shared.address.as_deref());
         }
         // Created outside the task, because a runtime can drop a task that it has never polled.
         let detector = ShutdownDetector {
@@ -170,8 +173,10 @@ impl Engine {
 
     /// Names the client's servers, or else its kind of store.
     pub(crate) fn address(&self) -> String {
-        let address = self.store_identity.url.as_ref().and_then(StoreUrl::address);
-        address.unwrap_or_else(|| self.shared.store.label().to_owned())
+        let address = self.shared.address.as_deref();
+        address
+            .unwrap_or_else(|| self.shared.store.label())
+            .to_owned()
     }
 
     pub(super) fn prefix(&self) -> Result<&str> {
@@ -270,7 +275,7 @@ impl Engine {
                 Some(Ok(result)) => result,
                 Some(Err(_)) => Err(ShutdownReason::RuntimeShutDown.into()),
                 None => {
-                    let timeout = Error::Timeout(self.shared.call_timeout);
+                    let timeout = self.shared.timeout(self.shared.call_timeout);
                     Err(self.shared.diagnose(timeout).await)
                 }
             }

@@ -6,8 +6,8 @@ use super::Error;
 
 /// The reason why a lock was lost.
 ///
-/// [`Lease::loss`](crate::Lease::loss) and [`WorkOutcome`](crate::WorkOutcome) report it. It is
-/// an error type itself, and converts into [`Error::Lost`].
+/// [`Lease::loss`](crate::Lease::loss), [`WorkOutcome`](crate::WorkOutcome) and [`LostError`] report
+/// it. It is an error type itself, and converts into [`Error::Lost`].
 #[doc(alias = "LossReason")]
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 #[non_exhaustive]
@@ -54,6 +54,25 @@ impl std::error::Error for Loss {}
 
 impl From<Loss> for Error {
     fn from(loss: Loss) -> Self {
-        Self::Lost(loss.message())
+        Self::lost(Some(loss), loss.message())
+    }
+}
+
+/// The details of [`Error::Lost`]. It displays the cause in more detail than [`Loss`] does.
+#[derive(Clone, Copy, Debug, thiserror::Error)]
+#[error("{message}")]
+pub struct LostError {
+    pub(super) loss: Option<Loss>,
+    pub(super) message: &'static str,
+}
+
+impl LostError {
+    /// Returns why the lock was lost, or `None` if this client had already released it.
+    ///
+    /// A call that has only a hold ID, such as `adopt`, knows no lease. It reports [`Loss::Removed`]
+    /// whenever the store does not have that hold.
+    #[must_use]
+    pub fn loss(&self) -> Option<Loss> {
+        self.loss
     }
 }

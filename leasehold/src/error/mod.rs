@@ -1,22 +1,27 @@
 //! Error types.
 
+mod config;
 mod loss;
 mod quorum;
 mod refusal;
+mod timeout;
+mod unavailable;
 
 use std::fmt;
 use std::future::pending;
-use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::FutureExt;
 use futures_util::future::select_all;
 
-pub use loss::Loss;
-pub use quorum::Answer;
-pub(crate) use quorum::format_no_quorum;
+pub use config::ConfigError;
+pub use loss::{Loss, LostError};
+pub use quorum::{Answer, QuorumError};
 pub use refusal::Refusal;
+pub use timeout::TimeoutError;
+pub(crate) use unavailable::EarlyEnd;
+pub use unavailable::{Pause, UnavailableKind};
 
 /// The most bytes of a reply that an error quotes.
 const MAX_EXCERPT_LEN: usize = 200;
@@ -28,7 +33,7 @@ pub type Result<T, E = Error> = std::result::Result<T, E>;
 ///
 /// Contention is not an error: methods such as `try_lock` return `Ok(None)` if the lock is held.
 /// Errors never contain passwords or other secrets. Messages may change between releases, so match
-/// on the variant instead of the text.
+/// on the variant and its details instead of the text.
 #[doc(alias = "RedisException")]
 #[derive(Clone, Debug)]
 #[non_exhaustive]
@@ -41,7 +46,7 @@ pub enum Error {
     /// Only a handle that [shares failures](crate::ValueMutex::share_failures) returns this.
     ComputationFailed,
     /// A setting, name or URL is invalid, or does not match the server's configuration.
-    Config(String),
+    Config(ConfigError),
     /// The application interrupted a blocking wait. The call acquired nothing.
     #[doc(alias = "InterruptedException")]
     Interrupted,
@@ -50,12 +55,11 @@ pub enum Error {
     /// Another client may have acquired it since. See [leases and
     /// loss](crate::manual::leases_and_loss).
     #[doc(alias = "IllegalMonitorStateException", alias = "expired")]
-    Lost(&'static str),
+    Lost(LostError),
     /// A [`RedLock`](crate::RedLock) did not reach a quorum, for a reason other than contention.
     ///
-    /// Contains the result from each server, in the order of the clients. The call acquired
-    /// nothing. [`RedLock::describe_error`](crate::RedLock::describe_error) adds their addresses.
-    NoQuorum(Arc<[Answer]>),
+    /// The call acquired nothing.
+    NoQuorum(QuorumError),
     /// A key or lock file contains unexpected data, or the server sent an unexpected reply.
     ///
     /// The usual cause is a name that is already used for application data or for another kind of
@@ -71,14 +75,17 @@ pub enum Error {
     /// The server rejected the request, or the TLS handshake failed.
     #[doc(alias = "rejected")]
     Refused(Refusal),
-    /// No reply arrived within the given timeout. The request may still have been executed.
+    /// No reply arrived in time. The request may still have been executed.
     #[doc(alias = "RedisTimeoutException")]
-    Timeout(Duration),
+    Timeout(TimeoutError),
     /// The store is unreachable, or is temporarily unable to serve requests.
     ///
     /// That includes a master in its [failover grace](Self::grace_remaining).
     #[doc(alias = "RedisConnectionException")]
+    #[non_exhaustive]
     Unavailable {
+        /// The reason, which tells a pause from an outage.
+        kind: UnavailableKind,
         /// A description of the failure.
         message: String,
         /// The underlying error, if any. [`source`](std::error::Error::source) skips it if the
@@ -94,19 +101,13 @@ impl fmt::Display for Error {
         match self {
             Self::Closed(reason) => write!(f, "the client is closed: {reason}"),
             Self::ComputationFailed => f.write_str("another caller failed to compute the value"),
-            Self::Config(message) => write!(f, "invalid configuration: {message}"),
+            Self::Config(invalid) => write!(f, "invalid configuration: {invalid}"),
             Self::Interrupted => f.write_str("the wait was interrupted"),
-            Self::Lost(reason) => write!(f, "lock lost: {reason}"),
-            Self::NoQuorum(answers) => {
-                let names = (1..).map(|number| format!("server {number}"));
-                f.write_str(&format_no_quorum(answers, names))
-            }
+            Self::Lost(lost) => write!(f, "lock lost: {lost}"),
+            Self::NoQuorum(quorum) => quorum.fmt(f),
             Self::Protocol(message) => write!(f, "unexpected data or reply: {message}"),
             Self::Refused(refusal) => refusal.fmt(f),
-            Self::Timeout(time) => write!(
-                f,
-                "timed out after {time:.1?} without a reply; the request may have been executed"
-            ),
+            Self::Timeout(timeout) => timeout.fmt(f),
             Self::Unavailable { message, .. } => write!(f, "store unavailable: {message}"),
         }
     }
@@ -151,7 +152,7 @@ impl Error {
                 | Refusal::Tls(_) => false,
             },
             // A retry can reach a quorum only if fewer than half of the servers failed permanently.
-            Self::NoQuorum(answers) => {
+            Self::NoQuorum(QuorumError { answers, .. }) => {
                 let is_permanent = |answer: &&Answer| match answer {
                     Answer::Failed(error) => !error.is_retryable(),
                     Answer::Given
@@ -202,8 +203,8 @@ impl Error {
     #[must_use]
     pub fn grace_remaining(&self) -> Option<Duration> {
         match self {
-            Self::Unavailable { .. } => Some(self.as_in_grace()?.remaining),
-            Self::NoQuorum(answers) => {
+            Self::Unavailable { .. } => self.as_pause().map(Pause::remaining),
+            Self::NoQuorum(QuorumError { answers, .. }) => {
                 let available_in = |answer: &Answer| match answer {
                     Answer::Given | Answer::Free | Answer::Busy => Some(Duration::ZERO),
                     Answer::Failed(error) => error.grace_remaining(),
@@ -223,9 +224,9 @@ impl Error {
     /// Returns a future that completes once a grace that has caused this error is known to end
     /// earlier than reported. It never completes for any other error.
     pub(crate) fn grace_ends_early(&self) -> EarlyEnd {
-        let early_end = |error: &Self| error.as_in_grace().map(|grace| (grace.early_end)());
+        let early_end = |error: &Self| error.as_pause().map(Pause::early_end);
         let ends = match self {
-            Self::NoQuorum(answers) => {
+            Self::NoQuorum(QuorumError { answers, .. }) => {
                 Vec::from_iter(answers.iter().filter_map(|answer| match answer {
                     Answer::Failed(error) => early_end(error),
                     _ => None,
@@ -239,16 +240,20 @@ impl Error {
         Box::pin(select_all(ends).map(drop))
     }
 
-    fn as_in_grace(&self) -> Option<&InGrace> {
+    fn as_pause(&self) -> Option<&Pause> {
         match self {
-            Self::Unavailable { source, .. } => source.as_ref()?.downcast_ref(),
+            Self::Unavailable {
+                kind: UnavailableKind::Pause(pause),
+                ..
+            } => Some(pause),
             _ => None,
         }
     }
 
-    /// Marks the error of a retry as having an unknown outcome, because an earlier attempt may have
-    /// been executed.
-    pub(crate) fn with_unknown_outcome(self) -> Self {
+    /// Marks a [retryable](Self::is_retryable) error as having an
+    /// [unknown outcome](Self::outcome_is_unknown), as after an attempt that got no reply.
+    #[must_use]
+    pub fn with_unknown_outcome(self) -> Self {
         // A permanent rejection stays unchanged, because the caller must fix that first.
         if self.is_retryable() {
             self.into_unknown_outcome()
@@ -258,45 +263,80 @@ impl Error {
     }
 
     /// Converts any error of the store into a transient one with an unknown outcome.
-    pub(crate) fn into_unknown_outcome(self) -> Self {
-        match self {
-            Self::Unavailable {
-                message, source, ..
-            } => Self::Unavailable {
-                message,
-                source,
-                outcome_unknown: true,
-            },
-            Self::Refused(_) | Self::Protocol(_) => Self::Unavailable {
-                message: self.to_string(),
-                source: Some(Arc::new(self)),
-                outcome_unknown: true,
-            },
-            other => other,
+    pub(crate) fn into_unknown_outcome(mut self) -> Self {
+        if let Self::Refused(_) | Self::Protocol(_) = self {
+            self = Self::unavailable(self.to_string()).with_source(Arc::new(self));
         }
+        if let Self::Unavailable {
+            outcome_unknown, ..
+        } = &mut self
+        {
+            *outcome_unknown = true;
+        }
+        self
     }
 
-    pub(crate) fn config(message: impl Into<String>) -> Self {
-        Self::Config(message.into())
+    /// Returns `true` if a request for fewer keys might succeed right away.
+    pub(crate) fn may_depend_on_keys(&self) -> bool {
+        match self {
+            Self::Unavailable { kind, .. } => matches!(kind, UnavailableKind::Keys),
+            other => !other.is_retryable(),
+        }
+    }
+}
+
+/// Constructors, for tests and wrappers. An [`Error::Lost`] converts from a [`Loss`].
+impl Error {
+    /// Creates an [`Error::Config`] that names no setting.
+    pub fn config(message: impl Into<String>) -> Self {
+        Self::invalid(&[], message)
+    }
+
+    /// Creates an [`Error::NoQuorum`] from the address and the result of each server.
+    pub fn no_quorum(servers: impl IntoIterator<Item = (String, Answer)>) -> Self {
+        let (addresses, answers): (Vec<_>, Vec<_>) = servers.into_iter().unzip();
+        Self::NoQuorum(QuorumError {
+            addresses: addresses.into(),
+            answers: answers.into(),
+        })
+    }
+
+    /// Creates an [`Error::Timeout`] that names no server.
+    #[must_use]
+    pub fn timeout(duration: Duration) -> Self {
+        let address = None;
+        Self::Timeout(TimeoutError { duration, address })
+    }
+
+    /// Creates the [`Error::Unavailable`] of an outage, for a request that was not executed.
+    pub fn unavailable(message: impl Into<String>) -> Self {
+        Self::unavailable_as(UnavailableKind::Outage, message)
+    }
+
+    /// Creates an [`Error::Config`] for these [settings](ConfigError::settings).
+    ///
+    /// Like all messages, `message` must write a setting's name in backticks, so that the CLI can
+    /// replace it with an option.
+    pub(crate) fn invalid(settings: &[&'static str], message: impl Into<String>) -> Self {
+        Self::Config(ConfigError {
+            message: message.into().into(),
+            settings: settings.into(),
+        })
+    }
+
+    pub(crate) const fn lost(loss: Option<Loss>, message: &'static str) -> Self {
+        Self::Lost(LostError { loss, message })
     }
 
     pub(crate) fn protocol(message: impl Into<String>) -> Self {
         Self::Protocol(message.into())
     }
 
-    pub(crate) fn unavailable(message: impl Into<String>) -> Self {
+    pub(crate) fn unavailable_as(kind: UnavailableKind, message: impl Into<String>) -> Self {
         Self::Unavailable {
+            kind,
             message: message.into(),
             source: None,
-            outcome_unknown: false,
-        }
-    }
-
-    /// Creates the error for a transient error reply that may concern only some of a request's keys.
-    pub(crate) fn keys_unavailable(message: String) -> Self {
-        Self::Unavailable {
-            message,
-            source: Some(Arc::new(KeysUnavailable)),
             outcome_unknown: false,
         }
     }
@@ -307,47 +347,34 @@ impl Error {
         remaining: Duration,
         early_end: impl Fn() -> EarlyEnd + Send + Sync + 'static,
     ) -> Self {
-        let grace = InGrace {
-            remaining,
-            early_end: Box::new(early_end),
-        };
-        Self::Unavailable {
-            message: format!("{server} is in its failover grace ({cause}), and {grace}"),
-            source: Some(Arc::new(grace)),
-            outcome_unknown: false,
-        }
+        let message = format!(
+            "{server} is in its failover grace ({cause}), and grants no lock for another \
+             {remaining:.1?}"
+        );
+        Self::unavailable_as(
+            UnavailableKind::Pause(Pause::new(remaining, early_end)),
+            message,
+        )
     }
 
-    /// Returns `true` if a request for fewer keys might succeed right away.
-    pub(crate) fn may_depend_on_keys(&self) -> bool {
-        match self {
-            Self::Unavailable {
-                source: Some(source),
-                ..
-            } => source.is::<KeysUnavailable>(),
-            other => !other.is_retryable(),
+    /// Sets the source of an [`Error::Unavailable`].
+    pub(crate) fn with_source(mut self, cause: Arc<dyn std::error::Error + Send + Sync>) -> Self {
+        if let Self::Unavailable { source, .. } = &mut self {
+            *source = Some(cause);
         }
+        self
     }
-}
 
-#[derive(Debug, thiserror::Error)]
-#[error("the server replied with an error")]
-struct KeysUnavailable;
-
-/// Completes once a failover grace is known to end earlier than an error has reported.
-pub(crate) type EarlyEnd = Pin<Box<dyn Future<Output = ()> + Send + Sync>>;
-
-#[derive(thiserror::Error)]
-#[error("grants no lock for another {remaining:.1?}")]
-struct InGrace {
-    remaining: Duration,
-    /// Creates a future for each caller, because the clones of an error share this value.
-    early_end: Box<dyn Fn() -> EarlyEnd + Send + Sync>,
-}
-
-impl fmt::Debug for InGrace {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_tuple("InGrace").field(&self.remaining).finish()
+    /// Sets the address of an [`Error::Timeout`] that has none.
+    pub(crate) fn at(mut self, server: Option<&Arc<str>>) -> Self {
+        if let Self::Timeout(TimeoutError {
+            address: address @ None,
+            ..
+        }) = &mut self
+        {
+            *address = server.cloned();
+        }
+        self
     }
 }
 

@@ -1,5 +1,7 @@
 //! The results of the servers of a RedLock.
 
+use std::fmt;
+use std::sync::Arc;
 use std::time::Duration;
 
 use super::Error;
@@ -39,9 +41,33 @@ pub enum Answer {
     Silent,
 }
 
-/// Formats each server's result on its own line, after its name.
-pub(crate) fn format_no_quorum(answers: &[Answer], names: impl Iterator<Item = String>) -> String {
-    let line = |(name, answer)| format!("\n  {name}: {answer}");
-    let lines: String = names.zip(answers).map(line).collect();
-    format!("no quorum among {} servers{lines}", answers.len())
+/// The details of [`Error::NoQuorum`]. It displays each server's result on its own line.
+#[derive(Clone, Debug)]
+pub struct QuorumError {
+    pub(super) addresses: Arc<[String]>,
+    pub(super) answers: Arc<[Answer]>,
 }
+
+impl QuorumError {
+    /// Returns the result from each server, in the order of the clients.
+    #[must_use]
+    pub fn answers(&self) -> &[Answer] {
+        &self.answers
+    }
+
+    /// Returns the [address](crate::RedLock::addresses) of each server, in the same order.
+    #[must_use]
+    pub fn addresses(&self) -> &[String] {
+        &self.addresses
+    }
+}
+
+impl fmt::Display for QuorumError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "no quorum among {} servers", self.answers.len())?;
+        let mut servers = self.addresses.iter().zip(self.answers());
+        servers.try_for_each(|(address, answer)| write!(f, "\n  {address}: {answer}"))
+    }
+}
+
+impl std::error::Error for QuorumError {}

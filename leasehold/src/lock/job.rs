@@ -573,13 +573,19 @@ impl Job {
     fn validate(&self) -> Result<job::Job<'_>> {
         self.options.warn_of_alias("job claim");
         if self.attempts == 0 {
-            return Err(Error::config("`attempts` must be at least 1, got 0"));
+            return Err(Error::invalid(
+                &["attempts"],
+                "`attempts` must be at least 1, got 0",
+            ));
         }
         if millis(self.start_within) == 0 {
-            return Err(Error::config(format!(
-                "`start_within` must be at least 1ms, got {:?}",
-                self.start_within
-            )));
+            return Err(Error::invalid(
+                &["start_within"],
+                format!(
+                    "`start_within` must be at least 1ms, got {:?}",
+                    self.start_within
+                ),
+            ));
         }
         Ok(job::Job {
             engine: &self.options.engine,

@@ -333,11 +333,14 @@ impl Member {
     fn validate(&self, wait: Option<WaitLimit>) -> Result<multi::Member> {
         let options = self.options();
         if !options.min_hold.is_zero() {
-            return Err(Error::config(format!(
-                "lock {:?} has `min_hold` set, which a MultiLock does not support; remove it, or \
-                 acquire the lock separately",
-                options.name
-            )));
+            return Err(Error::invalid(
+                &["min_hold"],
+                format!(
+                    "lock {:?} has `min_hold` set, which a MultiLock does not support; remove it, \
+                     or acquire the lock separately",
+                    options.name
+                ),
+            ));
         }
         let request = match self {
             Self::Mutex(mutex) => mutex.request()?,

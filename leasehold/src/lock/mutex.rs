@@ -580,7 +580,8 @@ impl<O: Order> Mutex<O> {
     /// Checks every setting.
     pub(super) fn request(&self) -> Result<AcquireRequest> {
         if self.kind == Kind::Plain && self.options.owner.is_some() {
-            return Err(Error::config(
+            return Err(Error::invalid(
+                &["owner", "wire"],
                 "`owner` cannot be used with the plain key format, which stores no hold count; \
                  remove `owner`, or set `Wire::Redisson` on every handle of this lock",
             ));

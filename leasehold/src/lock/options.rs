@@ -168,35 +168,47 @@ impl LockOptions {
         if owner.belongs_to(self.engine.id()) {
             Ok(())
         } else {
-            Err(Error::config(format!(
-                "the owner used for lock {:?} belongs to another client; create the owner and the \
-                 lock handle from the same client",
-                self.name
-            )))
+            Err(Error::invalid(
+                &["owner"],
+                format!(
+                    "the owner used for lock {:?} belongs to another client; create the owner and \
+                     the lock handle from the same client",
+                    self.name
+                ),
+            ))
         }
     }
 
     /// Rejects the settings that cannot apply to an adopted hold.
     pub(super) fn check_adoptable(&self) -> Result<()> {
         if self.owner.is_some() {
-            return Err(Error::config(format!(
-                "cannot adopt lock {:?} with `owner` set; use a handle without an owner",
-                self.name
-            )));
+            return Err(Error::invalid(
+                &["owner"],
+                format!(
+                    "cannot adopt lock {:?} with `owner` set; use a handle without an owner",
+                    self.name
+                ),
+            ));
         }
         if !self.min_hold.is_zero() {
-            return Err(Error::config(format!(
-                "cannot adopt lock {:?} with `min_hold` set, because the time of its acquisition \
-                 is unknown; use a handle without `min_hold`",
-                self.name
-            )));
+            return Err(Error::invalid(
+                &["min_hold"],
+                format!(
+                    "cannot adopt lock {:?} with `min_hold` set, because the time of its \
+                     acquisition is unknown; use a handle without `min_hold`",
+                    self.name
+                ),
+            ));
         }
         if self.fenced {
-            return Err(Error::config(format!(
-                "cannot adopt lock {:?} with `fenced` set, because adopting issues no new fencing \
-                 token; get the token from the previous holder",
-                self.name
-            )));
+            return Err(Error::invalid(
+                &["fenced"],
+                format!(
+                    "cannot adopt lock {:?} with `fenced` set, because adopting issues no new \
+                     fencing token; get the token from the previous holder",
+                    self.name
+                ),
+            ));
         }
         Ok(())
     }
@@ -206,7 +218,8 @@ impl LockOptions {
         let max_hold = self.max_hold;
         let term = match self.lease {
             LeaseMode::Fixed(_) if max_hold.is_some() => {
-                return Err(Error::config(
+                return Err(Error::invalid(
+                    &["max_hold", "lease"],
                     "`max_hold` cannot be combined with `fixed_lease`: it limits renewal, and a \
                      fixed lease is not renewed",
                 ));
@@ -221,10 +234,16 @@ impl LockOptions {
             self.engine.check_lease(term.ttl())?;
         }
         if max_hold == Some(Duration::ZERO) {
-            return Err(Error::config("`max_hold` must be greater than zero"));
+            return Err(Error::invalid(
+                &["max_hold"],
+                "`max_hold` must be greater than zero",
+            ));
         }
         if self.outage.is_zero() {
-            return Err(Error::config("`outage` must be greater than zero"));
+            return Err(Error::invalid(
+                &["outage"],
+                "`outage` must be greater than zero",
+            ));
         }
         if let Some(backoff) = &self.polling {
             backoff.check()?;
@@ -232,7 +251,8 @@ impl LockOptions {
         if let Some(owner) = &self.owner {
             self.check_owner(owner)?;
             if max_hold.is_some() {
-                return Err(Error::config(
+                return Err(Error::invalid(
+                    &["max_hold", "owner"],
                     "`max_hold` cannot be combined with `owner`, because reentrant acquisitions \
                      share one lease",
                 ));
@@ -264,10 +284,13 @@ impl LockOptions {
 
     fn checked_token_ttl(&self) -> Result<Option<Ttl>> {
         if self.token_ttl.is_some() && !self.fenced {
-            return Err(Error::config(format!(
-                "`token_ttl` is set for lock {:?}, which has no fencing tokens; set `fenced` too",
-                self.name
-            )));
+            return Err(Error::invalid(
+                &["token_ttl"],
+                format!(
+                    "`token_ttl` is set for lock {:?}, which has no fencing tokens; set `fenced` too",
+                    self.name
+                ),
+            ));
         }
         self.token_ttl.map(Ttl::of_token).transpose()
     }
@@ -277,18 +300,23 @@ impl LockOptions {
         if min_hold.is_zero() {
             Ok(None)
         } else if min_hold > Ttl::MAX {
-            Err(Error::config(format!(
-                "`min_hold` must be at most 100 years, got {min_hold:?}"
-            )))
+            Err(Error::invalid(
+                &["min_hold"],
+                format!("`min_hold` must be at most 100 years, got {min_hold:?}"),
+            ))
         } else if self.owner.is_some() {
-            Err(Error::config(
+            Err(Error::invalid(
+                &["min_hold", "owner"],
                 "`min_hold` cannot be combined with `owner`, because reentrant acquisitions share \
                  one lease",
             ))
         } else if matches!(kind, Kind::Mutex | Kind::Plain) {
             Ok(Ttl::at_least(min_hold))
         } else {
-            Err(Error::config("`min_hold` requires an unfair mutex"))
+            Err(Error::invalid(
+                &["min_hold"],
+                "`min_hold` requires an unfair mutex",
+            ))
         }
     }
 
@@ -296,11 +324,14 @@ impl LockOptions {
         let ttl = WaiterTtl::new(self.waiter_ttl)?;
         let max_delay = self.polling.as_ref().map(Backoff::max_delay);
         match max_delay.filter(|&delay| delay > ttl.as_duration() / 3) {
-            Some(delay) => Err(Error::config(format!(
-                "the maximum poll interval ({delay:?}) must not exceed one third of `keep_place` \
-                 ({:?}), or the waiter could lose its queue position",
-                ttl.as_duration()
-            ))),
+            Some(delay) => Err(Error::invalid(
+                &["wait", "keep_place"],
+                format!(
+                    "the maximum poll interval ({delay:?}) must not exceed one third of \
+                     `keep_place` ({:?}), or the waiter could lose its queue position",
+                    ttl.as_duration()
+                ),
+            )),
             None => Ok(ttl),
         }
     }

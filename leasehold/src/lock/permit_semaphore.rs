@@ -558,10 +558,13 @@ impl PermitSemaphore {
 
     fn checked_size(&self) -> Result<Option<NonZeroU64>> {
         match self.size {
-            Some(size) if !(1..COUNT_LIMIT).contains(&size) => Err(Error::config(format!(
-                "`size` of semaphore {:?} must be between 1 and 2^53 - 1, got {size}",
-                self.name()
-            ))),
+            Some(size) if !(1..COUNT_LIMIT).contains(&size) => Err(Error::invalid(
+                &["size"],
+                format!(
+                    "`size` of semaphore {:?} must be between 1 and 2^53 - 1, got {size}",
+                    self.name()
+                ),
+            )),
             size => Ok(size.and_then(NonZeroU64::new)),
         }
     }
@@ -574,11 +577,14 @@ impl PermitSemaphore {
         }
         let size = self.checked_size()?;
         if let Some(size) = size.filter(|size| size.get() < u64::from(permits)) {
-            return Err(Error::config(format!(
-                "cannot acquire {permits} permits of semaphore {:?}, whose `size` is {size}; \
-                 request fewer or raise the size",
-                self.name()
-            )));
+            return Err(Error::invalid(
+                &["size"],
+                format!(
+                    "cannot acquire {permits} permits of semaphore {:?}, whose `size` is {size}; \
+                     request fewer or raise the size",
+                    self.name()
+                ),
+            ));
         }
         let mut request = self.options.request(Kind::Permits(permits))?;
         request.settings.size = size;

@@ -17,7 +17,7 @@ use super::status::Status;
 use super::try_with::try_with;
 use crate::engine::WaitLimit;
 use crate::engine::redlock::{self, Node, Nodes, QuorumHold};
-use crate::error::{Answer, Error, Result, format_no_quorum};
+use crate::error::{Answer, Error, Result};
 use crate::model::lease::LeaseState;
 use crate::model::{ClientId, HoldId, Token, Ttl, Wire, grace, majority};
 
@@ -333,18 +333,6 @@ impl RedLock {
         self.members.iter().map(address).collect()
     }
 
-    /// Formats an error of this lock as `Display` does, but names each server of an
-    /// [`Error::NoQuorum`] by its [address](Self::addresses) instead of its position.
-    #[must_use]
-    pub fn describe_error(&self, error: &Error) -> String {
-        match error {
-            Error::NoQuorum(answers) if answers.len() == self.members.len() => {
-                format_no_quorum(answers, self.addresses().into_iter())
-            }
-            other => other.to_string(),
-        }
-    }
-
     /// Returns `true` unless a majority of the servers report the lock as free.
     ///
     /// A server that does not reply may hold the lock, so it does not count as free.
@@ -431,10 +419,13 @@ impl RedLock {
         request: fn(Mutex) -> BoxFuture<'static, Result<bool>>,
     ) -> BoxFuture<'_, Result<Vec<bool>>> {
         Box::pin(async move {
-            let first = self.members.first().ok_or_else(|| server_count_error(0))?;
+            if self.members.is_empty() {
+                return Err(server_count_error(0));
+            }
             self.check_format()?;
             let requests = self.members.iter().cloned().map(request).collect();
-            redlock::query(&first.options.engine, requests).await
+            let engines = self.members.iter().map(|member| &*member.options.engine);
+            redlock::query(engines.collect(), requests).await
         })
     }
 
@@ -467,11 +458,14 @@ impl RedLock {
             let ttl = request.term.ttl().as_duration();
             let first = *first_ttl.get_or_insert(ttl);
             if ttl != first {
-                return Err(Error::config(format!(
-                    "the clients of RedLock {:?} have different TTLs ({first:?} and {ttl:?}); give \
-                     them the same `ttl`, or set `ttl` or `fixed_lease` on the lock",
-                    self.name
-                )));
+                return Err(Error::invalid(
+                    &["ttl"],
+                    format!(
+                        "the clients of RedLock {:?} have different TTLs ({first:?} and {ttl:?}); \
+                         give them the same `ttl`, or set `ttl` or `fixed_lease` on the lock",
+                        self.name
+                    ),
+                ));
             }
             let engine = &member.options.engine;
             nodes.push(Node::new(index, engine, request, self.max_ttl));
@@ -490,11 +484,14 @@ impl RedLock {
         {
             return Ok(());
         }
-        Err(Error::config(format!(
-            "the clients of RedLock {:?} have different key formats; give them the same `wire`, or \
-             set `wire` on the lock",
-            self.name
-        )))
+        Err(Error::invalid(
+            &["wire"],
+            format!(
+                "the clients of RedLock {:?} have different key formats; give them the same \
+                 `wire`, or set `wire` on the lock",
+                self.name
+            ),
+        ))
     }
 
     fn node_timeout(&self, ttl: Ttl) -> Result<Duration> {
@@ -502,16 +499,20 @@ impl RedLock {
         let default = (ttl.as_duration() / 20).clamp(min, max);
         let timeout = self.node_timeout.unwrap_or(default).min(ttl.validity());
         if timeout.is_zero() {
-            return Err(Error::config("`answer_timeout` must be greater than zero"));
+            return Err(Error::invalid(
+                &["answer_timeout"],
+                "`answer_timeout` must be greater than zero",
+            ));
         }
         Ok(timeout)
     }
 }
 
 fn server_count_error(count: usize) -> Error {
-    Error::config(format!(
-        "a RedLock requires 1 to {MAX_SERVERS} servers, got {count}"
-    ))
+    Error::invalid(
+        &["url"],
+        format!("a RedLock requires 1 to {MAX_SERVERS} servers, got {count}"),
+    )
 }
 
 impl fmt::Debug for RedLock {

@@ -176,9 +176,10 @@ impl Calendar {
         match &mut self.starts {
             Starts::Months(count, current) if offset < *count => *current = offset,
             _ => {
-                return Err(Error::config(format!(
-                    "`offset` must have fewer months than the period, got {offset}"
-                )));
+                return Err(Error::invalid(
+                    &["offset"],
+                    format!("`offset` must have fewer months than the period, got {offset}"),
+                ));
             }
         }
         Ok(self)
@@ -188,7 +189,7 @@ impl Calendar {
         let zone = TimeZone::get(name).or_else(|_| TimeZoneDatabase::bundled().get(name));
         let zone = zone.ok().filter(|zone| !zone.is_unknown());
         let zone = zone.ok_or_else(|| {
-            Error::config(format!(
+            Error::invalid(&["zone"], format!(
                 "the time zone {name:?} is unknown; use an IANA name, such as Europe/London or UTC"
             ))
         })?;
@@ -348,9 +349,10 @@ fn checked(count: u32, max: u32, unit: &str) -> Result<u32> {
     if (1..=max).contains(&count) {
         return Ok(count);
     }
-    Err(Error::config(format!(
-        "a job's period must have between 1 and {max} {unit}, got {count}"
-    )))
+    Err(Error::invalid(
+        &["period"],
+        format!("a job's period must have between 1 and {max} {unit}, got {count}"),
+    ))
 }
 
 impl fmt::Debug for Calendar {

@@ -30,9 +30,10 @@ pub(super) enum Dialect {
 /// Returns the schedule, and a warning if the expression is ambiguous.
 pub(super) fn parse(expression: &str, dialect: Dialect) -> Result<(Cron, Option<String>)> {
     let invalid = |fix: &str| {
-        Error::config(format!(
-            "the cron expression {expression:?} is invalid: {fix}"
-        ))
+        Error::invalid(
+            &["cron"],
+            format!("the cron expression {expression:?} is invalid: {fix}"),
+        )
     };
     let mut text = expression.to_uppercase();
     // Kubernetes accepts `?` in every field. With six, it could hide a trailing field for the year.

@@ -62,12 +62,15 @@ impl Pause {
 }
 
 /// Rejects a `lease` above the `limit` of the named `setting`.
-pub(crate) fn check_lease(lease: Duration, limit: Duration, setting: &str) -> Result<()> {
+pub(crate) fn check_lease(lease: Duration, limit: Duration, setting: &'static str) -> Result<()> {
     if lease > limit {
-        return Err(Error::config(format!(
-            "lease of {lease:?} exceeds `{setting}` ({limit:?}); use a shorter `ttl` or lease, or raise \
-             the limit in every process that uses this lock"
-        )));
+        return Err(Error::invalid(
+            &[setting],
+            format!(
+                "lease of {lease:?} exceeds `{setting}` ({limit:?}); use a shorter `ttl` or lease, \
+                 or raise the limit in every process that uses this lock"
+            ),
+        ));
     }
     Ok(())
 }

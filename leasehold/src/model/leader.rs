@@ -22,11 +22,14 @@ pub struct Leader {
 /// Rejects a value that is too long. The error omits the value, which may be confidential.
 pub(crate) fn check_value(value: &str) -> Result<()> {
     if value.len() > MAX_VALUE_LEN {
-        return Err(Error::config(format!(
-            "a leader's value must be at most {MAX_VALUE_LEN} bytes long, got {}; store the data \
-             elsewhere and publish its location",
-            value.len()
-        )));
+        return Err(Error::invalid(
+            &["leader_value"],
+            format!(
+                "a leader's value must be at most {MAX_VALUE_LEN} bytes long, got {}; store the \
+                 data elsewhere and publish its location",
+                value.len()
+            ),
+        ));
     }
     Ok(())
 }

@@ -129,7 +129,7 @@ impl Loss {
 
 impl From<LossReason> for Error {
     fn from(reason: LossReason) -> Self {
-        Self::Lost(reason.message())
+        Self::lost(Some(Loss::of(reason)), reason.message())
     }
 }
 
@@ -152,7 +152,7 @@ impl End {
 impl From<End> for Error {
     fn from(end: End) -> Self {
         end.loss()
-            .map_or(Self::Lost("it was already released"), Self::from)
+            .map_or(Self::lost(None, "it was already released"), Self::from)
     }
 }
 

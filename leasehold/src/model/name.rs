@@ -33,7 +33,7 @@ impl Name {
 
     pub(crate) fn from_shared(text: Arc<str>) -> Result<Self> {
         if text.is_empty() {
-            return Err(Error::config("the name must not be empty"));
+            return Err(Error::invalid(&["name"], "the name must not be empty"));
         }
         // Every acquire checks its name. The compiler vectorizes a loop without an early exit.
         let has_brace = text
@@ -44,10 +44,13 @@ impl Name {
         }
         match text.find('{') {
             Some(open) if tag_after(&text, open).is_some() => Ok(Self(text)),
-            _ => Err(Error::config(format!(
-                "the name {text:?} has an empty or unbalanced hash tag; remove the braces, or use \
-                 one tag as in a{{b}}c; in Rust, pass outside text through `escape_name`"
-            ))),
+            _ => Err(Error::invalid(
+                &["name"],
+                format!(
+                    "the name {text:?} has an empty or unbalanced hash tag; remove the braces, or \
+                     use one tag as in a{{b}}c; in Rust, pass outside text through `escape_name`"
+                ),
+            )),
         }
     }
 

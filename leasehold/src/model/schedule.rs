@@ -48,18 +48,22 @@ impl Schedule {
             Periods::Fixed(period) => match Ttl::fixed(*period) {
                 Ok(length) if length.as_duration() == *period => length.as_millis(),
                 Ok(_) | Err(_) => {
-                    return Err(Error::config(format!(
-                        "a job's period must be a whole number of milliseconds between {:?} and \
-                         100 years, got {period:?}",
-                        Ttl::MIN
-                    )));
+                    return Err(Error::invalid(
+                        &["period"],
+                        format!(
+                            "a job's period must be a whole number of milliseconds between {:?} \
+                             and 100 years, got {period:?}",
+                            Ttl::MIN
+                        ),
+                    ));
                 }
             },
             Periods::Calendar(calendar) => match calendar.shortest_period() {
                 Some(shortest) => shortest,
                 None if offset.is_zero() => u64::MAX,
                 None => {
-                    return Err(Error::config(
+                    return Err(Error::invalid(
+                        &["offset"],
                         "`offset` cannot be combined with a cron expression; put the time into \
                          the expression",
                     ));
@@ -68,10 +72,13 @@ impl Schedule {
         };
         let limit = Duration::from_millis(shortest);
         if offset >= limit || Duration::from_millis(millis(offset)) != offset {
-            return Err(Error::config(format!(
-                "`offset` must be a whole number of milliseconds, and less than the shortest \
-                 period ({limit:?}), got {offset:?}"
-            )));
+            return Err(Error::invalid(
+                &["offset"],
+                format!(
+                    "`offset` must be a whole number of milliseconds, and less than the shortest \
+                     period ({limit:?}), got {offset:?}"
+                ),
+            ));
         }
         let offset = millis(offset);
         Ok(Self { periods, offset })

@@ -22,34 +22,40 @@ impl Ttl {
 
     /// Validates the TTL of a lease that is not renewed.
     pub(crate) fn fixed(duration: Duration) -> Result<Self> {
-        Self::within("a fixed lease or expiry", duration, Self::MIN)
+        Self::within("lease", duration, Self::MIN)
     }
 
     /// Validates the TTL of a lease that the watchdog renews.
     pub(crate) fn renewed(duration: Duration) -> Result<Self> {
-        Self::within("`ttl`", duration, Self::MIN_RENEWED)
+        Self::within("ttl", duration, Self::MIN_RENEWED)
     }
 
     /// Validates the TTL of a fencing token counter.
     pub(crate) fn of_token(duration: Duration) -> Result<Self> {
-        Self::within("`token_ttl`", duration, Self::MIN_TOKEN)
+        Self::within("token_ttl", duration, Self::MIN_TOKEN)
     }
 
     /// Validates the TTL of a mutex's value.
     pub(crate) fn of_value(duration: Duration) -> Result<Self> {
-        Self::within("`value_ttl`", duration, Duration::from_millis(1))
+        Self::within("value_ttl", duration, Duration::from_millis(1))
+    }
+
+    /// Validates the TTL of a semaphore.
+    pub(crate) fn of_semaphore(duration: Duration) -> Result<Self> {
+        Self::within("ttl", duration, Self::MIN)
     }
 
     /// Validates the longest lease of a failover grace.
     pub(crate) fn of_grace(duration: Duration) -> Result<Self> {
-        Self::within("`failover_grace`", duration, Self::MIN)
+        Self::within("failover_grace", duration, Self::MIN)
     }
 
-    fn within(what: &str, duration: Duration, shortest: Duration) -> Result<Self> {
+    fn within(setting: &'static str, duration: Duration, shortest: Duration) -> Result<Self> {
         if !(shortest..=Self::MAX).contains(&duration) {
-            return Err(Error::config(format!(
-                "{what} must be between {shortest:?} and 100 years, got {duration:?}"
-            )));
+            return Err(Error::invalid(
+                &[setting],
+                format!("`{setting}` must be between {shortest:?} and 100 years, got {duration:?}"),
+            ));
         }
         let millis = u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
         Ok(Self(millis))

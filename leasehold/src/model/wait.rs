@@ -116,7 +116,10 @@ impl Backoff {
         } else {
             return Ok(());
         };
-        Err(Error::config(format!("the polling backoff's {problem}")))
+        Err(Error::invalid(
+            &["wait"],
+            format!("the polling backoff's {problem}"),
+        ))
     }
 
     /// Returns the maximum delay.

@@ -21,9 +21,10 @@ impl WaiterTtl {
         let millis = millis.filter(|_| range.contains(&ttl));
         let millis = millis.and_then(NonZeroU32::new).map(Self);
         millis.ok_or_else(|| {
-            Error::config(format!(
-                "`keep_place` must be between 150ms and 1 hour, got {ttl:?}"
-            ))
+            Error::invalid(
+                &["keep_place"],
+                format!("`keep_place` must be between 150ms and 1 hour, got {ttl:?}"),
+            )
         })
     }
 

@@ -283,10 +283,13 @@ impl Witnesses {
 type Named<'a> = (&'a str, &'a WitnessReport);
 
 fn too_few(distinct: usize) -> Error {
-    Error::config(format!(
-        "`failover_grace` needs at least {MIN_WITNESSES} different sentinels, but the URL leads to \
-         only {distinct}; list every sentinel under its own address"
-    ))
+    Error::invalid(
+        &["failover_grace", "url"],
+        format!(
+            "`failover_grace` needs at least {MIN_WITNESSES} different sentinels, but the URL \
+             leads to only {distinct}; list every sentinel under its own address"
+        ),
+    )
 }
 
 #[cfg(test)]

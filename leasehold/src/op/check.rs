@@ -44,19 +44,19 @@ impl Expected {
 /// Returns the error for a string that is neither a number nor a hold ID.
 pub(super) fn unknown_string(key: &str) -> Error {
     Error::protocol(format!(
-        "the key {key:?} does not contain a known kind of lock{}. If it is another library's \
+        "the key {key:?} does not contain a known kind of lock{}; if it is another library's \
          `SET NX` lock, use a mutex with `Wire::Plain`",
         collision(key)
     ))
 }
 
-/// Returns the error for a key of the wrong Redis type. The CLI replaces the advice from "If it is".
+/// Returns the error for a key of the wrong Redis type.
 pub(crate) fn wrong_type(key: &str) -> Error {
     Error::protocol(format!(
-        "the key {key:?} has the wrong type{}. If it is a `SET NX` lock, use a mutex with \
-         `Wire::Plain`; for jobs, elections and other kinds, see \"Migrating from rslock or SET \
-         NX\" in the manual. Otherwise it stores another kind of lock or application data, or the \
-         clients of a mutex disagree about its format",
+        "the key {key:?} has the wrong type: it stores application data or another kind of lock, \
+         or the clients of a mutex disagree about its format{}; if it is a `SET NX` lock, use a \
+         mutex with `Wire::Plain`, and for jobs, elections and other kinds, see \"Migrating from \
+         rslock or SET NX\" in the manual",
         collision(key)
     ))
 }

@@ -12,7 +12,7 @@ use futures_util::future::{BoxFuture, FutureExt};
 use tokio::task::JoinSet;
 
 use super::clock::{Clock, unix_time};
-use crate::error::{Error, Refusal, Result};
+use crate::error::{Error, Refusal, Result, UnavailableKind};
 use crate::model::Timestamp;
 use crate::sync::Mutex;
 use crate::telemetry::{log, relay};
@@ -203,7 +203,8 @@ impl Provider {
         let call = self.clone().call();
         let result = if is_renewal_thread() {
             let runtime = self.0.thread.runtime().map_err(|error| {
-                Error::unavailable(format!("cannot start a thread for the provider: {error}"))
+                let message = format!("cannot start a thread for the provider: {error}");
+                Error::unavailable_as(UnavailableKind::NoThread, message)
             })?;
             let mut task = JoinSet::new();
             task.spawn_on(call, &runtime);
@@ -224,11 +225,10 @@ impl Provider {
         let call = AssertUnwindSafe(async { (self.0.fetch)().await }).catch_unwind();
         match call.await {
             Ok(Ok(credentials)) => Ok(credentials),
-            Ok(Err(cause)) => Err(Error::Unavailable {
-                message: format!("the credentials provider failed: {cause}"),
-                source: Some(cause.into()),
-                outcome_unknown: false,
-            }),
+            Ok(Err(cause)) => {
+                let message = format!("the credentials provider failed: {cause}");
+                Err(Error::unavailable(message).with_source(cause.into()))
+            }
             Err(_) => Err(Error::unavailable("the credentials provider panicked")),
         }
     }
@@ -278,10 +278,15 @@ impl Login {
 
     /// Adds the credentials of a URL, which must not contradict the builder's.
     pub(crate) fn with_url(&self, url: &super::url::Credentials) -> Result<Self> {
-        let merge = |what: &str, own: &Option<String>, url: &Option<String>| match (own, url) {
-            (Some(own), Some(url)) if own != url => Err(Error::config(format!(
-                "the URL's {what} differs from the builder's `{what}`; keep only one of them"
-            ))),
+        let merge = |what: &'static str, own: &Option<String>, url: &Option<String>| match (
+            own, url,
+        ) {
+            (Some(own), Some(url)) if own != url => Err(Error::invalid(
+                &["url", what],
+                format!(
+                    "the URL's {what} differs from the builder's `{what}`; keep only one of them"
+                ),
+            )),
             _ => Ok(own.clone().or_else(|| url.clone())),
         };
         let login = Self {
@@ -291,7 +296,8 @@ impl Login {
             has_worked: Arc::default(),
         };
         if login.password.is_some() && login.provider.is_some() {
-            return Err(Error::config(
+            return Err(Error::invalid(
+                &["password", "credentials_provider"],
                 "both a password and a credentials provider are set; remove the password from the \
                  URL or the builder",
             ));

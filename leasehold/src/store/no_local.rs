@@ -18,7 +18,8 @@ pub(crate) enum LocalStore {}
 
 impl LocalStore {
     pub(crate) fn open(_: Option<&Path>, _: Arc<dyn EventHandler>) -> Result<Self> {
-        Err(Error::config(
+        Err(Error::invalid(
+            &["url"],
             "the local store (\"local:\") is not supported on Windows; use a redis://HOST:PORT \
              URL, or `Client::memory` for locks within one process",
         ))

@@ -21,7 +21,8 @@ impl RecoveryDir {
         _: ClientId,
         _: Duration,
     ) -> Result<(Self, Option<RecoveryFile>)> {
-        Err(Error::config(
+        Err(Error::invalid(
+            &["recovery_dir"],
             "`recovery_dir` is not supported on Windows; without it, the locks of a dead process \
              expire with their TTL",
         ))

@@ -73,6 +73,18 @@ pub(crate) fn config_warning(message: &str) {
     emit(move || tracing::warn!(target: CONFIG_TARGET, event = "config", "{message}"));
 }
 
+/// Warns that the default `ttl` exceeds the failover `grace`. The CLI omits this event by its name.
+pub(crate) fn long_default_ttl(ttl: Duration, grace: Duration) {
+    emit(move || {
+        tracing::warn!(
+            name: "long_default_ttl", target: CONFIG_TARGET, event = "config",
+            "the default TTL ({ttl:?}) exceeds `failover_grace` ({grace:?}), so every lock without a \
+             shorter TTL of its own fails; lower `ttl` or the URL's lock_ttl, or raise \
+             `failover_grace` in every client"
+        );
+    });
+}
+
 /// Has the same target, so that the CLI prints it.
 pub(crate) fn job_abandoned(lock: &str, host: &str) {
     let (lock, host) = (lock.to_owned(), host.to_owned());

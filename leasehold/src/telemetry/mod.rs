@@ -14,7 +14,8 @@ mod relay;
 
 pub(crate) use ages::{AgeGauges, Ages};
 pub(crate) use connections::{
-    ConnectionKind, config_warning, failover_grace, job_abandoned, sentinel_lost, unresponsive,
+    ConnectionKind, config_warning, failover_grace, job_abandoned, long_default_ttl, sentinel_lost,
+    unresponsive,
 };
 pub(crate) use labels::{
     AcquireOutcome, Age, LoopFailure, MetricLabel, ReleaseOutcome, ReleasedBy, WakeCause,

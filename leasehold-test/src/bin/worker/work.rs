@@ -324,7 +324,7 @@ impl Work {
                 }
             };
             if let Err(Error::Lost(reason)) = lease.while_held(work).await {
-                let reason = reason.to_owned();
+                let reason = reason.to_string();
                 call.record(EventKind::Lost { reason });
             }
         } else {

@@ -138,7 +138,7 @@ pub(super) async fn an_invalid_size_or_a_larger_request_is_rejected(kind: Kind) 
         sized(&client, 2).acquire_many(3).await.unwrap_err(),
     ];
     for error in errors {
-        let names_size = matches!(&error, Error::Config(why) if why.contains("`size`"));
+        let names_size = matches!(&error, Error::Config(why) if why.to_string().contains("`size`"));
         assert!(names_size, "{error:?}");
     }
     assert!(!handle(&client).delete().await.unwrap());

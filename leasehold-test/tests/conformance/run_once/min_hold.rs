@@ -126,7 +126,8 @@ pub(super) async fn an_unsupported_minimum_is_rejected(kind: Kind) {
         multi.lock().await.err(),
     ];
     for error in errors {
-        let is_config = matches!(&error, Some(Error::Config(why)) if why.contains("`min_hold`"));
+        let is_config =
+            matches!(&error, Some(Error::Config(why)) if why.to_string().contains("`min_hold`"));
         assert!(is_config, "{error:?}");
     }
     assert_eq!(store.lock_commands().await, sent);

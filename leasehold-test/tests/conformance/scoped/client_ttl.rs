@@ -64,7 +64,7 @@ async fn each_multi_lock_member_is_renewed_with_the_ttl_of_its_client() {
 async fn a_red_lock_needs_one_ttl_within_its_longest_lease() {
     let lock = |ttls: [Duration; 3]| RedLock::new(ttls.map(client_with), "m");
     let rejection = async |lock: &RedLock| match lock.try_lock().await {
-        Err(Error::Config(message)) => message,
+        Err(Error::Config(invalid)) => invalid.to_string(),
         other => panic!("{other:?}"),
     };
     assert_ttl(lock([TTL; 3]).with(remaining).await.unwrap(), TTL);
@@ -85,7 +85,7 @@ async fn a_red_lock_needs_one_ttl_within_its_longest_lease() {
 async fn an_invalid_client_ttl_is_rejected() {
     for ttl in [Duration::ZERO, Duration::from_millis(149), Duration::MAX] {
         let connected = Client::builder().ttl(ttl).connect("memory:").await;
-        assert!(matches!(connected, Err(Error::Config(why)) if why.contains("`ttl`")));
+        assert!(matches!(connected, Err(Error::Config(why)) if why.to_string().contains("`ttl`")));
         let overridden = client_with(ttl).mutex("m").ttl(TTL).try_lock().await;
         assert!(matches!(overridden, Err(Error::Config(_))));
     }

@@ -158,7 +158,8 @@ pub(super) async fn an_invalid_token_ttl_is_rejected(kind: Kind) {
         expiring(&client, "m").token_ttl(Duration::MAX),
     ] {
         let error = mutex.try_lock().await.unwrap_err();
-        let names_it = matches!(&error, Error::Config(why) if why.contains("`token_ttl`"));
+        let names_it =
+            matches!(&error, Error::Config(why) if why.to_string().contains("`token_ttl`"));
         assert!(names_it, "{error:?}");
     }
     assert_eq!(counter(&client, "m").await, 0);

@@ -17,7 +17,7 @@ use crate::engine::spec::hold::HoldSpec;
 use crate::engine::spec::kind::Kind;
 use crate::engine::spec::request::{AcquireRequest, WaitLimit};
 use crate::engine::state::Engine;
-use crate::error::{Error, Result};
+use crate::error::{Error, Loss, Result};
 use crate::model::grace::Claim;
 use crate::model::lease::{LossReason, Tracker};
 use crate::model::{ClientId, HoldId, LeaseTerm, Ttl};
@@ -91,7 +91,8 @@ async fn verify_adopted(shared: &Shared, spec: &HoldSpec) -> Result<LeaseTerm> {
             (stored.count > 0).then_some(LeaseTerm::Fixed(ttl))
         }
     };
-    term.ok_or(Error::Lost(
+    term.ok_or(Error::lost(
+        Some(Loss::Removed),
         "the hold ID does not hold this lock (it expired, was released, or belongs to another \
          lock)",
     ))
@@ -103,7 +104,8 @@ async fn protect(shared: &Shared, spec: &HoldSpec, lease: Ttl) -> Result<()> {
     if shared.call(pin!(requests)).await? {
         return Ok(());
     }
-    Err(Error::Lost(
+    Err(Error::lost(
+        Some(Loss::Removed),
         "the process that acquired the hold has died, and crash recovery is releasing it",
     ))
 }

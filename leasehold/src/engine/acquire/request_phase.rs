@@ -209,7 +209,7 @@ impl Acquisition<'_> {
         let deadline = self.budget.for_request(shared, sent_at).deadline;
         let released = self.own_releases.wait(shared, self.request);
         let released = shared.clock.timeout_at(deadline, released).await;
-        released.ok_or_else(|| Error::Timeout(deadline.since(sent_at)))
+        released.ok_or_else(|| shared.timeout(deadline.since(sent_at)))
     }
 
     /// Returns `true` if a stall may be why the grant of a request from `sent_at` has expired.

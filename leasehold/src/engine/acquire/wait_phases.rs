@@ -10,7 +10,6 @@ use crate::engine::spec::request::WaitLimit;
 use crate::engine::wait::queue::OutageCheck;
 use crate::engine::wait::slow_poll::Observation;
 use crate::engine::wait::subscriptions::Wake;
-use crate::error::Error;
 use crate::model::Timestamp;
 
 impl Acquisition<'_> {
@@ -34,7 +33,7 @@ impl Acquisition<'_> {
         if self.request.replies.is_some() && waiter.has_seen_busy_since(self.budget.started) {
             self.request.on_told_to_wait();
         }
-        match is_admitted {
+        match is_admitted.map_err(|error| error.at(shared.address.as_ref())) {
             Ok(true) => Phase::Ready,
             Ok(false) => self.on_timeout(),
             // Boxed, because every queued call would otherwise need room for it.
@@ -76,7 +75,7 @@ impl Acquisition<'_> {
             tokio::select! {
                 biased;
                 () = self.until_woken(busy_until) => {}
-                () = queue.unanswered_for(outage) => return self.on_outage(Error::Timeout(outage)),
+                () = queue.unanswered_for(outage) => return self.on_outage(self.engine.shared.timeout(outage)),
             }
             if let Some(since) = queue.unanswered_since() {
                 self.budget.begin_outage(since);

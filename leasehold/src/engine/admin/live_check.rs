@@ -18,7 +18,7 @@ use crate::engine::spec::kind::Kind;
 use crate::engine::spec::request::{AcquireRequest, WaitLimit};
 use crate::engine::state::Engine;
 use crate::engine::wait::subscriptions::Poller;
-use crate::error::{Error, Result};
+use crate::error::{Error, Loss, Result};
 use crate::model::{Examined, Finding, LeaseTerm, Name, Severity, Timestamp, Topic, Ttl};
 use crate::op::renew::Renewal;
 use crate::op::reply::Released;
@@ -241,7 +241,10 @@ impl LiveCheck<'_> {
         if self.engine.shared.execute(submit).await? == vec![true; batch.len()] {
             Ok(())
         } else {
-            Err(Error::Lost("the store no longer had the lock"))
+            Err(Error::lost(
+                Some(Loss::Removed),
+                "the store no longer had the lock",
+            ))
         }
     }
 

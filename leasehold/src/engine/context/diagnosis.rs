@@ -7,7 +7,7 @@ use futures_util::future::BoxFuture;
 use tokio::sync::oneshot;
 
 use super::shared::Shared;
-use crate::error::Error;
+use crate::error::{Error, UnavailableKind};
 
 /// How long the client's runtime may take to run a task before it counts as blocked.
 const RUNTIME_TIMEOUT: Duration = Duration::from_millis(100);
@@ -34,6 +34,7 @@ impl Shared {
                 return error;
             }
             Error::Unavailable {
+                kind: UnavailableKind::Outage,
                 message: format!(
                     "the runtime that created the client is blocked or not running ({error})"
                 ),

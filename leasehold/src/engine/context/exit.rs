@@ -115,7 +115,7 @@ impl ExitFlush {
             match result.recv_timeout(deadline.since(Clock::Boot.now())) {
                 Ok(Ok(())) | Err(RecvTimeoutError::Disconnected) => {}
                 Ok(Err(error)) => work.warn(&error),
-                Err(RecvTimeoutError::Timeout) => work.warn(&Error::Timeout(EXIT_TIMEOUT)),
+                Err(RecvTimeoutError::Timeout) => work.warn(&Error::timeout(EXIT_TIMEOUT)),
             }
         }
         let mut state = self.state.lock();

@@ -32,7 +32,7 @@ impl Shared {
         if self.store.is_disconnected() {
             return Err(closed());
         } else if self.reaper.exit.was_flushed(cleanup.started_at) {
-            return Err(Error::Timeout(self.call_timeout));
+            return Err(self.timeout(self.call_timeout));
         }
         let runtime = self.store.renewal_runtime().ok_or_else(closed)?;
         let release = Awaited::Release(cleanup.name.clone());

@@ -23,6 +23,8 @@ use crate::telemetry::Telemetry;
 /// keep the client open.
 pub(crate) struct Shared {
     pub(crate) store: Store,
+    /// The addresses in the URL, if the store has servers.
+    pub(crate) address: Option<Arc<str>>,
     pub(crate) clock: Clock,
     pub(crate) shutdown: Shutdown,
     /// Limits a call that does not wait for a lock, including its retries.
@@ -46,24 +48,26 @@ pub(crate) struct Shared {
     pub(crate) counters: Counters,
 }
 
+/// The settings that a client's tasks need.
+pub(crate) struct SharedConfig {
+    pub(crate) address: Option<Arc<str>>,
+    pub(crate) call_timeout: Duration,
+    pub(crate) min_request_time: Duration,
+    pub(crate) longest_lease: Option<Duration>,
+    pub(crate) renewal_thread: bool,
+    pub(crate) key_tracking: bool,
+}
+
 impl Shared {
     #[track_caller]
-    pub(crate) fn new(
-        store: Store,
-        call_timeout: Duration,
-        min_request_time: Duration,
-        longest_lease: Option<Duration>,
-        renewal_thread: bool,
-        key_tracking: bool,
-        reconnects: watch::Receiver<()>,
-    ) -> Self {
-        let renewal_runtime = if renewal_thread {
+    pub(crate) fn new(store: Store, config: SharedConfig, reconnects: watch::Receiver<()>) -> Self {
+        let renewal_runtime = if config.renewal_thread {
             store.renewal_runtime()
         } else {
             None
         };
         Self {
-            key_tracking,
+            key_tracking: config.key_tracking,
             repeats: Repeats::new(store.clock(), reconnects),
             slow_poll: AtomicBool::new(slow_poll_default()),
             reaper: Reaper::new(Runtime::current()),
@@ -76,10 +80,11 @@ impl Shared {
             clock: store.clock(),
             telemetry: Arc::new(Telemetry::new(store.label())),
             store,
+            address: config.address,
             shutdown: Shutdown::default(),
-            call_timeout,
-            min_request_time,
-            longest_lease,
+            call_timeout: config.call_timeout,
+            min_request_time: config.min_request_time,
+            longest_lease: config.longest_lease,
             counters: Counters::default(),
         }
     }
@@ -95,6 +100,11 @@ impl Shared {
             Some(limit) => grace::check_lease(lease.as_duration(), limit, "failover_grace"),
             None => Ok(()),
         }
+    }
+
+    /// Returns the error for a store that has not replied within `duration`.
+    pub(crate) fn timeout(&self, duration: Duration) -> Error {
+        Error::timeout(duration).at(self.address.as_ref())
     }
 
     /// Returns the deadline of a call that starts now.

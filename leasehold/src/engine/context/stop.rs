@@ -11,7 +11,7 @@ use futures_util::future::{BoxFuture, Fuse};
 use tokio::sync::watch;
 
 use super::shared::Shared;
-use crate::error::{Error, Result};
+use crate::error::Result;
 use crate::sync::task;
 
 /// A flag that its clones share.
@@ -70,7 +70,7 @@ impl Stop {
         let result = tokio::select! {
             biased;
             result = requests => result,
-            () = is_overdue => Err(Error::Timeout(share)),
+            () = is_overdue => Err(shared.timeout(share)),
         };
         if let (Some(stopped_at), Err(_)) = (stopped_at, &result) {
             let now = shared.clock.now();

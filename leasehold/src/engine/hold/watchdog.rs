@@ -386,7 +386,7 @@ impl Watchdog {
         let is_needed = |age| {
             let active = active();
             let error = request.in_flight.cause_of_delay();
-            let error = error.unwrap_or(Error::Timeout(age));
+            let error = error.unwrap_or_else(|| self.shared.timeout(age));
             for hold in &active {
                 hold.record_renewal_error(&error);
             }

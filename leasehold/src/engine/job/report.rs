@@ -165,7 +165,8 @@ impl Reporter<'_> {
         if let Some(delay) = planner.lateness() {
             config_warning(&format!(
                 "job {:?} starts {} after its cron expression last fired; check the \
-                 expression and the time zone, or set `start_within`",
+                 expression and the time zone against the scheduler's; to skip such a run, set \
+                 `start_within`",
                 self.name(),
                 format_delay(delay)
             ));
@@ -196,7 +197,8 @@ impl Reporter<'_> {
         let cause = match plan {
             Plan::Overlapped => {
                 "a claim for another period overlaps the current one. Its schedule has changed or \
-                 differs between replicas, or the store's clock was wrong; a reset clears the claim"
+                 differs between replicas, or the store's clock was wrong; `Job::reset` clears \
+                 the claim"
             }
             Plan::TooLate => "the current period started more than `start_within` ago",
             Plan::Run | Plan::Repeat(_) | Plan::StandBy | Plan::RetryIn(_) | Plan::Done => return,

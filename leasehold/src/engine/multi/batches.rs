@@ -5,7 +5,7 @@ use std::sync::{Arc, OnceLock};
 use futures_util::future::BoxFuture;
 
 use crate::engine::release::owned_hold::OwnedHold;
-use crate::error::{Error, Result};
+use crate::error::{Error, LostError, Result};
 use crate::store::join::join_all;
 
 /// The most locks in one script, and in one batch of concurrent requests.
@@ -57,7 +57,7 @@ pub(super) async fn release_all(holds: Vec<OwnedHold>) -> Vec<Result<()>> {
 /// Also stores the reason of the first loss in `loss`, because a preemption drops the results.
 fn release_in_batches<'a>(
     holds: Vec<OwnedHold>,
-    loss: &'a OnceLock<&'static str>,
+    loss: &'a OnceLock<LostError>,
 ) -> BoxFuture<'a, Vec<Result<()>>> {
     let releases = holds.into_iter().map(move |held| async move {
         let result = held.release().await;

@@ -38,16 +38,18 @@ pub(crate) fn acquire(
             async move { acquire_in_order(&nodes, &caller, node_timeout, budget).await }
         };
         let mut run = Restartable::new(nodes.clock);
-        let answers = match poll_fn(|context| run.poll(context, start)).await {
-            Err(Error::NoQuorum(answers)) => answers,
+        let failure = match poll_fn(|context| run.poll(context, start)).await {
+            Err(Error::NoQuorum(failure)) => failure,
             result => return result,
         };
         let answers = nodes
             .all
             .iter()
-            .zip(&*answers)
+            .zip(failure.answers())
             .map(|(node, answer)| node.diagnose(answer, node_timeout));
-        Err(Error::NoQuorum(join_all(answers.collect()).await.into()))
+        let answers = join_all(answers.collect()).await;
+        let addresses = nodes.all.iter().map(|node| node.engine.address());
+        Err(Error::no_quorum(addresses.zip(answers)))
     })
 }
 

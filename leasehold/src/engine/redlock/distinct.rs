@@ -88,9 +88,10 @@ fn compare(first: &Node, second: &Node, same_id: bool) -> Result<()> {
         second.index + 1
     );
     if a.map(StoreUrl::database) == b.map(StoreUrl::database) {
-        return Err(Error::config(format!(
-            "{members} are the same server; list each server once"
-        )));
+        return Err(Error::invalid(
+            &["url"],
+            format!("{members} are the same server; list each server once"),
+        ));
     }
     let warned = &second.engine.store_identity.warned;
     if !warned.swap(true, Ordering::Relaxed) {

@@ -49,13 +49,13 @@ where
     }
 }
 
-/// Runs one request per server, each of which returns whether the lock was held there. Returns the
-/// replies, or [`Error::NoQuorum`] if they are from a minority. `first` provides the clock.
+/// Runs one request per engine, each of which returns whether the lock was held there. Returns the
+/// replies, or [`Error::NoQuorum`] if they are from a minority.
 pub(crate) async fn query(
-    first: &Engine,
+    engines: Vec<&Engine>,
     requests: Vec<BoxFuture<'static, Result<bool>>>,
 ) -> Result<Vec<bool>> {
-    let clock = first.shared.clock;
+    let clock = engines[0].shared.clock;
     let quorum = majority(requests.len());
     let mut answers = vec![Answer::Silent; requests.len()];
     let indexed = |(index, request)| FutureExt::map(request, move |result| (index, result));
@@ -77,7 +77,8 @@ pub(crate) async fn query(
     }
     finish_in_background(requests);
     if replies.len() < quorum {
-        return Err(Error::NoQuorum(answers.into()));
+        let addresses = engines.iter().map(|engine| engine.address());
+        return Err(Error::no_quorum(addresses.zip(answers)));
     }
     Ok(replies)
 }

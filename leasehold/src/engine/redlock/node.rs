@@ -259,8 +259,11 @@ impl Node {
     /// Replaces a timeout with its cause if that is the client's runtime.
     pub(super) async fn diagnose(&self, answer: &Answer, timeout: Duration) -> Answer {
         if let Answer::Silent = answer
-            && let cause @ Error::Unavailable { .. } =
-                self.engine.shared.diagnose(Error::Timeout(timeout)).await
+            && let cause @ Error::Unavailable { .. } = self
+                .engine
+                .shared
+                .diagnose(self.engine.shared.timeout(timeout))
+                .await
         {
             return Answer::Failed(cause);
         }
@@ -304,7 +307,8 @@ impl Node {
         let shared = &self.engine.shared;
         let epoch = self.epoch().await;
         if epoch.hides_restarts {
-            return Answer::Failed(Error::config(
+            return Answer::Failed(Error::invalid(
+                &["url"],
                 "the server may be behind a proxy, which could hide a restart from a RedLock; \
                  connect to the server directly, and allow `HELLO` or `INFO` there",
             ));

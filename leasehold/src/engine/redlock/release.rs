@@ -50,7 +50,7 @@ pub(crate) fn release(lock: &QuorumHold) -> BoxFuture<'_, Result<()>> {
         } else if total - freed - lost <= minority {
             Ok(())
         } else {
-            Err(last_error.unwrap_or_else(|| Error::Timeout(clock.now().since(started))))
+            Err(last_error.unwrap_or_else(|| Error::timeout(clock.now().since(started))))
         }
     })
 }

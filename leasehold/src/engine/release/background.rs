@@ -151,7 +151,7 @@ impl BackgroundRelease {
             is_last = self.send(release, first, started_at, &close) => is_last,
             // Permits without a lease never expire, so their rollback keeps all of its retries.
             () = close_timeout(&shared, &close), if has_lease => {
-                warn_unreleased_lock(&self.spec.name, &Error::Timeout(shared.call_timeout));
+                warn_unreleased_lock(&self.spec.name, &shared.timeout(shared.call_timeout));
                 false
             }
         };

@@ -136,7 +136,7 @@ impl ValueHold {
             // then unknown.
             match shared.clock.timeout_at(deadline, result).await {
                 Some(Ok(result)) => result,
-                Some(Err(_)) | None => Err(shared.diagnose(Error::Timeout(timeout)).await),
+                Some(Err(_)) | None => Err(shared.diagnose(shared.timeout(timeout)).await),
             }
         })
     }

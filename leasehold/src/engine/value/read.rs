@@ -11,7 +11,7 @@ use super::ValueTables;
 use crate::engine::context::retry::retry;
 use crate::engine::context::shared::Shared;
 use crate::engine::state::Engine;
-use crate::error::{Error, Result};
+use crate::error::Result;
 use crate::model::{Name, Timestamp};
 use crate::op::value::{Current, Keys, Read, ReadMode};
 use crate::store::{Outcome, RequestOptions};
@@ -53,7 +53,7 @@ pub(super) async fn read(
         async move {
             match shared.clock.timeout_at(deadline.after(GRACE), reply).await {
                 Some(Ok(result)) => result.into(),
-                Some(Err(_)) | None => Outcome::NotExecuted(Error::Timeout(limit)),
+                Some(Err(_)) | None => Outcome::NotExecuted(shared.timeout(limit)),
             }
         }
     };

@@ -9,14 +9,16 @@ use crate::engine::context::retry::retry_write;
 use crate::engine::send::replaced::is_replaced;
 use crate::engine::spec::hold::HoldSpec;
 use crate::engine::state::Engine;
-use crate::error::{Error, Result};
+use crate::error::{Error, Loss, Result, UnavailableKind};
 use crate::model::{HoldId, Name};
 use crate::op::reply::Released;
 use crate::op::value::{Origin, Update, Write};
 use crate::store::RequestOptions;
 
-const NOT_HOLDER: Error =
-    Error::Lost("the hold does not have the lock exclusively, so the value was not changed");
+const NOT_HOLDER: Error = Error::lost(
+    Some(Loss::Removed),
+    "the hold does not have the lock exclusively, so the value was not changed",
+);
 
 /// Changes the value for a hold that any client may have acquired.
 pub(crate) fn store_as<'a>(
@@ -106,6 +108,7 @@ pub(super) async fn send(
     }
     // A later holder may have read the value of an earlier attempt, and then replaced it.
     Err(Error::Unavailable {
+        kind: UnavailableKind::Outage,
         message: "the value may have been written: a request got no reply, and its retry failed"
             .to_owned(),
         source: (!matches!(error, Error::Lost(_))).then(|| Arc::new(error) as _),

@@ -57,7 +57,7 @@ impl Directory {
     /// created one at the same path.
     pub(super) fn reopen(&self) -> Result<()> {
         open(Some(&self.path)).map_err(|error| match error {
-            Error::Config(message) => Error::unavailable(message),
+            Error::Config(invalid) => Error::unavailable(invalid.to_string()),
             other => other,
         })?;
         *self.handle.lock() = Handle::open(&self.path)?;
@@ -143,7 +143,7 @@ fn prepare(dir: &Path, create: impl FnOnce(&Path) -> io::Result<()>) -> Result<P
 }
 
 fn invalid_dir(dir: &Path, reason: &str) -> Error {
-    Error::config(format!("lock directory {dir:?} {reason}"))
+    Error::invalid(&["directory"], format!("lock directory {dir:?} {reason}"))
 }
 
 #[cfg(test)]
@@ -154,7 +154,7 @@ mod tests {
 
     fn message(result: Result<PathBuf>) -> String {
         match result {
-            Err(Error::Config(message)) => message,
+            Err(Error::Config(invalid)) => invalid.to_string(),
             other => panic!("{other:?}"),
         }
     }

@@ -18,10 +18,13 @@ use crate::model::{Finding, Severity, Topic};
 pub(super) fn check_has_ended(record: &Record, dir: &Path) -> Result<()> {
     match has_live_holder(record, dir) {
         Ok(false) => Ok(()),
-        Ok(true) => Err(Error::config(format!(
-            "a running process with another boot ID holds a lock in {dir:?}; containers with their \
-             own boot IDs cannot share a local store, so use a Redis URL"
-        ))),
+        Ok(true) => Err(Error::invalid(
+            &["directory"],
+            format!(
+                "a running process with another boot ID holds a lock in {dir:?}; containers with \
+                 their own boot IDs cannot share a local store, so use a Redis URL"
+            ),
+        )),
         Err(error) => Err(check_failed(error)),
     }
 }

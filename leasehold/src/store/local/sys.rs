@@ -17,11 +17,7 @@ pub(super) fn io_error(context: &str, error: io::Error) -> Error {
     } else {
         fd_limit_hint(&error).unwrap_or_default()
     };
-    Error::Unavailable {
-        message: format!("{context}: {error}{hint}"),
-        source: Some(Arc::new(error)),
-        outcome_unknown: false,
-    }
+    Error::unavailable(format!("{context}: {error}{hint}")).with_source(Arc::new(error))
 }
 
 /// Returns `true` if the process or the system has reached its limit of open files.

@@ -45,7 +45,12 @@ impl RecoveryDir {
         client: ClientId,
         delay: Duration,
     ) -> Result<(Self, Option<RecoveryFile>)> {
-        let invalid = |reason| Error::config(format!("recovery directory {path:?} {reason}"));
+        let invalid = |reason| {
+            Error::invalid(
+                &["recovery_dir"],
+                format!("recovery directory {path:?} {reason}"),
+            )
+        };
         let unusable = |error| invalid(format!("cannot be used: {error}"));
         let dir = Self {
             // A trailing slash would hide a symbolic link.

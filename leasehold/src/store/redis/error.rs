@@ -3,7 +3,7 @@
 use std::io;
 use std::sync::Arc;
 
-use crate::error::{Error, Refusal};
+use crate::error::{Error, Refusal, UnavailableKind};
 use crate::op;
 
 use super::address::Address;
@@ -149,7 +149,9 @@ pub(crate) fn classify(error: &ServerError, key: &str) -> ErrorClass {
     }
     // twemproxy has no system error to report if a shard closes its connection in an orderly way.
     if lower == "err unknown" || OUTAGE_PHRASES.iter().any(|phrase| lower.contains(phrase)) {
-        return ErrorClass::maybe_executed(Error::keys_unavailable(message).into_unknown_outcome());
+        return ErrorClass::maybe_executed(
+            Error::unavailable_as(UnavailableKind::Keys, message).into_unknown_outcome(),
+        );
     }
     // `DELEX` reports a key of the wrong type without the usual code.
     if lower.contains("key should be of string type") {
@@ -171,7 +173,8 @@ pub(crate) fn classify(error: &ServerError, key: &str) -> ErrorClass {
         },
         "MOVED" | "ASK" => ErrorClass {
             redirect: Redirect::parse(&message),
-            ..ErrorClass::no_effect(Error::config(
+            ..ErrorClass::no_effect(Error::invalid(
+                &["url"],
                 "the server is in cluster mode; use a redis-cluster:// URL",
             ))
         },
@@ -181,7 +184,7 @@ pub(crate) fn classify(error: &ServerError, key: &str) -> ErrorClass {
             subject: Subject::Server,
             ..ErrorClass::no_effect(Error::unavailable(message))
         },
-        "TRYAGAIN" => ErrorClass::no_effect(Error::keys_unavailable(message)),
+        "TRYAGAIN" => ErrorClass::no_effect(Error::unavailable_as(UnavailableKind::Keys, message)),
         "NOSCRIPT" => ErrorClass::no_effect(Error::unavailable(message)),
         // Dragonfly has no code for it.
         _ if lower.contains("out of memory") => {
@@ -229,20 +232,15 @@ pub(crate) fn unreachable(
     server: &str,
     cause: impl std::error::Error + Send + Sync + 'static,
 ) -> Error {
-    Error::Unavailable {
-        message: format!("cannot connect to {server}: {cause}"),
-        source: Some(Arc::new(cause)),
-        outcome_unknown: false,
-    }
+    Error::unavailable(format!("cannot connect to {server}: {cause}")).with_source(Arc::new(cause))
 }
 
 /// Builds the error for a connection that was lost while a command may have been executing.
 pub(crate) fn connection_lost(server: &str, cause: Arc<io::Error>) -> Error {
-    Error::Unavailable {
-        message: format!("the connection to {server} was lost: {cause}"),
-        source: Some(cause),
-        outcome_unknown: true,
-    }
+    let message = format!("the connection to {server} was lost: {cause}");
+    Error::unavailable(message)
+        .with_source(cause)
+        .into_unknown_outcome()
 }
 
 #[cfg(test)]

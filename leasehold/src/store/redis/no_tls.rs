@@ -32,7 +32,8 @@ pub(crate) enum Tls {}
 
 impl Tls {
     pub(crate) fn new(_host: &str, _config: &TlsConfig) -> Result<Self> {
-        Err(Error::config(
+        Err(Error::invalid(
+            &["url"],
             "the URL requires TLS, but leasehold was built without the Cargo feature \"tls\"",
         ))
     }

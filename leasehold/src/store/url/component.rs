@@ -60,5 +60,5 @@ pub(super) fn unescaped_delimiter() -> Error {
 }
 
 pub(super) fn invalid(reason: impl fmt::Display) -> Error {
-    Error::config(format!("invalid URL: {reason}"))
+    Error::invalid(&["url"], format!("invalid URL: {reason}"))
 }

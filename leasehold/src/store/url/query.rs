@@ -357,7 +357,7 @@ impl Parameter {
                      trust a private CA, add ssl_ca_certs=FILE",
                 )
             }
-            Key::Prefix => Some("set the client's prefix instead (`prefix` or --prefix)"),
+            Key::Prefix => Some("set `prefix` outside the URL instead"),
             key if key.is_for_sentinels() && !matches!(parsed.target, Target::Sentinels(..)) => {
                 Some("it applies only to redis-sentinel: URLs")
             }

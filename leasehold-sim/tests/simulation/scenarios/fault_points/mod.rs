@@ -400,7 +400,7 @@ async fn wait_for_renewal(lease: Lease) -> Result<()> {
         sleep(SHORT_DELAY * 5).await;
         let now = lease.remaining();
         if now.is_zero() {
-            return Err(Error::Lost("the lease expired"));
+            return Err(Error::from(leasehold_sim::Loss::Expired));
         }
         if now > left {
             return Ok(());

@@ -185,9 +185,10 @@ fn a_server_that_dies_during_a_tie_is_an_outage_after_one_timeout() {
                 let (result, ()) = tokio::join!(acquire, kill);
                 let elapsed = now() - started;
                 let case = format!("busy {busy}, dying {dying}, {wait:?}: {result:?}, {elapsed:?}");
-                let Err(Error::NoQuorum(answers)) = result else {
+                let Err(Error::NoQuorum(failure)) = result else {
                     panic!("{case}");
                 };
+                let answers = failure.answers();
                 assert!(matches!(answers[dying], Answer::Failed(_)), "{case}");
                 let survivor = &answers[1 - dying];
                 let is_expected = if busy == dying {

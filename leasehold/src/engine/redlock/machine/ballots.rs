@@ -226,7 +226,9 @@ impl Ballots {
                 return closed.clone();
             }
         }
-        Error::NoQuorum(answers.cloned().collect())
+        // The machine knows no addresses, so `acquire` replaces these names.
+        let names = (1..).map(|number| format!("server {number}"));
+        Error::no_quorum(names.zip(answers.cloned()))
     }
 }
 

@@ -412,8 +412,13 @@ impl Call {
         if !error.is_retryable() || !self.budget.may_wait(now) {
             return end(Action::Fail(error), step);
         }
-        if let Error::NoQuorum(answers) = &*error
-            && answers.iter().filter(|answer| is_reachable(answer)).count() >= self.quorum()
+        if let Error::NoQuorum(failure) = &*error
+            && failure
+                .answers()
+                .iter()
+                .filter(|answer| is_reachable(answer))
+                .count()
+                >= self.quorum()
         {
             self.end_outage(step);
         } else {

@@ -151,7 +151,7 @@ impl Queue {
         match &self.head_request {
             HeadRequest::Failing(outage) => Some(outage.error.clone()),
             HeadRequest::Pending { since } if now.since(*since) >= MAX_REPLY_AGE && is_polled() => {
-                Some(Error::Timeout(now.since(*since)))
+                Some(Error::timeout(now.since(*since)))
             }
             HeadRequest::Idle | HeadRequest::Pending { .. } => None,
         }

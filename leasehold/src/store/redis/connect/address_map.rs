@@ -34,10 +34,13 @@ impl AddressMap {
                 .iter()
                 .any(|other| is_same(&other.0) && other.1 != *to)
             {
-                return Err(Error::config(format!(
-                    "an address of {:?} is mapped to two destinations; remove one of them",
-                    from.host
-                )));
+                return Err(Error::invalid(
+                    &["map_addresses"],
+                    format!(
+                        "an address of {:?} is mapped to two destinations; remove one of them",
+                        from.host
+                    ),
+                ));
             }
         }
         Ok(Self(mappings.into()))
@@ -68,7 +71,8 @@ impl HostPattern {
         // Do not echo other text, which may contain a password. `%` introduces an IPv6 zone.
         let is_address_char = |c: char| c.is_ascii_alphanumeric() || "-._:[]%".contains(c);
         if !text.chars().all(is_address_char) {
-            return Err(Error::config(
+            return Err(Error::invalid(
+                &["map_addresses"],
                 "`map_addresses` expects host or host:port, not a URL or other text",
             ));
         }
@@ -87,9 +91,10 @@ impl HostPattern {
                 let host = host.to_owned();
                 Ok(Self { host, port })
             }
-            _ => Err(Error::config(format!(
-                "`map_addresses` expects host or host:port, got {text:?}"
-            ))),
+            _ => Err(Error::invalid(
+                &["map_addresses"],
+                format!("`map_addresses` expects host or host:port, got {text:?}"),
+            )),
         }
     }
 }

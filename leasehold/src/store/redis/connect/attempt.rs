@@ -109,15 +109,8 @@ impl<T> Attempt<'_, T> {
 
     async fn look_up(&self, name: &Address) -> Result<Vec<SocketAddr>> {
         let lookup = resolver::resolve(name);
-        match Clock::Boot.timeout_at(self.deadline, lookup).await {
-            Some(Ok(addresses)) => Ok(addresses),
-            Some(Err(cause)) => Err(Error::Unavailable {
-                message: format!("cannot connect to {name}: the DNS lookup failed: {cause}"),
-                source: Some(cause),
-                outcome_unknown: false,
-            }),
-            None => Err(self.timed_out(": the DNS lookup did not finish")),
-        }
+        let answer = Clock::Boot.timeout_at(self.deadline, lookup).await;
+        answer.unwrap_or_else(|| Err(self.timed_out(": the DNS lookup did not finish")))
     }
 
     /// Starts on the next address when one has failed or has used its share of the time. One that

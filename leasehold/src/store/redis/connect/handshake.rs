@@ -98,7 +98,7 @@ fn parse_run_id(info: &Value, server: &Endpoint) -> Result<Option<String>> {
     Err(match error::classify(rejection, "").error {
         error if error.is_retryable() => error,
         Error::Refused(Refusal::Permission(_)) => Error::Refused(Refusal::Permission(refused)),
-        _ => Error::config(refused),
+        _ => Error::invalid(&["failover_grace"], refused),
     })
 }
 

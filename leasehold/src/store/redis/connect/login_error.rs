@@ -7,7 +7,7 @@ use std::collections::HashSet;
 use std::io;
 use std::sync::Arc;
 
-use crate::error::{Error, Refusal};
+use crate::error::{Error, Refusal, UnavailableKind};
 use crate::store::credentials::Credentials;
 use crate::store::redis::error::{classify, server_message, unreachable};
 use crate::store::redis::resp::ServerError;
@@ -54,15 +54,11 @@ impl LoginError {
                 } else {
                     ""
                 };
-                Error::Unavailable {
-                    message: format!(
-                        "cannot connect to {server}: the connection was closed during the \
-                         handshake; check that it is a Redis server, and whether it {tls}has too \
-                         many clients"
-                    ),
-                    source: Some(cause),
-                    outcome_unknown: false,
-                }
+                let message = format!(
+                    "cannot connect to {server}: the connection was closed during the handshake; \
+                     check that it is a Redis server, and whether it {tls}has too many clients"
+                );
+                Error::unavailable(message).with_source(cause)
             }
             Self::Io(cause) => unreachable(server, cause),
         }
@@ -98,15 +94,13 @@ pub(super) fn login_refused(
             wrong_password()
         }
         _ if reply.code() == "ERR" && is_about_credentials(&message) => wrong_password(),
-        _ => Error::Unavailable {
-            message: format!(
+        _ => Error::unavailable_as(
+            UnavailableKind::LoginRefused,
+            format!(
                 "{server} refused the login: {}",
                 words.trim_end_matches('.')
             ),
-            // The CLI tells a server that is there from a wrong address by this kind.
-            source: Some(Arc::new(io::Error::new(io::ErrorKind::ResourceBusy, words))),
-            outcome_unknown: false,
-        },
+        ),
     }
 }
 
@@ -135,11 +129,13 @@ pub(crate) fn combine(summary: &str, errors: &[(String, Error)]) -> Error {
         _ => {
             let describe = |(host, error): &(String, Error)| format!("{host}: {error}");
             let causes: Vec<_> = errors.iter().map(describe).collect();
-            Error::Unavailable {
-                message: format!("{summary}: {}", causes.join("; ")),
-                source: errors.iter().find_map(|(_, error)| refusal_of(error)),
-                outcome_unknown: false,
-            }
+            // A server that has refused the login shows that the URL is not just mistyped.
+            let kind = if errors.iter().any(|(_, error)| is_refused_login(error)) {
+                UnavailableKind::LoginRefused
+            } else {
+                UnavailableKind::Outage
+            };
+            Error::unavailable_as(kind, format!("{summary}: {}", causes.join("; ")))
         }
     }
 }
@@ -153,15 +149,14 @@ pub(crate) fn combine_queries(summary: &str, errors: &[(String, Error)]) -> Erro
     }
 }
 
-/// Returns the source of `error` if that is a temporary refusal of a login.
-fn refusal_of(error: &Error) -> Option<Arc<dyn std::error::Error + Send + Sync>> {
-    let Error::Unavailable { source, .. } = error else {
-        return None;
-    };
-    let kind = source.as_ref()?.downcast_ref().map(io::Error::kind);
-    source
-        .clone()
-        .filter(|_| kind == Some(io::ErrorKind::ResourceBusy))
+fn is_refused_login(error: &Error) -> bool {
+    matches!(
+        error,
+        Error::Unavailable {
+            kind: UnavailableKind::LoginRefused,
+            ..
+        }
+    )
 }
 
 /// Returns `true` if `message` contains `password`, or a part of it.

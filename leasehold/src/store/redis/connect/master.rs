@@ -301,9 +301,12 @@ fn several_masters(masters: &[WritableHost]) -> Error {
              stop the old master or make it a replica"
         ));
     }
-    Error::config(format!(
-        "the URL lists independent masters ({addresses}), which would each grant the same lock; \
-         list one master and its replicas, or use a RedLock with one client (or one --url) \
-         for each server"
-    ))
+    Error::invalid(
+        &["url"],
+        format!(
+            "the URL lists independent masters ({addresses}), which would each grant the same \
+             lock; list one master and its replicas, or use a RedLock with one client (or one \
+             --url) for each server"
+        ),
+    )
 }

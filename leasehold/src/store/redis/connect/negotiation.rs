@@ -89,7 +89,8 @@ impl Negotiation<'_> {
         let mut answers = answers.map_err(LoginError::Io)?.into_iter();
         let server = Introduction::parse(dialect, &mut answers).map_err(Failure::Connect)?;
         if server.identity() == Identity::Proxy {
-            return Err(Failure::Connect(Error::config(
+            return Err(Failure::Connect(Error::invalid(
+                &["url"],
                 "the server is a proxy, which supports only database 0; remove the database number",
             )));
         }
@@ -101,10 +102,13 @@ impl Negotiation<'_> {
             match error::classify(&rejection, "").error {
                 error if error.is_retryable() => error,
                 error @ Error::Refused(Refusal::Auth(_) | Refusal::Permission(_)) => error,
-                _ => Error::config(format!(
-                    "the server rejected the database number: {}",
-                    error::server_message(&rejection)
-                )),
+                _ => Error::invalid(
+                    &["url"],
+                    format!(
+                        "the server rejected the database number: {}",
+                        error::server_message(&rejection)
+                    ),
+                ),
             },
         ))
     }

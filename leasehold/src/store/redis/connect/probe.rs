@@ -52,7 +52,8 @@ impl ProbeConnection {
         let deadline = Clock::Boot.now().after(self.timeout);
         let replies = Clock::Boot.timeout_at(deadline, replies).await;
         let lost = |cause| error::connection_lost(&self.server, cause);
-        replies.ok_or(Error::Timeout(self.timeout))?.map_err(lost)
+        let timeout = || Error::timeout(self.timeout).at(Some(&self.server.as_str().into()));
+        replies.ok_or_else(timeout)?.map_err(lost)
     }
 }
 
@@ -92,7 +93,8 @@ pub(crate) async fn query_any<T, F: Future<Output = Result<T>>>(
 /// Converts a query's error for callers that wait for the topology, and so have sent nothing.
 pub(crate) fn discovery_failed(server: impl Display, error: Error) -> Error {
     match error {
-        Error::Timeout(time) => {
+        Error::Timeout(timeout) => {
+            let time = timeout.duration();
             Error::unavailable(format!("{server} did not reply within {time:?}"))
         }
         Error::Unavailable {

@@ -13,6 +13,7 @@ use std::time::Duration;
 
 use tokio::sync::watch;
 
+use crate::error::{Error, Result, UnavailableKind};
 use crate::model::Timestamp;
 use crate::store::Clock;
 use crate::store::redis::address::Address;
@@ -26,7 +27,7 @@ const MAX_RUNNING: usize = 8;
 /// Limits the reuse of an answer whose lookup has spanned a suspend.
 const MAX_ANSWER_AGE: Duration = Duration::from_secs(5);
 
-pub(super) type Resolved = Result<Vec<SocketAddr>, Arc<io::Error>>;
+type Resolved = Result<Vec<SocketAddr>>;
 
 /// The key has the ID of the process, because a forked child lacks the threads of its parent.
 static NAMES: Mutex<BTreeMap<(u32, Address), watch::Sender<Lookups>>> = Mutex::new(BTreeMap::new());
@@ -92,8 +93,9 @@ fn lookups_of(name: &Address) -> watch::Sender<Lookups> {
 
 fn start_if_due(name: &Address, lookups: &watch::Sender<Lookups>) {
     let started_at = Clock::Boot.now();
-    let shared = lookups.clone();
-    let on_answer = move |result| {
+    let (shared, own_name) = (lookups.clone(), name.clone());
+    let on_answer = move |result: io::Result<_>| {
+        let result = result.map_err(|cause| failure(&own_name, UnavailableKind::Outage, cause));
         shared.send_if_modified(|lookups| lookups.finish(started_at, result));
     };
     lookups.send_if_modified(|lookups| {
@@ -104,9 +106,17 @@ fn start_if_due(name: &Address, lookups: &watch::Sender<Lookups>) {
         let Err(cause) = threads::look_up(name.host.clone(), name.port, on_answer) else {
             return false;
         };
-        let error = io::Error::other(format!("cannot start a thread: {cause}"));
-        lookups.finish(started_at, Err(error))
+        let cause = io::Error::other(format!("cannot start a thread: {cause}"));
+        lookups.finish(
+            started_at,
+            Err(failure(name, UnavailableKind::NoThread, cause)),
+        )
     });
+}
+
+fn failure(name: &Address, kind: UnavailableKind, cause: io::Error) -> Error {
+    let message = format!("cannot connect to {name}: the DNS lookup failed: {cause}");
+    Error::unavailable_as(kind, message).with_source(Arc::new(cause))
 }
 
 impl Lookups {
@@ -121,7 +131,7 @@ impl Lookups {
     }
 
     /// Records the end of a lookup. Returns `false` if a later one has already succeeded.
-    fn finish(&mut self, started_at: Timestamp, result: io::Result<Vec<SocketAddr>>) -> bool {
+    fn finish(&mut self, started_at: Timestamp, result: Resolved) -> bool {
         self.running.retain(|other| *other != started_at);
         if self.is_overtaken(started_at) {
             return false;
@@ -129,7 +139,7 @@ impl Lookups {
         self.latest = Some(Finished {
             started_at,
             ended_at: Clock::Boot.now(),
-            result: result.map_err(Arc::new),
+            result,
         });
         true
     }

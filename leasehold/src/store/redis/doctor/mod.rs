@@ -257,7 +257,7 @@ impl Diagnosis<'_> {
         let summary = check_cluster(&slots, kind);
         let template = seeds
             .first()
-            .ok_or_else(|| Error::config("the cluster URL has no host"))?;
+            .ok_or_else(|| Error::invalid(&["url"], "the cluster URL has no host"))?;
         let all = slots.known.iter();
         let (masters, replicas): (Vec<_>, Vec<_>) =
             all.partition(|address| slots.servers().contains(address));

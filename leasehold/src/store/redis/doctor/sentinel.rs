@@ -154,7 +154,7 @@ fn parse_peers(reply: &Value) -> Vec<(String, Address)> {
 }
 
 async fn connect_and_query(logins: &[Endpoint], group: &Group) -> Result<SentinelReport> {
-    let mut last_error = Error::config("the URL lists no sentinel");
+    let mut last_error = Error::invalid(&["url"], "the URL lists no sentinel");
     for sentinel in logins {
         // A sentinel may require the servers' password or none, so try each login.
         let ask = |connection| query(connection, sentinel.to_string(), group);

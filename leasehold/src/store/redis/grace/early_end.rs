@@ -117,7 +117,8 @@ mod tests {
             latest.set(Some((era(1), Clock::Boot.now().after(MINUTE))));
             crate::error::Answer::Failed(latest.error("server", era(1), MINUTE))
         });
-        let mut early_end = Error::NoQuorum(answers.into()).grace_ends_early();
+        let mut early_end =
+            Error::no_quorum(answers.map(|answer| (String::new(), answer))).grace_ends_early();
         assert!((&mut early_end).now_or_never().is_none());
         servers[2].set(None);
         assert!(early_end.now_or_never().is_some());

@@ -162,10 +162,13 @@ pub(super) fn refused(rejection: &ServerError, server: &str, key: &str) -> Error
         Error::Refused(Refusal::Permission(_)) => Error::Refused(Refusal::Permission(format!(
             "{problem}; allow that key, and the commands INFO, TIME, HGET, HLEN, HSET, HDEL and DEL"
         ))),
-        Error::Protocol(_) | Error::Refused(Refusal::ScriptsDisabled(_)) => Error::config(format!(
-            "{problem}; scripts must be able to call INFO and TIME, the server needs a replication ID \
-             that changes at each restart, and the key must have no other use"
-        )),
+        Error::Protocol(_) | Error::Refused(Refusal::ScriptsDisabled(_)) => Error::invalid(
+            &["failover_grace"],
+            format!(
+                "{problem}; scripts must be able to call INFO and TIME, the server needs a \
+                 replication ID that changes at each restart, and the key must have no other use"
+            ),
+        ),
         other => other,
     };
     class

@@ -208,19 +208,25 @@ impl FailoverGrace {
     fn check_support(&self, connection: &Connection) -> Result<()> {
         let server = &connection.server;
         if connection.capabilities.identity != Identity::Server {
-            return Err(Error::config(format!(
-                "`failover_grace` needs a direct connection to Redis 6.2 or later, or to Valkey, \
-                 but {server} may be a proxy; if you run the server, connect to it directly, and \
-                 allow `HELLO 3`, `ROLE` and `CLIENT INFO`; a service that lacks one of them cannot \
-                 support the setting, so use fencing tokens there instead"
-            )));
+            return Err(Error::invalid(
+                &["failover_grace"],
+                format!(
+                    "`failover_grace` needs a direct connection to Redis 6.2 or later, or to \
+                     Valkey, but {server} may be a proxy; if you run the server, connect to it \
+                     directly, and allow `HELLO 3`, `ROLE` and `CLIENT INFO`; a service that lacks \
+                     one of them cannot support the setting, so use fencing tokens there instead"
+                ),
+            ));
         }
         // In cluster mode, it reloads its replication ID, which no probe can show without a restart.
         if connection.capabilities.is_garnet {
-            return Err(Error::config(format!(
-                "`failover_grace` cannot detect a restart of {server}, because Garnet keeps its \
-                 replication ID; use fencing tokens there instead"
-            )));
+            return Err(Error::invalid(
+                &["failover_grace"],
+                format!(
+                    "`failover_grace` cannot detect a restart of {server}, because Garnet keeps \
+                     its replication ID; use fencing tokens there instead"
+                ),
+            ));
         }
         match &self.sentinels {
             Some(sentinels) => sentinels.witnesses.borrow().check(),

@@ -101,7 +101,7 @@ impl Connection {
     ) -> Result<Vec<Value>> {
         let now = Clock::Boot.now();
         if now >= deadline {
-            return Err(Error::Timeout(Duration::ZERO));
+            return Err(self.timeout(Duration::ZERO));
         }
         let mut pending = self.handle.submit(commands, priority);
         let reply = self.receive(&mut pending, now, deadline).await?;
@@ -137,15 +137,20 @@ impl Connection {
         let reply = Clock::Boot.timeout_at(deadline, self.handle.receive(pending));
         let reply = reply
             .await
-            .ok_or_else(|| Error::Timeout(deadline.since(queued_at)))?;
+            .ok_or_else(|| self.timeout(deadline.since(queued_at)))?;
         reply.map_err(|cause| {
             // The task may still be ending, and a retry must not find the connection open.
             self.close();
             match Unresponsive::find(&cause) {
-                Some(Unresponsive(silence)) => Error::Timeout(*silence),
+                Some(Unresponsive(silence)) => self.timeout(*silence),
                 None => error::connection_lost(&self.server, cause),
             }
         })
+    }
+
+    /// Returns the error for a reply that has not arrived within `duration`.
+    pub(crate) fn timeout(&self, duration: Duration) -> Error {
+        Error::timeout(duration).at(Some(&self.server))
     }
 
     /// Awaits `request`, but fails once nothing has been received for one response timeout.
@@ -154,7 +159,7 @@ impl Connection {
         tokio::select! {
             biased;
             reply = request => reply,
-            () = self.handle.silence.lasts(timeout) => Err(Error::Timeout(timeout)),
+            () = self.handle.silence.lasts(timeout) => Err(self.timeout(timeout)),
         }
     }
 }

@@ -19,7 +19,7 @@ use tokio::task::JoinSet;
 use super::connection::Connection;
 use super::demotion;
 use super::wait_progress::WaitProgress;
-use crate::error::{Error, Refusal, Result};
+use crate::error::{Error, Refusal, Result, UnavailableKind};
 use crate::model::Timestamp;
 use crate::op::KeyList;
 use crate::store::redis::error;
@@ -255,10 +255,13 @@ fn write_failed(connection: &Connection, reply: &Value) -> Error {
         Value::ServerError(error) => error::server_message(error),
         _ => "the ACL user needs HSET and HDEL".to_owned(),
     };
-    Error::keys_unavailable(format!(
-        "{} rejected the write that precedes WAIT: {reason}",
-        connection.server
-    ))
+    Error::unavailable_as(
+        UnavailableKind::Keys,
+        format!(
+            "{} rejected the write that precedes WAIT: {reason}",
+            connection.server
+        ),
+    )
     .into_unknown_outcome()
 }
 
@@ -281,7 +284,8 @@ pub(crate) async fn probe(connection: &Connection) -> Result<()> {
         }
         Err(error) => return Err(error),
     }
-    Err(Error::config(
+    Err(Error::invalid(
+        &["replicas"],
         "`replicas` requires the WAIT command, which the server does not support",
     ))
 }

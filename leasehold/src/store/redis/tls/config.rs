@@ -9,7 +9,7 @@ use tokio_rustls::rustls::pki_types::ServerName;
 use tokio_rustls::rustls::sign::CertifiedKey;
 
 use super::pem::{self, Trust};
-use super::reload::{Input, Reloading, Source};
+use super::reload::{Input, Origin, Reloading, Source};
 use crate::error::{Error, Result};
 use crate::store::url::{Options, StoreUrl, Target};
 
@@ -67,12 +67,12 @@ impl TlsConfig {
             return Ok(self.clone());
         }
         let mut config = self.clone();
-        config.insecure = merge(self.insecure, options.insecure, "`tls_insecure`")?;
+        config.insecure = merge(self.insecure, options.insecure, "tls_insecure")?;
         let lower_case = |name: &Option<String>| name.as_deref().map(str::to_ascii_lowercase);
         config.server_name = merge(
             lower_case(&self.server_name),
             lower_case(&options.server_name),
-            "`tls_server_name`",
+            "tls_server_name",
         )?;
         let mut loaded = config.load(options)?;
         if let Target::Hosts(hosts) | Target::Cluster(hosts) | Target::Sentinels(hosts, _) =
@@ -105,14 +105,19 @@ impl TlsConfig {
         if !self.is_set() {
             return Ok(());
         }
-        let setting = if self.is_insecure() {
-            "`tls_insecure` is set"
+        let (setting, problem) = if self.is_insecure() {
+            ("tls_insecure", "`tls_insecure` is set")
         } else if self.server_name.is_some() {
-            "`tls_server_name` is set"
+            ("tls_server_name", "`tls_server_name` is set")
+        } else if self.ca_certificate.is_some() {
+            ("ca_certificate", "a CA certificate is configured")
         } else {
-            "a TLS certificate is configured"
+            ("client_certificate", "a client certificate is configured")
         };
-        Err(Error::config(format!("{setting}, but {reason}")))
+        Err(Error::invalid(
+            &[setting],
+            format!("{problem}, but {reason}"),
+        ))
     }
 
     pub(super) fn loaded(&self) -> Result<Arc<Loaded>> {
@@ -126,7 +131,10 @@ impl TlsConfig {
         // The error omits the value, which could be a URL with a password.
         let server_name = self.server_name.clone().map(ServerName::try_from);
         let server_name = server_name.transpose().map_err(|_| {
-            Error::config("`tls_server_name` must be a DNS name or an IP address, without a port")
+            Error::invalid(
+                &["tls_server_name"],
+                "`tls_server_name` must be a DNS name or an IP address, without a port",
+            )
         })?;
         Ok(Loaded {
             trust: self.load_trust(options)?,
@@ -142,34 +150,48 @@ impl TlsConfig {
                 return Ok(None);
             }
             let setting = options.insecure.map_or("`tls_insecure`", |_| "#insecure");
-            return Err(Error::config(format!(
-                "{setting} disables verification, so the CA certificate would be ignored; keep \
-                 only one of them"
-            )));
+            return Err(Error::invalid(
+                &["tls_insecure", "ca_certificate"],
+                format!(
+                    "{setting} disables verification, so the CA certificate would be ignored; keep \
+                     only one of them"
+                ),
+            ));
         }
         let own = self.ca_certificate.clone();
-        let own = own.map(|source| [(source, "the CA certificate file")]);
+        let own = own.map(|source| [(source, "ca_certificate", "the CA certificate file")]);
         let from_url = options.ca_file.clone().map(Source::File);
-        let from_url = from_url.map(|file| [(file, "the file in URL parameter \"ssl_ca_certs\"")]);
-        Ok(Some(match select(own, from_url, "ssl_ca_certs")? {
-            Some(input) => Reloading::new(input, "CA certificate", |[ca]| Trust::from_pem(ca))?,
-            None => Reloading::Fixed(Arc::new(Trust::system()?)),
-        }))
+        let from_url =
+            from_url.map(|file| [(file, "url", "the file in URL parameter \"ssl_ca_certs\"")]);
+        Ok(Some(
+            match select(own, from_url, "ca_certificate", "ssl_ca_certs")? {
+                Some(input) => Reloading::new(input, "CA certificate", |[ca]| Trust::from_pem(ca))?,
+                None => Reloading::Fixed(Arc::new(Trust::system()?)),
+            },
+        ))
     }
 
     fn load_identity(&self, options: &Options) -> Result<Option<Reloading<CertifiedKey, 2>>> {
         let own = self.identity.clone().map(|(certificate, key)| {
             [
-                (certificate, "the client certificate file"),
-                (key, "the client private key file"),
+                (
+                    certificate,
+                    "client_certificate",
+                    "the client certificate file",
+                ),
+                (key, "client_key", "the client private key file"),
             ]
         });
         let from_url = options.cert_file.clone().map(|file| {
             let key = Source::File(options.key_file.as_ref().unwrap_or(&file).clone());
             let certificate = Source::File(file);
             [
-                (certificate, "the file in URL parameter \"ssl_certfile\""),
-                (key, "the file in URL parameter \"ssl_keyfile\""),
+                (
+                    certificate,
+                    "url",
+                    "the file in URL parameter \"ssl_certfile\"",
+                ),
+                (key, "url", "the file in URL parameter \"ssl_keyfile\""),
             ]
         });
         let load = |input: Input<2>| {
@@ -177,7 +199,9 @@ impl TlsConfig {
                 pem::identity(certificate, key)
             })
         };
-        select(own, from_url, "ssl_certfile")?.map(load).transpose()
+        select(own, from_url, "client_certificate", "ssl_certfile")?
+            .map(load)
+            .transpose()
     }
 }
 
@@ -192,29 +216,36 @@ impl fmt::Debug for TlsConfig {
     }
 }
 
-fn merge<T: PartialEq>(own: Option<T>, from_url: Option<T>, setting: &str) -> Result<Option<T>> {
+fn merge<T: PartialEq>(
+    own: Option<T>,
+    from_url: Option<T>,
+    setting: &'static str,
+) -> Result<Option<T>> {
     match (own, from_url) {
-        (Some(own), Some(from_url)) if own != from_url => Err(Error::config(format!(
-            "the URL contradicts {setting}; keep only one of them"
-        ))),
+        (Some(own), Some(from_url)) if own != from_url => Err(Error::invalid(
+            &["url", setting],
+            format!("the URL contradicts `{setting}`; keep only one of them"),
+        )),
         (own, from_url) => Ok(own.or(from_url)),
     }
 }
 
 /// Reads the builder's or the URL's sources. If both are set, their contents must be equal.
 fn select<const N: usize>(
-    own: Option<[(Source, &'static str); N]>,
-    from_url: Option<[(Source, &'static str); N]>,
+    own: Option<[Origin; N]>,
+    from_url: Option<[Origin; N]>,
+    setting: &'static str,
     parameter: &str,
 ) -> Result<Option<Input<N>>> {
     let own = own.map(Input::read).transpose()?;
     match (own, from_url.map(Input::read).transpose()?) {
-        (Some(own), Some(from_url)) if own.contents != from_url.contents => {
-            Err(Error::config(format!(
+        (Some(own), Some(from_url)) if own.contents != from_url.contents => Err(Error::invalid(
+            &["url", setting],
+            format!(
                 "URL parameter {parameter:?} contradicts the certificate that is configured \
                  outside the URL; keep only one of them"
-            )))
-        }
+            ),
+        )),
         (own, from_url) => Ok(from_url.or(own)),
     }
 }

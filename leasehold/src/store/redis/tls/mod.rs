@@ -44,8 +44,12 @@ impl Tls {
         let loaded = config.loaded()?;
         let name = match &loaded.server_name {
             Some(name) => name.clone(),
-            None => ServerName::try_from(host.to_owned())
-                .map_err(|_| Error::config("the host in the URL is not a valid TLS server name"))?,
+            None => ServerName::try_from(host.to_owned()).map_err(|_| {
+                Error::invalid(
+                    &["url"],
+                    "the host in the URL is not a valid TLS server name",
+                )
+            })?,
         };
         Ok(Self {
             name,

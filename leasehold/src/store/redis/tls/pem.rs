@@ -32,11 +32,11 @@ impl Trust {
     }
 
     pub(super) fn from_pem(pem: &[u8]) -> Result<Self> {
-        let pinned = certificates(pem, "CA")?;
+        let pinned = certificates(pem, Role::Ca)?;
         let mut roots = RootCertStore::empty();
         for certificate in &pinned {
             let added = roots.add(certificate.clone());
-            added.map_err(|_| not_x509("CA"))?;
+            added.map_err(|_| not_x509(Role::Ca))?;
         }
         Ok(Self { roots, pinned })
     }
@@ -44,10 +44,11 @@ impl Trust {
 
 /// Parses a client certificate chain and its key, and checks that they belong together.
 pub(super) fn identity(certificate: &[u8], key: &[u8]) -> Result<CertifiedKey> {
-    let chain = certificates(certificate, "client")?;
+    let chain = certificates(certificate, Role::Client)?;
     let key = provider()?.key_provider.load_private_key(private_key(key)?);
     let key = key.map_err(|_| {
-        Error::config(
+        Error::invalid(
+            &["client_key"],
             "the client private key is malformed or of an unsupported type; use RSA with 2048 to \
              4096 bits, ECDSA with P-256 or P-384, or Ed25519",
         )
@@ -59,12 +60,13 @@ pub(super) fn identity(certificate: &[u8], key: &[u8]) -> Result<CertifiedKey> {
         // rustls cannot parse a version 1 certificate, but only the server has to accept it.
         Err(_) => {
             let details = identity.cert.first().and_then(|der| Details::parse(der));
-            let details = details.ok_or_else(|| not_x509("client"))?;
+            let details = details.ok_or_else(|| not_x509(Role::Client))?;
             identity.key.public_key() == Some(details.public_key)
         }
     };
     if !matches {
-        return Err(Error::config(
+        return Err(Error::invalid(
+            &["client_certificate", "client_key"],
             "the client certificate and private key do not match; use the key that the \
              certificate was issued for, and put that certificate first in a chain",
         ));
@@ -105,40 +107,57 @@ fn private_key(pem: &[u8]) -> Result<PrivateKeyDer<'static>> {
     // Omit the parser's error, which might quote the key.
     PrivateKeyDer::from_pem_slice(text.as_bytes()).map_err(|_| {
         if markers.iter().any(|marker| text.contains(marker)) {
-            return Error::config(
+            return Error::invalid(
+                &["client_key"],
                 "the client private key is encrypted; decrypt it with: openssl pkey -in KEY -out \
                  NEW",
             );
         }
-        Error::config(format!(
-            "the client private key is not in PEM format: no complete PRIVATE KEY section was \
-             found; {}",
-            advice(&text, "pkey")
-        ))
+        Error::invalid(
+            &["client_key"],
+            format!(
+                "the client private key is not in PEM format: no complete PRIVATE KEY section was \
+                 found; {}",
+                advice(&text, "pkey")
+            ),
+        )
     })
 }
 
-fn certificates(pem: &[u8], role: &str) -> Result<Vec<CertificateDer<'static>>> {
+/// Whose certificate a PEM file has.
+#[derive(Clone, Copy)]
+enum Role {
+    Ca,
+    Client,
+}
+
+impl Role {
+    fn invalid(self, problem: &str) -> Error {
+        let (setting, owner) = match self {
+            Self::Ca => ("ca_certificate", "CA"),
+            Self::Client => ("client_certificate", "client"),
+        };
+        Error::invalid(&[setting], format!("the {owner} certificate {problem}"))
+    }
+}
+
+fn certificates(pem: &[u8], role: Role) -> Result<Vec<CertificateDer<'static>>> {
     let text = normalize(pem);
     let parsed: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(text.as_bytes()).collect();
     match parsed {
         Ok(parsed) if !parsed.is_empty() => Ok(parsed),
-        Ok(_) => Err(Error::config(format!(
-            "the {role} certificate is not in PEM format: no BEGIN CERTIFICATE section was found; \
-             {}",
+        Ok(_) => Err(role.invalid(&format!(
+            "is not in PEM format: no BEGIN CERTIFICATE section was found; {}",
             advice(&text, "x509")
         ))),
         // Omit the parser's error, which prints the offending line as a list of bytes.
-        Err(_) => Err(Error::config(format!(
-            "the {role} certificate contains malformed PEM; check that the file is complete, is \
-             not encrypted and has kept its line breaks"
-        ))),
+        Err(_) => Err(role.invalid(
+            "contains malformed PEM; check that the file is complete, is not encrypted and has \
+             kept its line breaks",
+        )),
     }
 }
 
-fn not_x509(role: &str) -> Error {
-    Error::config(format!(
-        "the {role} certificate is not a valid X.509 certificate; inspect it with: openssl x509 \
-         -text -in FILE"
-    ))
+fn not_x509(role: Role) -> Error {
+    role.invalid("is not a valid X.509 certificate; inspect it with: openssl x509 -text -in FILE")
 }

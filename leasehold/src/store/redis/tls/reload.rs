@@ -25,6 +25,9 @@ pub(super) enum Source {
     File(PathBuf),
 }
 
+/// A source, the setting that has supplied it, and its description.
+pub(super) type Origin = (Source, &'static str, &'static str);
+
 /// The contents of `N` sources that change together, such as a certificate and its key.
 pub(super) struct Input<const N: usize> {
     pub(super) contents: [Vec<u8>; N],
@@ -34,14 +37,15 @@ pub(super) struct Input<const N: usize> {
 
 impl<const N: usize> Input<N> {
     /// Reads each source. Errors use its description, because a mistaken path could be a key.
-    pub(super) fn read(sources: [(Source, &'static str); N]) -> Result<Self> {
+    pub(super) fn read(sources: [Origin; N]) -> Result<Self> {
         let mut input = Self {
             contents: [const { Vec::new() }; N],
             files: [const { None }; N],
         };
-        for (index, (source, description)) in sources.iter().enumerate() {
-            let unreadable = |error| Error::config(format!("cannot read {description}: {error}"));
-            let same = sources[..index].iter().position(|(s, _)| s == source);
+        for (index, (source, setting, description)) in sources.iter().enumerate() {
+            let unreadable =
+                |error| Error::invalid(&[*setting], format!("cannot read {description}: {error}"));
+            let same = sources[..index].iter().position(|(s, ..)| s == source);
             input.contents[index] = match (source, same) {
                 (_, Some(same)) => input.contents[same].clone(),
                 (Source::Pem(pem), None) => pem.clone(),
@@ -163,7 +167,7 @@ impl<T: Send + Sync + 'static, const N: usize> Files<T, N> {
         let contents = input.read_again().map_err(|error| error.to_string())?;
         if contents != input.contents {
             let value = (self.parse)(&contents).map_err(|error| match error {
-                Error::Config(reason) => reason,
+                Error::Config(invalid) => invalid.to_string(),
                 other => other.to_string(),
             })?;
             *self.value.lock() = Arc::new(value);

@@ -166,7 +166,7 @@ impl RenewalConnection {
             () = is_stalled => {
                 // A whole handshake was faster, so the fault is not the server's.
                 main.connection.close();
-                return Err(Error::Timeout(expected));
+                return Err(main.connection.timeout(expected));
             }
         };
         for reply in [&created, &deleted] {

@@ -79,5 +79,5 @@ fn logins(sentinel: &Endpoint, settings: &Settings) -> Vec<Endpoint> {
 }
 
 fn no_server() -> Error {
-    Error::config("the URL does not specify a Redis server")
+    Error::invalid(&["url"], "the URL does not specify a Redis server")
 }

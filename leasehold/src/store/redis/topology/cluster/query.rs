@@ -188,9 +188,10 @@ fn parse_view(replies: &[Value], address: Address, source: Source) -> Result<Vie
     match replies {
         [Value::ServerError(rejection), ..] => {
             if error::server_message(rejection).contains("cluster support disabled") {
-                return Err(Error::config(format!(
-                    "{address} is not in cluster mode; use a redis:// URL"
-                )));
+                return Err(Error::invalid(
+                    &["url"],
+                    format!("{address} is not in cluster mode; use a redis:// URL"),
+                ));
             }
             Err(error::classify(rejection, "").error)
         }
@@ -247,7 +248,7 @@ pub(crate) async fn discover(seeds: Vec<Endpoint>) -> Result<(Slots, PubSubMode)
 
 /// Reads the slot map and the kind of pub/sub at `server`, from a node that knows a slot if it can.
 pub(super) async fn query_node(server: Endpoint, source: Source) -> Result<(View, PubSubMode)> {
-    let no_address = || Error::config("a cluster node needs a host and a port");
+    let no_address = || Error::invalid(&["url"], "a cluster node needs a host and a port");
     let address = server.address().ok_or_else(no_address)?;
     let query = |connection| read_view(connection, address.clone(), source);
     let has_joined = |(view, _): &(View, _)| !view.slots.is_empty();

@@ -101,7 +101,10 @@ impl Cluster {
         context: SessionContext,
     ) -> Result<Self> {
         let Some(first) = discovered.seeds.first() else {
-            return Err(Error::config("the URL does not specify a server"));
+            return Err(Error::invalid(
+                &["url"],
+                "the URL does not specify a server",
+            ));
         };
         let membership = Arc::new(Membership::new(Arc::clone(&context.on_trouble)));
         let (url_node, node_at_url) = discovered.at_url.unzip();

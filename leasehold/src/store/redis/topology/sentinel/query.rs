@@ -151,10 +151,13 @@ pub(crate) async fn query_master(
     let mut replies = connection.send_pipeline(&pipeline).await?.into_iter();
     let mut next = || match replies.next().unwrap_or_default() {
         Value::ServerError(rejection) if rejection.details().contains("No such master") => {
-            Err(Error::config(format!(
-                "sentinel {} monitors no master named {service:?}; check the name in the URL",
-                connection.server
-            )))
+            Err(Error::invalid(
+                &["url"],
+                format!(
+                    "sentinel {} monitors no master named {service:?}; check the name in the URL",
+                    connection.server
+                ),
+            ))
         }
         Value::ServerError(rejection) => Err(error::classify(&rejection, "").error),
         reply => Ok(reply),
@@ -165,12 +168,15 @@ pub(crate) async fn query_master(
 /// Asks a sentinel for its ID, by which the failover grace tells it from the others.
 pub(crate) async fn query_id(connection: &ProbeConnection) -> Result<String> {
     match connection.send(&cmd(&["SENTINEL", "MYID"])).await? {
-        Value::ServerError(rejection) => Err(Error::config(format!(
-            "`failover_grace` needs `SENTINEL MYID`, which sentinel {} refuses ({}); use Redis 6.2 \
-             or later there, and allow that command",
-            connection.server,
-            error::server_message(&rejection)
-        ))),
+        Value::ServerError(rejection) => Err(Error::invalid(
+            &["failover_grace"],
+            format!(
+                "`failover_grace` needs `SENTINEL MYID`, which sentinel {} refuses ({}); use Redis \
+                 6.2 or later there, and allow that command",
+                connection.server,
+                error::server_message(&rejection)
+            ),
+        )),
         id => Ok(string(&id)),
     }
 }

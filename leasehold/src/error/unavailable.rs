@@ -1,0 +1,75 @@
+//! The reasons why a store is unavailable.
+
+use std::fmt;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// The reason for an [`Error::Unavailable`](super::Error::Unavailable).
+///
+/// # Examples
+///
+/// ```
+/// use leasehold::{Error, UnavailableKind};
+///
+/// fn needs_an_operator(error: &Error) -> bool {
+///     !matches!(error, Error::Unavailable { kind: UnavailableKind::Pause(_), .. })
+/// }
+/// ```
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub enum UnavailableKind {
+    /// The store is unreachable, or cannot serve requests for a reason that no other kind covers.
+    Outage,
+    /// The master works, but grants no lock during its [failover
+    /// grace](crate::ClientBuilder::failover_grace).
+    Pause(Pause),
+    /// The server has refused a new connection for now, for example because it has too many clients.
+    LoginRefused,
+    /// Some keys are unavailable, because their slot is migrating or a proxy cannot reach their shard.
+    /// Other locks may work.
+    Keys,
+    /// This process cannot start a thread that the call needs, such as for a DNS lookup.
+    NoThread,
+}
+
+/// A time during which a working master grants no lock.
+#[derive(Clone)]
+pub struct Pause(Arc<PauseState>);
+
+struct PauseState {
+    remaining: Duration,
+    /// Creates a future for each caller, because the clones of an error share this value.
+    early_end: Box<dyn Fn() -> EarlyEnd + Send + Sync>,
+}
+
+/// Completes once a failover grace is known to end earlier than an error has reported.
+pub(crate) type EarlyEnd = Pin<Box<dyn Future<Output = ()> + Send + Sync>>;
+
+impl Pause {
+    pub(super) fn new(
+        remaining: Duration,
+        early_end: impl Fn() -> EarlyEnd + Send + Sync + 'static,
+    ) -> Self {
+        Self(Arc::new(PauseState {
+            remaining,
+            early_end: Box::new(early_end),
+        }))
+    }
+
+    /// Returns the time that was left of the pause when the call failed.
+    #[must_use]
+    pub fn remaining(&self) -> Duration {
+        self.0.remaining
+    }
+
+    pub(super) fn early_end(&self) -> EarlyEnd {
+        (self.0.early_end)()
+    }
+}
+
+impl fmt::Debug for Pause {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("Pause").field(&self.remaining()).finish()
+    }
+}
