@@ -714,7 +714,8 @@ pub(crate) struct Doctor {
     /// Print a JSON array with one object per server
     ///
     /// Fields: name, what (description), worst (highest severity), findings. Each finding has
-    /// severity (note, warning or error), topic, seen (observation), why (impact), cure (fix).
+    /// code (a stable name), severity (note, warning or error), topic, seen (observation), why
+    /// (impact), cure (fix).
     /// Absent values are null.
     #[arg(long)]
     pub(crate) json: bool,

@@ -212,13 +212,18 @@ impl fmt::Display for Topic {
 
 /// A problem or risk reported by [`Client::examine`](crate::Client::examine).
 ///
-/// The strings are human-readable and may change between releases, so match on `severity` and
-/// `topic` instead. They never contain a password.
+/// `seen`, `why` and `cure` are human-readable and may change between releases, so match on `code`,
+/// `severity` and `topic` instead. They never contain a password.
 #[doc(alias = "diagnostic")]
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize))]
 #[non_exhaustive]
 pub struct Finding {
+    /// The name of the problem, such as `eviction_policy` or `ttl_too_short`.
+    ///
+    /// It keeps its meaning between releases, so a program can use it to accept a known finding.
+    /// `leasehold doctor --json` shows the code of each finding.
+    pub code: &'static str,
     /// How serious the finding is.
     pub severity: Severity,
     /// The category of the finding.
@@ -239,12 +244,14 @@ pub struct Finding {
 
 impl Finding {
     pub(crate) fn new(
+        code: &'static str,
         severity: Severity,
         topic: Topic,
         seen: impl Into<String>,
         why: impl Into<String>,
     ) -> Self {
         Self {
+            code,
             severity,
             topic,
             seen: seen.into(),

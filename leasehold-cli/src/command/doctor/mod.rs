@@ -64,10 +64,8 @@ pub(super) async fn doctor(store: &StoreConfig, as_json: bool) -> Result<Exit, C
     })
 }
 
-/// The CLI's tests in `protection.rs` fail if the library rewords one of these findings.
 fn advises_grace(finding: &Finding) -> bool {
-    let starts = ["the URL with protection", "repl-backlog-ttl"];
-    starts.iter().any(|start| finding.seen.starts_with(start))
+    matches!(finding.code, "protected_url" | "backlog_ttl")
 }
 
 /// Checks whether the servers make a RedLock that tolerates the failure of one.

@@ -64,17 +64,11 @@ fn is_problem(finding: &Finding) -> bool {
 ///
 /// Such a finding is a note, so that it changes no exit code. The summary omits other advice,
 /// because that can remain after the user has followed it.
-///
-/// No public field tells these notes from the others. The CLI's tests in `doctor.rs` and
-/// `protection.rs` fail if the library rewords one.
 fn is_unsuitable_setting(finding: &Finding) -> bool {
-    let starts = [
-        "the default TTL",
-        "a client has used a failover grace",
-        "down-after-milliseconds",
-        "cluster-node-timeout",
-    ];
-    finding.cure.is_some() && starts.iter().any(|start| finding.seen.starts_with(start))
+    matches!(
+        finding.code,
+        "ttl_exceeds_grace" | "grace_not_set" | "ttl_too_short"
+    )
 }
 
 impl<'a> Shared<'a> {
@@ -108,5 +102,34 @@ impl<'a> Shared<'a> {
             lines.push(format!("    fix: {}", escaped(fix)));
         }
         lines
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn the_summary_does_not_depend_on_the_wording_of_a_finding() {
+        let mut reports = leasehold::Client::memory().examine().await.unwrap();
+        for (code, is_listed) in [
+            ("ttl_exceeds_grace", true),
+            ("grace_not_set", true),
+            ("ttl_too_short", true),
+            ("failover_time", false),
+            ("protected_url", false),
+        ] {
+            for text in ["", "reworded", "the default TTL", "down-after-milliseconds"] {
+                let finding = &mut reports[0].findings[0];
+                (finding.code, finding.topic) = (code, Topic::Failover);
+                (finding.seen, finding.why) = (text.into(), text.into());
+                finding.cure = Some(text.into());
+                let lines = lines(&reports);
+                let summary = lines
+                    .iter()
+                    .skip_while(|line| !line.starts_with("summary:"));
+                assert_eq!(summary.count(), 1 + usize::from(is_listed), "{lines:#?}");
+            }
+        }
     }
 }

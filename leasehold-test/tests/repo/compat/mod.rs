@@ -4,6 +4,7 @@ mod auto_traits;
 mod custody_keys;
 mod era_marker;
 mod escaped_names;
+mod finding_codes;
 mod fixture;
 mod holder_records;
 mod local_records;

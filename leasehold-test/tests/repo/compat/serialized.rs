@@ -189,6 +189,7 @@ async fn an_examined_store_keeps_its_json() {
         let released = json!({
             "name": "n", "what": "w", "worst": "warning",
             "findings": [{
+                "code": "not_distributed",
                 "severity": "warning", "topic": "clock", "seen": "s", "why": "y", "cure": cure,
             }],
         });

@@ -185,7 +185,13 @@ impl LiveCheck<'_> {
                 holds.push(second);
                 let seen = "the store granted a scratch lock that was already held";
                 let why = "two clients can hold the same lock";
-                let finding = Finding::new(Severity::Error, Topic::Exclusion, seen, why);
+                let finding = Finding::new(
+                    "granted_twice",
+                    Severity::Error,
+                    Topic::Exclusion,
+                    seen,
+                    why,
+                );
                 self.findings
                     .push(finding.with_fix(self.advice.for_exclusion()));
             }
@@ -328,14 +334,15 @@ impl Step {
             ),
         };
         let seen = format!("{step} failed: {error}");
-        Finding::new(Severity::Error, Topic::Locking, seen, why).with_fix(advice.for_error(error))
+        Finding::new("locking_failed", Severity::Error, Topic::Locking, seen, why)
+            .with_fix(advice.for_error(error))
     }
 }
 
 fn batch_rejected(error: &Error) -> Finding {
     let seen = format!("renewing several scratch locks in one request failed: {error}");
     let why = "clients renew such locks separately, which takes more requests";
-    Finding::new(Severity::Note, Topic::Locking, seen, why).with_costly_fix(
+    Finding::new("batch_rejected", Severity::Note, Topic::Locking, seen, why).with_costly_fix(
         "if a client holds many locks at once on a sharded server, give their names one hash tag",
         "one shard then has all those locks, and the new names do not exclude the old ones",
     )
@@ -344,5 +351,12 @@ fn batch_rejected(error: &Error) -> Finding {
 fn wake_up_failed(problem: &str, advice: Advice) -> Finding {
     let seen = format!("waking a waiter failed: {problem}");
     let why = "waiters rely on polling, and notice a release within about two seconds";
-    Finding::new(Severity::Warning, Topic::Announcements, seen, why).with_fix(advice.for_wake_up())
+    Finding::new(
+        "no_notification",
+        Severity::Warning,
+        Topic::Announcements,
+        seen,
+        why,
+    )
+    .with_fix(advice.for_wake_up())
 }

@@ -45,6 +45,7 @@ pub(super) fn examine(dir: &Path, own: &str) -> Result<Option<Finding>> {
     let is_shared = has_holder_of_boot(dir, |boot_id| boot_id != own).map_err(check_failed)?;
     Ok(is_shared.then(|| {
         Finding::new(
+            "other_boot_id",
             Severity::Error,
             Topic::Reach,
             "a running process with another boot ID holds a lock",

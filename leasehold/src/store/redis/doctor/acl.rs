@@ -245,7 +245,8 @@ impl Access {
         let fix = "enable these commands if the server, proxy or provider allows it (see \
                    rename-command), or use Redis 6.2 or later, or Valkey";
         // A script may be able to call a command that a client cannot.
-        let finding = Finding::new(severity, Topic::Commands, seen, impact).predicted();
+        let finding =
+            Finding::new("missing_commands", severity, Topic::Commands, seen, impact).predicted();
         let cost =
             "either change needs a restart, and other users of the server get these commands too";
         finding.with_costly_fix(fix, cost)
@@ -270,7 +271,7 @@ impl Access {
                 ", including all keys; or set `prefix` to a key prefix that the user may access",
             );
         }
-        Finding::new(severity, Topic::Rights, seen, impact).with_fix(fix)
+        Finding::new("missing_permissions", severity, Topic::Rights, seen, impact).with_fix(fix)
     }
 
     /// Returns what the requirements of this severity lack, and the impact.

@@ -42,7 +42,16 @@ fn active_active(server: &ServerInfo) -> Option<Finding> {
     };
     let why = "clients of different servers can hold the same lock, because writes are merged only \
                afterwards";
-    Some(Finding::new(Severity::Warning, Topic::Exclusion, seen, why).with_fix(fix))
+    Some(
+        Finding::new(
+            "active_active",
+            Severity::Warning,
+            Topic::Exclusion,
+            seen,
+            why,
+        )
+        .with_fix(fix),
+    )
 }
 
 /// Upstash documents this behavior. No command reveals it.
@@ -52,14 +61,24 @@ fn last_writer_wins(server: &ServerInfo) -> Option<Finding> {
     let why = "during a failover or a network partition, two clients can hold the same lock";
     let fix = "use these locks only to avoid duplicate work, or keep them on a server with a \
                single master; cost: all clients then depend on that master";
-    Some(Finding::new(Severity::Warning, Topic::Exclusion, seen, why).with_fix(fix))
+    Some(
+        Finding::new(
+            "last_writer_wins",
+            Severity::Warning,
+            Topic::Exclusion,
+            seen,
+            why,
+        )
+        .with_fix(fix),
+    )
 }
 
 fn atomicity(server: &ServerInfo, race: &Race) -> Option<Finding> {
     let is_garnet = server.field("garnet_version").is_some();
     let why = "without atomic scripts, clients that acquire a lock at the same time can all get it";
-    let (severity, topic, seen, fix) = match race {
+    let (code, severity, topic, seen, fix) = match race {
         Race::Interleaved => (
+            "scripts_not_atomic",
             Severity::Error,
             Topic::Exclusion,
             "scripts are not atomic: one script saw another change its key".to_owned(),
@@ -71,6 +90,7 @@ fn atomicity(server: &ServerInfo, race: &Race) -> Option<Finding> {
             },
         ),
         Race::Isolated | Race::Failed(_) if is_garnet => (
+            "scripts_may_not_be_atomic",
             Severity::Note,
             Topic::Exclusion,
             "no scripts overlapped in this check, but Garnet's are not atomic by default"
@@ -79,6 +99,7 @@ fn atomicity(server: &ServerInfo, race: &Race) -> Option<Finding> {
         ),
         Race::Isolated => return None,
         Race::Failed(reason) => (
+            "atomicity_unchecked",
             Severity::Note,
             Topic::Unseen,
             format!("cannot check that scripts are atomic: {reason}"),
@@ -86,5 +107,5 @@ fn atomicity(server: &ServerInfo, race: &Race) -> Option<Finding> {
              documentation",
         ),
     };
-    Some(Finding::new(severity, topic, seen, why).with_fix(fix))
+    Some(Finding::new(code, severity, topic, seen, why).with_fix(fix))
 }

@@ -45,7 +45,7 @@ pub(super) fn settings_fix(server: &ServerInfo, settings: &[(&str, &str)]) -> St
 /// Returns the note that some checks were skipped, for the reason `seen`.
 pub(super) fn unseen(seen: String) -> Finding {
     let why = "some checks were skipped, so this report may be incomplete";
-    Finding::new(Severity::Note, Topic::Unseen, seen, why)
+    Finding::new("skipped_checks", Severity::Note, Topic::Unseen, seen, why)
 }
 
 /// Formats a number with its noun, as in "1 node" or "3 nodes".

@@ -59,7 +59,7 @@ pub(super) fn coverage(client: Protection, remaining: Option<Duration>) -> Findi
         "among clients with this setting, locks stay exclusive through a restart and a flush, \
          {failover}; no lock is granted during the grace that follows each"
     );
-    Finding::new(Severity::Note, Topic::Failover, seen, why)
+    Finding::new("grace_coverage", Severity::Note, Topic::Failover, seen, why)
 }
 
 /// Says what the grace does not cover if one of the `nodes` reports no run ID to the sentinels.
@@ -74,7 +74,7 @@ pub(super) fn missing_run_id(client: Protection, nodes: &[&ServerInfo]) -> Optio
                     only by its name";
         let why = "if that name passes to a new process while the old one still runs, both can \
                    grant the same lock";
-        Finding::new(Severity::Note, Topic::Failover, seen, why).with_fix(priced(
+        Finding::new("missing_run_id", Severity::Note, Topic::Failover, seen, why).with_fix(priced(
             "stop a server before its host name or address passes to another",
             "a server cannot be replaced while it is unknown whether it has stopped",
         ))

@@ -371,7 +371,13 @@ impl Diagnosis<'_> {
             }
         });
         let failed = self.failed.iter().map(|(server, error, (severity, why))| {
-            let finding = Finding::new(*severity, Topic::Reach, error.to_string(), *why);
+            let finding = Finding::new(
+                "unreachable",
+                *severity,
+                Topic::Reach,
+                error.to_string(),
+                *why,
+            );
             let mut findings = vec![finding.with_fix(connection_fix(error))];
             if self.replicas_per_era > 0 && !matches!(error, Error::Refused(_)) {
                 findings.push(shard::missing_node());
@@ -402,7 +408,7 @@ fn connection_fix(error: &Error) -> &'static str {
 fn unverified_tls() -> Finding {
     let seen = "TLS certificate verification is disabled";
     let why = "anyone who can intercept the connection can read the password and grant locks";
-    Finding::new(Severity::Warning, Topic::Tls, seen, why).with_fix(
+    Finding::new("unverified_tls", Severity::Warning, Topic::Tls, seen, why).with_fix(
         "turn off the insecure option, and trust the server's certificate or its CA with \
          `ca_certificate`",
     )
@@ -411,7 +417,14 @@ fn unverified_tls() -> Finding {
 fn sentinel_as_server() -> Finding {
     let seen = "the server is a sentinel, but the URL is for a standalone server";
     let why = "a sentinel stores no locks";
-    let finding = Finding::new(Severity::Error, Topic::Role, seen, why).predicted();
+    let finding = Finding::new(
+        "sentinel_as_server",
+        Severity::Error,
+        Topic::Role,
+        seen,
+        why,
+    )
+    .predicted();
     finding.with_fix("use a redis-sentinel://host:port/SERVICE URL")
 }
 
@@ -475,7 +488,7 @@ fn check_cluster(slots: &Slots, kind: PubSubMode) -> Examined {
         let seen = format!("no master is assigned to {unassigned} of {SLOTS} hash slots");
         let why = "locks in these slots cannot be acquired; with cluster-require-full-coverage \
                    yes, no lock can";
-        let finding = Finding::new(Severity::Error, Topic::Slots, seen, why);
+        let finding = Finding::new("unassigned_slots", Severity::Error, Topic::Slots, seen, why);
         findings.push(finding.with_costly_fix(
             "if their master cannot return, assign the slots with redis-cli --cluster fix, or \
              run CLUSTER ADDSLOTS on the master that should serve them",
@@ -489,7 +502,13 @@ fn check_cluster(slots: &Slots, kind: PubSubMode) -> Examined {
             pluralize(masters, "master")
         );
         let why = "if a master fails, no majority of masters remains to promote a replica";
-        let finding = Finding::new(Severity::Warning, Topic::Slots, seen, why);
+        let finding = Finding::new(
+            "too_few_masters",
+            Severity::Warning,
+            Topic::Slots,
+            seen,
+            why,
+        );
         findings.push(finding.with_costly_fix(
             "distribute the slots over at least three masters",
             "more servers, and requests for a slot can be delayed while its keys move",
@@ -498,7 +517,13 @@ fn check_cluster(slots: &Slots, kind: PubSubMode) -> Examined {
     if kind == PubSubMode::Global {
         let seen = "sharded pub/sub is unavailable: the cluster rejected PUBSUB SHARDNUMSUB";
         let why = "every release notification is broadcast to all nodes of the cluster";
-        let finding = Finding::new(Severity::Note, Topic::Announcements, seen, why);
+        let finding = Finding::new(
+            "no_sharded_pubsub",
+            Severity::Note,
+            Topic::Announcements,
+            seen,
+            why,
+        );
         let fix = "use Redis 7.0 or later, or Valkey, and grant the user +pubsub|shardnumsub";
         findings.push(finding.with_costly_fix(fix, "an upgrade restarts every node"));
     }

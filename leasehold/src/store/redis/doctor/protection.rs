@@ -145,7 +145,7 @@ impl Deployment<'_> {
             }
             Some(_) => "once the first grace has ended, give every client these settings",
         };
-        Finding::new(Severity::Note, Topic::Failover, seen, why).with_fix(steps)
+        Finding::new("protected_url", Severity::Note, Topic::Failover, seen, why).with_fix(steps)
     }
 
     /// Says what the settings cover, and what they cost.
@@ -208,7 +208,7 @@ impl Deployment<'_> {
                    redis-cli --rdb begins, and again after that many seconds; with a failover \
                    grace, each change pauses all locks";
         let fix = settings_fix(node, &[("repl-backlog-ttl", "0")]);
-        Some(Finding::new(Severity::Note, Topic::Failover, seen, why).with_fix(priced(
+        Some(Finding::new("backlog_ttl", Severity::Note, Topic::Failover, seen, why).with_fix(priced(
             &fix,
             "a server never frees its replication backlog, and its first backup still causes a pause",
         )))
@@ -232,14 +232,23 @@ fn check_default_ttl(client: Protection) -> Option<Finding> {
             "holders outlast only a shorter outage",
         ),
     ];
-    Some(Finding::new(Severity::Note, Topic::Failover, seen, why).with_fix(fixes.join("; or ")))
+    Some(
+        Finding::new(
+            "ttl_exceeds_grace",
+            Severity::Note,
+            Topic::Failover,
+            seen,
+            why,
+        )
+        .with_fix(fixes.join("; or ")),
+    )
 }
 
 fn missing_setting() -> Finding {
     let seen = "a client has used a failover grace with this prefix, but these settings lack it";
     let why = "a client with these settings acquires locks during a grace, although a former \
                holder may still have them";
-    Finding::new(Severity::Note, Topic::Failover, seen, why).with_fix(priced(
+    Finding::new("grace_not_set", Severity::Note, Topic::Failover, seen, why).with_fix(priced(
         "if other clients still have that setting, use their URL",
         "this client then pauses with them",
     ))

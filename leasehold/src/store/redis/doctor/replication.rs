@@ -72,8 +72,8 @@ pub(super) fn unknown_values(server: &ServerInfo, discovery: Discovery) -> Vec<&
 
 /// Checks that the URL leads clients to exactly one master.
 fn check_role(server: &ServerInfo, all: &[&ServerInfo], discovery: Discovery) -> Option<Finding> {
-    let error = |seen: &str, why: &str, fix: String| {
-        Some(Finding::new(Severity::Error, Topic::Role, seen, why).with_fix(fix))
+    let error = |code, seen: &str, why: &str, fix: String| {
+        Some(Finding::new(code, Severity::Error, Topic::Role, seen, why).with_fix(fix))
     };
     let masters = all.iter().filter(|other| other.is_master()).count();
     let only_replicas = all
@@ -82,6 +82,7 @@ fn check_role(server: &ServerInfo, all: &[&ServerInfo], discovery: Discovery) ->
     if discovery != Discovery::Listed {
         return match &server.role {
             Role::Replica(_) if only_replicas => error(
+                "no_master",
                 "the server is a replica, and no master was found",
                 "no lock can be acquired",
                 "check again in a minute; a failover may be in progress".to_owned(),
@@ -91,6 +92,7 @@ fn check_role(server: &ServerInfo, all: &[&ServerInfo], discovery: Discovery) ->
     }
     if server.is_cluster_node() {
         let finding = error(
+            "cluster_node_as_server",
             "the server is a cluster node, but the URL is for a standalone server",
             "locks in the hash slots of other nodes may be unavailable, and waiters may miss the \
              release notifications of cluster clients",
@@ -105,12 +107,14 @@ fn check_role(server: &ServerInfo, all: &[&ServerInfo], discovery: Discovery) ->
                 .map(|master| format!("{}:{}", master.host, master.port));
             let master = master.unwrap_or_else(|| "a master".to_owned());
             error(
+                "replica_as_server",
                 &format!("the server is a replica of {master}"),
                 "no lock can be acquired, because the URL lists no reachable master",
                 format!("add {master} to the URL, or use a redis-sentinel:// URL"),
             )
         }
         Role::Master(_) if masters > 1 => error(
+            "several_masters",
             &format!("the URL lists {masters} masters, including this server"),
             "new clients may refuse to connect, and running clients may acquire the same lock on \
              different masters",
@@ -135,7 +139,7 @@ fn check_master(
         }
         let seen = "the master has no connected replica";
         let why = "failover is impossible, so its locks are unavailable whenever it is down";
-        let finding = Finding::new(Severity::Warning, Topic::Replicas, seen, why);
+        let finding = Finding::new("no_replica", Severity::Warning, Topic::Replicas, seen, why);
         return vec![finding.with_fix(shard.add_replica_fix(1, "a replica"))];
     }
     let in_sync = count_in_sync(server, replicas);
@@ -159,16 +163,36 @@ fn check_master(
                        replicated";
     let finding = if write_limit::scripts_ignore_it(server) {
         let seen = format!("{seen}; before Redis 6.2.7, scripts ignore min-replicas-to-write");
-        Finding::new(Severity::Warning, Topic::Failover, seen, split_brain).with_fix(format!(
+        Finding::new(
+            "write_limit_ignored",
+            Severity::Warning,
+            Topic::Failover,
+            seen,
+            split_brain,
+        )
+        .with_fix(format!(
             "upgrade the server, which needs a restart, or {wait_for_replicas}"
         ))
     } else if min_replicas(server) == Some("0") {
-        Finding::new(Severity::Warning, Topic::Failover, seen, split_brain)
-            .with_fix(write_limit::enabling_fix(shard, in_sync))
+        Finding::new(
+            "no_write_limit",
+            Severity::Warning,
+            Topic::Failover,
+            seen,
+            split_brain,
+        )
+        .with_fix(write_limit::enabling_fix(shard, in_sync))
     } else {
         let why = "replication is asynchronous, so a failover can lose recently acquired locks \
                    unless clients wait for every replica";
-        Finding::new(Severity::Note, Topic::Failover, seen, why).with_fix(wait_for_replicas)
+        Finding::new(
+            "asynchronous_replication",
+            Severity::Note,
+            Topic::Failover,
+            seen,
+            why,
+        )
+        .with_fix(wait_for_replicas)
     };
     let mut findings = vec![finding];
     findings.extend(write_limit::check_spare(shard, in_sync));
@@ -222,7 +246,14 @@ fn check_replica(server: &ServerInfo) -> Vec<Finding> {
 
 fn stale_replica(seen: String) -> Finding {
     let why = "a failover to this replica loses the locks acquired since it was last in sync";
-    Finding::new(Severity::Warning, Topic::Replicas, seen, why).with_fix(
+    Finding::new(
+        "stale_replica",
+        Severity::Warning,
+        Topic::Replicas,
+        seen,
+        why,
+    )
+    .with_fix(
         "wait for a running sync to finish, or check the replica's log and its link to the master",
     )
 }
@@ -259,7 +290,7 @@ fn check_clock(server: &ServerInfo, all: &[&ServerInfo]) -> Option<Finding> {
     let why = "after a failover, locks expire early or late by the skew between master and \
                replica; fencing tokens may decrease after data loss; and Redisson clients use \
                their own clocks for fair locks and permits";
-    let finding = Finding::new(Severity::Warning, Topic::Clock, seen, why);
+    let finding = Finding::new("clock_skew", Severity::Warning, Topic::Clock, seen, why);
     Some(finding.with_costly_fix(
         "synchronize all server and client clocks with NTP, and let it adjust them gradually",
         "if a master's clock jumps forward, locks and all other keys expire early",

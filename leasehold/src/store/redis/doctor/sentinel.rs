@@ -96,7 +96,14 @@ pub(super) async fn check<'a>(group: &'a Group, url: &StoreUrl) -> Result<Checke
     findings.extend(failed.iter().map(|(name, error)| {
         let seen = format!("cannot query sentinel {name}: {error}");
         let why = "fewer sentinels remain to report the master and authorize a failover";
-        Finding::new(Severity::Warning, Topic::Sentinels, seen, why).with_fix(
+        Finding::new(
+            "sentinel_failed",
+            Severity::Warning,
+            Topic::Sentinels,
+            seen,
+            why,
+        )
+        .with_fix(
             "check that this sentinel is reachable, accepts the URL's credentials and monitors \
              the master, or remove it from the URL",
         )
@@ -209,8 +216,8 @@ async fn query(
 
 fn findings(reports: &[SentinelReport]) -> Vec<Finding> {
     let mut findings = vec![];
-    let mut add = |severity, seen: String, why: &str, fix: &str| {
-        let finding = Finding::new(severity, Topic::Sentinels, seen, why);
+    let mut add = |code, severity, seen: String, why: &str, fix: &str| {
+        let finding = Finding::new(code, severity, Topic::Sentinels, seen, why);
         findings.push(finding.with_fix(fix));
     };
     if reports
@@ -221,6 +228,7 @@ fn findings(reports: &[SentinelReport]) -> Vec<Finding> {
             |report: &SentinelReport| format!("{} reports {}", report.sentinel, report.master);
         let masters: Vec<_> = reports.iter().map(master).collect();
         add(
+            "sentinels_disagree",
             Severity::Error,
             format!(
                 "the sentinels disagree on the master: {}",
@@ -243,6 +251,7 @@ fn findings(reports: &[SentinelReport]) -> Vec<Finding> {
     let known = reports.iter().filter_map(|report| report.known).max();
     if let Some(known) = known.filter(|known| *known < MIN_SENTINELS) {
         add(
+            "too_few_sentinels",
             Severity::Warning,
             format!("the number of sentinels monitoring the master is {known}"),
             "if one host fails, too few sentinels may remain to authorize a failover",
@@ -257,6 +266,7 @@ fn findings(reports: &[SentinelReport]) -> Vec<Finding> {
         .find_map(|report| report.quorum_error.as_ref())
     {
         add(
+            "no_sentinel_quorum",
             Severity::Warning,
             format!("SENTINEL CKQUORUM failed: {message}"),
             "failover is impossible, so locks are unavailable whenever the master is down",
@@ -282,7 +292,14 @@ fn check_aliases(reports: &[SentinelReport]) -> Option<Finding> {
     );
     let why = "`failover_grace` counts it once, so the failure of one sentinel can stop all locks";
     Some(
-        Finding::new(Severity::Error, Topic::Sentinels, seen, why).with_fix(
+        Finding::new(
+            "sentinel_aliases",
+            Severity::Error,
+            Topic::Sentinels,
+            seen,
+            why,
+        )
+        .with_fix(
             "list every sentinel once, under its own address; if one has just restarted, check \
              again when DNS has its new address",
         ),
@@ -311,7 +328,7 @@ fn check_listed(reports: &[SentinelReport], group: &Group) -> Option<Finding> {
         ),
     };
     Some(
-        Finding::new(severity, Topic::Sentinels, seen, why).with_costly_fix(
+        Finding::new("unlisted_sentinels", severity, Topic::Sentinels, seen, why).with_costly_fix(
             &format!(
                 "list every sentinel in the URL; if one was removed for good, run SENTINEL RESET \
                  {} on each of the others, 30s apart, and only while the master is up",

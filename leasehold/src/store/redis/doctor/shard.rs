@@ -43,7 +43,7 @@ pub(super) fn missing_node() -> Finding {
     let seen = "the node may be down, and is then missing from the count of replicas";
     let why = "if it has been replaced and returns, the shard can have too many nodes to keep locks \
                exclusive";
-    Finding::new(Severity::Note, Topic::Failover, seen, why).with_costly_fix(
+    Finding::new("missing_node", Severity::Note, Topic::Failover, seen, why).with_costly_fix(
         "if the node's whole shard is down, first restart the node that was its master last; if \
          you replace this node, make sure that it cannot return; to remove a replaced node from a \
          cluster, wait until it has no slots or replicas, and then run CLUSTER FORGET with its ID \
@@ -68,7 +68,7 @@ fn check_size(shard: &Shard<'_>, required: usize) -> Finding {
         return chain_of_replicas(shard.master, seen);
     }
     let why = coverage(replicas, required);
-    Finding::new(Severity::Note, Topic::Failover, seen, why)
+    Finding::new("shard_size", Severity::Note, Topic::Failover, seen, why)
 }
 
 /// Returns a warning for each reason why a shard has too many links.
@@ -94,7 +94,14 @@ fn attached_tools(shard: &Shard<'_>, tools: &[&str], required: usize) -> Finding
         describe_size(shard, required),
         Vec::from_iter(hosts).join(", ")
     );
-    Finding::new(Severity::Warning, Topic::Failover, seen, TWO_MASTERS).with_costly_fix(
+    Finding::new(
+        "attached_tools",
+        Severity::Warning,
+        Topic::Failover,
+        seen,
+        TWO_MASTERS,
+    )
+    .with_costly_fix(
         "stop the tool, or let it copy keys with SCAN instead; CLIENT LIST TYPE replica shows its \
          connection",
         "the tool no longer receives each write",
@@ -107,7 +114,14 @@ fn shared_addresses(shard: &Shard<'_>, links: usize, required: usize) -> Finding
          `failover_grace` wait for {required}",
         pluralize(shard.replicas(), "distinct replica")
     );
-    Finding::new(Severity::Warning, Topic::Failover, seen, TWO_MASTERS).with_costly_fix(
+    Finding::new(
+        "shared_addresses",
+        Severity::Warning,
+        Topic::Failover,
+        seen,
+        TWO_MASTERS,
+    )
+    .with_costly_fix(
         "if a replica has just reconnected, check again in a minute; otherwise several replicas \
          appear at one address, as behind NAT: give each its own replica-announce-ip or \
          replica-announce-port, let it reconnect, and check again",
@@ -129,7 +143,14 @@ fn too_many_replicas(shard: &Shard<'_>, required: usize) -> Finding {
          and rejects all writes while it has fewer than min-replicas-to-write"
     );
     let seen = describe_size(shard, required);
-    Finding::new(Severity::Warning, Topic::Failover, seen, TWO_MASTERS).with_costly_fix(&fix, &cost)
+    Finding::new(
+        "too_many_replicas",
+        Severity::Warning,
+        Topic::Failover,
+        seen,
+        TWO_MASTERS,
+    )
+    .with_costly_fix(&fix, &cost)
 }
 
 fn chain_of_replicas(master: &ServerInfo, seen: String) -> Finding {
@@ -140,7 +161,14 @@ fn chain_of_replicas(master: &ServerInfo, seen: String) -> Finding {
     } else {
         "REPLICAOF on it, and saving that in its configuration"
     };
-    Finding::new(Severity::Warning, Topic::Failover, seen, why).with_costly_fix(
+    Finding::new(
+        "chained_replicas",
+        Severity::Warning,
+        Topic::Failover,
+        seen,
+        why,
+    )
+    .with_costly_fix(
         &format!("make each replica follow the master by running {command}"),
         "the master sends its writes to each replica, and may have to send all its data once",
     )
@@ -183,6 +211,12 @@ fn check_migration(server: &ServerInfo, required: usize) -> Option<Finding> {
                replica, and the other one can end up with too many nodes to keep locks exclusive";
     let fix = settings_fix(server, &[("cluster-allow-replica-migration", "no")]);
     let cost = "a master that has lost its replicas gets no new one until you add it";
-    let finding = Finding::new(Severity::Warning, Topic::Replicas, seen, why);
+    let finding = Finding::new(
+        "replica_migration",
+        Severity::Warning,
+        Topic::Replicas,
+        seen,
+        why,
+    );
     may_migrate.then(|| finding.with_costly_fix(&fix, cost))
 }

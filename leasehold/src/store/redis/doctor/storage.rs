@@ -41,6 +41,7 @@ fn writes(server: &ServerInfo, write_error: Option<&str>) -> Option<Finding> {
     };
     let message = write_error.filter(may_be_master)?;
     let finding = Finding::new(
+        "writes_rejected",
         Severity::Error,
         Topic::Writes,
         format!("the server rejects writes: {message}"),
@@ -92,7 +93,7 @@ fn eviction(server: &ServerInfo) -> Option<Finding> {
         ),
     };
     let why = "at maxmemory, the server can evict a held lock and grant it to a second client";
-    let finding = Finding::new(severity, Topic::Eviction, seen, why);
+    let finding = Finding::new("eviction_policy", severity, Topic::Eviction, seen, why);
     Some(finding.with_costly_fix(
         &settings_fix(server, &[("maxmemory-policy", "noeviction")]),
         "at maxmemory, the server then rejects the writes of all its users, so move the locks to \
@@ -115,7 +116,7 @@ fn memory(server: &ServerInfo) -> Option<Finding> {
     }
     let seen = format!("the server uses {used} bytes, and maxmemory is {limit} bytes");
     let why = "at maxmemory, the server rejects new locks or evicts keys, depending on its policy";
-    let finding = Finding::new(Severity::Warning, Topic::Memory, seen, why);
+    let finding = Finding::new("memory_usage", Severity::Warning, Topic::Memory, seen, why);
     Some(finding.with_fix(MORE_MEMORY_FIX))
 }
 
@@ -171,7 +172,7 @@ fn persistence(server: &ServerInfo) -> Option<Finding> {
             ),
         ),
     };
-    let finding = Finding::new(severity, Topic::Persistence, seen, why);
+    let finding = Finding::new("persistence", severity, Topic::Persistence, seen, why);
     Some(finding.with_fix(fix))
 }
 
@@ -195,7 +196,13 @@ fn connections(server: &ServerInfo) -> Option<Finding> {
     }
     let seen = format!("{used} clients are connected, and maxclients is {max}");
     let why = "at maxclients, a client that has to reconnect is rejected and can lose its locks";
-    let finding = Finding::new(Severity::Warning, Topic::Connections, seen, why);
+    let finding = Finding::new(
+        "connection_usage",
+        Severity::Warning,
+        Topic::Connections,
+        seen,
+        why,
+    );
     Some(finding.with_costly_fix(
         "close unused connections (see CLIENT LIST), or raise maxclients",
         "each further connection takes memory and a file descriptor on the server",

@@ -117,9 +117,8 @@ impl<'a> FailureTimeout<'a> {
                  needs for a full sync, and no TTL suffices unless each master has a spare replica",
             );
         }
-        let finding = Finding::new(Severity::Note, Topic::Failover, seen, why);
         if cli <= default {
-            return finding;
+            return Finding::new("failover_time", Severity::Note, Topic::Failover, seen, why);
         }
         let suits_default =
             |millis: &u64| least_ttl_secs(detector.failover_secs(*millis), COMMAND_SECS) <= default;
@@ -141,6 +140,7 @@ impl<'a> FailureTimeout<'a> {
             ),
             "a crashed holder keeps its lock for that long, and each grace lasts as long",
         );
+        let finding = Finding::new("ttl_too_short", Severity::Note, Topic::Failover, seen, why);
         finding.with_fix(Vec::from_iter(shorter.into_iter().chain([longer])).join("; or "))
     }
 }

@@ -107,7 +107,13 @@ pub(super) fn check_spare(shard: &Shard<'_>, in_sync: usize) -> Option<Finding> 
     );
     let why = "while such a node is the master, the failure of any node stops the writes of all \
                the server's users, because too few replicas remain";
-    let finding = Finding::new(Severity::Note, Topic::Replicas, seen, why);
+    let finding = Finding::new(
+        "no_spare_replica",
+        Severity::Note,
+        Topic::Replicas,
+        seen,
+        why,
+    );
     Some(if replicas < 2 {
         finding.with_fix(shard.add_replica_fix(2, "a spare replica"))
     } else {
