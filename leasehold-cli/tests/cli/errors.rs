@@ -90,6 +90,14 @@ const INVALID: &[(&str, &[&str])] = &[
         "ls --url redis-cluster://$HOST",
         &["--url:", "cluster mode"],
     ),
+    (
+        "ls --url redis-sentinel://$HOST/m",
+        &["--url:", "not a sentinel"],
+    ),
+    (
+        "doctor --url redis-sentinel://$HOST/m",
+        &["--url:", "not a sentinel"],
+    ),
     ("ls --url local:junk", &["--url:", "junk"]),
     ("doctor $REDLOCK $REDLOCK", &["--url:", "same server"]),
     (
@@ -182,13 +190,6 @@ fn an_invalid_setting_is_reported_with_its_source() {
         }
     }
     assert!(failures.is_empty(), "{failures:#?}");
-}
-
-#[test]
-fn a_sentinel_url_for_an_ordinary_server_keeps_its_released_exit_code() {
-    let result = run(&Fixture::redis(), "ls --url redis-sentinel://$HOST/m");
-    assert_eq!(result.code, 78, "{result:?}");
-    assert!(result.stderr.contains("not a sentinel"), "{result:?}");
 }
 
 #[test]

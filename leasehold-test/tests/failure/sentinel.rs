@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use leasehold::{Client, Error, LeaseState, Refusal};
 use leasehold_test::{
-    Group, LONG, NO_SYNC_DELAY, Port, Server, eventually, long_timeouts, spawn, step,
+    Group, LONG, NO_SYNC_DELAY, Port, Proxy, Server, eventually, long_timeouts, spawn, step,
 };
 use tokio::time::timeout;
 
@@ -121,6 +121,29 @@ async fn one_sentinel_is_enough_and_an_unknown_service_is_reported() {
     let is_named =
         matches!(&error, Error::Config(message) if message.to_string().contains("\"others\""));
     assert!(is_named, "{error:?}");
+}
+
+#[tokio::test]
+async fn an_ordinary_server_in_place_of_a_sentinel_is_an_outage_for_a_running_client() {
+    let (mut group, ordinary) = (Group::start().await, Server::start().await);
+    let proxy = Proxy::start(group.sentinels[0].port()).await;
+    let url = format!("redis-sentinel://127.0.0.1:{}/locks", proxy.port());
+    let builder = Client::builder().call_timeout(Duration::from_secs(1));
+    let client = builder.connect(&url).await.unwrap();
+    proxy.set_upstream(ordinary.port());
+    proxy.disconnect_all();
+    let error = Client::connect(&url).await.unwrap_err();
+    assert!(matches!(error, Error::Config(_)), "{error:?}");
+
+    wait_for_replication(&group).await;
+    let before = group.master().await;
+    group.servers[before].kill();
+    group.wait_for_failover(before).await;
+    let error = client.mutex("x").try_lock().await.unwrap_err();
+    assert!(error.is_retryable(), "{error:?}");
+
+    proxy.set_upstream(group.sentinels[0].port());
+    drop(step("the lock", client.mutex("x").lock()).await.unwrap());
 }
 
 #[tokio::test]

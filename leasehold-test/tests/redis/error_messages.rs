@@ -30,9 +30,21 @@ async fn a_sentinel_or_cluster_url_for_a_standalone_server_suggests_the_right_sc
         ),
     ] {
         let error = Client::connect(&url).await.unwrap_err();
-        assert!(!error.is_retryable(), "{error:?}");
+        let blames_url = matches!(&error, Error::Config(invalid) if invalid.settings() == ["url"]);
+        assert!(blames_url, "{error:?}");
         assert_mentions(&error, &[cause, "redis://"]);
     }
+}
+
+#[tokio::test]
+async fn a_standalone_server_does_not_show_that_a_stopped_sentinel_is_wrong_too() {
+    let (server, mut stopped) = (Server::start().await, Server::start().await);
+    stopped.kill();
+    let ports = [server.port(), stopped.port()].map(|port| format!("127.0.0.1:{port}"));
+    let url = format!("redis-sentinel://{}/main", ports.join(","));
+    let error = Client::connect(&url).await.unwrap_err();
+    assert!(error.is_retryable(), "{error:?}");
+    assert_mentions(&error, &["is not a sentinel", "Connection refused"]);
 }
 
 #[tokio::test]

@@ -172,7 +172,7 @@ fn a_mistyped_url_is_reported_with_the_cause() {
         ("$", 64, "the equivalent URL is redis://127.0.0.1:"),
         ("redis:$", 64, "must begin with redis://"),
         ("redis://$,password=s3cret,ssl=False", 64, "password"),
-        ("redis+sentinel://$/main", 78, "not a sentinel"),
+        ("redis+sentinel://$/main", 64, "not a sentinel"),
         ("redis+unix:///dev/null/s", 69, "connect to /dev/null/s"),
         ("redis-cluster://$", 64, "is not in cluster mode"),
     ] {

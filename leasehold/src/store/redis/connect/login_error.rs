@@ -149,6 +149,17 @@ pub(crate) fn combine_queries(summary: &str, errors: &[(String, Error)]) -> Erro
     }
 }
 
+/// Converts the `error` of a first connect at which no sentinel has answered.
+///
+/// A server without the command `SENTINEL` says nothing about the other servers in the URL. It
+/// therefore shows that the URL is wrong only once the errors of all have been combined.
+pub(crate) fn without_sentinels(error: Error) -> Error {
+    match error {
+        Error::Refused(Refusal::ScriptsDisabled(cause)) => Error::invalid(&["url"], cause),
+        other => other,
+    }
+}
+
 fn is_refused_login(error: &Error) -> bool {
     matches!(
         error,

@@ -11,6 +11,7 @@ use crate::model::{Examined, Finding, Severity, Topic};
 use crate::store::join::join_all;
 use crate::store::redis::address::Address;
 use crate::store::redis::connect::dial::Endpoint;
+use crate::store::redis::connect::login_error::without_sentinels;
 use crate::store::redis::connect::probe::{ProbeConnection, query_any};
 use crate::store::redis::error;
 use crate::store::redis::io::codec::Pushes;
@@ -84,9 +85,8 @@ pub(super) async fn check<'a>(group: &'a Group, url: &StoreUrl) -> Result<Checke
     };
     let votes: Vec<_> = reports.iter().map(vote).collect();
     let Some(chosen) = leading(votes.iter()) else {
-        return Err(most_relevant_error(
-            failed.into_iter().map(|(_, error)| error),
-        ));
+        let errors = failed.into_iter().map(|(_, error)| error);
+        return Err(without_sentinels(most_relevant_error(errors)));
     };
     let master = group.server.at(&chosen.master)?;
     let mut findings = findings(&reports);

@@ -27,7 +27,7 @@ use crate::store::Clock;
 use crate::store::redis::address::Address;
 use crate::store::redis::connect::backoff::{ReconnectBackoff, idle_delay};
 use crate::store::redis::connect::dial::Endpoint;
-use crate::store::redis::connect::login_error::combine_queries;
+use crate::store::redis::connect::login_error::{combine_queries, without_sentinels};
 use crate::store::redis::connect::probe::discovery_failed;
 use crate::store::redis::grace::Sentinels;
 use crate::sync::Mutex;
@@ -99,8 +99,9 @@ impl SentinelMonitor {
             deadline = deadline.min(Clock::Boot.now().after(wait));
         }
         let mut view = state.view.lock();
-        let choice = Choice::new(&view.tally, Clock::Boot.now())
-            .ok_or_else(|| combine_queries("no sentinel is reachable", &errors))?;
+        let choice = Choice::new(&view.tally, Clock::Boot.now()).ok_or_else(|| {
+            without_sentinels(combine_queries("no sentinel is reachable", &errors))
+        })?;
         state.publish(view.choice.insert(choice).master())?;
         drop(view);
         Ok(Self {
