@@ -14,5 +14,5 @@ pub(super) mod retry;
 pub(super) mod shared;
 pub(super) mod shutdown;
 pub(super) mod stop;
-pub(super) mod stopped_time;
+pub(super) mod suspension;
 pub(super) mod sync_future;

@@ -12,7 +12,7 @@ use super::counters::Counters;
 use super::reaper::Reaper;
 use super::repeats::Repeats;
 use super::shutdown::Shutdown;
-use super::stopped_time::StoppedTime;
+use super::suspension::StoppedTime;
 use crate::error::{Error, Refusal, Result};
 use crate::model::{Name, Timestamp, Ttl, grace};
 use crate::store::{Clock, Purpose, RequestOptions, Store};

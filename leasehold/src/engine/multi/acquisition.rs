@@ -12,7 +12,7 @@ use super::member::{EngineAddress, Member, address_of, distinct, group};
 use super::outages::Outage;
 use crate::engine::acquire::acquisition::AcquireError;
 use crate::engine::acquire::existing_hold::extend;
-use crate::engine::context::stopped_time::StoppedTime;
+use crate::engine::context::suspension::StoppedTime;
 use crate::engine::incident::waits::MeasuredWait;
 use crate::engine::release::owned_hold::OwnedHold;
 use crate::engine::send::budget::{Budget, MIN_ROLLBACK_TIME};

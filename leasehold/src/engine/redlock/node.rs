@@ -13,7 +13,7 @@ use super::vote::{PendingVote, Vote, VoteState};
 use crate::engine::acquire::attempt::{Attempt, Grant, is_transient, lease_expired};
 use crate::engine::acquire::trace::{AcquireTimer, AcquireTrace};
 use crate::engine::context::retry::{Retry, retry};
-use crate::engine::context::stopped_time::StoppedTime;
+use crate::engine::context::suspension::StoppedTime;
 use crate::engine::send::dispatch;
 use crate::engine::send::own_releases::OwnReleases;
 use crate::engine::spec::request::AcquireRequest;

@@ -27,7 +27,7 @@ use futures_util::future::BoxFuture;
 
 use crate::engine::context::retry::Retry;
 use crate::engine::context::shared::Shared;
-use crate::engine::context::stopped_time::StoppedTime;
+use crate::engine::context::suspension::StoppedTime;
 use crate::engine::spec::request::{MIN_REQUEST_TIME, WaitLimit};
 use crate::engine::stall::STALL_TIME;
 use crate::error::{Error, Result};

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::engine::context::stopped_time::StoppedTime;
+use crate::engine::context::suspension::StoppedTime;
 use crate::error::{Answer, Error, Result};
 use crate::model::{Backoff, Timestamp, Token};
 

@@ -8,7 +8,7 @@ use tokio::sync::Notify;
 
 use super::outage::Outage;
 use super::watch::Watch;
-use crate::engine::context::stopped_time::StoppedTime;
+use crate::engine::context::suspension::StoppedTime;
 use crate::engine::send::budget::Budget;
 use crate::engine::stall::call::Caller;
 use crate::engine::wait::subscriptions::Subscription;
