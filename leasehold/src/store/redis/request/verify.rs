@@ -1,0 +1,154 @@
+//! Decides whether a caller may rely on a reply: checks the master's era and role, ends stale
+//! connections, and waits for the replicas.
+
+use super::{Call, ReplyChecks, Request, Target};
+use crate::error::{Error, Result, UnavailableKind};
+use crate::model::grace::Claim;
+use crate::store::redis::grace::FailoverGrace;
+use crate::store::redis::io::early_wait::Acknowledgment;
+use crate::store::redis::session::demotion;
+use crate::store::redis::session::replicas::NoOp;
+use crate::store::{Clock, Outcome};
+
+impl Request {
+    /// Returns what the master's era must confirm before the caller may see the reply.
+    ///
+    /// That includes a busy lock, since an old master's is out of date. It excludes a mere loss.
+    pub(super) fn claim<'t>(
+        &self,
+        target: &'t Target,
+        checks: ReplyChecks,
+    ) -> Option<(&'t FailoverGrace, Claim)> {
+        let (grace, claim) = (target.session.grace.as_deref()?, self.options.claim?);
+        let is_needed =
+            checks.needs_replication || (claim == Claim::NewHold && !checks.reports_loss);
+        is_needed.then_some((grace, claim))
+    }
+
+    /// Checks that the reply counts under the failover grace. If not, the request stays pending, so
+    /// that the caller releases what it may have been granted.
+    async fn verify_era(&self, target: &Target, checks: ReplyChecks) -> Result<()> {
+        let Some((grace, claim)) = self.claim(target, checks) else {
+            return Ok(());
+        };
+        let (session, in_flight) = (&target.session, &self.options.in_flight);
+        // A batch that has lost a hold must not wait. Its caller then renews each hold alone.
+        let deadline = if checks.reports_loss {
+            target.queued_at
+        } else {
+            self.options.reply_deadline()
+        };
+        in_flight.sent(session.connection.id);
+        let trailer = (target.era.as_deref(), target.queued_at);
+        let priority = self.follow_up_priority();
+        match grace
+            .confirm(session, claim, trailer, priority, deadline)
+            .await
+        {
+            Ok(()) => {
+                in_flight.completed(session.connection.id);
+                Ok(())
+            }
+            Err(error) if checks.reports_loss => Err(Error::unavailable_as(
+                UnavailableKind::Keys,
+                error.to_string(),
+            )),
+            Err(error) => Err(error),
+        }
+    }
+
+    pub(super) async fn verify(
+        &self,
+        call: &dyn Call,
+        mut target: Target,
+        checks: ReplyChecks,
+    ) -> Outcome<()> {
+        let acknowledgment = target.acknowledgment.take();
+        if let Err(error) = self.verify_era(&target, checks).await {
+            return Outcome::Unknown(error.with_unknown_outcome());
+        }
+        let (session, options) = (&target.session, &self.options);
+        let (connection, in_flight) = (&session.connection, &options.in_flight);
+        let priority = self.follow_up_priority();
+        let deadline = options.reply_deadline();
+        if checks.reports_loss {
+            // The other holds of a batch wait for this reply too, so it can become overdue.
+            in_flight.sent(connection.id);
+            let verified = demotion::verify(connection, priority, deadline).await;
+            in_flight.completed(connection.id);
+            match verified {
+                Ok(()) => {}
+                // A script changes nothing for a lost hold, but a batch may have renewed others.
+                Err(error) if checks.needs_replication => return Outcome::Unknown(error),
+                Err(error) => return Outcome::NotExecuted(error),
+            }
+        }
+        let mut killed = Ok(());
+        if let Some(oldest) = in_flight.oldest() {
+            killed = session
+                .peers
+                .kill_since(oldest, connection, priority, deadline)
+                .await;
+        }
+        if !checks.needs_replication && !options.sets_deadline {
+            return Outcome::Done(());
+        }
+        // If the caller is canceled or fails from here on, it must release what it was granted.
+        in_flight.sent(connection.id);
+        if let Err(error) = killed {
+            return Outcome::Unknown(error);
+        }
+        if let Err(error) = self.confirm_grant(call, &target, acknowledgment).await {
+            return Outcome::Unknown(if options.is_irrevocable {
+                error.into_unknown_outcome()
+            } else {
+                error.with_unknown_outcome()
+            });
+        }
+        in_flight.completed(connection.id);
+        Outcome::Done(())
+    }
+
+    /// Waits for the replicas, and checks that the server has not restarted since its reply.
+    async fn confirm_grant(
+        &self,
+        call: &dyn Call,
+        target: &Target,
+        acknowledgment: Option<Acknowledgment>,
+    ) -> Result<()> {
+        let session = &target.session;
+        if self.replicas > 0 && !self.is_acknowledged_early(target, acknowledgment).await {
+            let no_op = NoOp {
+                keys: call.keys(),
+                tracking_read: self.tracking_read(call, session),
+                is_asking: target.is_asking,
+                is_optional: target.grant_is_write,
+            };
+            let (replicas, options) = (self.replicas, &self.options);
+            let on_shortfall = |error| options.in_flight.set_cause_of_delay(error);
+            session
+                .replication()
+                .wait(no_op, replicas, options, on_shortfall)
+                .await?;
+        }
+        // The caller may read a reply long after it arrived. The watchdog revalidates holds after a
+        // reconnect, but it may have done so before it knew of this grant.
+        if self.idempotent && !session.connection.is_open() {
+            return Err(Error::unavailable(format!(
+                "the connection to {} ended before its reply was read",
+                session.connection.server
+            )));
+        }
+        Ok(())
+    }
+
+    /// Returns `true` if the request has written, and an early `WAIT` behind it has succeeded.
+    async fn is_acknowledged_early(&self, target: &Target, early: Option<Acknowledgment>) -> bool {
+        let Some(early) = early.filter(|_| target.grant_is_write) else {
+            return false;
+        };
+        let succeeds = target.session.connection.handle.is_acknowledged(early);
+        let deadline = self.options.reply_deadline();
+        Clock::Boot.timeout_at(deadline, succeeds).await == Some(true)
+    }
+}
