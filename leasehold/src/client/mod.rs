@@ -9,6 +9,7 @@ mod close;
 mod admin;
 mod credentials;
 mod examine;
+mod open;
 mod recovery;
 #[cfg(feature = "tls-no-provider")]
 mod tls;
