@@ -93,7 +93,8 @@ pub(crate) struct RequestOptions {
     pub(crate) purpose: Purpose,
     /// Once connecting has failed, the request fails instead of waiting for the next attempt.
     pub(crate) fail_fast: bool,
-    /// The store should report the next change to the request's keys. This is best effort.
+    /// The store should report the next change to the request's keys. This is best effort, and
+    /// needs a purpose other than [`Purpose::Independent`].
     pub(crate) track: bool,
 }
 

@@ -6,7 +6,7 @@
 pub(super) mod acquisition;
 pub(super) mod attempt;
 pub(super) mod call;
-mod exchange;
+pub(super) mod exchange;
 pub(super) mod existing_hold;
 mod id_source;
 pub(super) mod mistakes;

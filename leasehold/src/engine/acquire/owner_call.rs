@@ -35,11 +35,10 @@ use crate::engine::stall::call::Caller;
 use crate::engine::stall::{Pace, Patience};
 use crate::engine::state::Engine;
 use crate::error::{Error, Result};
-use crate::model::grace::Claim;
 use crate::model::{HoldId, Name, Owner, Timestamp, Token};
 use crate::op::reply::Acquired;
+use crate::store::Response;
 use crate::store::join::try_join_all;
-use crate::store::{RequestOptions, Response};
 
 const SENDER_KEEPS_ID: &str = "nobody else gives up the ID of the caller that has the permit";
 
@@ -175,10 +174,13 @@ impl<'a> OwnerCall<'a> {
         let mut releasing = self.become_sender(options);
         loop {
             let sent_at = shared.clock.now();
-            let claim = self.claim_under_parent();
-            let response = self.submit(options, claim);
+            let is_covered = self.is_covered_by_parent();
+            let response = self.submit(SendOptions {
+                is_covered,
+                ..options
+            });
             let reply = permit.run(response).await?.into_result()?;
-            if claim.is_some() && self.claim_under_parent().is_none() {
+            if is_covered && !self.is_covered_by_parent() {
                 // The script also grants a free lock, so this may be a new hold within a grace.
                 self.give_up_reply(reply);
                 permit.finish();
@@ -382,15 +384,14 @@ impl<'a> OwnerCall<'a> {
         self.parent.is_some() && ids.holds(Kind::Write) && ids.hold_id(Kind::Write) == self.parent
     }
 
-    /// Returns the claim of a read that a write hold covers, if the client has a failover grace.
-    fn claim_under_parent(&self) -> Option<Claim> {
-        self.engine.shared.longest_lease?;
-        self.has_valid_parent(&mut self.state.ids.lock())
-            .then_some(Claim::Renewal)
+    /// Returns `true` if a write hold covers this read, and the client has a failover grace.
+    fn is_covered_by_parent(&self) -> bool {
+        self.engine.shared.longest_lease.is_some()
+            && self.has_valid_parent(&mut self.state.ids.lock())
     }
 
     /// Submits a request for the owner's ID, with this call's settings.
-    fn submit(&self, options: SendOptions, claim: Option<Claim>) -> Response<Acquired> {
+    fn submit(&self, options: SendOptions) -> Response<Acquired> {
         let request = self.request;
         let mut ids = self.state.ids.lock();
         let pending = &mut self.joined(&mut ids).expect(SENDER_KEEPS_ID).pending;
@@ -405,10 +406,7 @@ impl<'a> OwnerCall<'a> {
         }
         // A call that does not wait keeps the place of those that do.
         pending.enqueue = pending.enqueue.or(options.enqueue);
-        let options = RequestOptions {
-            claim,
-            ..options.for_hold(pending)
-        };
+        let options = options.for_hold(pending);
         pending.submit(&self.engine.shared.store, self.parent.as_ref(), options)
     }
 

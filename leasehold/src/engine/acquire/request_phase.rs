@@ -16,7 +16,6 @@ use crate::engine::stall::STALL_TIME;
 use crate::engine::wait::queue::Waiter;
 use crate::error::{Error, Result};
 use crate::model::Timestamp;
-use crate::model::grace::Claim;
 use crate::model::lease::LossReason;
 use crate::op::count::IDEMPOTENCY_TTL;
 use crate::op::reply::Acquired;
@@ -100,7 +99,10 @@ impl Acquisition<'_> {
                 .request
                 .waiter_ttl
                 .filter(|_| self.budget.may_wait(now)),
+            // A downgrade checks afterwards that its write hold has lasted.
+            is_covered: self.request.downgrades.is_some(),
             is_hand_off,
+            is_vote: false,
             optimistic: is_hand_off || !self.position.takes_turns(),
             track: self.position.must_track(),
         })
@@ -129,11 +131,8 @@ impl Acquisition<'_> {
         let first = self.position.blocked_on;
         let attempt =
             current.get_or_insert_with(|| Attempt::new(engine, request, first, options.enqueue));
-        let mut for_hold = options.for_hold(attempt.pending());
-        // A downgrade checks afterwards that its write hold has lasted.
-        for_hold.claim = request.downgrades.as_ref().map(|_| Claim::Renewal);
         let outcome = close
-            .reply(attempt.submit(request.downgrades.as_ref(), for_hold))
+            .reply(attempt.submit(request.downgrades.as_ref(), *options))
             .await;
         let outcome = outcome.map(|reply| attempt.on_reply(reply));
         let is_group_rejected = !request.extra_locks.is_empty()

@@ -72,23 +72,20 @@ impl PendingHold {
         }
     }
 
-    /// Submits one acquire request. `options` must come from the spec.
+    /// Submits one acquire request. `options` must come from `SendOptions::for_hold`.
     pub(in crate::engine) fn submit(
         &mut self,
         store: &Store,
         parent_write_hold: Option<&HoldId>,
-        mut options: RequestOptions,
+        options: RequestOptions,
     ) -> Response<Acquired> {
         debug_assert!(
             !matches!(self.stored, Stored::Hold | Stored::Accepted),
             "a granted ID is never sent again"
         );
-        // Only the first request may be optimistic. Later ones follow a busy lock or a lost reply.
-        match self.stored {
-            Stored::NotAsked => self.stored = Stored::Nothing,
-            _ => options.optimistic = false,
+        if let Stored::NotAsked = self.stored {
+            self.stored = Stored::Nothing;
         }
-        options.may_be_read_late = true;
         let ttl = self.spec.initial_ttl();
         if self.extra.is_empty() {
             let args = AcquireArgs {

@@ -11,6 +11,7 @@ use tracing::Instrument;
 use super::machine::{Found, Link};
 use super::vote::{PendingVote, Vote, VoteState};
 use crate::engine::acquire::attempt::{Attempt, Grant, is_transient, lease_expired};
+use crate::engine::acquire::exchange::SendOptions;
 use crate::engine::acquire::trace::{AcquireTimer, AcquireTrace};
 use crate::engine::context::retry::{Retry, retry};
 use crate::engine::context::suspension::StoppedTime;
@@ -238,8 +239,7 @@ impl Node {
         let mut retry = Retry::default();
         let deadline = sent_at.after(shared.call_timeout);
         loop {
-            let mut options = attempt.options(deadline);
-            options.optimistic = true;
+            let options = SendOptions::vote(deadline);
             let reply = attempt.submit(None, options).await.into_result();
             let error = match reply.map(|reply| attempt.on_reply(reply)) {
                 Ok(Acquired::Held(token)) => {

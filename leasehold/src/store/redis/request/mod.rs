@@ -76,17 +76,14 @@ fn submit_to<O: Operation>(
     topology: &Arc<Topology>,
     replicas: u32,
     op: O,
-    mut options: RequestOptions,
+    options: RequestOptions,
 ) -> Response<O::Reply> {
-    // The commands that track a request's keys must follow it too.
-    if options.purpose == Purpose::Independent && (O::KEEPS_ORDER || options.track) {
-        options.purpose = Purpose::Call;
-    }
     options.in_flight.add_live();
     let request = Request {
         slot: topology.route(|| op.keys().first().copied()),
         topology: Arc::clone(topology),
         idempotent: O::IDEMPOTENT,
+        keeps_order: O::KEEPS_ORDER,
         replicas,
         options,
         form: Form::First,
@@ -197,6 +194,7 @@ struct Request {
     topology: Arc<Topology>,
     slot: u16,
     idempotent: bool,
+    keeps_order: bool,
     replicas: u32,
     options: RequestOptions,
     form: Form,
@@ -411,8 +409,8 @@ impl Request {
         // acquired a lock that nobody renews.
         let is_new = self.form == Form::First && !target.follows_pending;
         match self.options.purpose {
-            Purpose::Independent if is_new => Priority::Unordered,
-            Purpose::Call if is_new => Priority::Normal,
+            Purpose::Independent if is_new && !self.keeps_order => Priority::Unordered,
+            Purpose::Independent | Purpose::Call if is_new => Priority::Normal,
             _ => self.follow_up_priority(),
         }
     }
