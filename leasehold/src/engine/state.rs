@@ -315,10 +315,10 @@ impl Engine {
     ) -> Result<Pause> {
         let name = name.map(|name| self.name(name)).transpose()?;
         let (shared, prefix) = (&self.shared, self.prefix()?);
-        let read =
-            shared
-                .store
-                .read_pause(name.as_ref(), prefix, longest_lease, shared.call_deadline());
+        let Some(grace) = shared.store.grace() else {
+            return Ok(Pause::NONE);
+        };
+        let read = grace.read_pause(name.as_ref(), prefix, longest_lease, shared.call_deadline());
         shared.call(std::pin::pin!(read)).await
     }
 

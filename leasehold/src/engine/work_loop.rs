@@ -102,7 +102,9 @@ impl WorkLoop {
 /// Returns `true` if `error` is a rejection, which a loop on `name` retries for a limited time once it has
 /// worked. This also replaces a connection on which that retry could not succeed.
 pub(crate) fn prepare_retry(engine: &Engine, name: &Name, error: &Error) -> bool {
-    engine.shared.store.replace_misjudged_connection(name);
+    if let Some(connections) = engine.shared.store.connections() {
+        connections.replace_if_misjudged(name);
+    }
     matches!(
         error,
         Error::Refused(Refusal::Auth(_) | Refusal::Permission(_))

@@ -244,8 +244,12 @@ impl<'a> Acquisition<'a> {
     fn check_no_grace_has_begun(&self) -> Result<()> {
         let shared = &self.engine.shared;
         let has_waited = self.budget.limit.may_wait();
-        if shared.longest_lease.is_some() && has_waited && self.request.kind.has_lease() {
-            shared.store.check_not_in_grace(self.position.blocked_on)?;
+        if shared.longest_lease.is_some()
+            && has_waited
+            && self.request.kind.has_lease()
+            && let Some(grace) = shared.store.grace()
+        {
+            grace.check_not_running(self.position.blocked_on)?;
         }
         Ok(())
     }

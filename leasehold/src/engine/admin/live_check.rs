@@ -44,7 +44,8 @@ pub(crate) async fn run(engine: &Arc<Engine>, reports: &mut [Examined]) -> Resul
     };
     check.run_steps().await?;
     if locks_work(&check.findings) {
-        check.findings.extend(engine.shared.store.grace_coverage());
+        let grace = engine.shared.store.grace();
+        check.findings.extend(grace.and_then(|it| it.coverage()));
     }
     add_findings(reports, check.findings);
     Ok(())

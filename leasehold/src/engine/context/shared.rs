@@ -120,7 +120,8 @@ impl Shared {
         );
         // The call that receives such a reply returns its error within this time.
         let recently = self.clock.now().before(self.call_timeout);
-        is_possible && self.store.has_unknown_error_since(name, recently)
+        let connections = self.store.connections();
+        is_possible && connections.is_some_and(|it| it.has_unknown_error_since(name, recently))
     }
 
     /// Waits until connecting has failed. Never returns if `name` has, or gets, a connection.

@@ -57,7 +57,9 @@ pub(crate) async fn campaign(
 ) -> Result<Option<Elected>> {
     // A follower reports zero, so that an alert can detect an election without a leader.
     engine.shared.telemetry.leader_gauge(&request.name);
-    engine.shared.store.expect_long_run();
+    if let Some(grace) = engine.shared.store.grace() {
+        grace.expect_long_run();
+    }
     let clock = engine.shared.clock;
     let budget = Budget::new(limit, clock.now());
     loop {

@@ -62,7 +62,7 @@ impl Sampler {
             gauge.set(store.is_fully_connected());
         }
         if let Some(gauge) = &mut self.in_grace {
-            gauge.set(store.has_master_in_grace());
+            gauge.set(store.grace().is_some_and(|it| it.remaining().is_some()));
         }
         let mut ages = Ages::new();
         for (age, oldest) in [

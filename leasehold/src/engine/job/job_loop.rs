@@ -150,9 +150,10 @@ impl Reading<'_> {
     /// Returns `true` if no reset explains that this reading lacks the `known` success.
     async fn has_lost(&self, known: &Success) -> bool {
         let store = &self.shared.store;
-        let Some(has_reconnected) = store.has_reconnected_since(self.name, known.seen_at) else {
+        let Some(connections) = store.connections() else {
             return false;
         };
+        let has_reconnected = connections.has_reconnected_since(self.name, known.seen_at);
         if self.planner.lacks_only_outcome_of(&known.run) {
             return true;
         }
@@ -181,7 +182,9 @@ impl Reading<'_> {
 async fn identify_server(shared: &Shared, name: &Name, sent_at: Timestamp) -> Option<u64> {
     let store = &shared.store;
     let epoch = store.epoch(name, shared.call_deadline()).await;
-    let is_same_connection = store.has_reconnected_since(name, sent_at) != Some(true);
+    let is_same_connection = store
+        .connections()
+        .is_none_or(|it| !it.has_reconnected_since(name, sent_at));
     epoch
         .server_id
         .filter(|_| is_same_connection && !epoch.hides_restarts)

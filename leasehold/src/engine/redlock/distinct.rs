@@ -71,7 +71,7 @@ async fn check(nodes: &Nodes, deadline: impl Fn(&Node) -> Option<Timestamp>) -> 
 async fn server_id(node: &Node, clock: Clock, deadline: Option<Timestamp>) -> Option<u64> {
     let store = &node.engine.shared.store;
     let Some(deadline) = deadline else {
-        return store.cached_epoch()?.server_id;
+        return store.connections()?.cached_epoch()?.server_id;
     };
     let epoch = store.epoch(&node.request.name, deadline);
     clock.timeout_at(deadline, epoch).await?.server_id

@@ -150,7 +150,8 @@ impl Node {
             (Answer::Busy, OwnReleases::Pending(_))
         ) && shared
             .store
-            .may_have_reordered_since(sent_at.before(MAX_RESEND_DELAY))
+            .connections()
+            .is_none_or(|it| it.may_have_reordered_since(sent_at.before(MAX_RESEND_DELAY)))
         {
             return VoteState::Pending(Box::pin(self.vote_after_release(own_releases)));
         }
@@ -294,7 +295,7 @@ impl Node {
         let shared = &self.engine.shared;
         let store = &shared.store;
         let name = &self.request.name;
-        match store.cached_epoch() {
+        match store.connections().and_then(|it| it.cached_epoch()) {
             Some(epoch) => epoch,
             // Boxed, because most votes do not need this large future.
             None => Box::pin(store.epoch(name, shared.call_deadline())).await,

@@ -69,7 +69,8 @@ impl LeaseRequest<'_> {
             // A request that is not in flight still waits for a connection, and will report why.
             if let Some(connection) = self.in_flight.oldest()
                 && is_needed(clock.now().since(started))
-                && self.shared.store.divert_renewals(self.name, connection)
+                && let Some(connections) = self.shared.store.connections()
+                && connections.divert_renewals(self.name, connection)
             {
                 return;
             }
