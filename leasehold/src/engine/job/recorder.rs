@@ -142,7 +142,9 @@ impl Recorder {
             if !self.may_be_repeated() {
                 return Ok(());
             }
-            // An earlier wait may have used most of the lease, and this one must not cause a loss.
+            // `finish` has already waited for the outcome, maybe for most of the lease. If the lease
+            // expired during the second wait below, the watchdog would report the mutex as lost
+            // although the work has ended. A hold that is marked as released cannot be lost.
             stop_renewal(engine, &self.hold);
         }
         match self.record(engine).await {

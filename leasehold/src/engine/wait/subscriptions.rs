@@ -292,7 +292,9 @@ impl Subscription {
         if is_first {
             shared.store.subscribe(name, &channel);
         }
-        // Inactive even if the channel is active: this waiter has missed earlier notifications.
+        // `seen` starts as inactive, even if another waiter has already subscribed to the channel. A
+        // release may have been published since the new waiter's last request, so its first `wait`
+        // must return as soon as the channel is active.
         let ChannelState {
             messages, polls, ..
         } = *state.borrow();

@@ -176,7 +176,8 @@ fn lock(path: &Path) -> io::Result<File> {
 }
 
 fn mark_found(file: &File, codec: &Codec, end: u64) -> io::Result<()> {
-    // The holder's last line may be incomplete. The dash keeps this from completing it.
+    // The holder may have died while it wrote its last line. A newline alone could turn that
+    // fragment into a valid entry, so a dash comes first and makes the fragment invalid.
     let line = [b"-\n".to_vec(), codec.encode(&Found::now())?].concat();
     check_file_size_limit(end + line.len() as u64)?;
     file.write_all_at(&line, end)

@@ -84,8 +84,9 @@ impl Endpoint {
 impl<T> Attempt<'_, T> {
     async fn connect_by_name(&self, name: &Address) -> Result<(RawConnection, T)> {
         let while_overdue = async {
-            // The name may have left a master that still accepts writes, so an answer gets the time
-            // of a whole attempt.
+            // After a failover, DNS leads to the new master, while the old master may still accept
+            // writes at the last address. So while the DNS lookup is pending, wait for a whole
+            // connect timeout before trying that address.
             let started_at = resolver::waiting_since(name)?;
             Clock::Boot
                 .sleep_until(started_at.after(self.endpoint.connect_timeout))

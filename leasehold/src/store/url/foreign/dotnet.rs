@@ -94,7 +94,8 @@ impl<'a> Configuration<'a> {
         let mut parsed = Self::default();
         for item in list.split(',').map(str::trim).filter(|i| !i.is_empty()) {
             let Some((name, value)) = item.split_once('=') else {
-                // After the password, this may be the rest of it.
+                // An item without `=` is normally a host. After the option `password`, it can also be
+                // the end of a password that contains a comma, and the suggested URL would print it.
                 if parsed.options.iter().any(|(name, _)| *name == "password") {
                     return None;
                 }
