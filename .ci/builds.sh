@@ -1,6 +1,9 @@
 # shellcheck shell=bash
 # The builds of ./check that have their own directories. Each is skipped if it is up to date.
 
+# 0.1.6, with which the current code must share its locks.
+previous_release=be1724ed
+
 need_driver_tools() {
     need javac openjdk-17-jdk-headless
     need mvn maven
@@ -9,10 +12,15 @@ need_driver_tools() {
     command -v npm >/dev/null || die "npm is missing: install Node 20 or newer"
 }
 
-build_schedulers() {
+need_schedulers() {
+    need faketime faketime
+    need pip3 python3-pip
     leasehold-test/interop/schedulers/build target/interop/schedulers
-    leasehold-test/interop/old-leasehold/build target/interop/leasehold-0.1.1 26bdfb22 \
-        leasehold cron_runner
+}
+
+# Cargo builds this program only with a suite of its own package.
+build_cron_runner() {
+    cargo_test --no-run --test repo
 }
 
 build_drivers() {
@@ -26,9 +34,9 @@ build_drivers() {
         leasehold-test/interop/old-redisson/build "target/interop/redisson-$version" "$version" ||
             die "could not build the driver for Redisson $version"
     done
-    leasehold-test/interop/old-leasehold/build target/interop/old-leasehold 1d36195 peer ||
-        die "could not build the driver for release 1d36195"
-    ln -sf peer target/interop/old-leasehold/driver
+    leasehold-test/interop/old-leasehold/build target/interop/old-leasehold "$previous_release" \
+        candidate job_runner peer redlock_holder value_user ||
+        die "could not build the programs of the previous release"
 }
 
 # The process group of the background builds, while they may be running.
@@ -41,7 +49,6 @@ start_background_builds() {
     set -m
     (
         chrt --idle --pid 0 $BASHPID
-        build_schedulers
         build_drivers
         lint_other_systems
     ) </dev/null &>/dev/null &

@@ -3,40 +3,42 @@
 
 mutants_dir=$PWD/target/mutants
 mutant_patches=leasehold-test/mutants
+servers=$PWD/target/servers
 
 # Checks each mutant in MUTANTS (default: all).
 part_mutants() (
     need redis-server redis-server
     need git git
-    local name suite test started patches=() missed=()
+    local name test started patches=() missed=()
     for name in ${MUTANTS:-$(basename -s .patch "$mutant_patches"/*.patch)}; do
         patches+=("$mutant_patches/$name.patch")
         grep -qs '^Test: ' "${patches[-1]}" || die "${patches[-1]} is missing or has no Test: line"
     done
-    local servers=$PWD/target/servers server
+    local programs=$PWD/target/interop server
     for server in $(servers_of_mutants "${patches[@]}"); do
         need_server "${!server}"
     done
+    ! grep -q '^Test: schedules ' "${patches[@]}" || need_schedulers
     enter_repository_for_mutants
     omit_unnamed_tests
     export CARGO_TARGET_DIR=$mutants_dir/target CARGO_INCREMENTAL=1
+    mkdir target
+    ln -s "$programs" target/interop
 
     echo "check: running the tests without a mutant"
-    while read -r suite test; do
-        test_result_is "1 passed; 0 failed" "$suite" "$test" unpatched ||
-            die "$test does not pass without a mutant; see $mutants_dir/unpatched.log"
-    done < <(tests_of_mutants "${patches[@]}")
-
     local patch
+    local -A has_passed=()
+    for patch in "${patches[@]}"; do
+        test=$(tests_of_mutants "$patch")
+        [ -n "${has_passed[$test]:-}" ] || test_result_is "1 passed; 0 failed" "$patch" unpatched ||
+            die "$test does not pass without a mutant; see $mutants_dir/unpatched.log"
+        has_passed[$test]=1
+    done
+
     for patch in "${patches[@]}"; do
         name=$(basename -s .patch "$patch") started=$SECONDS
-        read -r suite test < <(tests_of_mutants "$patch")
         git apply --unidiff-zero --recount "$patch" || die "$patch does not apply"
-        server=$(servers_of_mutants "$patch")
-        server=${server:+${!server}}
-        server=${server:+$servers/${server/=/-}/bin/${server%=*}}
-        if LEASEHOLD_REDIS_SERVER=${server:-${LEASEHOLD_REDIS_SERVER:-redis-server}} \
-            test_result_is "0 passed; 1 failed" "$suite" "$test" "$name"; then
+        if test_result_is "0 passed; 1 failed" "$patch" "$name"; then
             echo "check: $name: detected in $((SECONDS - started)) s"
         else
             echo "check: $name: the test passed, hung or did not build; see $mutants_dir/$name.log"
@@ -65,11 +67,18 @@ servers_of_mutants() {
     sed -n 's/^Server: //p' "$@" | sort -u
 }
 
-# Runs one test and checks its summary: test_result_is SUMMARY SUITE TEST LOG_NAME.
+# Runs the test that a patch names, and checks its summary: test_result_is SUMMARY PATCH LOG_NAME.
 test_result_is() {
-    local log=$mutants_dir/$4.log
-    cargo_test --config "target.'cfg(unix)'.runner = 'timeout 300'" --test "$2" -- --exact "$3" \
-        </dev/null >"$log" 2>&1
+    local log=$mutants_dir/$3.log suite test server
+    read -r suite test < <(tests_of_mutants "$2")
+    server=$(servers_of_mutants "$2")
+    server=${server:+${!server}}
+    server=${server:+$servers/${server/=/-}/bin/${server%=*}}
+    {
+        [ "$suite" != schedules ] || build_cron_runner
+        LEASEHOLD_REDIS_SERVER=${server:-${LEASEHOLD_REDIS_SERVER:-redis-server}} cargo_test \
+            --config "target.'cfg(unix)'.runner = 'timeout 300'" --test "$suite" -- --exact "$test"
+    } </dev/null >"$log" 2>&1
     grep -q "^test result: .* $1;" "$log"
 }
 
@@ -97,7 +106,7 @@ omit_unnamed_tests() {
     local program
     for program in leasehold-test/src/bin/*; do
         [ ! -d "$program" ] || program+=/main.rs
-        [[ $program =~ /bin/(holder|crashing) ]] ||
+        [[ $program =~ /bin/(holder|crashing|cron_runner) ]] ||
             echo '/*! Omitted. */ fn main() {}' >"$program"
     done
 }

@@ -383,8 +383,7 @@ pub(crate) enum Command {
     ///
     /// A holder that has "stopped renewing" is dead, paused or disconnected. That shows within half
     /// of its TTL. The renewal is unknown for a new hold of a long-running client, a local lock,
-    /// a lock of `acquire`, the library's minimum hold, and a holder that uses another library or a
-    /// release before 0.1.2.
+    /// a lock of `acquire`, the library's minimum hold, and a holder that uses another library.
     ///
     /// A local lock that a descendant of CMD has inherited from `run` does not expire. `status`
     /// names its hold file, and `fuser FILE` lists the processes that have it open.

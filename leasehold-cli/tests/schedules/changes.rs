@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use leasehold_test::Random;
 
-use crate::hosts::{Hosts, Version};
+use crate::hosts::Hosts;
 use crate::schedulers::{HOUR, instant, seeds};
 
 /// A midnight in UTC.
@@ -27,7 +27,7 @@ async fn find_fault(change: fn(&mut Random, &mut BTreeSet<i64>, &mut i64)) -> Op
             let options = ["--cron", &format!("0 {list} * * *"), "--tz", "UTC"];
             let time = START + hour * HOUR;
             hosts.set_clock(time + error).await;
-            let [first, duplicate] = [(); 2].map(|()| hosts.run(Version::New, &options));
+            let [first, duplicate] = [(); 2].map(|()| hosts.run(&options));
             let has_run = !first.stdout.is_empty();
             let is_silent_skip = !has_run && first.stderr.is_empty();
             let is_noisy = has_run && error >= 0 && !duplicate.stderr.is_empty();

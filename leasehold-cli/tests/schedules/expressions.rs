@@ -7,7 +7,7 @@ use leasehold::{Calendar, Client, Job, Memory};
 use leasehold_test::{Random, iterations};
 use tokio::time::sleep;
 
-use crate::hosts::{Hosts, Version};
+use crate::hosts::Hosts;
 use crate::schedulers::{HOUR, ZONES, firings, instant, is_near_clock_change, is_repeated, seeds};
 
 /// Returns a field whose numbers are from `low` to `high`.
@@ -104,7 +104,7 @@ async fn the_cli_runs_each_firing_once_across_clock_changes() {
         let mut outputs = vec![];
         for skew in [if index % 8 == 0 { -2 } else { 0 }, 9, HOUR] {
             hosts.set_clock(time + skew).await;
-            let result = hosts.run(Version::New, &["--cron", expression, "--tz", zone]);
+            let result = hosts.run(&["--cron", expression, "--tz", zone]);
             outputs.push(result.stdout + &result.stderr);
         }
         assert_eq!(outputs, [&format!("{}\n", instant(time)), "", ""]);
@@ -112,13 +112,13 @@ async fn the_cli_runs_each_firing_once_across_clock_changes() {
 }
 
 /// Has three replicas try `Calendar::cron` every day, and returns a day that differs from cron's.
-async fn find_wrong_day(version: Version) -> Option<String> {
+async fn find_wrong_day() -> Option<String> {
     for mut random in seeds(12) {
         let (hosts, zone) = (Hosts::start().await, *random.one_of(&ZONES));
         let time_of_day = format!("30 {}", random.between(0, 4));
         let expression = format!("{time_of_day} {}", days(&mut random, "cron"));
         let due = BTreeSet::from_iter(firings("cron", &expression, zone));
-        let mut replicas = [(); 3].map(|()| hosts.replica(version, &expression, zone));
+        let mut replicas = [(); 3].map(|()| hosts.replica(&expression, zone));
         let daily = firings("cron", &format!("{time_of_day} * * *"), zone);
         for time in daily.into_iter().skip_while(|time| !due.contains(time)) {
             hosts.set_clock(time).await;
@@ -139,14 +139,5 @@ async fn find_wrong_day(version: Version) -> Option<String> {
 
 #[tokio::test]
 async fn the_library_runs_on_the_days_of_cron() {
-    assert_eq!(find_wrong_day(Version::New).await, None);
-}
-
-#[tokio::test]
-async fn the_search_finds_the_extra_days_of_the_old_version() {
-    let fault = find_wrong_day(Version::Old).await.unwrap();
-    assert!(
-        fault.starts_with("1 runs") && fault.contains("*/"),
-        "{fault}"
-    );
+    assert_eq!(find_wrong_day().await, None);
 }

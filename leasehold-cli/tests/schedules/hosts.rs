@@ -1,28 +1,13 @@
-//! Processes of either version, on a server whose clock the test sets.
+//! Processes on a server whose clock the test sets.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::Command;
 
 use leasehold_test::{HolderProcess, Server};
 
-use crate::schedulers::PROGRAMS;
 use crate::support::{Fixture, Process, ProcessOutput};
 
-#[derive(Clone, Copy, Debug)]
-pub(crate) enum Version {
-    /// 0.1.1.
-    Old,
-    New,
-}
-
-impl Version {
-    fn program(self, name: &str) -> PathBuf {
-        match self {
-            Self::Old => format!("{PROGRAMS}/leasehold-0.1.1/{name}").into(),
-            Self::New => Path::new(env!("CARGO_BIN_EXE_leasehold")).with_file_name(name),
-        }
-    }
-}
+const CLI: &str = env!("CARGO_BIN_EXE_leasehold");
 
 pub(crate) struct Hosts {
     pub(crate) fixture: Fixture,
@@ -44,8 +29,8 @@ impl Hosts {
     }
 
     /// Returns a quiet `leasehold run` whose command prints the start of its period.
-    pub(crate) fn command(&self, version: Version, options: &[&str]) -> Command {
-        let mut command = Command::new(version.program("leasehold"));
+    pub(crate) fn command(&self, options: &[&str]) -> Command {
+        let mut command = Command::new(CLI);
         self.fixture.configure(&mut command);
         command.args(["run", "-q", "-E", "0", "--url", &self.server.url()]);
         command
@@ -54,13 +39,16 @@ impl Hosts {
         command
     }
 
-    pub(crate) fn run(&self, version: Version, options: &[&str]) -> ProcessOutput {
-        succeed(&mut self.command(version, options))
+    pub(crate) fn run(&self, options: &[&str]) -> ProcessOutput {
+        succeed(&mut self.command(options))
     }
 
     /// Starts a replica that uses `Calendar::cron`.
-    pub(crate) fn replica(&self, version: Version, expression: &str, zone: &str) -> Replica {
-        let (program, url) = (version.program("cron_runner"), self.server.url());
+    pub(crate) fn replica(&self, expression: &str, zone: &str) -> Replica {
+        let (program, url) = (
+            Path::new(CLI).with_file_name("cron_runner"),
+            self.server.url(),
+        );
         Replica(HolderProcess::spawn(
             program.to_str().unwrap(),
             &url,

@@ -1,4 +1,4 @@
-//! Jobs that other schedulers start for two years, on this version and on 0.1.1.
+//! Jobs that other schedulers start for two years.
 //!
 //! `./check schedules` builds the programs that this suite needs, and runs it.
 #![allow(
@@ -15,5 +15,4 @@ mod expressions;
 mod hosts;
 mod periods;
 mod schedulers;
-mod upgrade;
 mod zone_data;

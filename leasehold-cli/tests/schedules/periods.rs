@@ -2,7 +2,7 @@
 
 use leasehold_test::Random;
 
-use crate::hosts::{Hosts, Version};
+use crate::hosts::Hosts;
 use crate::schedulers::{ZONES, firings, instant, is_near_clock_change, seeds};
 
 #[derive(Debug)]
@@ -20,8 +20,7 @@ fn long_period(random: &mut Random) -> Schedule {
     let (period, months, days) = match *random.one_of(&[0, 1, 2, 3, 4, 6, 12]) {
         0 => ("1w".to_owned(), 0, format!("* * {}", day + 1)),
         count => {
-            // 0.1.1 refuses some longer offsets.
-            let offset = random.between(0, count.min(9));
+            let offset = random.between(0, count);
             (
                 format!("{count}months"),
                 offset,
@@ -57,7 +56,7 @@ fn short_period(random: &mut Random) -> Schedule {
 
 /// Starts three skewed hosts at each firing. Returns one that does not run exactly once, unless a
 /// clock change has skipped it and a warning has pointed to `--cron`.
-async fn find_fault(version: Version, schedules: impl Iterator<Item = Schedule>) -> Option<String> {
+async fn find_fault(schedules: impl Iterator<Item = Schedule>) -> Option<String> {
     for schedule in schedules {
         let (hosts, zone) = (Hosts::start().await, schedule.zone);
         let options = Vec::from_iter(schedule.options.split(' '));
@@ -68,7 +67,7 @@ async fn find_fault(version: Version, schedules: impl Iterator<Item = Schedule>)
             let (mut runs, mut has_warned) = (0, false);
             for skew in [0, 20, 100] {
                 hosts.set_clock(time + skew).await;
-                let result = hosts.run(version, &options);
+                let result = hosts.run(&options);
                 runs += result.stdout.lines().count();
                 has_warned |= result.stderr.contains("--cron");
             }
@@ -82,27 +81,18 @@ async fn find_fault(version: Version, schedules: impl Iterator<Item = Schedule>)
     None
 }
 
-async fn search(version: Version, generate: fn(&mut Random) -> Schedule) -> Option<String> {
-    find_fault(version, seeds(12).map(|mut random| generate(&mut random))).await
+async fn search(generate: fn(&mut Random) -> Schedule) -> Option<String> {
+    find_fault(seeds(12).map(|mut random| generate(&mut random))).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn weeks_and_months_run_each_firing_once() {
-    assert_eq!(search(Version::New, long_period).await, None);
+    assert_eq!(search(long_period).await, None);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_clock_change_skips_no_firing_of_a_short_period_silently() {
-    assert_eq!(search(Version::New, short_period).await, None);
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn the_search_finds_the_skipped_months_of_the_old_version() {
-    let fault = search(Version::Old, long_period).await.unwrap();
-    assert!(
-        fault.starts_with("0 runs") && !fault.contains(" 0months"),
-        "{fault}"
-    );
+    assert_eq!(search(short_period).await, None);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -113,5 +103,5 @@ async fn a_clock_change_that_moves_a_call_into_the_next_day_causes_a_warning() {
         zone: "America/Nuuk",
         is_frequent: true,
     };
-    assert_eq!(find_fault(Version::New, [schedule].into_iter()).await, None);
+    assert_eq!(find_fault([schedule].into_iter()).await, None);
 }

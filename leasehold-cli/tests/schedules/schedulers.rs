@@ -7,7 +7,7 @@ use jiff::Timestamp;
 use jiff::tz::TimeZone;
 use leasehold_test::Random;
 
-pub(crate) const PROGRAMS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../target/interop");
+const PROGRAMS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../target/interop");
 pub(crate) const HOUR: i64 = 3600;
 pub(crate) const DAY: i64 = 24 * HOUR;
 /// From the start of 2027.

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::process::Command;
 
-use crate::hosts::{Hosts, Version, succeed};
+use crate::hosts::{Hosts, succeed};
 use crate::schedulers::{HOUR, TWO_YEARS};
 
 /// Returns a database that has only `zone`, at a constant offset from UTC.
@@ -29,8 +29,7 @@ async fn hosts_that_disagree_by_an_hour_run_each_period_once_and_warn() {
             for hour in 12..12 + 3 * 24 {
                 hosts.set_clock(TWO_YEARS.start + hour * HOUR).await;
                 for database in &databases {
-                    let result =
-                        succeed(hosts.command(Version::New, &options).env("TZDIR", database));
+                    let result = succeed(hosts.command(&options).env("TZDIR", database));
                     runs += &result.stdout;
                     warnings += &result.stderr;
                 }
@@ -47,7 +46,7 @@ async fn a_missing_zone_comes_from_the_library_and_localtime_causes_a_warning() 
     let hosts = Hosts::start().await;
     let database = database(&hosts, "localtime", 0);
     let run = |zone| {
-        let mut command = hosts.command(Version::New, &["--once-per", "1d", "--tz", zone]);
+        let mut command = hosts.command(&["--once-per", "1d", "--tz", zone]);
         succeed(command.env("TZDIR", &database))
     };
     assert!(run("Asia/Calcutta").stdout.ends_with("T18:30:00Z\n"));

@@ -1,6 +1,4 @@
 //! Tries a job once per input line, and prints whether it ran: `cron_runner URL NAME EXPR ZONE`.
-//!
-//! `./check schedules` also compiles this file against 0.1.1.
 #![allow(clippy::print_stdout, reason = "a test helper that reports on stdout")]
 
 use leasehold::blocking::Client;

@@ -9,7 +9,7 @@ use leasehold_test::{
 use tokio::time::Instant;
 
 use crate::fixture::{PEER_BINARY, Waiter};
-use crate::old_leasehold::OLD_DRIVER;
+use crate::old_leasehold::old;
 
 /// The kinds of the holder and of the waiter.
 const KINDS: [(&str, &str); 6] = [
@@ -60,7 +60,7 @@ async fn redisson_gets_the_locks_of_a_killed_process() {
 }
 
 #[tokio::test]
-async fn the_second_release_gets_the_locks_of_a_killed_process() {
-    let driver = Driver::start(Library::Leasehold, OLD_DRIVER);
+async fn the_previous_release_gets_the_locks_of_a_killed_process() {
+    let driver = Driver::start(Library::Leasehold, &old("peer"));
     take_over(driver, Library::Leasehold, &KINDS).await;
 }

@@ -193,7 +193,7 @@ pub struct Holder {
     /// later, whichever is less. Until then, this is `false` for a dead holder too. It is never
     /// `true` for a fixed lease.
     ///
-    /// It is unknown whenever [`held_for`](Self::held_for) is, and for a client older than 0.1.2.
+    /// It is unknown whenever [`held_for`](Self::held_for) is.
     /// It is also unknown for a hold that has a minimum hold time or a hold file, and while a
     /// re-entry or another hold has extended the key beyond this hold's TTL.
     ///
