@@ -23,7 +23,8 @@ build_cron_runner() {
     cargo_test --no-run --test repo
 }
 
-build_drivers() {
+part_drivers() {
+    need_driver_tools
     local language version
     for language in java go python node; do
         echo "check: building the $language driver"
@@ -37,30 +38,4 @@ build_drivers() {
     leasehold-test/interop/old-leasehold/build target/interop/old-leasehold "$previous_release" \
         candidate job_runner peer redlock_holder value_user ||
         die "could not build the programs of the previous release"
-}
-
-# The process group of the background builds, while they may be running.
-background_builds=
-
-# Most suites leave a core idle while they wait for leases, so run the builds of later parts in that
-# time. Their output is not needed: each part repeats a build that has failed, and shows its error.
-start_background_builds() {
-    need_driver_tools
-    set -m
-    (
-        chrt --idle --pid 0 $BASHPID
-        build_drivers
-        lint_other_systems
-    ) </dev/null &>/dev/null &
-    set +m
-    background_builds=$!
-    trap 'kill -- "-$background_builds" 2>/dev/null || true' EXIT
-}
-
-wait_for_background_builds() {
-    [ -n "$background_builds" ] || return 0
-    echo "check: waiting for the background builds"
-    wait "$background_builds" || true
-    background_builds=
-    trap - EXIT
 }

@@ -15,8 +15,8 @@ fmt_fuzz_crate() {
 
 lint_fuzz_crate() {
     lock_fuzz_crate
-    cargo clippy --manifest-path "$fuzz_manifest" --target-dir target --no-default-features \
-        -- -D warnings
+    cargo clippy --manifest-path "$fuzz_manifest" --target-dir "${lint_dir:?}" \
+        --no-default-features -- -D warnings
 }
 
 # Fuzzes each target in FUZZ_TARGETS (default: all) for FUZZ_SECONDS (default: 30).

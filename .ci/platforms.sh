@@ -41,7 +41,6 @@ part_platforms() {
         use_temporary_server
         cargo_test --test platform
     )
-    wait_for_background_builds
     lint_other_systems
 }
 

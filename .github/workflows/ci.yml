@@ -1,4 +1,4 @@
-# Tests every change. For a tag such as v0.1.1, it then drafts a release with the CLI's binaries.
+# Tests every change. For a tag such as v0.2.0, it then drafts a release with the CLI's binaries.
 name: CI
 
 on:
@@ -20,13 +20,27 @@ env:
   RUSTUP_TOOLCHAIN: 1.95.0
 
 jobs:
+  # Together, these run the parts of .ci/run, and the quick ones of ./check release.
   linux:
+    name: linux (${{ matrix.name }})
+    strategy:
+      fail-fast: false
+      matrix:
+        include:
+          - name: lints
+            parts: fmt package deny scripts lint doc platforms
+          - name: simulation
+            parts: sim searches
+          - name: other servers and libraries
+            parts: matrix schedules drivers interop faults
+          - name: suites
+            parts: tests repo build futures examples api services redis failure handover cli models
     runs-on: ubuntu-24.04
-    timeout-minutes: 90
+    timeout-minutes: 60
     steps:
       - uses: actions/checkout@v7
         with:
-          # The interoperability tests build an earlier release from the history.
+          # The interoperability tests build the previous release from the history.
           fetch-depth: 0
           persist-credentials: false
       - uses: actions/setup-go@v7
@@ -39,7 +53,7 @@ jobs:
       - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal -c clippy -c rustfmt
       - name: Allow the user namespaces that the tests create
         run: sudo sysctl -w kernel.apparmor_restrict_unprivileged_userns=0
-      - run: .ci/run
+      - run: ./check ${{ matrix.parts }}
 
   advisories:
     runs-on: ubuntu-24.04

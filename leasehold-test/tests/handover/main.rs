@@ -1,6 +1,6 @@
 //! `contrib/planned-failover.sh` on real servers.
 //!
-//! `./check full` runs a few of these tests, and `./check release` runs all on each server version.
+//! `./check handover` runs a few of these tests, and `./check handovers` all on each server version.
 #![allow(
     clippy::unwrap_used,
     clippy::expect_used,

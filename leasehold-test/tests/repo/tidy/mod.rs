@@ -197,6 +197,22 @@ fn the_check_script_runs_every_test_binary() {
 }
 
 #[test]
+fn the_workflow_runs_every_part_of_the_full_check() {
+    let (script, workflow) = (read("check"), read(".github/workflows/ci.yml"));
+    let jobs = workflow
+        .lines()
+        .filter_map(|line| line.split_once(" parts: "));
+    let in_jobs = Vec::from_iter(jobs.flat_map(|(_, parts)| parts.split(' ')));
+    for list in ["full_parts=(", "background_parts=("] {
+        let (_, rest) = script.split_once(list).unwrap();
+        let (parts, _) = rest.split_once(')').unwrap();
+        for part in parts.split_whitespace().chain(["tests"]) {
+            assert!(in_jobs.contains(&part), "no job runs {part}");
+        }
+    }
+}
+
+#[test]
 fn every_test_file_is_declared_as_a_module() {
     for folder in [
         "leasehold-test/tests",
