@@ -8,7 +8,7 @@ use crate::client::Client;
 use crate::engine;
 use crate::error::{Error, Result};
 use crate::lock::{ActiveRun, Job, JobOutcome, MutexGuard};
-pub use crate::model::grace::Pause;
+pub use crate::model::grace::PauseReading;
 use crate::model::{HoldId, LockKind, Ttl};
 
 /// Makes one attempt to release the hold of a dead process, which expires within `ttl`. Returns
@@ -79,6 +79,6 @@ pub async fn read_pause(
     client: &Client,
     name: Option<&str>,
     longest_lease: Duration,
-) -> Result<Pause> {
+) -> Result<PauseReading> {
     client.engine().read_pause(name, longest_lease).await
 }

@@ -1,7 +1,7 @@
 //! Records which flag or environment variable supplied each setting, for use in messages.
 //!
-//! The library's messages write the names of its API in backticks. The tables here know only those
-//! names, and nothing of the wording around them.
+//! The library's messages write the names of its API in backticks, and begin advice with a semicolon.
+//! The tables here know only those names, and none of the words around them.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -123,9 +123,9 @@ impl Sources {
 
     /// Formats the message of `invalid`, after the sources that it does not name itself.
     pub(crate) fn explain(&self, invalid: &ConfigError) -> String {
-        let mut blamed = self.blame(invalid);
-        let message = self.translate_blaming(&blamed, &invalid.to_string());
-        blamed.retain(|(_, source)| !message.contains(source));
+        let (mut blamed, original) = (self.blame(invalid), invalid.to_string());
+        let message = self.translate_blaming(&blamed, &original);
+        blamed.retain(|(setting, _)| !names(&original, setting));
         let mut sources = Vec::from_iter(blamed.into_iter().map(|(_, source)| source));
         sources.dedup();
         if sources.is_empty() {
@@ -134,7 +134,7 @@ impl Sources {
         format!("{}: {message}", sources.join(" and "))
     }
 
-    /// Returns each setting of `invalid` that the CLI has supplied, and its source.
+    /// Returns each setting of `invalid` for which the CLI has an option, and its source.
     fn blame(&self, invalid: &ConfigError) -> Vec<(&'static str, String)> {
         let blame = |setting: &&'static str| {
             let (_, long) = OPTIONS.iter().find(|(name, _)| name == setting)?;
@@ -170,6 +170,11 @@ impl Sources {
     }
 }
 
+/// Returns `true` if `message` names the library's `item`, other than in a quoted value.
+fn names(message: &str, item: &str) -> bool {
+    split_quoted(message).any(|(text, _)| text.contains(&format!("`{item}`")))
+}
+
 /// Returns the flag or variable of `source`, without its file.
 fn name_of(source: &str) -> &str {
     source.split_once(" \"").map_or(source, |(name, _)| name)
@@ -186,8 +191,7 @@ pub(crate) fn without_advice(message: &str, items: &[&str]) -> String {
         let last = clauses.len() - 1;
         clauses[last] += quoted;
     }
-    let is_named = |text: &str| items.iter().any(|item| text.contains(&format!("`{item}`")));
     let mut advice = clauses.split_off(1);
-    advice.retain(|clause| !split_quoted(clause).any(|(text, _)| is_named(text)));
+    advice.retain(|clause| !items.iter().any(|item| names(clause, item)));
     [clauses, advice].concat().join("; ")
 }

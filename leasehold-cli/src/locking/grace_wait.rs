@@ -1,6 +1,6 @@
 //! Follows the failover grace for `wait`, because a new master may have forgotten the lock.
 
-use leasehold::cli_support::{Pause, read_pause};
+use leasehold::cli_support::{PauseReading, read_pause};
 use leasehold::{Client, Error};
 
 use super::grace_warning::{connect_watcher, warn_of_failure};
@@ -10,7 +10,7 @@ use crate::warnings;
 #[derive(Default)]
 pub(crate) struct GraceWait {
     /// The grace that the latest poll has found.
-    pub(crate) running: Option<Pause>,
+    pub(crate) running: Option<PauseReading>,
     /// A client with the setting, which reports a grace and starts it.
     watcher: Option<Client>,
 }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use leasehold::cli_support::{Pause, read_pause};
+use leasehold::cli_support::{PauseReading, read_pause};
 use leasehold::{Client, Error};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
@@ -59,14 +59,14 @@ pub(crate) async fn read(
     store: &StoreConfig,
     client: &Client,
     name: Option<&str>,
-) -> Option<Pause> {
+) -> Option<PauseReading> {
     let pause = read_pause(client, name, store.grace_of(0)?).await;
     let pause = pause.inspect_err(|error| warn_of_failure(store, 0, error));
     pause.ok().filter(|pause| pause.remaining > Duration::ZERO)
 }
 
 /// Explains to a reader of the locks what `pause` means.
-pub(crate) fn describe(pause: Pause) -> String {
+pub(crate) fn describe(pause: PauseReading) -> String {
     let remaining = format_duration(pause.remaining);
     let state = if pause.has_started {
         format!("is in its failover grace for another {remaining}")

@@ -48,7 +48,11 @@ pub(crate) async fn add_hints<T>(
         hints.extend(hint(client, name, expected).await);
     }
     // The hints replace the library's general advice.
-    hints.insert(0, without_advice(&message, &["Wire::Plain"]));
+    let mut finding = without_advice(&message, &["Wire::Plain"]);
+    if hints.is_empty() && finding != message {
+        finding += ": it stores application data or another kind of lock";
+    }
+    hints.insert(0, finding);
     Err(Error::Protocol(hints.join("; ")).into())
 }
 

@@ -15,6 +15,7 @@ mod credentials;
 mod damaged_keys;
 mod doctor;
 mod election;
+mod error_details;
 mod error_messages;
 mod failover_grace;
 mod fair;

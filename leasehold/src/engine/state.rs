@@ -25,7 +25,7 @@ use super::wait::quorum_lock::QuorumLocks;
 use super::wait::subscriptions::{Poller, Subscription, Subscriptions};
 use super::wait::turns::Turns;
 use crate::error::{Error, Result};
-use crate::model::grace::Pause;
+use crate::model::grace::PauseReading;
 use crate::model::{ClientId, HoldId, LockKind, Name, Owner, Ttl, Wire};
 use crate::op::Operation;
 use crate::op::count::IDEMPOTENCY_TTL;
@@ -312,11 +312,11 @@ impl Engine {
         &self,
         name: Option<&str>,
         longest_lease: Duration,
-    ) -> Result<Pause> {
+    ) -> Result<PauseReading> {
         let name = name.map(|name| self.name(name)).transpose()?;
         let (shared, prefix) = (&self.shared, self.prefix()?);
         let Some(grace) = shared.store.grace() else {
-            return Ok(Pause::NONE);
+            return Ok(PauseReading::NONE);
         };
         let read = grace.read_pause(name.as_ref(), prefix, longest_lease, shared.call_deadline());
         shared.call(std::pin::pin!(read)).await

@@ -20,7 +20,7 @@ impl ConfigError {
     /// | `"client_key"` | The private key of `client_certificate` |
     /// | `"directory"` | The directory of the local store |
     /// | `"name"` | The name of a lock |
-    /// | `"lease"` | A fixed lease, or its extension |
+    /// | `"lease"` | A fixed lease, its extension, or the expiry of a semaphore |
     /// | `"period"`, `"cron"`, `"zone"` | The schedule of a job |
     /// | `"leader_value"` | The value that a leader publishes |
     ///

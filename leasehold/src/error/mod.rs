@@ -301,6 +301,14 @@ impl Error {
         })
     }
 
+    /// Creates the [`Error::Unavailable`] of a [pause](UnavailableKind::Pause).
+    #[must_use]
+    pub fn pause(remaining: Duration) -> Self {
+        Self::in_grace("the master", "no cause given", remaining, || {
+            Box::pin(pending())
+        })
+    }
+
     /// Creates an [`Error::Timeout`] that names no server.
     #[must_use]
     pub fn timeout(duration: Duration) -> Self {
@@ -314,9 +322,6 @@ impl Error {
     }
 
     /// Creates an [`Error::Config`] for these [settings](ConfigError::settings).
-    ///
-    /// Like all messages, `message` must write a setting's name in backticks, so that the CLI can
-    /// replace it with an option.
     pub(crate) fn invalid(settings: &[&'static str], message: impl Into<String>) -> Self {
         Self::Config(ConfigError {
             message: message.into().into(),

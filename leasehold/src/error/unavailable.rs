@@ -10,11 +10,16 @@ use std::time::Duration;
 /// # Examples
 ///
 /// ```
+/// use std::time::Duration;
+///
 /// use leasehold::{Error, UnavailableKind};
 ///
-/// fn needs_an_operator(error: &Error) -> bool {
-///     !matches!(error, Error::Unavailable { kind: UnavailableKind::Pause(_), .. })
+/// fn is_pause(error: &Error) -> bool {
+///     matches!(error, Error::Unavailable { kind: UnavailableKind::Pause(_), .. })
 /// }
+///
+/// assert!(is_pause(&Error::pause(Duration::from_secs(3))));
+/// assert!(!is_pause(&Error::unavailable("connection refused")));
 /// ```
 #[derive(Clone, Debug)]
 #[non_exhaustive]

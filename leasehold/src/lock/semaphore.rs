@@ -302,7 +302,7 @@ impl Semaphore {
     ///
     /// See [`release`](Self::release).
     pub async fn try_set_permits_with_ttl(&self, permits: u32, ttl: Duration) -> Result<bool> {
-        self.set(permits, Some(Ttl::of_semaphore(ttl)?)).await
+        self.set(permits, Some(Ttl::fixed(ttl)?)).await
     }
 
     /// Acquires all available permits and returns how many there were.

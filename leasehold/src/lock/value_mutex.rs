@@ -147,7 +147,7 @@ impl<T> ValueMutex<T> {
     /// `compute` receives what the store has while the lock is held, so it needs no check of its
     /// own. If it returns an error, the old value stays. A caller accepts the result of a
     /// computation that ends while it waits, without `is_fresh`, except during a reconnect of its
-    /// client. Every write of version 0.1.2 counts as such a result. If a writer keeps the lock,
+    /// client. A value that version 0.1.2 has stored counts as such a result. If a writer keeps the lock,
     /// the caller may see its value only at the next poll.
     ///
     /// # Errors

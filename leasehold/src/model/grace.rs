@@ -47,14 +47,14 @@ pub(crate) enum Claim {
 /// For how long a master grants no lock.
 #[derive(Clone, Copy, Debug)]
 #[non_exhaustive]
-pub struct Pause {
+pub struct PauseReading {
     /// Zero once the grace has ended.
     pub remaining: Duration,
     /// `false` if no client with the setting has reached the master. The whole grace then remains.
     pub has_started: bool,
 }
 
-impl Pause {
+impl PauseReading {
     pub(crate) const NONE: Self = Self {
         remaining: Duration::ZERO,
         has_started: true,

@@ -1,5 +1,6 @@
 //! The validated TTL of a lease.
 
+use std::fmt;
 use std::time::Duration;
 
 use crate::error::{Error, Result};
@@ -22,7 +23,7 @@ impl Ttl {
 
     /// Validates the TTL of a lease that is not renewed.
     pub(crate) fn fixed(duration: Duration) -> Result<Self> {
-        Self::within("lease", duration, Self::MIN)
+        Self::check("lease", "a fixed lease or expiry", duration, Self::MIN)
     }
 
     /// Validates the TTL of a lease that the watchdog renews.
@@ -40,21 +41,25 @@ impl Ttl {
         Self::within("value_ttl", duration, Duration::from_millis(1))
     }
 
-    /// Validates the TTL of a semaphore.
-    pub(crate) fn of_semaphore(duration: Duration) -> Result<Self> {
-        Self::within("ttl", duration, Self::MIN)
-    }
-
     /// Validates the longest lease of a failover grace.
     pub(crate) fn of_grace(duration: Duration) -> Result<Self> {
         Self::within("failover_grace", duration, Self::MIN)
     }
 
     fn within(setting: &'static str, duration: Duration, shortest: Duration) -> Result<Self> {
+        Self::check(setting, format_args!("`{setting}`"), duration, shortest)
+    }
+
+    fn check(
+        setting: &'static str,
+        subject: impl fmt::Display,
+        duration: Duration,
+        shortest: Duration,
+    ) -> Result<Self> {
         if !(shortest..=Self::MAX).contains(&duration) {
             return Err(Error::invalid(
                 &[setting],
-                format!("`{setting}` must be between {shortest:?} and 100 years, got {duration:?}"),
+                format!("{subject} must be between {shortest:?} and 100 years, got {duration:?}"),
             ));
         }
         let millis = u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);

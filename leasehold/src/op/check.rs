@@ -53,10 +53,10 @@ pub(super) fn unknown_string(key: &str) -> Error {
 /// Returns the error for a key of the wrong Redis type.
 pub(crate) fn wrong_type(key: &str) -> Error {
     Error::protocol(format!(
-        "the key {key:?} has the wrong type: it stores application data or another kind of lock, \
-         or the clients of a mutex disagree about its format{}; if it is a `SET NX` lock, use a \
-         mutex with `Wire::Plain`, and for jobs, elections and other kinds, see \"Migrating from \
-         rslock or SET NX\" in the manual",
+        "the key {key:?} has the wrong type{}; if it is a `SET NX` lock, use a mutex with \
+         `Wire::Plain`. For jobs, elections and other kinds, see \"Migrating from rslock or SET \
+         NX\" in the manual. Otherwise it stores another kind of lock or application data, or the \
+         clients of a mutex disagree about its format",
         collision(key)
     ))
 }

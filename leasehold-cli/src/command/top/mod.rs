@@ -21,7 +21,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use leasehold::Client;
-use leasehold::cli_support::Pause;
+use leasehold::cli_support::PauseReading;
 use rustix::process::Signal;
 use tokio::sync::{Notify, mpsc, watch};
 use tokio::task::JoinSet;
@@ -98,7 +98,7 @@ async fn read_graces(
     store: &StoreConfig,
     client: &Client,
     interval: Duration,
-    latest: watch::Sender<Option<Pause>>,
+    latest: watch::Sender<Option<PauseReading>>,
 ) -> Infallible {
     loop {
         latest.send_replace(grace_warning::read(store, client, None).await);

@@ -44,6 +44,11 @@ assert_traits! {
 }
 
 assert_traits! {
+    [Clone + Debug + Send + Sync + Unpin] for
+    ConfigError, LostError, Pause, QuorumError, TimeoutError, UnavailableKind,
+}
+
+assert_traits! {
     [Debug + Send + Unpin] for
     LeaderObserver, blocking::LeaderObserver,
 }

@@ -8,7 +8,7 @@ use super::session::state::Session;
 use super::topology::router::Topology;
 use super::{GraceSettings, RedisStore, slots};
 use crate::error::Result;
-use crate::model::grace::{Pause, marker_key};
+use crate::model::grace::{PauseReading, marker_key};
 use crate::model::{Finding, Name, Timestamp};
 use crate::store::RequestOptions;
 use crate::store::closable::Closable;
@@ -54,7 +54,7 @@ impl GraceStatus<'_> {
         prefix: &str,
         longest_lease: Duration,
         deadline: Timestamp,
-    ) -> Result<Pause> {
+    ) -> Result<PauseReading> {
         let store = self.0.get()?;
         let options = RequestOptions::new(deadline);
         let topology = store.discovery.wait(&options).await?;
@@ -84,6 +84,8 @@ impl GraceStatus<'_> {
             .iter()
             .map(|it| grace.read_pause(it, sentinels, deadline));
         let pauses = try_join_all(reads.collect()).await?.into_iter();
-        Ok(pauses.max_by_key(|it| it.remaining).unwrap_or(Pause::NONE))
+        Ok(pauses
+            .max_by_key(|it| it.remaining)
+            .unwrap_or(PauseReading::NONE))
     }
 }

@@ -151,8 +151,8 @@ pub(crate) fn combine_queries(summary: &str, errors: &[(String, Error)]) -> Erro
 
 /// Converts the `error` of a first connect at which no sentinel has answered.
 ///
-/// A server without the command `SENTINEL` says nothing about the other servers in the URL. It
-/// therefore shows that the URL is wrong only once the errors of all have been combined.
+/// A server without the command `SENTINEL` says nothing about the other servers in the URL. Its own
+/// error is therefore not an [`Error::Config`], which [`combine_queries`] would believe at once.
 pub(crate) fn without_sentinels(error: Error) -> Error {
     match error {
         Error::Refused(Refusal::ScriptsDisabled(cause)) => Error::invalid(&["url"], cause),

@@ -6,7 +6,7 @@ use super::marker::{QueryArgs, Reply, Scope};
 use super::{FailoverGrace, unexpected_reply};
 use crate::error::Result;
 use crate::model::Timestamp;
-use crate::model::grace::{Claim, Pause, time_until_counted};
+use crate::model::grace::{Claim, PauseReading, time_until_counted};
 use crate::store::redis::io::lanes::Priority;
 use crate::store::redis::session::state::Session;
 
@@ -18,7 +18,7 @@ impl FailoverGrace {
         session: &Session,
         sentinels: Option<(&str, u64)>,
         deadline: Timestamp,
-    ) -> Result<Pause> {
+    ) -> Result<PauseReading> {
         let args = QueryArgs {
             epoch: sentinels.map_or(0, |(_, epoch)| epoch),
             may_start: false,
@@ -36,7 +36,7 @@ impl FailoverGrace {
             .ok_or_else(|| unexpected_reply(&reply))?
             .era;
         let age = era.map_or(Duration::ZERO, |era| era.age);
-        Ok(Pause {
+        Ok(PauseReading {
             remaining: time_until_counted(Claim::NewHold, age, self.settings.longest_lease),
             has_started: era.is_some(),
         })
