@@ -39,15 +39,15 @@ struct CloseRequest {
 
 impl RuntimeThread {
     pub(super) fn start() -> Result<Self> {
-        let start_error = |error: std::io::Error| {
+        let start_error = |kind, error: std::io::Error| {
             let message = "failed to start the blocking client's background thread";
-            Error::unavailable_as(UnavailableKind::NoThread, message).with_source(Arc::new(error))
+            Error::unavailable_as(kind, message).with_source(Arc::new(error))
         };
         let runtime = Builder::new_current_thread()
             .enable_all()
             .thread_name("leasehold-blocking")
             .build()
-            .map_err(start_error)?;
+            .map_err(|error| start_error(UnavailableKind::Outage, error))?;
         let (handle, calls) = (runtime.handle().clone(), Arc::<ActiveCalls>::default());
         let ((close_tx, close_rx), (report_tx, report)) =
             (oneshot::channel(), watch::channel(None));
@@ -55,7 +55,7 @@ impl RuntimeThread {
         let thread = std::thread::Builder::new()
             .name("leasehold".to_owned())
             .spawn(move || run(runtime, &thread_calls, close_rx, &report_tx))
-            .map_err(start_error)?;
+            .map_err(|error| start_error(UnavailableKind::NoThread, error))?;
         Ok(Self {
             handle,
             calls,

@@ -31,8 +31,8 @@ pub enum UnavailableKind {
     Pause(Pause),
     /// The server has refused a new connection for now, for example because it has too many clients.
     LoginRefused,
-    /// Some keys are unavailable, because their slot is migrating or a proxy cannot reach their shard.
-    /// Other locks may work.
+    /// The request has failed for some keys, for example because their slot is migrating or a proxy
+    /// cannot reach their shard. A request for other keys may work.
     Keys,
     /// This process cannot start a thread that the call needs, such as for a DNS lookup.
     NoThread,
@@ -40,12 +40,25 @@ pub enum UnavailableKind {
 
 /// A time during which a working master grants no lock.
 #[derive(Clone)]
-pub struct Pause(Arc<PauseState>);
+pub struct Pause(Arc<dyn PauseState>);
 
-struct PauseState {
-    remaining: Duration,
+/// Hides the fields from the compiler's search for auto traits, whose depth limits how deeply a program
+/// can nest its futures.
+trait PauseState: Send + Sync {
+    fn remaining(&self) -> Duration;
+
     /// Creates a future for each caller, because the clones of an error share this value.
-    early_end: Box<dyn Fn() -> EarlyEnd + Send + Sync>,
+    fn early_end(&self) -> EarlyEnd;
+}
+
+impl<F: Fn() -> EarlyEnd + Send + Sync> PauseState for (Duration, F) {
+    fn remaining(&self) -> Duration {
+        self.0
+    }
+
+    fn early_end(&self) -> EarlyEnd {
+        self.1()
+    }
 }
 
 /// Completes once a failover grace is known to end earlier than an error has reported.
@@ -56,20 +69,17 @@ impl Pause {
         remaining: Duration,
         early_end: impl Fn() -> EarlyEnd + Send + Sync + 'static,
     ) -> Self {
-        Self(Arc::new(PauseState {
-            remaining,
-            early_end: Box::new(early_end),
-        }))
+        Self(Arc::new((remaining, early_end)))
     }
 
     /// Returns the time that was left of the pause when the call failed.
     #[must_use]
     pub fn remaining(&self) -> Duration {
-        self.0.remaining
+        self.0.remaining()
     }
 
     pub(super) fn early_end(&self) -> EarlyEnd {
-        (self.0.early_end)()
+        self.0.early_end()
     }
 }
 
