@@ -3,7 +3,6 @@
 
 mutants_dir=$PWD/target/mutants
 mutant_patches=leasehold-test/mutants
-servers=$PWD/target/servers
 
 # Checks each mutant in MUTANTS (default: all).
 part_mutants() (
@@ -14,7 +13,7 @@ part_mutants() (
         patches+=("$mutant_patches/$name.patch")
         grep -qs '^Test: ' "${patches[-1]}" || die "${patches[-1]} is missing or has no Test: line"
     done
-    local programs=$PWD/target/interop server
+    local programs=$PWD/target/interop servers=$PWD/target/servers server
     for server in $(servers_of_mutants "${patches[@]}"); do
         need_server "${!server}"
     done

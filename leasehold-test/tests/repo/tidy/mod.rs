@@ -206,9 +206,12 @@ fn the_workflow_runs_every_part_of_the_full_check() {
     for list in ["full_parts=(", "background_parts=("] {
         let (_, rest) = script.split_once(list).unwrap();
         let (parts, _) = rest.split_once(')').unwrap();
-        for part in parts.split_whitespace().chain(["tests"]) {
+        for part in parts.split_whitespace() {
             assert!(in_jobs.contains(&part), "no job runs {part}");
         }
+    }
+    for part in ["tests", "searches", "platforms", "schedules", "handover"] {
+        assert!(in_jobs.contains(&part), "no job runs {part}");
     }
 }
 
