@@ -22,7 +22,7 @@ pub(crate) enum AnyLock {
     Multi(MultiLock),
     /// A lock on a majority of independent servers.
     RedLock(RedLock),
-    Permit(PermitSemaphore, u32),
+    Permit(Box<PermitSemaphore>, u32),
 }
 
 /// The guard of an acquired or adopted lock.
@@ -61,7 +61,7 @@ impl AnyLock {
                     LeaseMode::Fixed(lease) => semaphore.fixed_lease(lease),
                     LeaseMode::Renewed(ttl) => semaphore.ttl(ttl),
                 };
-                return Self::Permit(semaphore, permits);
+                return Self::Permit(Box::new(semaphore), permits);
             }
             Kind::Mutex(wire) => MultiLock::of(names.map(|name| {
                 let mutex = client.mutex(name).wire(wire);
