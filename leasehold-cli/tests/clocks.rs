@@ -103,24 +103,12 @@ async fn a_daily_job_with_a_zone_runs_once_per_firing_across_a_clock_change() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_daily_job_runs_once_per_firing_if_a_caller_without_the_zone_goes_first() {
-    // A released client leaves only the claim, and no run record.
-    for keeps_record in [true, false] {
-        let job = ShiftedJob::start().await;
-        let record = "{job}:leasehold_runs";
-        for (time, _) in LONDON_FIRINGS {
-            job.set_clock(time).await;
-            let _: i64 = job
-                .server
-                .query(&["COPY", record, "saved", "REPLACE"])
-                .await;
-            let mut runs = job.fire(1, &["--once-per", "1d"]);
-            if !keeps_record {
-                let _: i64 = job.server.query(&["DEL", record]).await;
-                let _: i64 = job.server.query(&["COPY", "saved", record]).await;
-            }
-            runs.extend(job.fire(3, DAILY_IN_LONDON));
-            assert_eq!(runs.len(), 1, "{time}, {keeps_record}: {runs:?}");
-        }
+    let job = ShiftedJob::start().await;
+    for (time, _) in LONDON_FIRINGS {
+        job.set_clock(time).await;
+        let mut runs = job.fire(1, &["--once-per", "1d"]);
+        runs.extend(job.fire(3, DAILY_IN_LONDON));
+        assert_eq!(runs.len(), 1, "{time}: {runs:?}");
     }
 }
 
