@@ -32,7 +32,7 @@ impl fmt::Display for TimeoutError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "timed out after {:.1?} without a reply", self.duration)?;
         if let Some(address) = &self.address {
-            write!(f, " from {address}")?;
+            write!(f, " from the store at {address}")?;
         }
         f.write_str("; the request may have been executed")
     }
