@@ -48,6 +48,23 @@ async fn a_standalone_server_does_not_show_that_a_stopped_sentinel_is_wrong_too(
 }
 
 #[tokio::test]
+async fn the_error_is_that_of_the_first_sentinel_in_the_url_whichever_replies_first() {
+    let ordinary = Server::start().await;
+    let protected = Server::start_with(&["--requirepass", "secret"]).await;
+    let connect = async |first: &Server, second: &Server| {
+        let (first, second) = (first.port(), second.port());
+        let url = format!("redis-sentinel://127.0.0.1:{first},127.0.0.1:{second}/main");
+        Client::connect(&url).await.unwrap_err()
+    };
+    for _ in 0..20 {
+        let error = connect(&ordinary, &protected).await;
+        assert!(matches!(error, Error::Config(_)), "{error:?}");
+        let error = connect(&protected, &ordinary).await;
+        assert!(matches!(error, Error::Refused(_)), "{error:?}");
+    }
+}
+
+#[tokio::test]
 async fn a_standalone_url_for_a_sentinel_suggests_the_right_scheme() {
     let sentinel = Server::start_with(&["--sentinel"]).await;
     let error = Client::connect(&sentinel.url()).await.unwrap_err();

@@ -85,14 +85,14 @@ impl SentinelMonitor {
             tasks.spawn_on(monitor.boxed(), runtime);
         }
         drop(startup);
-        let mut errors = vec![];
+        let mut errors = BTreeMap::new();
         let mut deadline = Timestamp::NEVER;
         while let Some(Some(outcome)) = Clock::Boot.timeout_at(deadline, outcomes.recv()).await {
             let wait = match outcome {
                 Ok(()) if state.view.lock().tally.has_majority() => STARTUP_GRACE_PERIOD,
                 Ok(()) => majority_timeout,
-                Err(error) => {
-                    errors.push(error);
+                Err((index, error)) => {
+                    errors.insert(index, error);
                     continue;
                 }
             };
@@ -100,6 +100,7 @@ impl SentinelMonitor {
         }
         let mut view = state.view.lock();
         let choice = Choice::new(&view.tally, Clock::Boot.now()).ok_or_else(|| {
+            let errors: Vec<_> = errors.into_values().collect();
             without_sentinels(combine_queries("no sentinel is reachable", &errors))
         })?;
         state.publish(view.choice.insert(choice).master())?;
@@ -156,8 +157,8 @@ impl SentinelMonitor {
     }
 }
 
-/// Receives the result of each sentinel's first query.
-type StartupSender = mpsc::UnboundedSender<Result<(), (String, Error)>>;
+/// Receives the result of each sentinel's first query. An error has its position in the URL.
+type StartupSender = mpsc::UnboundedSender<Result<(), (usize, (String, Error))>>;
 
 /// The state shared by the per-sentinel tasks.
 struct SentinelState {
@@ -241,7 +242,7 @@ impl SentinelState {
             telemetry::sentinel_lost(&sentinel, &error);
             self.record(index, Err(error.clone()));
             if let Some(startup) = startup.take() {
-                let _ = startup.send(Err((sentinel.to_string(), error)));
+                let _ = startup.send(Err((index, (sentinel.to_string(), error))));
             }
             let was_reachable = self.view.lock().tally.on_failure(index);
             backoff.sleep().await;
