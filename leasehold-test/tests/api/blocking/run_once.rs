@@ -52,7 +52,7 @@ fn blocking_loops_share_the_periods_until_they_are_closed(fixture: &Fixture) {
         let (job, sender) = (client.job("x", ms(20)), sender.clone());
         spawn(move || {
             job.run_until(&Interrupt::new(), |period, _lease| {
-                sender.send(period).unwrap()
+                sender.send(period).unwrap();
             })
         })
     });
