@@ -2,6 +2,9 @@
 # The part of ./check that requires a test to detect each patch in leasehold-test/mutants.
 
 mutants_dir=$PWD/target/mutants
+# The copy of the sources uses the programs and servers of the original.
+programs=$PWD/target/interop
+servers=$PWD/target/servers
 mutant_patches=leasehold-test/mutants
 
 # Checks each mutant in MUTANTS (default: all).
@@ -13,7 +16,7 @@ part_mutants() (
         patches+=("$mutant_patches/$name.patch")
         grep -qs '^Test: ' "${patches[-1]}" || die "${patches[-1]} is missing or has no Test: line"
     done
-    local programs=$PWD/target/interop servers=$PWD/target/servers server
+    local server
     for server in $(servers_of_mutants "${patches[@]}"); do
         need_server "${!server}"
     done
