@@ -43,7 +43,7 @@ async fn a_red_lock_is_refused(kind: Kind) {
         panic!("{error:?}");
     };
     let answers = failure.answers();
-    let [Answer::Failed(error)] = &answers[..] else {
+    let [Answer::Failed(error)] = answers else {
         panic!("the server was not refused: {error}");
     };
     assert!(matches!(error, Error::Config { .. }), "{error:?}");
