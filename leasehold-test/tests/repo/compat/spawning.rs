@@ -55,7 +55,7 @@ fn job(this: lh::Job, data: String) {
             .await;
         let _ = this
             .run_until(pending::<()>(), async |period, lease| {
-                work(&data, (period, lease)).await
+                work(&data, (period, lease)).await;
             })
             .await;
     });
