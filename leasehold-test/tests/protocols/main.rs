@@ -1,4 +1,4 @@
-//! Model checking of RedLock, crash recovery and the failover grace.
+//! Model checking of RedLock, crash recovery, the roster and the failover grace.
 #![allow(
     clippy::unwrap_used,
     clippy::expect_used,
@@ -7,9 +7,11 @@
 )]
 
 mod grace_model;
+mod model;
 mod quorum_model;
 mod recovery_model;
 mod replica_model;
+mod roster_model;
 
 use std::io::Write;
 

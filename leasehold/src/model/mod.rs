@@ -18,6 +18,7 @@ pub(crate) mod owner;
 pub(crate) mod period;
 pub(crate) mod quorum;
 mod recovery;
+pub(crate) mod roster;
 pub(crate) mod schedule;
 mod side_key;
 mod text;

@@ -5,7 +5,7 @@ use std::time::Duration;
 /// A point on the store's own clock: the time since that clock's origin.
 ///
 /// Timestamps of different stores must not be compared.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub(crate) struct Timestamp(u64);
 
 impl Timestamp {
